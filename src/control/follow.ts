@@ -444,7 +444,9 @@ function preparedList({ state, selfId, sync, caughtUp }: NodeInput, token: Token
 
 function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
   const { state, server, pointedAt, promotedUnder } = input;
-  if (!tokensEqual(pointedAt, token) && (!server.replayDone || server.replayLsn === null)) {
+  // The record is ahead of a server that still follows an older primary.
+  const isResuming = tokensEqual(server.followingToken ?? pointedAt, token);
+  if (!isResuming && (!server.replayDone || server.replayLsn === null)) {
     // Paused, delayed or blocked replay would keep the node from following the new primary.
     if ((server.standsStillForMs ?? 0) >= startPatienceMs && !isSpare(input)) {
       return pledging(input, token, `replaying all local WAL before following ${primary.name}`);

@@ -126,9 +126,11 @@ export class Upstream {
 
   /** Records the new upstream durably before any of its WAL can arrive. */
   async follow(token: Token, dsn: string): Promise<void> {
-    const { pointedAt } = this.#record;
+    // After a failed attempt, the record is ahead of the server.
+    const following = this.token;
+    const pointedAt = following ?? this.#record.pointedAt;
     if (tokensEqual(pointedAt, token)) return this.pointAt(token, dsn);
-    const receivedLsn = this.token === null ? undefined : this.#watch.last?.receiveLsn;
+    const receivedLsn = following === null ? undefined : this.#watch.last?.receiveLsn;
     await this.#record.savePointedAt(token);
     try {
       await this.pointAt(token, dsn, receivedLsn);

@@ -260,3 +260,13 @@ describe("in a standby cluster", () => {
     expect("follow", cluster, { server, pointedAt: token });
   });
 });
+
+test("a standby whose change of upstream failed replays its WAL before the next attempt", () => {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
+  const second = cluster.failover(3, cluster.first, 3, "0/200");
+  const server = { markerToken: cluster.first, replayLsn: "0/200", replayDone: false, streaming: false };
+  const waiting = expect("none", cluster, { pointedAt: second, server: { ...server, followingToken: cluster.first } });
+  assert.match(waiting.text, /until all local WAL is replayed/);
+  expect("follow", cluster, { pointedAt: second, server: { ...server, followingToken: null } });
+});

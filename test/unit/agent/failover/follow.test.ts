@@ -216,3 +216,17 @@ test("a standby that has long been idle still gets 5 s to resume streaming", asy
   await node.clock.advance(5001);
   assert.equal(node.upstream.lacksWal(), true);
 });
+
+test("a repeated change of upstream still depends on the receive position", async () => {
+  const node = await following();
+  const [old, token] = [current(node.cluster), node.failOver()];
+  node.during.point = failWith(systemError("ECONNRESET"));
+  await assert.rejects(node.upstream.follow(token, "host=c"));
+  node.during.point = failWith(new ServerError("NOT_POINTED", "received more WAL"));
+  await assert.rejects(node.upstream.follow(token, "host=c"));
+  assert.deepEqual(node.record.pointedAt, old);
+  await node.record.savePointedAt(token);
+  node.during.point = undefined;
+  await node.upstream.follow(token, "host=c");
+  assert.equal(node.targets[0]?.receivedLsn, "0/200");
+});
