@@ -67,7 +67,9 @@ export function furthest(before: Reached | undefined, now: Reached | undefined):
  * and the node then reports no position until it has a marker that is at least as new.
  */
 export function isBehind(now: Pick<Gossip, "token" | "timeline"> & { readonly lsn: Lsn }, before: Reached): boolean {
-  if (now.token !== null && compareTokens(now.token, before.token) < 0) return true;
+  // A former standby cluster ignores its markers too, but not on an earlier timeline.
+  if (now.token === null) return (now.timeline ?? 0) < before.timeline && compareLsn(now.lsn, before.lsn) < 0;
+  if (compareTokens(now.token, before.token) < 0) return true;
   const isSame = tokensEqual(now.token, before.token) && now.timeline === before.timeline;
   return isSame && compareLsn(now.lsn, before.lsn) < 0;
 }

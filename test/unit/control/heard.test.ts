@@ -71,6 +71,9 @@ for (const [what, change, expected] of [
   ["a lower position under a newer marker", { token: newer, lsn: "0/100" }, false],
   ["a lower position on another timeline", { timeline: 3, lsn: "0/100" }, false],
   ["a higher position without a marker", { token: null, lsn: "0/300" }, false],
+  ["a higher position on an earlier timeline without a marker", { token: null, timeline: 1, lsn: "0/300" }, false],
+  ["a lower position on a later timeline without a marker", { token: null, timeline: 3, lsn: "0/100" }, false],
+  ["a position from before the first marker", { token: null, timeline: 1, lsn: "0/100" }, true],
 ] as const) {
   test(`${what} is ${expected ? "" : "not "}a sign of a rollback`, () => {
     const before = { token, timeline: 2, lsn: "0/200" };
