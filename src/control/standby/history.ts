@@ -54,8 +54,11 @@ export function relationOf(own: WalHistory, source: WalHistory, shared: WalPoint
  * True if a standby is heading for a timeline that `source` has abandoned. PostgreSQL aims for its newest history file, and
  * never replaces a file that it has.
  */
-export function aimsElsewhere(target: TimelineHistory, source: TimelineHistory): boolean {
+export function aimsElsewhere(target: TimelineHistory, source: WalHistory): boolean {
   const shorter = Math.min(target.ancestors.length, source.ancestors.length);
+  // The source has continued past the point at which the target leaves its timeline.
+  const leavesAt = target.ancestors[source.ancestors.length]?.lsn;
+  if (leavesAt !== undefined && compareLsn(leavesAt, source.lsn) < 0) return true;
   const timelineAt = ({ ancestors, timeline }: TimelineHistory, index: number) =>
     ancestors[index]?.timeline ?? timeline;
   const isSameFork = ({ timeline, lsn }: WalPoint, index: number) =>

@@ -31,6 +31,12 @@ test("a history file with the same switch points through other timelines leads e
   assert(!aimsElsewhere(through(3), through(3)));
 });
 
+test("a history file leads elsewhere once the source has passed its switch point", () => {
+  const target = history(3, "0/300", [1, "0/100"], [2, "0/300"]);
+  assert(aimsElsewhere(target, history(2, "0/900", [1, "0/100"])));
+  assert(!aimsElsewhere(target, history(2, "0/300", [1, "0/100"])));
+});
+
 test("a position on a timeline that a history skips is not on that history", () => {
   const at = (timeline: number) => isOnHistory({ timeline, lsn: "0/100" }, source);
   assert.deepEqual([1, 2, 3].map(at), [true, false, true]);
