@@ -20,6 +20,7 @@ import type { CommandBody, Member, PromotionWait } from "../../control/types.js"
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { LogIndex } from "../../raft/types.js";
 import type { ReadBarrier } from "../consensus/read-barrier.js";
+import { CommandError } from "../errors.js";
 import type { QuorumStatus } from "../peers/quorum-status.js";
 import { Cancellation } from "../runtime/cancellation.js";
 import { Problems } from "../runtime/logger.js";
@@ -213,6 +214,9 @@ export class Reconciler {
 
   /** Requests a re-clone, which replaces the next decision that would leave this standby unchanged. */
   rebuildServer(source?: string): void {
+    if (this.leaving) {
+      throw new CommandError("in-progress", "this node's server is being stopped", "Try again when it has started.");
+    }
     this.#rejoiner.rebuildSource = source;
     this.#rejoiner.rebuildAsked = true;
     this.kick();

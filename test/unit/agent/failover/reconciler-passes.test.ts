@@ -411,6 +411,12 @@ test("a failover cancels a pending reinit, even one that needs nothing from this
   assert.deepEqual([node.intents, node.reconciler.upstreamName], [[], "c"]);
 });
 
+test("a reinit is refused while the server is being stopped for a restart", async () => {
+  const node = await follower();
+  node.reconciler.restartServer();
+  assert.throws(() => node.reconciler.rebuildServer(), { code: "in-progress" });
+});
+
 test("the reinit of a dead server is canceled during a failover", async () => {
   const node = await follower();
   node.reconciler.serverDied();
