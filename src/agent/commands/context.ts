@@ -154,3 +154,13 @@ export function requireCaughtUp(context: CommandContext): void {
   if (!context.isCatchingUp()) return;
   throw new CommandError("starting", "this node has not caught up with its cluster yet", "Try again.");
 }
+
+/** Refuses a request that was meant for another primary. */
+export function requirePrimary(expected: unknown, actual: string | undefined): void {
+  if (typeof expected !== "string" || expected === actual) return;
+  throw new CommandError(
+    "other-primary",
+    `${expected} is not the primary: the primary is ${actual ?? "unknown"}`,
+    "See pg_replica.status().",
+  );
+}

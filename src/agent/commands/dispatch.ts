@@ -15,6 +15,7 @@ import {
   type CommandContext,
   requireCandidate,
   requireCaughtUp,
+  requirePrimary,
   resolveTarget,
   targetName,
 } from "./context.js";
@@ -219,16 +220,6 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
     }),
   );
   return `failover from ${holder?.name ?? "?"} to ${targetName(state, target)} started`;
-}
-
-/** Refuses a request that was meant for another primary. */
-function requirePrimary(expected: unknown, actual: string | undefined): void {
-  if (typeof expected !== "string" || expected === actual) return;
-  throw new CommandError(
-    "other-primary",
-    `${expected} is not the primary: the primary is ${actual ?? "unknown"}`,
-    "See pg_replica.status().",
-  );
 }
 
 /**

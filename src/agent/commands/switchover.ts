@@ -61,7 +61,7 @@ export async function awaitSwitchover(context: CommandContext, args: Args): Prom
     throw new CommandError("is-primary", "cannot wait for a switchover on the primary", hint);
   }
   const state = context.state();
-  const primary = currentHolder(state) ?? 0;
+  const primary = currentHolder(state) ?? state.standby?.leader ?? 0;
   if (primary === target) return true;
   const last = state.history.findLast(({ kind }) => kind === "opened" || kind === "cancelHandover");
   if (last?.kind === "cancelHandover") throw new CommandError("other-primary", last.text);

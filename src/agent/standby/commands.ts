@@ -17,7 +17,14 @@ import type { CommandBody, ControlState, Lsn, Member, Token, Upstream } from "..
 import { upstreamProblem } from "../../postgres/standby/input.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
 import type { LocalServer } from "../../postgres/types.js";
-import { type Args, accepted, type CommandContext, requireCandidate, resolveTarget } from "../commands/context.js";
+import {
+  type Args,
+  accepted,
+  type CommandContext,
+  requireCandidate,
+  requirePrimary,
+  resolveTarget,
+} from "../commands/context.js";
 import { predictOutcome } from "../commands/dry-run.js";
 import { requireSteady } from "../commands/node.js";
 import { preflight } from "../commands/preflight.js";
@@ -244,6 +251,7 @@ async function chooseCandidate(
 export async function moveStandbyLeader({ gossip }: StandbyNode, context: CommandContext, args: Args): Promise<string> {
   const state = context.state();
   const { leader } = requireStandby(state);
+  requirePrimary(args.from, memberById(state, leader ?? 0)?.name);
   const target = resolveTarget(state, args.target);
   if (target !== null && target === leader) {
     throw new CommandError(

@@ -9,7 +9,7 @@ import {
 } from "../../../../src/agent/commands/switchover.js";
 import { notUnderstood } from "../../../../src/control/command-versions.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
-import { current } from "../../control/standby/builders.js";
+import { current, standbyCluster } from "../../control/standby/builders.js";
 import { type ContextFacts, fakeContext, released, switchingOver } from "./fake-context.js";
 
 test("drain options are sent only if the operator gives some", () => {
@@ -117,6 +117,7 @@ describe("waiting for a switchover", () => {
   const noAnswer = () => Promise.reject(new Error("connection refused"));
   const cases: ReadonlyArray<readonly [when: string, facts: Facts, isDone: boolean]> = [
     ["when the named node is the primary", { target: "b" }, true],
+    ["when the named node is the standby leader", { cluster: standbyCluster, target: "a" }, true],
     ["when any new primary is open if none is named", {}, true],
     ["on the new primary itself", { selfId: 2 }, true],
     ["on the Raft leader without a request to itself", { selfId: 1, askMember: noAnswer }, true],

@@ -407,6 +407,7 @@ describe("a switchover in a standby cluster", () => {
   }
 
   const refusals: Refusals = [
+    ["if it names another standby leader", { args: { from: "c", target: "b" } }, "other-primary"],
     ["for the standby leader itself", { args: { target: "a" } }, "is-primary"],
     [
       "for a node that is down",
