@@ -62,8 +62,9 @@ export class SlotCopier {
       const obstacle = invalid ?? whyNotReady(slot, facts);
       if (obstacle !== null) this.#obstacles.set(name, obstacle);
       // PostgreSQL does not offer an invalidated copy, and a new one would not show that the rows are gone.
-      const isEvidence = invalid === obstacles.removedRows && present?.hasLostRows === true;
-      if ((invalid !== null && !isEvidence) || isTooOld || isTooNew) await this.#drop(name);
+      const isEvidence =
+        present?.hasLostRows && (invalid === obstacles.removedRows || covers(slot.catalogXmin, present.catalogXmin));
+      if (!isEvidence && (invalid !== null || isTooOld || isTooNew)) await this.#drop(name);
     }
     const { state, selfId } = this.#local.context;
     if (memberById(state(), selfId)?.tags.novote) return [];
@@ -88,7 +89,10 @@ export class SlotCopier {
     for (const slot of this.#record.slots) {
       const facts = await this.#facts(slot, this.#isOwn(slot, wasPrimary), { marker });
       if (slot.logical !== undefined && this.#guardProblem !== null) unguarded.add(slot.name);
-      const obstacle = whyInvalid(slot, facts) ?? (facts.isOwn ? null : await this.#write(slot, facts));
+      const obstacle =
+        (wasPrimary ? null : this.#namesake(facts.present)) ??
+        whyInvalid(slot, facts) ??
+        (facts.isOwn ? null : await this.#write(slot, facts));
       if (obstacle === null) continue;
       this.#obstacles.set(slot.name, obstacle);
       await this.#drop(slot.name);
@@ -97,6 +101,11 @@ export class SlotCopier {
     const needsAudit = isChecked && wasPrimary && this.#listing.slots.some((slot) => this.#isUnrecordedOriginal(slot));
     if (this.#obstacles.size > 0 || unguarded.size > 0 || needsAudit)
       await this.#recordLosses(token, unguarded, isChecked && !needsAudit);
+  }
+
+  /** A slot that a user created on this standby has its own position, so it cannot stand in for the recorded one. */
+  #namesake(present: LocalSlot | undefined): Obstacle | null {
+    return present === undefined || present.isNative || this.#belongsToCluster(present) ? null : obstacles.nameTaken;
   }
 
   /** An original that is behind its record comes from a restored disk, and replay may have removed its catalog rows. */

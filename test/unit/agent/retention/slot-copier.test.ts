@@ -271,3 +271,22 @@ test("a former primary that cannot guard the catalog keeps its logical slots, bu
     [["cdc", "barman"], ["barman"], []],
   );
 });
+
+test("a promotion records the loss of a slot whose name a user has taken on that standby, and keeps the user's slot", async () => {
+  const model = await withSlot((model) => {
+    onVersion16(model);
+    model.b.put(logicalSlot("cdc", 99));
+  });
+  await model.promote(model.b);
+  assert.match(history(model), /lost replication slot "cdc": this node has its own slot of that name/);
+  assert.equal(model.b.slots.get("cdc")?.restartLsn, lsn(99));
+});
+
+test("a copy that has lost its catalog rows is not replaced after replay has lagged behind the record", async () => {
+  const model = await withSlot(onVersion16);
+  model.b.put(logicalSlot("cdc", 90), { isInvalid: true, hasLostRows: true });
+  await recordAheadOfB(model, { ...logicalSlot("cdc", 101), catalogXmin: 90 });
+  await model.b.round();
+  await model.synchronize();
+  assert.match(blocker(model.b), /catalog rows that the slot needs have been removed/);
+});
