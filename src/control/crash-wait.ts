@@ -26,12 +26,17 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
   const { lastGranted, durability, leaseMs } = input.state;
   if (lastGranted === null || durability.inForce !== null || hasAllKnown(input, chosen)) return nothingAtRisk;
   const holder = memberById(input.state, lastGranted.holder);
-  const heard = input.gossip.get(lastGranted.holder);
-  // Agents before 0.4.0 do not say where their commits end, so every failover would have to wait for them.
-  const limitMs = heard?.gossip.crashWaitMs;
-  if (holder === undefined || heard === undefined || limitMs === undefined) return nothingAtRisk;
   // A position that is known has been ranked.
-  if (positionOf(input, holder.id) !== null) return nothingAtRisk;
+  if (holder === undefined || positionOf(input, holder.id) !== null) return nothingAtRisk;
+  const heard = input.gossip.get(holder.id);
+  if (heard === undefined) {
+    // A leader whose agent has just started cannot tell yet whether that host is up.
+    const isEarly = input.now - input.raft.electedAtMs <= leaseMs / 2;
+    return isEarly ? { waits: true, why: `waiting to hear from ${holder.name}, the last primary` } : nothingAtRisk;
+  }
+  // Agents before 0.4.0 do not say where their commits end, so every failover would have to wait for them.
+  const limitMs = heard.gossip.crashWaitMs;
+  if (limitMs === undefined) return nothingAtRisk;
   // While a lease may be running, a renewal may have outdated the gossip. The grant has to wait until then anyway.
   const end = input.mayGrant.ok ? lastCommitOf(input) : null;
   if (end !== null && hasReached(chosen.report, lastGranted.token, end)) return nothingAtRisk;

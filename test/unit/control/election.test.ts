@@ -226,3 +226,12 @@ test("during a pause, the leader says why a restarted primary that is tagged nof
   retag(cluster, 1, { nofailover: true });
   assert.match(decide(cluster, { gossip: heard({ 1: {} }) }), /^a has restarted as a standby and is tagged nofailover/);
 });
+
+test("a leader that has never heard from the last primary listens for half a lease before it risks that node's commits", () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const level = position({ token: cluster.first, lsn: "0/200" });
+  const after = (ms: number) => elect(cluster, { 2: level, 3: level }, { raft: { electedAtMs: 100_000 - ms } });
+  assert.match(after(cluster.state.leaseMs / 2), /waiting to hear from a, the last primary/);
+  assert.equal(after(cluster.state.leaseMs / 2 + 1), "promote 2");
+});
