@@ -181,7 +181,8 @@ scenario("a pooler with the files of 0.3.0 keeps working, is reported, and can b
   writeFileSync(paths.config, template.replaceAll("DIRECTORY", pooler.directory).replace("PORT", `${pooler.port}`));
   await pooler.ensureRunning();
   const doctor = async () => (await pgReplica(cluster, "a", "doctor")).out;
-  assert.match(await doctor(), /uses copies of the passwords/);
+  // The agent knows the previous follower under the same name until the new one polls.
+  await waitFor("doctor to report the pooler", async () => /uses copies of the passwords/.test(await doctor()), 30_000);
   assert.match(pooler.log, /uses copies of the passwords/);
 
   // A reload must not lock out the clients of a running pooler, and neither must pg_hba.conf those of a stopped one.
