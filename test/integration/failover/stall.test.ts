@@ -54,7 +54,8 @@ async function expectLeaseKept(cluster: DemoCluster, stalled: readonly string[],
   });
   await pause;
   await waitFor("the recovery", async () => (await log()).includes("healthy again") || "not yet", 30_000);
-  assert.equal((await cluster.node(standby).view()).paused, true);
+  // The standby applies the entry only after its own disk has resumed, and pause() may have timed out before that.
+  await waitFor(`${standby} to apply the pause`, async () => (await cluster.node(standby).view()).paused, 30_000);
   await ask(cluster, standby, "SELECT pg_replica.resume()");
   assert.deepEqual((await standing(cluster)).token, before.token);
 }
