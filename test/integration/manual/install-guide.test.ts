@@ -120,6 +120,8 @@ withMachines("the installation guide", () => {
     assert.match(await db1.log(), /rewound/);
     await asApplication("INSERT INTO notes VALUES ('after')");
 
+    // The server can stream before its new agent has heard from the primary.
+    await db1.waitForCommand("pg_replica switchover --candidate db1 --dry-run");
     await db1.run("pg_replica switchover --candidate db1 --yes");
     const rows = await asApplication("SELECT host(inet_server_addr()), string_agg(note, ',') FROM notes");
     assert.equal(rows, `${db1.address}|before,after`);

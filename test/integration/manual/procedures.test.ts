@@ -66,6 +66,9 @@ withMachines("the manual's procedures", () => {
   test("switching over", async () => {
     assert.match(await type(db3, blocks("switchover", "Switching over")[0]), /db2 is the primary/);
     await expectReady(db2);
+    // doctor can pass while the old primary is still restarting, and the next procedure needs its agent.
+    await db2.waitForRows("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'", "2");
+    await db1.waitForCommand("pg_replica reinit db3 --dry-run");
   });
 
   test("replacing a node's data, disk and host", async () => {

@@ -233,7 +233,7 @@ withMachines("setup", () => {
       assert.match(await y.run(join, refused), /does not issue certificates/);
       assert.match(await y.run(`${join} ${own(`${shared}/x`)}`, refused), /not valid for "y"/);
       assert.doesNotMatch(await y.run(`${join} ${own(await issue(y, 365))}`), /cloning/);
-      assert.match(await x.run("pg_replica list"), /streaming/);
+      await x.waitForCommand("pg_replica list", /streaming/);
     });
   });
 });
