@@ -78,8 +78,11 @@ for (const kind of ["plain server", "server with workers", "server with the libr
       assert.equal(result.markerToken, null);
       assert.ok(result.lastPrimaryLsn !== null);
       await assertStaysStill(primary, standby, result.lsn);
-      const seen = await local.observe();
-      assert.equal(seen.replayDone, true);
+      // The startup process wakes every 100 ms to look for WAL, and replayDone is false meanwhile.
+      const seen = await waitFor("the startup process to sleep", async () => {
+        const observation = await local.observe();
+        return observation.replayDone && observation;
+      });
       assert.equal(seen.receiver, null);
       assert((seen.lagSeconds ?? 0) > 0, "with nothing coming in, having replayed all does not mean to be level");
       assert.equal(seen.primaryConninfo, "");
@@ -219,7 +222,7 @@ for (const kind of ["plain server", "server with workers", "server with the libr
       const startup = await standby.text("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'");
       process.kill(Number(startup), "SIGSTOP");
       try {
-        await assert.rejects(local.pledge({ ...request, deadlineMs: 600 }), (error: Error & { code?: string }) => {
+        await assert.rejects(local.pledge({ ...request, deadlineMs: 3000 }), (error: Error & { code?: string }) => {
           assert.equal(error.code, "PLEDGE_NOT_PROVEN");
           assert.match(
             error.message,
@@ -237,7 +240,7 @@ for (const kind of ["plain server", "server with workers", "server with the libr
     if (kind === "server with workers")
       it("cannot be overtaken by an earlier request that timed out", async () => {
         await local.close();
-        local = standby.local({ queryMs: 1000 });
+        local = standby.local({ queryMs: 2000 });
         await local.pledge(request);
         const worker = childPids(standby.postmasterPid()).find((pid) => titleOf(pid).includes("control worker"));
         assert.ok(worker);

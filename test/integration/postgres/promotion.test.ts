@@ -35,7 +35,14 @@ describe("promotion after the primary fails", () => {
   it("an agent whose login is refused can still recognize a primary", async () => {
     const locals = [primary.local(), next.local()];
     const client = await primary.connect();
+    const onStandby = await next.connect();
     await client.query("ALTER ROLE current_user NOLOGIN");
+    // An agent that logs in before the standby has replayed this keeps its session, and is never refused.
+    await waitFor("the standby to replay NOLOGIN", async () => {
+      const { rows } = await onStandby.query("SELECT 1 FROM pg_roles WHERE rolname = current_user AND NOT rolcanlogin");
+      return rows.length === 1;
+    });
+    await onStandby.end();
     await waitFor("the standby to refuse the login", async () => (await locals[1]?.observe())?.refusing === true);
     const seen = await Promise.all(locals.map((local) => local.observe()));
     assert.deepEqual(

@@ -131,11 +131,11 @@ describe("member slots", () => {
     for (let round = 0; round < 8; round += 1) {
       await primary.query("INSERT INTO t SELECT generate_series(1, 1000)");
       await primary.query("SELECT pg_switch_wal()");
+      // A standby that is behind would lose its slot too, also by the checkpoints that max_wal_size causes.
+      const isLevel = `SELECT restart_lsn >= '${await primary.text("SELECT pg_current_wal_flush_lsn()")}'
+        FROM pg_replication_slots WHERE slot_name = '${memberSlotName(2, token)}'`;
+      await waitFor("the standby's slot to advance", async () => (await primary.text(isLevel)) === "true");
     }
-    // A standby that is behind would lose its slot by the same checkpoint.
-    const isLevel = `SELECT restart_lsn >= '${await primary.text("SELECT pg_current_wal_flush_lsn()")}'
-      FROM pg_replication_slots WHERE slot_name = '${memberSlotName(2, token)}'`;
-    await waitFor("the standby's slot to advance", async () => (await primary.text(isLevel)) === "true");
     await primary.query("CHECKPOINT");
     const status = "SELECT wal_status FROM pg_replication_slots WHERE slot_name LIKE 'pg_replica_9_%'";
     assert.equal(await primary.text(status), "lost");
@@ -193,7 +193,7 @@ describe("a standby without an agent, whose upstream was rebuilt on another bran
       await cluster.standby("b", old),
       await cluster.standby("c", old),
     ];
-    await caughtUp(old, b);
+    for (const standby of [a, b, c]) await caughtUp(old, standby);
     await old.killAll();
 
     assert.equal((await a.local().promote(deadlineMs)).timeline, 2);

@@ -156,7 +156,7 @@ it("a list that the server's command line overrides is not reported in effect", 
     const key = await markerKeyOf(cluster);
     const local = server.local({}, key);
     await local.promote(deadlineMs);
-    await assert.rejects(local.setSyncList(both, 500), { code: "SYNC_LIST_NOT_PROVEN", message: /command line/ });
+    await assert.rejects(local.setSyncList(both, 3000), { code: "SYNC_LIST_NOT_PROVEN", message: /command line/ });
   } finally {
     await cluster.close();
   }

@@ -152,6 +152,7 @@ describe("WAL that cannot be archived", () => {
     );
     await b.start();
     await fillSegments(b, 1);
+    await waitFor("the archiver to run the command", () => readFileSync(pidFile, "utf8") !== "");
     await b.killPostmaster();
     const { action, text } = await b.prepare({ archiveLimitMs: 3000 });
     assert.equal(action, "none", text);
