@@ -224,6 +224,8 @@ underLoad("writes continue while invalid settings keep both standbys from starti
     writeFileSync(path, readFileSync(path, "utf8").replace(`${mistake}\n`, ""));
     await cluster.node(name).stopHost();
     cluster.node(name).startHost();
+    // One at a time: without both votes, the primary can lose its lease.
+    await cluster.waitForHealthy(deadlineMs, [before.primary, name]);
   }
   await settle(load, "none");
   assert.deepEqual(await standing(cluster), before);
