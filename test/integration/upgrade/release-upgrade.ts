@@ -13,6 +13,7 @@ import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { Load } from "../../support/load.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 import { tag } from "../../support/settings.js";
 import { buildRelease, currentBuild, Installation } from "./installation.js";
 
@@ -132,7 +133,11 @@ async function failOver(cluster: DemoCluster, from: string, to: string): Promise
   const [third = ""] = names(cluster).filter((name) => name !== from && name !== to);
   await tag(cluster, third, "nofailover", { nofailover: true });
   await cluster.waitForHealthy(deadlineMs);
-  await waitForQuorumMode(cluster);
+  // Until the set has settled on these two nodes, an election may need the position of `from` or prefer the third's.
+  const isSynchronous = async () =>
+    (await cluster.node(from).view()).members.some(({ name, syncState }) => name === to && syncState === "quorum");
+  await waitFor(`${to} to be a synchronous standby`, isSynchronous, deadlineMs);
+  await waitForQuorumSet(cluster, 1, 1);
   await load.waitForSession(from, performance.now());
   await cluster.node(from).killHost();
   await load.waitForSession(to, performance.now());
