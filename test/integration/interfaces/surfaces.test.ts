@@ -188,6 +188,10 @@ scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on
   const after = await standing(cluster);
   expectOnePromotion(before, after);
   assert.equal(after.primary, standby);
+  await waitFor(`${asked} to know of the promotion`, async () => {
+    const { history } = await cluster.node(asked).view();
+    return history.findLast(({ kind }) => kind === "opened")?.node === standby;
+  });
   const history = await fetch(`http://127.0.0.1:${httpPort}/history`);
   const rows = (await history.json()) as ReadonlyArray<readonly [number, number, string, string, string]>;
   const last = rows.at(-1);

@@ -20,7 +20,7 @@ import { encodeFrame, FrameReader } from "../../../src/transport/frames.js";
 import { Dialer } from "../../../src/transport/handshake.js";
 import type { PeerIdentity } from "../../../src/transport/types.js";
 import { Authority } from "../../certificates.js";
-import { useCluster } from "../../harness/scenario.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { command, pgReplica } from "../../support/commands.js";
@@ -508,12 +508,22 @@ scenario(
       [[next], false, true],
     ];
     for (const [secrets, oldCounts, nextCounts] of steps) {
+      const logs = await Promise.all(nodeNames.map((name) => watchLog(cluster, name)));
       // One file for all nodes here; each agent reads it when it is told to.
       const { uid, gid } = statSync(cluster.secretFile);
       files.write("secret", `${secrets.join("\n")}\n`);
       spawnSync("cp", ["-p", files.path("secret"), cluster.secretFile]);
       assert.deepEqual([statSync(cluster.secretFile).uid, statSync(cluster.secretFile).gid], [uid, gid]);
       await reload();
+      // The second step accepts the same secrets as the first, so only the log shows that an agent has taken it.
+      await waitFor(
+        "all agents to read the secret file",
+        async () =>
+          (await Promise.all(logs.map((read) => read()))).every((log) =>
+            log.includes("the secret or certificate was replaced"),
+          ),
+        deadlineMs,
+      );
       await expectAccepted(next, nextCounts);
       await expectAccepted(old, oldCounts);
       await cluster.waitForHealthy();
