@@ -146,6 +146,8 @@ describe("a subscription in asynchronous mode", () => {
 
   it("releases a synchronous publisher's commit when a standby has it", async () => {
     await reconfigure(publisher, { synchronous_standby_names: "a" });
+    // Commits wait only after the checkpointer has reloaded, which it does before its next checkpoint.
+    await publisher.value("CHECKPOINT");
     const commit = new Attempt((await publisher.connect()).query("INSERT INTO a VALUES (6)"));
     await server.waitForTrue("6 IN (TABLE a)");
     await publisher.waitForTrue("'SyncRep' IN (SELECT wait_event FROM pg_stat_activity)");

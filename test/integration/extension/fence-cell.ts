@@ -1,6 +1,7 @@
 /** One cell of the table of docs/internals/fence.md: a class of statements, with its lease ending at one moment. */
 import assert from "node:assert/strict";
 import type pg from "pg";
+import { processIsAlive } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { backendPid, type FaultPoint, type FaultPoints } from "./fault-points.js";
 import type { Outcome, SessionKind, Situation, StatementClass } from "./fence-classes.js";
@@ -116,6 +117,8 @@ export class FenceCells {
     await this.checkEffect(one, outcome, sql);
     await this.open();
     await session.end();
+    // The fence closes the connection first. Until the backend goes on, a transaction that it prepared is busy.
+    if (outcome === "closed") await waitFor("the closed session's backend to exit", () => !processIsAlive(session.pid));
     await this.clean();
     return outcome;
   }

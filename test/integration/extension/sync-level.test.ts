@@ -321,6 +321,8 @@ describe("synchronous_standby_names in quorum mode", () => {
       return (await server.value(`SELECT wait_event FROM pg_stat_activity WHERE pid = ${pid}`)) === "advisory";
     });
     await reconfigure(server, quorum);
+    // The running statement learns of the promise from the checkpointer, which reloads before its next checkpoint.
+    await server.value("CHECKPOINT");
     // Waits once the checkpointer has read the list, and is closed before that.
     await waitFor("commits to wait for the standby", async () => {
       const probe = new Attempt((await server.connect()).query(insert("probe")));
@@ -338,6 +340,8 @@ describe("synchronous_standby_names in quorum mode", () => {
 
   it("applies to a commit that was in progress when it was set", async () => {
     await reconfigure(server, { "pg_replica.required_standbys": "0", synchronous_standby_names: "" });
+    // Commits learn of each change from the checkpointer, which reloads before its next checkpoint.
+    await server.value("CHECKPOINT");
     const points = new FaultPoints(server, await server.connect());
     const early = await server.connect();
     const pid = await backendPid(early);
@@ -346,6 +350,7 @@ describe("synchronous_standby_names in quorum mode", () => {
     const attempt = new Attempt(early.query(insert("under way")));
     assert(await points.reached("after_check", pid, attempt.ended));
     await reconfigure(server, quorum);
+    await server.value("CHECKPOINT");
     await standby.freeze();
     points.release("after_check", pid);
     await attempt.ended;
