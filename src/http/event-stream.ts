@@ -50,6 +50,7 @@ export class EventStream {
         start: (controller) => {
           reader = controller;
           const view = this.#view();
+          this.#history ??= view.history;
           controller.enqueue(this.#encode("history", pageEvents(view.history)));
           controller.enqueue(this.#encode("state", pageState(view, this.#takesChanges())));
           this.#add(controller, isAllowed);
@@ -96,7 +97,7 @@ export class EventStream {
     this.#ticks += 1;
     if (this.#ticks % ticksPerAccessCheck === 0 && !this.#isChecking) void this.#dropRevoked();
     const view = this.#view();
-    if (this.#history !== null && this.#history !== view.history) this.#send("history", pageEvents(view.history));
+    if (this.#history !== view.history) this.#send("history", pageEvents(view.history));
     this.#history = view.history;
     this.#send("state", pageState(view, this.#takesChanges()));
   }

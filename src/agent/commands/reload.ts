@@ -31,12 +31,17 @@ export async function reloadNode(context: CommandContext, args: Args): Promise<u
   if (!isLoaded || !findings.every(isProblem)) {
     return `${node} was signaled to reload, but the result could not be verified; see its log`;
   }
-  const pending = (await optional(context, context.restartProbes?.pending()))?.settings ?? [];
+  const pending = (await optional(context, context.restartProbes?.pending()))?.settings;
   const warnings = findings.filter(({ check, blocks }) => check === "configuration" || blocks.includes("restart"));
   return [
-    `${node} reloaded its configuration${pending.length === 0 ? "" : `; restart required for ${pending.join(", ")}`}`,
+    `${node} reloaded its configuration${describePending(pending)}`,
     ...warnings.map((finding) => `warning: ${node} ${describeFinding(finding)}`),
   ].join("\n");
+}
+
+function describePending(settings: readonly string[] | undefined): string {
+  if (settings === undefined) return "; could not check whether a restart is required, see pg_replica list";
+  return settings.length === 0 ? "" : `; restart required for ${settings.join(", ")}`;
 }
 
 /** A warning that names a line is an entry that a reload rejects, although it would not prevent a start. */

@@ -1,0 +1,25 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { CommandContext } from "../../../../src/agent/commands/context.js";
+import { reloadNode } from "../../../../src/agent/commands/reload.js";
+import { steadyCluster } from "../../control/fixtures.js";
+import { hang } from "../failover/scripted-node.js";
+import { fakeContext } from "./fake-context.js";
+
+for (const [what, pending, ending] of [
+  ["no restart is required", async () => ({ settings: [] }), /configuration$/],
+  ["a restart is required", async () => ({ settings: ["port"] }), /; restart required for port$/],
+  ["the server does not say whether a restart is required", hang, /; could not check whether a restart is required/],
+] as const) {
+  test(`reload reports that ${what}`, async () => {
+    const { context, clock } = fakeContext(steadyCluster(), { selfId: 1 });
+    let loads = 0;
+    const reloading = {
+      ...context,
+      reloadServer: async () => ++loads > 0,
+      checkReadiness: async () => [],
+      restartProbes: { pending, loadTime: async () => String(loads) },
+    } as unknown as CommandContext;
+    assert.match(String(await clock.finish(reloadNode(reloading, { node: "a" }))), ending);
+  });
+}
