@@ -80,9 +80,11 @@ scenario("config check and explain report no problem on a healthy cluster", asyn
       [],
       checked.err,
     );
-    const explained = await pgReplica(cluster, node.name, "explain");
+    const explained = await waitFor(`${node.name} to name a successor`, async () => {
+      const ran = await pgReplica(cluster, node.name, "explain");
+      return /^If the primary fails now: (?!No node).* takes over/m.test(ran.out) ? ran : ran.out + ran.err;
+    });
     assert.match(explained.out, new RegExp(`^Now: ${primary} is the primary under token`), explained.err);
-    assert.match(explained.out, /^If the primary fails now: .* takes over/m);
   }
   const broken = await command(cluster, "config", "check", "-D", join(cluster.directory, "nothing"));
   assert.equal(broken.code, 2);
