@@ -47,17 +47,25 @@ export async function waitUntilTrue(cluster: DemoCluster, node: string, conditio
   await waitFor(`${condition} on ${node}`, holds, deadlineMs);
 }
 
-/** Waits until every node has exactly these users' slots, in the same state. */
+/**
+ * Waits until every node has exactly these users' slots, and has had them in the same state since the call. A connected
+ * consumer confirms each of the agent's commit probes, so the nodes may never be level at one moment.
+ */
 export async function waitForCopies(cluster: DemoCluster, slots: readonly string[]): Promise<void> {
   const sql = `SELECT slot_name, plugin, database, restart_lsn, confirmed_flush_lsn, catalog_xmin, to_jsonb(s) -> 'two_phase'
     FROM pg_replication_slots s WHERE slot_name !~ '^pg_' AND NOT temporary ORDER BY 1`;
+  const seen = names(cluster).map(() => new Set<string>());
   const areEqual = async () => {
-    const [first = [], ...others] = await Promise.all(names(cluster).map((name) => ask(cluster, name, sql)));
-    const isComplete = isDeepStrictEqual(
-      first.map((row) => row.slot_name),
-      slots,
+    const found = await Promise.all(names(cluster).map((name) => ask(cluster, name, sql)));
+    const isComplete = found.every((rows) =>
+      isDeepStrictEqual(
+        rows.map((row) => row.slot_name),
+        slots,
+      ),
     );
-    return (isComplete && others.every((rows) => isDeepStrictEqual(rows, first))) || JSON.stringify([first, ...others]);
+    const states = found.map((rows) => JSON.stringify(rows));
+    for (const [index, state] of states.entries()) seen[index]?.add(state);
+    return (isComplete && states.some((state) => seen.every((had) => had.has(state)))) || states.join(", ");
   };
   await waitFor(`the slots [${slots}] on every node`, areEqual, deadlineMs);
 }
