@@ -406,6 +406,8 @@ export abstract class Server {
     const { life } = this;
     if (linger) cluster.marks.orphansOutlivedTheWait++;
     const afterMs = linger ? cluster.delay(cluster.knobs.orphanMs) + 300 : cluster.delay(5);
+    // No server, and so no agent, can start on this machine until then.
+    cluster.world.effect(cluster.world.nowMs + afterMs);
     cluster.later(this.id, afterMs, "orphans end", () => {
       if (this.life !== life || !this.orphans) return;
       this.expireLease();
