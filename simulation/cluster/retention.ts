@@ -190,8 +190,13 @@ export class RetentionModel {
     this.#streams.committed(command, before);
     if (state.durability.inForce === null) this.#resumesAt.clear();
     if (before.standby === undefined && state.standby !== undefined) this.#demoted();
-    if (before.archive === undefined && state.archive)
-      this.#protectedFrom = segmentAt(fromLsn(state.promotions.at(-1)?.forkLsn ?? state.archive.fromLsn));
+    if (before.archive === undefined && state.archive) {
+      const { holder = 0, forkLsn } = state.promotions.at(-1) ?? {};
+      // A node can receive a released primary's WAL after its report, so its own timeline may begin after `forkLsn`.
+      const branch = this.#cluster.servers[holder]?.branch;
+      const ownFrom = branch?.writer === holder ? branch.forkAt : 0;
+      this.#protectedFrom = segmentAt(Math.max(ownFrom, fromLsn(forkLsn ?? state.archive.fromLsn)));
+    }
     if (command.type !== "recordSlots") return;
     // A state from before all members spoke protocol 3 stays in the record until its successor is replicated.
     const isKept = (slot: RecordedSlot) => isDeepStrictEqual(slot, slotNamed(before.slots?.slots ?? [], slot.name));
