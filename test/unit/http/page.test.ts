@@ -13,7 +13,9 @@ afterEach(() => {
   delete holder.PG_REPLICA_PAGE;
 });
 
-const app = () => createApp({ view: standbyView, onRequestError: assert.fail });
+/** One object, because the event stream detects a new history by its identity, as in the agent's immutable state. */
+const unchanging = standbyView();
+const app = () => createApp({ view: () => unchanging, onRequestError: assert.fail });
 const get = (path: string, accept = "*/*", method = "GET") =>
   app().request(path, { method, headers: { Accept: accept } });
 
