@@ -1,11 +1,10 @@
 // Mutation testing of the guards. A mutant meets only the tests in which its condition had the other value.
 import { randomInt } from "node:crypto";
-import { readdirSync, statSync } from "node:fs";
 import { availableParallelism } from "node:os";
-import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { Random } from "../../simulation/engine/random.js";
 import { integer, runProgram, UsageError } from "../../simulation/runner/arguments.js";
+import { testFiles } from "../runner/test-files.js";
 import { type Mutant, mutantsOf } from "./mutants.js";
 import { spread, Worker } from "./pool.js";
 import { guardFiles, guards } from "./scope.js";
@@ -27,11 +26,6 @@ interface Test {
   readonly index: number;
   readonly ms: number;
   readonly reached: ReadonlySet<number>;
-}
-
-function testFiles(path: string): string[] {
-  const inside = statSync(path).isDirectory() ? readdirSync(path, { recursive: true, encoding: "utf8" }) : [""];
-  return inside.map((name) => join(path, name)).filter((file) => file.endsWith(".test.ts"));
 }
 
 /** Runs each test on the unmodified code. Returns those that pass, fastest first. */

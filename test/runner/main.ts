@@ -1,8 +1,7 @@
 // Runs test files, each on the PostgreSQL versions that plan.ts assigns to it. Nothing is retried.
 import { execFileSync } from "node:child_process";
-import { existsSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { existsSync, readFileSync, rmSync } from "node:fs";
 import { availableParallelism } from "node:os";
-import { join, relative } from "node:path";
 import { parseArgs } from "node:util";
 import { integer, runProgram, UsageError } from "../../simulation/runner/arguments.js";
 import { major as installed, pgConfigPath, temporaryDirectory } from "../harness/installation.js";
@@ -10,6 +9,7 @@ import { describeJob, type Job, jobsOf, majors, tiers } from "./plan.js";
 import type { Result } from "./reporter.js";
 import { runFile } from "./run-file.js";
 import { unexpectedSkips } from "./skips.js";
+import { testFiles } from "./test-files.js";
 
 const usage = `usage: npm run tests -- [options] [FILE or FOLDER]...
   --tier NAME     only this tier: ${tiers.join(" or ")}
@@ -19,12 +19,6 @@ const usage = `usage: npm run tests -- [options] [FILE or FOLDER]...
   --list          print what would run`;
 
 type Outcome = Result & { readonly file: string; readonly job: Job };
-
-function testFiles(path: string): string[] {
-  if (!existsSync(path)) throw new UsageError(`"${path}" does not exist; name a file or folder in test/`);
-  const inside = statSync(path).isDirectory() ? readdirSync(path, { recursive: true, encoding: "utf8" }) : [""];
-  return inside.map((name) => relative(".", join(path, name))).filter((file) => file.endsWith(".test.ts"));
-}
 
 function pgConfigOf(major: number): string {
   if (major === installed) return pgConfigPath;
