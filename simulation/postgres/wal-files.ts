@@ -3,7 +3,7 @@
  * its start, so a restart or promotion in between finds it incomplete. The repairs are the product's own code.
  */
 
-import { historyForks, segmentName, timelineName } from "../../src/postgres/prepare/wal-chain.js";
+import { historyForks, segmentName, timelineName, timelineOf } from "../../src/postgres/prepare/wal-chain.js";
 import { forkSegments } from "../../src/postgres/wal/switch-segment.js";
 import { withoutUnreached } from "../../src/postgres/wal/timeline-history.js";
 import { type Branch, toLsn } from "./wal.js";
@@ -140,7 +140,7 @@ export class WalFiles {
   complete(): void {
     const histories = [...this.#histories.keys()].map((timeline) => `${timelineName(timeline)}.history`);
     const files = forkSegments([...histories, ...this.#lengths.keys()], BigInt(this.#size), (name) =>
-      this.historyOf(Number.parseInt(name.slice(0, 8), 16)),
+      this.historyOf(timelineOf(name)),
     );
     for (const { source, target, length } of files) {
       const there = Math.min(length, this.#lengths.get(source) ?? 0);

@@ -6,8 +6,7 @@
 import type { ConfOp } from "../raft/types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { isReplaced } from "./durability.js";
-import { currentHolder, majorityOf, memberById, nodeName, successorOf } from "./membership.js";
-import { isActive } from "./positions.js";
+import { currentHolder, memberById, nodeName, successorOf } from "./membership.js";
 import { hasCaughtUp } from "./set-change.js";
 import { keepsUpWithLeader } from "./standby/leader.js";
 import { isAway, leavesMajority } from "./surrendered-vote.js";
@@ -49,16 +48,16 @@ function removeStrangers(input: LeaderInput): LeaderAction | null {
   const id = [...voters, ...learners].find((one) => memberById(input.state, one) === undefined);
   if (id === undefined) return null;
   if (voters.includes(id)) {
-    const rest = voters.filter((one) => one !== id);
     // Without an active majority of the remaining voters, nothing could be committed after this change.
-    if (rest.filter((one) => isActive(input, one)).length < majorityOf(rest.length)) return null;
-    if (id === input.selfId) return leaveOffice(input, rest);
+    if (!leavesMajority(input, id)) return null;
+    if (id === input.selfId) return leaveOffice(input);
   }
   return change({ type: "remove", id }, `node ${id} is no longer a member: removing it from the Raft configuration`);
 }
 
 /** Transfers leadership from a removed leader, so that its successor can remove it from the configuration. */
-function leaveOffice(input: LeaderInput, rest: readonly number[]): LeaderAction | null {
+function leaveOffice(input: LeaderInput): LeaderAction | null {
+  const rest = input.raft.voters.filter((id) => id !== input.selfId);
   const to = successorOf(input.raft.progress, rest, currentHolder(input.state));
   if (to === null) return null;
   const text = `this node was removed: handing Raft leadership to ${nodeName(input.state, to)}`;

@@ -9,7 +9,14 @@
 import { closeSync, fsyncSync, openSync, readdirSync, readSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { readTextSync } from "../../storage/limited-read.js";
-import { historyForks, newestTimeline, segmentName, timelineName } from "../prepare/wal-chain.js";
+import {
+  historyForks,
+  isSegmentName,
+  newestTimeline,
+  segmentName,
+  timelineName,
+  timelineOf,
+} from "../prepare/wal-chain.js";
 import { readControlFile } from "../server/control-file.js";
 
 /** XLOG_BLCKSZ. */
@@ -53,9 +60,7 @@ export function forkSegments(
   readHistory: (name: string) => string,
 ): ForkSegment[] {
   const names = new Set(files);
-  const begun = files
-    .filter((name) => /^[0-9A-F]{24}$/.test(name))
-    .map((name) => Number.parseInt(name.slice(0, 8), 16));
+  const begun = files.filter(isSegmentName).map(timelineOf);
   const segments = [...new Set([...begun, newestTimeline(files)])].flatMap((timeline) => {
     const name = `${timelineName(timeline)}.history`;
     return names.has(name) ? segmentsOf(readHistory(name), timeline, size, (segment) => names.has(segment)) : [];
