@@ -2,6 +2,7 @@
 import type { Environment, Postmaster, StateStore } from "../../src/agent/environment.js";
 import { tokensEqual, ZERO_TOKEN } from "../../src/control/token.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
+import { Queue } from "../../src/storage/queue.js";
 import type { DiskWrite } from "../disk/disk.js";
 import { fromLsn, markerAt, toLsn } from "../postgres/wal.js";
 import { startWrite } from "../raft/node-loop.js";
@@ -118,6 +119,8 @@ export function modelStore(process: Process): StateStore {
         if (machine.leads && batch.entries.length > 0) host.cluster.proposed(machine);
       });
     });
+  const log = new Queue();
+  const inOrder = (batch: DiskWrite) => log.run(() => persist(batch));
   return {
     compactEvery: world.knobs.compactEvery || Number.POSITIVE_INFINITY,
     lock: async () => ({
@@ -132,8 +135,8 @@ export function modelStore(process: Process): StateStore {
     openLog: async () => ({
       initial: machine.disk.read(),
       failure: null,
-      persist,
-      compact: (snapshot) => persist({ entries: [], snapshot, mustSync: true, compaction: true }),
+      persist: inOrder,
+      compact: (snapshot) => inOrder({ entries: [], snapshot, mustSync: true, compaction: true }),
       close: async () => undefined,
     }),
     readNodeState: async () => host.nodeState,

@@ -327,7 +327,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
       if (ready.committedEntries.length > 0 || ready.snapshot !== undefined) {
         this.#markActive();
         this.#options.onApplied();
-        await this.#compact();
+        this.#compact();
       }
     }
   }
@@ -370,7 +370,8 @@ export class RaftDriver<State = ControlState, Input = Command> {
     waiter?.resolve(outcome);
   }
 
-  async #compact(): Promise<void> {
+  /** Does not wait for the write, during which heartbeats must go on. The storage keeps later writes behind it. */
+  #compact(): void {
     const { node, storage, machine, compactEvery } = this.#options;
     const { applied, firstIndex } = node.status();
     if (applied - this.#compactedAt < compactEvery) return;
@@ -379,7 +380,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
     const snapshot = node.compact(applied, machine.save(this.#state));
     this.#status = null;
     this.#compactedAt = applied;
-    await storage.compact(snapshot);
+    storage.compact(snapshot).catch((error: unknown) => this.#stopped || this.#fail(error));
   }
 
   #fail(error: unknown): void {
