@@ -26,6 +26,10 @@ const exitDelayMs = 20;
 /** The view of a lost node on which force-quorum was also run. The simulated cluster must win against it. */
 const competingCluster = { clusterId: "a", ...system, members: [{}], self: { writable: true } };
 
+function timedOut(): never {
+  throw new Error("timed out");
+}
+
 export class AgentProcess extends Process {
   readonly id = this.machine.id;
   readonly #votesOnly = this.host.phase === "preparing";
@@ -216,15 +220,21 @@ export class AgentProcess extends Process {
         }
         const events = peer?.events;
         if (!events || !this.isAlive || !world.linked(id, peer.id)) throw new Error("connection refused");
+        if (!world.firewall.admits("raft", id, peer.id)) await sleep(this.clock, timeoutMs).then(timedOut);
         const answer = new Promise<GuestResponse>((resolve) =>
           peer.later(oneWayMs, request.kind, async () => {
             const response = await events.onGuest(request, { name: "guest", address, certifies: () => true });
             if (peer.isAlive && world.linked(peer.id, id)) this.later(oneWayMs, "response", () => resolve(response));
           }),
         );
-        return (await withTimeout(this.clock, timeoutMs, answer)) ?? Promise.reject(new Error("timed out"));
+        return (await withTimeout(this.clock, timeoutMs, answer)) ?? timedOut();
       },
       addressesOf: async () => [],
+      whyNoConnection: (dsn, timeoutMs) => {
+        const other = host.cluster.servers[hostOf(dsn)];
+        if (other === undefined || !host.reaches(other)) return this.call(timeoutMs, "connect", () => "no answer");
+        return this.call(2 * oneWayMs, "connect", () => (other.alive ? null : "connection refused"));
+      },
       whyNoPrimary,
       whyNotCopyable: whyNoPrimary,
       isAuthenticated: () => true,
@@ -257,7 +267,7 @@ export class AgentProcess extends Process {
         if (message.kind === "propose") this.host.cluster.proposed(this.machine);
       },
       connected: () => peers.filter((peer) => this.#processes[peer]?.events && world.linked(id, peer)),
-      failure: () => null,
+      failure: (peer) => (world.firewall.admits("raft", id, peer) ? null : "no answer"),
       roundTripMs: () => this.knobs.roundTripMs,
       spoken: () => new Map(peers.map((peer) => [peer, spokenProtocol.newest])),
       credentialsChanged: () => undefined,

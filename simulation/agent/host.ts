@@ -108,7 +108,8 @@ export class AgentHost extends Server {
   }
 
   reaches(other: Server): boolean {
-    return this.cluster.dataLinked(this.id, other.id) && this.cluster.dataLinked(other.id, this.id);
+    const { cluster, id } = this;
+    return cluster.dataLinked(other.id, id) && cluster.dataLinked(id, other.id, false);
   }
 
   /** Models `pg_replica prepare`, or `pg_replica join` on a node without data. */

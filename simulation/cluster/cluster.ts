@@ -118,10 +118,13 @@ export class Cluster {
     this.world.schedule(afterMs, id, { name, run }, "machine");
   }
 
-  dataLinked(from: NodeId, to: NodeId): boolean {
+  /** Whether data gets from one server to the other, on a connection that the receiver has opened or, if not, the sender. */
+  dataLinked(from: NodeId, to: NodeId, isReceiverClient = true): boolean {
+    const [client, server] = isReceiverClient ? [to, from] : [from, to];
+    if (!this.world.firewall.admits("postgres", client, server)) return false;
     if (this.dataPartition.has(from) !== this.dataPartition.has(to)) return false;
     if (remoteIds.includes(from) || remoteIds.includes(to)) return !this.swaps.remote.isCutOff;
-    return !this.knobs.sharedNetwork || this.world.linked(from, to);
+    return !this.knobs.sharedNetwork || this.world.network.linked(from, to);
   }
 
   crashHost(id: NodeId): void {

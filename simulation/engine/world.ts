@@ -29,6 +29,7 @@ import { copyMessage } from "./copy.js";
 import { dump, eventLine, threw } from "./dump.js";
 import { EventKind } from "./event-kind.js";
 import { EventQueue } from "./event-queue.js";
+import { Firewall } from "./firewall.js";
 import { type FaultKind, Injector } from "./injector.js";
 import type { Knobs } from "./knobs.js";
 import type { AgentRunner, Layer, Scope } from "./layer.js";
@@ -101,6 +102,7 @@ export class World {
   readonly maxNodes: number;
   readonly queue = new EventQueue();
   readonly network: Network;
+  readonly firewall = new Firewall();
   readonly checker: RaftChecker;
   readonly diskRandom: Random;
   readonly clockRandom: Random;
@@ -380,6 +382,7 @@ export class World {
 
   #route(from: NodeId, to: NodeId, kind: number, life: number, payload: unknown): void {
     const { network } = this;
+    if (!this.firewall.delivers(from, to)) return;
     network.route(from, to, this.nowMs, this.nowMs < this.faultsPausedUntilMs);
     if (network.arrivalMs < 0) return;
     network.arrivalMs = this.layer.runner?.arrivalMs(from, to, network.arrivalMs) ?? network.arrivalMs;
@@ -401,7 +404,7 @@ export class World {
   }
 
   linked(from: NodeId, to: NodeId): boolean {
-    return this.network.linked(from, to);
+    return this.network.linked(from, to) && this.firewall.delivers(from, to);
   }
 
   // ---- operations

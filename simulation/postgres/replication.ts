@@ -30,7 +30,7 @@ export function connect(cluster: Cluster, standby: Server): boolean {
   if (standby.needsPrimary && upstream.phase !== "primary") return false;
   // Only a standby leader streams without a slot.
   if (upstream === cluster.servers[upstream.id] && !upstream.slots.has(standby.primarySlotName)) return false;
-  if (!cluster.dataLinked(upstream.id, standby.id) || !cluster.dataLinked(standby.id, upstream.id)) return false;
+  if (!cluster.dataLinked(upstream.id, standby.id) || !cluster.dataLinked(standby.id, upstream.id, false)) return false;
   // A removed member has no slot.
   if (memberById(cluster.truth, standby.streamsAs) === undefined) return false;
   // History files come over before the start is refused.
@@ -133,7 +133,7 @@ export function ship(cluster: Cluster, upstream: Server): void {
 function reply(cluster: Cluster, session: Session): void {
   const { upstream, standby } = session;
   if (!session.alive) return;
-  if (!cluster.dataLinked(standby.id, upstream.id)) {
+  if (!cluster.dataLinked(standby.id, upstream.id, false)) {
     endSession(cluster, session);
     return;
   }

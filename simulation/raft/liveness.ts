@@ -34,6 +34,7 @@ export class Liveness {
     world.healed = true;
     this.#deaf = this.#whoStaysDeaf();
     world.network.heal(this.#deaf);
+    world.firewall.clear();
     for (const node of world.nodes) if (node !== undefined && node.core === null) start(world, node);
     const fromMs = Math.max(world.nowMs, world.latestEffectMs);
     const { electionTimeoutMs, clockRateBound } = world.knobs;

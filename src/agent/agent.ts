@@ -341,9 +341,12 @@ export class Agent implements Owner {
         components.reconciler.rebuildServer(source);
       },
       checkReadiness: (loginsTo) =>
-        Promise.all([components.drift.check(), components.retention.refresh()]).then(() =>
-          components.readiness.check(loginsTo),
-        ),
+        Promise.all([
+          components.drift.check(),
+          components.retention.refresh(),
+          components.reachability.check(loginsTo),
+          components.storageWatch.check(),
+        ]).then(() => components.readiness.check(loginsTo)),
       askMember: (member, name, memberArgs) => askMember(components.network, member, name, memberArgs),
     };
     if (command === "admitPooler") return admitPooler(context, components.server, args);

@@ -49,6 +49,8 @@ import { answerGuest, type GuestContext } from "./peers/guests.js";
 import { Latency } from "./peers/latency.js";
 import { acceptPeer } from "./peers/peer-check.js";
 import { QuorumStatus } from "./peers/quorum-status.js";
+import { Reachability } from "./peers/reachability.js";
+import { ReturnCalls } from "./peers/return-calls.js";
 import { Router } from "./peers/router.js";
 import { askMember } from "./peers/rpc.js";
 import { Retention } from "./retention/retention.js";
@@ -69,6 +71,7 @@ import { RestartInPlace } from "./server/restart-in-place.js";
 import { RestartSchedule } from "./server/restart-schedule.js";
 import { SlotKeeper } from "./server/slots.js";
 import { SmartStop } from "./server/smart-stop.js";
+import { StorageWatch } from "./server/storage-watch.js";
 import { SuccessorKeeper } from "./server/successors.js";
 
 export type PersistedState = Pick<Components, "identity" | "nodeState" | "bootId" | "rejoinGivenUp">;
@@ -115,6 +118,9 @@ export class Components implements NodeContext {
   readonly proposer: Proposer;
   readonly readiness: ReadinessMonitor;
   readonly router: Router;
+  readonly returnCalls: ReturnCalls;
+  readonly reachability: Reachability;
+  readonly storageWatch: StorageWatch;
   readonly quorumStatus: QuorumStatus;
   readonly leader: LeaderLoop;
   readonly lease: LeaseKeeper;
@@ -152,7 +158,7 @@ export class Components implements NodeContext {
     const { now } = env.clock;
     const roundTripMs = (id: NodeId) => this.transport.roundTripMs(id);
     this.clock = env.clock;
-    this.network = env.network;
+    this.network = { ...env.network, request: (...args) => this.returnCalls.request(...args) };
     this.store = env.store;
     this.server = env.server;
     this.postmaster = env.postmaster;
@@ -187,6 +193,9 @@ export class Components implements NodeContext {
     this.latency = new Latency({ state: this.state, roundTripMs, log });
     this.proposer = new Proposer(env, this.selfName, this.driver, this.transport, () => this.latency.longestMs);
     this.router = new Router(this);
+    this.returnCalls = new ReturnCalls(this, env, (request, peer) => answerGuest(this.#guestContext(), request, peer));
+    this.reachability = new Reachability(this);
+    this.storageWatch = new StorageWatch(this);
     this.quorumStatus = new QuorumStatus(this);
     this.leader = new LeaderLoop(this);
     this.lease = new LeaseKeeper(this);
@@ -372,6 +381,8 @@ export class Components implements NodeContext {
     periodic.every(500, () => switchovers.look());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());
+    periodic.every(1000, () => this.reachability.tick());
+    periodic.every(1000, () => this.storageWatch.tick());
     periodic.every(1000, () => this.readiness.tick());
     // Runs several times while the first primary after force-quorum waits out the old lease.
     periodic.every(1000, () => splitBrain.look());
@@ -510,7 +521,11 @@ export class Components implements NodeContext {
   #sendGossip(): void {
     this.poolers.notify();
     const { promotionWait } = this.reconciler;
-    const gossip = Object.assign(buildGossip(this.#viewSources()), this.lastCommit.gossip());
+    const gossip = Object.assign(
+      buildGossip(this.#viewSources()),
+      this.lastCommit.gossip(),
+      this.reachability.gossip(),
+    );
     this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }));
   }
 

@@ -59,6 +59,8 @@ export interface Network {
   request(address: string, request: GuestRequest, timeoutMs: number, clusterId: string): Promise<GuestResponse>;
   /** Resolves a host name, falling back to its last addresses. Empty for an IP address; null if unknown. */
   addressesOf(host: string): Promise<readonly string[] | null>;
+  /** Returns null if the server's port at `dsn` accepts a connection, or cannot be tested without a login. */
+  whyNoConnection(dsn: string, timeoutMs: number): Promise<string | null>;
   /** Returns null if a primary answers at `dsn`. */
   readonly whyNoPrimary: (dsn: string) => Promise<string | null>;
   /** Returns why a base backup of that server would fail, or null. */

@@ -18,7 +18,16 @@ export interface Finding {
   readonly fix: string;
 }
 
-export type Operation = "restart" | "promotion" | "replication" | "rejoin" | "switchover" | "slots";
+/** "connection" means that the peer's port cannot be reached at all, so clients may not reach it either. */
+export type Operation =
+  | "restart"
+  | "promotion"
+  | "replication"
+  | "rejoin"
+  | "switchover"
+  | "slots"
+  | "connection"
+  | "voting";
 
 export interface Readiness {
   readonly findings: readonly Finding[];
@@ -60,6 +69,7 @@ export function bySeverity(a: Pick<Finding, "level">, b: Pick<Finding, "level">)
 
 /** Completes a sentence that begins with the node's name. */
 export function describeFinding({ blocks, problem }: Finding): string {
+  if (blocks.includes("voting")) return `cannot take part in a failover: ${problem}`;
   if (blocks.includes("promotion")) return `cannot be promoted: ${problem}`;
   if (blocks.includes("restart")) return `would fail to restart: ${problem}`;
   if (blocks.includes("replication")) return `would fail to replicate: ${problem}`;

@@ -639,6 +639,13 @@ export interface Gossip {
   readonly storageVerified?: boolean;
   /** Whether automatic failover is paused as of `applied`. Undefined from 0.1.0 agents. */
   readonly paused?: boolean;
+  /** The members whose gossip has not arrived for a lease. Absent before 0.4.0. */
+  readonly unheard?: readonly NodeId[];
+  /**
+   * From a standby that has had no WAL from the primary of `token` for `pg_replica.unresponsive_timeout`: the members
+   * whose servers it has connected to since.
+   */
+  readonly stalled?: { readonly token: Token; readonly reaches: readonly NodeId[] };
   /** The progress of a rewind or copy; absent if there is none or it is unknown. */
   readonly rejoinPercent?: number;
   /** The recipient's last position as known to the sender. It is sent to a member that has just connected. */
@@ -769,6 +776,8 @@ export interface MemberView {
   readonly maintenance?: Maintenance;
   /** Milliseconds since this node was last seen: 0 for the responding node, and null if never. */
   readonly lastSeenMs: Millis | null;
+  /** As in `Gossip`. */
+  readonly unheard?: readonly NodeId[];
   /** Why the responding node's last connection to this unreachable member's agent failed. */
   readonly connectionFailure?: string;
   readonly pendingRestart: boolean;

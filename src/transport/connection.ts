@@ -177,7 +177,7 @@ export function describeEnding(ending: Ending): string {
 }
 
 /** Turns "connect ECONNREFUSED 10.0.0.1:7400" into "connection refused at 10.0.0.1:7400". */
-function describeSocketError(error: Error & { errno?: number; address?: string; port?: number }): string {
+export function describeSocketError(error: Error & { errno?: number; address?: string; port?: number }): string {
   const [, text] = getSystemErrorMap().get(error.errno ?? 0) ?? [];
   if (text === undefined || error.address === undefined) return describeError(error);
   return `${text} at ${error.address}:${error.port}`;

@@ -1,4 +1,4 @@
-/** An inbound connection. After the handshake, the peer is either a member that only sends, or a guest. */
+/** An inbound connection. After the handshake, the peer is either a member or a guest. */
 
 import type { Socket } from "node:net";
 import { describeError } from "../control/errors.js";
@@ -11,7 +11,7 @@ import type { Seat } from "./lobby.js";
 import type { Problems } from "./problems.js";
 import { parseGuestRequest } from "./schemas.js";
 import type { Tuning } from "./tuning.js";
-import type { GuestResponse, PeerIdentity, TransportOptions } from "./types.js";
+import type { AppMessage, GuestResponse, PeerIdentity, TransportOptions } from "./types.js";
 import { parseMemberFrame, raftFrame, reconnectFrame } from "./wire.js";
 
 /** Guests send only small requests. */
@@ -106,9 +106,18 @@ export class IncomingLink {
     return isAccepted(this.#acceptor.secret, { secrets: [...secrets, ...this.#events.legacySecretsOf(id)], tls });
   }
 
-  /** Replies on this connection. Traffic normally uses the outgoing link, but there is none to an unknown peer. */
+  /** Sends on this connection, for a peer to which there is no outgoing link. */
   answer(message: Message): void {
     this.#connection.send(raftFrame(message));
+  }
+
+  /** Before protocol 3, a dialer accepts only Raft messages in return. */
+  get isTwoWay(): boolean {
+    return this.#acceptor.peerVersion >= 3;
+  }
+
+  sendApp(message: AppMessage): void {
+    this.#connection.send({ t: "app", message }, message.kind === "gossip");
   }
 
   #check(peer: PeerIdentity, to: number): void {

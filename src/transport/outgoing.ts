@@ -19,6 +19,8 @@ export interface OutgoingEvents {
   onUp(version: number): void;
   /** Called when an established link closes unexpectedly. */
   onDown(): void;
+  /** A message from a peer that has no link of its own. */
+  onApp(message: AppMessage): void;
 }
 
 /** These errors mean that the peer is down or not started yet, which is normal and not reported. */
@@ -262,6 +264,7 @@ export class OutgoingLink {
       return;
     }
     if (this.#timer !== null) clearTimeout(this.#timer);
+    if (this.#connection !== null) this.#connection.frameLimitBytes = maxFrameBytes;
     this.#established = true;
     this.#isReplaced = false;
     this.#peerVersion = dialer.peerVersion;
@@ -293,11 +296,16 @@ export class OutgoingLink {
       this.#options.events.onRaft(answer.message);
       return;
     }
+    if (answer.t === "app") {
+      this.#events.onApp(answer.message);
+      return;
+    }
     if (answer.t === "reconnect") {
       this.#replace(null);
       return;
     }
-    if (answer.t !== "pong") throw new FrameError("sent a message on a connection reserved for replies");
+    if (answer.t !== "pong")
+      throw new FrameError("sent a ping, or a message of another node, on a connection that it did not open");
     this.#roundTrip.answered(performance.now());
     this.#unanswered = 0;
   }

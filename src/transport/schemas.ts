@@ -132,19 +132,11 @@ const gossip: Schema<Gossip> = v.object({
   unresponsive: v.exactOptional(v.boolean()),
   storageVerified: v.exactOptional(v.boolean()),
   paused: v.exactOptional(v.boolean()),
+  unheard: v.exactOptional(v.array(nodeId)),
+  stalled: v.exactOptional(v.object({ token, reaches: v.array(nodeId) })),
   rejoinPercent: v.exactOptional(integer),
   youReached: v.exactOptional(v.object({ token, timeline: integer, lsn })),
 });
-
-const appMessage: Schema<AppMessage> = v.variant("kind", [
-  v.object({ kind: v.literal("gossip"), gossip }),
-  v.object({ kind: v.literal("renew"), token, stampNs }),
-  v.object({ kind: v.literal("renewed"), token, stampNs }),
-  v.object({ kind: v.literal("renewRefused"), token, why: text }),
-  v.object({ kind: v.literal("report"), token, report }),
-  v.object({ kind: v.literal("propose"), requestId: integer, command }),
-  v.object({ kind: v.literal("proposed"), requestId: integer, outcome }),
-]);
 
 const guestRequest: Schema<GuestRequest> = v.variant("kind", [
   v.object({ kind: v.literal("clusterInfo") }),
@@ -164,6 +156,18 @@ const guestResponse: Schema<GuestResponse> = v.variant("ok", [
     v.transform(({ result }) => ({ ok: true as const, result })),
   ),
   v.object({ ok: v.literal(false), code: text, message: text, hint: v.exactOptional(text) }),
+]);
+
+const appMessage: Schema<AppMessage> = v.variant("kind", [
+  v.object({ kind: v.literal("gossip"), gossip }),
+  v.object({ kind: v.literal("renew"), token, stampNs }),
+  v.object({ kind: v.literal("renewed"), token, stampNs }),
+  v.object({ kind: v.literal("renewRefused"), token, why: text }),
+  v.object({ kind: v.literal("report"), token, report }),
+  v.object({ kind: v.literal("propose"), requestId: integer, command }),
+  v.object({ kind: v.literal("proposed"), requestId: integer, outcome }),
+  v.object({ kind: v.literal("request"), requestId: integer, request: guestRequest }),
+  v.object({ kind: v.literal("response"), requestId: integer, response: guestResponse }),
 ]);
 
 export const parseAppMessage = (value: unknown): AppMessage => parse(appMessage, value);

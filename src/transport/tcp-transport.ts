@@ -1,6 +1,6 @@
 /**
- * The peer transport: one TCP port a node, one outgoing link to each member for what this node sends, and incoming links
- * that only receive (pings are answered, and guests get their one answer).
+ * The peer transport: one TCP port per node, and one outgoing link to each member for what this node sends. While that
+ * link is down, the member's own link carries both directions, so it is enough that either node can dial the other.
  */
 import { isIP, type Server, type Socket } from "node:net";
 import { splitAddress } from "../control/view.js";
@@ -73,6 +73,8 @@ class TcpTransport implements Transport {
       // Recent traffic from a peer makes most pings unnecessary.
       const isHeard = this.#incoming.get(id)?.isHeard === true && !link.isAwaitingAnswer;
       if (!isHeard || this.#beats % pingHeardEvery === 0) link.ping();
+      // A peer that has lost only one of its links is still there.
+      if (isHeard || link.established) this.#present.add(id);
     }
     for (const link of this.#incoming.values()) link.watchSilence();
   }
@@ -137,11 +139,20 @@ class TcpTransport implements Transport {
   }
 
   sendApp(to: NodeId, message: AppMessage): void {
-    this.#outgoing.get(to)?.sendApp(message);
+    const link = this.#outgoing.get(to);
+    if (link?.established === true) link.sendApp(message);
+    else this.#returnLink(to)?.sendApp(message);
+  }
+
+  /** The member's own link, if its release accepts application messages on it. */
+  #returnLink(id: NodeId): IncomingLink | undefined {
+    const link = this.#outgoing.has(id) ? this.#incoming.get(id) : undefined;
+    return link?.isTwoWay === true ? link : undefined;
   }
 
   connected(): readonly NodeId[] {
-    return [...this.#outgoing].flatMap(([id, link]) => (link.established ? [id] : [])).sort((a, b) => a - b);
+    const isConnected = (id: NodeId, link: OutgoingLink) => link.established || this.#returnLink(id) !== undefined;
+    return [...this.#outgoing].flatMap(([id, link]) => (isConnected(id, link) ? [id] : [])).sort((a, b) => a - b);
   }
 
   failure(id: NodeId): string | null {
@@ -176,6 +187,10 @@ class TcpTransport implements Transport {
         this.#options.events.onConnect?.(id);
       },
       onDown: () => this.#onDown(id),
+      onApp: (message) => {
+        // Newer gossip may have overtaken it on the peer's own link.
+        if (message.kind !== "gossip" || !this.#incoming.get(id)?.isHeard) this.#options.events.onApp(id, message);
+      },
     });
     this.#outgoing.set(id, link);
     link.start();
@@ -214,6 +229,7 @@ class TcpTransport implements Transport {
     // Lets a node that starts during a DNS outage learn the addresses of its peers.
     if (isIP(link.remote) !== 0) suggest(splitAddress(outgoing.address).host, link.remote.replace(/^::ffff:/, ""));
     outgoing.hurry();
+    if (!outgoing.established && link.isTwoWay) this.#options.events.onConnect?.(peer.id);
   }
 
   #onIncomingEnd(link: IncomingLink): void {

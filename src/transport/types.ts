@@ -13,7 +13,10 @@ export type AppMessage =
   | { readonly kind: "report"; readonly token: Token; readonly report: Report }
   /** A command forwarded to the leader, which proposes it. */
   | { readonly kind: "propose"; readonly requestId: number; readonly command: Command }
-  | { readonly kind: "proposed"; readonly requestId: number; readonly outcome: Outcome };
+  | { readonly kind: "proposed"; readonly requestId: number; readonly outcome: Outcome }
+  /** A command for a member that cannot be dialed. Protocol 3. */
+  | { readonly kind: "request"; readonly requestId: number; readonly request: GuestRequest }
+  | { readonly kind: "response"; readonly requestId: number; readonly response: GuestResponse };
 
 /** Requests from joining nodes and the CLI. Each connection carries one request and its response. */
 export type GuestRequest =
@@ -98,8 +101,9 @@ export interface Transport {
   /** Drops silently when there is no connection (Raft expects loss). */
   sendRaft(message: Message): void;
   sendApp(to: NodeId, message: AppMessage): void;
+  /** The members to which application messages can be sent. */
   connected(): readonly NodeId[];
-  /** Returns why the member is not connected, or null if it is connected or the cause is unknown. */
+  /** Returns why this node's own link to the member is down, or null if it is up or the cause is unknown. */
   failure(id: NodeId): string | null;
   /** The round-trip time to a member, measured by the handshake and by keepalive pings. Null while not connected. */
   roundTripMs(id: NodeId): number | null;

@@ -194,7 +194,7 @@ export function buildView(sources: ViewSources): NodeView {
     applied: raft.applied,
     members: memberViews(state, raft, gossip, sources.nowMs)
       .map(withServerAddress)
-      .map((member) => withFailure(member, sources)),
+      .map((member) => withLinks(member, sources)),
     history: state.history,
     forks: state.promotions.flatMap(({ token, timeline, forkLsn }) =>
       timeline === null || forkLsn === null ? [] : [{ token, timeline, forkLsn }],
@@ -235,9 +235,10 @@ function scheduledView(state: ControlState): NodeView["scheduled"] {
   };
 }
 
-function withFailure(member: MemberView, { connectionFailure }: ViewSources): MemberView {
+function withLinks(member: MemberView, { connectionFailure, gossip }: ViewSources): MemberView {
   const failure = member.state === "unreachable" ? connectionFailure(member.id) : null;
-  return failure === null ? member : { ...member, connectionFailure: failure };
+  const unheard = gossip.get(member.id)?.gossip.unheard ?? [];
+  return { ...member, ...(failure !== null && { connectionFailure: failure }), ...(unheard.length > 0 && { unheard }) };
 }
 
 /** Shows the PostgreSQL host and port, which users connect to. A witness keeps its agent's address. */

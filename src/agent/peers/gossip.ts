@@ -36,10 +36,16 @@ export class GossipTable {
   note(id: NodeId, gossip: Gossip): void {
     this.#newestTimeline = Math.max(this.#newestTimeline, gossip.timeline ?? 1);
     if (gossip.youReached !== undefined) this.#ownReached = furthest(this.#ownReached, gossip.youReached);
-    const heard = hear(gossip, id, this.#heard, this.#now());
+    const heard = hear(this.#withCollations(id, gossip), id, this.#heard, this.#now());
     // Only the peers remember the position that this node reported before its agent restarted.
     const reached = id === this.#selfId ? furthest(heard.reached, this.#ownReached) : heard.reached;
     this.#heard.set(id, { ...heard, reached });
+  }
+
+  /** A node whose server is down reports no collations, but an election compares its candidates with the last primary's. */
+  #withCollations(id: NodeId, gossip: Gossip): Gossip {
+    const collations = gossip.role === "stopped" ? this.#heard.get(id)?.gossip.collations : undefined;
+    return collations === undefined ? gossip : { ...gossip, collations };
   }
 
   /** Forgets nodes that are no longer members. */

@@ -1,4 +1,4 @@
-/** Routes non-Raft peer messages: gossip, lease renewals, position reports and forwarded proposals. */
+/** Routes non-Raft peer messages: gossip, lease renewals, position reports, and forwarded proposals and commands. */
 
 import { describeError } from "../../control/errors.js";
 import type { Gossip, Report, Token } from "../../control/types.js";
@@ -12,6 +12,7 @@ import type { LeaderLoop } from "../failover/leader-loop.js";
 import type { LeaseKeeper } from "../failover/lease.js";
 import type { ConnectionHold } from "../server/connection-hold.js";
 import type { GossipTable } from "./gossip.js";
+import type { ReturnCalls } from "./return-calls.js";
 
 export interface RouterOptions extends NodeContext {
   readonly transport: Pick<Transport, "connected" | "sendApp">;
@@ -22,6 +23,7 @@ export interface RouterOptions extends NodeContext {
   readonly lease: LeaseKeeper;
   readonly proposer: Proposer;
   readonly exitNotice: ExitNotice;
+  readonly returnCalls: Pick<ReturnCalls, "serve" | "answered">;
 }
 
 export class Router implements Outbox {
@@ -61,6 +63,12 @@ export class Router implements Outbox {
         return;
       case "proposed":
         proposer.answered(message.requestId, message.outcome);
+        return;
+      case "request":
+        void this.#options.returnCalls.serve(from, message.requestId, message.request);
+        return;
+      case "response":
+        this.#options.returnCalls.answered(from, message.requestId, message.response);
         return;
     }
   }

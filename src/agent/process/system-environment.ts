@@ -29,6 +29,7 @@ import { Problems } from "../runtime/logger.js";
 import { loadCredentials } from "./credentials.js";
 import { collectEveryMs, garbageCollector } from "./gc.js";
 import { noServer } from "./no-server.js";
+import { whyNoConnection } from "./port-probe.js";
 import { Provisioning } from "./provisioning/provisioning.js";
 import { createProbes, createWitnessProbes } from "./readiness-probes.js";
 import { createRestartProbes } from "./restart-probes.js";
@@ -159,6 +160,7 @@ function sockets(agent: AgentHandle): { network: Network; endpoints: Endpoints; 
       );
     },
     addressesOf: async (host) => (isIP(host) === 0 ? addressesOf(host) : []),
+    whyNoConnection,
     whyNoPrimary,
     whyNotCopyable: (dsn) => whyNotCopyable(dsn, { isStopped: false, files: true }),
     isAuthenticated: () => files.credentials.secrets.length > 0 || files.credentials.tls !== null,

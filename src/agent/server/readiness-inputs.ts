@@ -4,22 +4,16 @@ import { checkCrashWait } from "../../control/crash-wait.js";
 import { type Finding, warning } from "../../control/findings.js";
 import { maxRoundTripMs } from "../../control/lease.js";
 import { isElectable, isReleased, memberById } from "../../control/membership.js";
-import type { AgentConfig, ControlState, ServerState } from "../../control/types.js";
+import type { AgentConfig, ControlState } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { Reconciler } from "../failover/reconciler.js";
 import type { GossipTable } from "../peers/gossip.js";
+import type { Reachability } from "../peers/reachability.js";
 import type { ReadinessOptions } from "./readiness.js";
 
 type RoundTrip = (id: NodeId) => number | null;
 type Reporter = { readonly findings: readonly Finding[] };
-
-const acceptsLogins: ReadonlySet<ServerState | undefined> = new Set([
-  "running",
-  "streaming",
-  "catching up",
-  "in recovery",
-]);
 
 const loginFallback = warning(
   "workers",
@@ -40,6 +34,8 @@ export function readinessInputs(
     successors,
     retention,
     poolers,
+    reachability,
+    storageWatch,
   }: {
     selfId: NodeId;
     config: () => AgentConfig;
@@ -51,6 +47,8 @@ export function readinessInputs(
     successors: Reporter;
     retention: Reporter;
     poolers: Reporter;
+    reachability: Pick<Reachability, "findings" | "servers" | "isClosed">;
+    storageWatch: Reporter;
   },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
@@ -61,18 +59,22 @@ export function readinessInputs(
       ...successors.findings,
       ...retention.findings,
       ...poolers.findings,
+      ...reachability.findings,
+      ...storageWatch.findings,
       ...reconciler.tracker.findings,
       ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs),
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
       ...(reconciler.observation?.usesLogin ? [loginFallback] : []),
     ],
+    // A login to a closed port would only repeat that finding, after a long wait.
     peers: () =>
-      driver.state.members.flatMap((member) => {
-        const gossip = peerStatus.gossip.get(member.id)?.gossip;
-        const isUp = member.kind === "data" && peerStatus.isAlive(member.id) && acceptsLogins.has(gossip?.state);
-        return isUp && member.id !== selfId ? [{ member, hbaRevision: gossip?.readiness?.hbaRevision ?? 0 }] : [];
-      }),
+      reachability.servers
+        .filter(({ id }) => !reachability.isClosed(id))
+        .map((member) => ({
+          member,
+          hbaRevision: peerStatus.gossip.get(member.id)?.gossip.readiness?.hbaRevision ?? 0,
+        })),
     transition: () => {
       const { state } = driver;
       return state.phase.kind !== "steady" || state.handover !== null || isReleased(state);

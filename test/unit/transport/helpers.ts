@@ -88,7 +88,7 @@ export async function connectPair(a: TestNode, b: TestNode, aId = 1, bId = 2): P
   b.transport.setPeers([{ id: aId, address: `127.0.0.1:${a.port}` }]);
   await waitForTransport(
     "both links",
-    () => a.transport.connected().includes(bId) && b.transport.connected().includes(aId),
+    () => a.transport.roundTripMs(bId) !== null && b.transport.roundTripMs(aId) !== null,
   );
 }
 

@@ -1,0 +1,26 @@
+/** Rules that stay in place until they are cleared, whatever the random faults of the network do. */
+import type { NodeId } from "../../src/raft/types.js";
+
+/** "raft" and "postgres" keep one node from dialing that port of another. "messages" drops what one agent sends to another. */
+export type Rule = "raft" | "postgres" | "messages";
+
+export class Firewall {
+  readonly #rules = new Set<string>();
+
+  block(rule: Rule, from: NodeId, to: NodeId): void {
+    this.#rules.add(`${rule} ${from} ${to}`);
+  }
+
+  admits(rule: Rule, from: NodeId, to: NodeId): boolean {
+    return this.#rules.size === 0 || !this.#rules.has(`${rule} ${from} ${to}`);
+  }
+
+  /** Two agents share a connection if either can dial the other. */
+  delivers(from: NodeId, to: NodeId): boolean {
+    return this.admits("messages", from, to) && (this.admits("raft", from, to) || this.admits("raft", to, from));
+  }
+
+  clear(): void {
+    this.#rules.clear();
+  }
+}

@@ -1,0 +1,184 @@
+/**
+ * Watches the paths from this node to the other members' agents and servers. A failover uses paths that are idle in
+ * normal operation, such as those between standbys.
+ */
+import { describeError } from "../../control/errors.js";
+import { type Finding, warning } from "../../control/findings.js";
+import { defaultUnresponsiveTimeoutMs } from "../../control/health.js";
+import { currentHolder } from "../../control/membership.js";
+import { formatToken } from "../../control/token.js";
+import type { Gossip, Member, ServerState } from "../../control/types.js";
+import type { Millis, NodeId } from "../../raft/types.js";
+import type { Transport } from "../../transport/types.js";
+import type { NodeContext } from "../context.js";
+import type { Network } from "../environment.js";
+import type { GossipTable } from "./gossip.js";
+
+export interface ReachabilityOptions extends Pick<NodeContext, "clock" | "state" | "selfId" | "config" | "gossip"> {
+  readonly network: Pick<Network, "whyNoConnection">;
+  readonly transport: Pick<Transport, "failure">;
+  readonly peerStatus: Pick<GossipTable, "isAlive" | "mayLive">;
+  readonly latency: { readonly longestMs: Millis };
+}
+
+/** The last test of one server's port. */
+interface Port {
+  readonly dsn: string;
+  dueMs: Millis;
+  running: Promise<void> | null;
+  /** When the last finished test began. */
+  testedAtMs: Millis;
+  cause: string | null;
+}
+
+/** Each test costs the server a process, and a line if it logs connections. */
+const testEveryMs = 30_000;
+const retryMs = 5000;
+/** TCP repeats a lost SYN after 1 s and 3 s. */
+const connectTimeoutMs = 3500;
+/** A restart of an agent breaks its links for a shorter time. */
+const linkPatienceMs = 5000;
+
+const acceptsLogins: ReadonlySet<ServerState | undefined> = new Set([
+  "running",
+  "streaming",
+  "catching up",
+  "in recovery",
+]);
+
+export class Reachability {
+  readonly #options: ReachabilityOptions;
+  #ports = new Map<NodeId, Port>();
+  /** Since when each member's agent has been running but could not be dialed. */
+  #undialed = new Map<NodeId, Millis>();
+  /** Identifies the primary and the position at which this standby stopped receiving. */
+  #stall: { readonly key: string; readonly sinceMs: Millis } | null = null;
+
+  constructor(options: ReachabilityOptions) {
+    this.#options = options;
+  }
+
+  /** The other data nodes whose servers are running. Empty on a witness, which connects to no server. */
+  get servers(): readonly Member[] {
+    const { state, selfId, gossip, peerStatus, config } = this.#options;
+    const isUp = ({ id, kind }: Member) =>
+      kind === "data" && id !== selfId && peerStatus.isAlive(id) && acceptsLogins.has(gossip.get(id)?.gossip.state);
+    return config().kind === "witness" ? [] : state().members.filter(isUp);
+  }
+
+  isClosed(id: NodeId): boolean {
+    return (this.#ports.get(id)?.cause ?? null) !== null;
+  }
+
+  /** Call about once a second. */
+  tick(): void {
+    const nowMs = this.#options.clock.now();
+    this.#trackServers();
+    this.#trackAgents(nowMs);
+    this.#trackStall(nowMs);
+    const stalledAtMs = this.#stalledAtMs();
+    for (const port of this.#ports.values()) {
+      const isDue = nowMs >= port.dueMs || (stalledAtMs !== null && nowMs - port.testedAtMs >= retryMs);
+      if (isDue) void this.#test(port);
+    }
+  }
+
+  /** Tests the ports now: those of `only`, or all. */
+  async check(only?: readonly NodeId[]): Promise<void> {
+    this.#trackServers();
+    const ports = [...this.#ports].filter(([id]) => only === undefined || only.includes(id));
+    await Promise.all(ports.map(([, port]) => this.#test(port)));
+  }
+
+  gossip(): Pick<Gossip, "unheard" | "stalled"> {
+    const { state, peerStatus } = this.#options;
+    const { members, current: token } = state();
+    const unheard = members.flatMap(({ id }) => (peerStatus.mayLive(id) ? [] : id));
+    const stalledAtMs = this.#stalledAtMs();
+    if (token === null || stalledAtMs === null) return { unheard };
+    const ports = [...this.#ports];
+    if (ports.some(([, { testedAtMs }]) => testedAtMs < stalledAtMs - retryMs)) return { unheard };
+    return { unheard, stalled: { token, reaches: ports.flatMap(([id, { cause }]) => (cause === null ? id : [])) } };
+  }
+
+  get findings(): Finding[] {
+    const { state, clock, transport } = this.#options;
+    const closed = this.servers.flatMap(({ id, name }): Finding[] => {
+      if (!this.isClosed(id)) return [];
+      const problem = `cannot connect to the server of ${name}: ${this.#ports.get(id)?.cause}`;
+      const fix = `Check that listen_addresses on ${name} and the firewall admit this node.`;
+      const blocks = ["replication", "connection"];
+      return [{ check: "login", level: "error", subject: name, blocks, peer: id, problem, fix }];
+    });
+    const undialed = state().members.flatMap(({ id, name }): Finding[] => {
+      if (clock.now() - (this.#undialed.get(id) ?? Number.POSITIVE_INFINITY) < linkPatienceMs) return [];
+      const problem = `cannot connect to the agent of ${name}, which is running: ${transport.failure(id) ?? "no answer"}`;
+      const fix = `Check that pg_replica.listen_addresses on ${name} and the firewall admit this node to pg_replica.raft_port.`;
+      return [warning("link", name, problem, fix)];
+    });
+    return [...closed, ...undialed];
+  }
+
+  /** Forgets the result for a server that has stopped or moved. */
+  #trackServers(): void {
+    const dueMs = this.#options.clock.now() + retryMs;
+    this.#ports = new Map(
+      this.servers.map(({ id, dsn }) => {
+        const known = this.#ports.get(id);
+        const untested = { dsn, dueMs, running: null, testedAtMs: Number.NEGATIVE_INFINITY, cause: null };
+        return [id, known?.dsn === dsn ? known : untested];
+      }),
+    );
+  }
+
+  #trackAgents(nowMs: Millis): void {
+    const { state, selfId, gossip, peerStatus, transport } = this.#options;
+    const others = state().members.flatMap(({ id }) => (id === selfId ? [] : id));
+    const hears = (one: NodeId, id: NodeId) =>
+      peerStatus.isAlive(one) && (one === id || gossip.get(one)?.gossip.unheard?.includes(id) === false);
+    const undialed = others.filter((id) => transport.failure(id) !== null && others.some((one) => hears(one, id)));
+    // A firewall that blocks one port often blocks the other.
+    for (const [id, port] of this.#ports) if (undialed.includes(id) !== this.#undialed.has(id)) port.dueMs = 0;
+    // The others go on hearing a lost member for a lease.
+    const sinceMs = (id: NodeId) => this.#undialed.get(id) ?? nowMs + state().leaseMs;
+    this.#undialed = new Map(undialed.map((id) => [id, sinceMs(id)]));
+  }
+
+  #trackStall(nowMs: Millis): void {
+    const { state, selfId, gossip } = this.#options;
+    const own = gossip.get(selfId);
+    const follows = own?.gossip.role === "standby" && ![null, selfId].includes(currentHolder(state()));
+    const key = this.#stallKey();
+    if (!follows || key === null || (own.gossip.state === "streaming" && own.getsNothingSinceMs === undefined))
+      this.#stall = null;
+    else if (this.#stall?.key !== key) this.#stall = { key, sinceMs: nowMs };
+  }
+
+  #stallKey(): string | null {
+    const { state, selfId, gossip } = this.#options;
+    const { phase, current } = state();
+    if (phase.kind !== "steady" || current === null) return null;
+    return `${formatToken(current)} ${gossip.get(selfId)?.gossip.receiveLsn}`;
+  }
+
+  /** When this standby had been without WAL for the timeout, or null if it has not. */
+  #stalledAtMs(): Millis | null {
+    const { clock, config } = this.#options;
+    if (this.#stall === null || this.#stall.key !== this.#stallKey()) return null;
+    const atMs = this.#stall.sinceMs + (config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs);
+    return clock.now() >= atMs ? atMs : null;
+  }
+
+  #test(port: Port): Promise<void> {
+    const { clock, network, latency } = this.#options;
+    const startedAtMs = clock.now();
+    port.running ??= network
+      .whyNoConnection(port.dsn, Math.max(connectTimeoutMs, 4 * latency.longestMs))
+      .catch(describeError)
+      .then((cause) => {
+        const dueMs = clock.now() + (cause === null ? testEveryMs : retryMs);
+        Object.assign(port, { cause, dueMs, testedAtMs: startedAtMs, running: null });
+      });
+    return port.running;
+  }
+}

@@ -1,0 +1,85 @@
+/**
+ * Tests this node's volumes with an occasional write. An agent whose storage has stalled still answers heartbeats, so
+ * nothing else shows that it could not record a vote or a pledge.
+ */
+import { describeError } from "../../control/errors.js";
+import type { Finding, Operation } from "../../control/findings.js";
+import type { Millis } from "../../raft/types.js";
+import type { NodeContext } from "../context.js";
+import type { Postmaster, StateStore } from "../environment.js";
+import { withTimeout } from "../runtime/clock.js";
+
+export interface StorageWatchOptions extends Pick<NodeContext, "clock"> {
+  readonly loop: { readonly activeMs: Millis };
+  readonly store: Pick<StateStore, "probeWrite">;
+  readonly postmaster: Pick<Postmaster, "probeWalWrite">;
+  readonly isServerUp: () => boolean;
+}
+
+interface Volume {
+  readonly name: string;
+  readonly blocks: readonly Operation[];
+  readonly write: () => Promise<void>;
+  pending: { readonly sinceMs: Millis; readonly done: Promise<void> } | null;
+  error: string | null;
+}
+
+const testEveryMs = 30_000;
+const retryMs = 5000;
+/** Short enough for `doctor` to wait. */
+const stallMs = 3000;
+
+export class StorageWatch {
+  readonly #options: StorageWatchOptions;
+  readonly #volumes: readonly Volume[];
+  #testedAtMs: Millis;
+
+  constructor(options: StorageWatchOptions) {
+    this.#options = options;
+    this.#testedAtMs = options.loop.activeMs;
+    const idle = { pending: null, error: null };
+    const writeWal = async () => (options.isServerUp() ? options.postmaster.probeWalWrite() : undefined);
+    this.#volumes = [
+      {
+        name: "the state directory",
+        blocks: ["voting", "promotion"],
+        write: () => options.store.probeWrite(),
+        ...idle,
+      },
+      { name: "pg_wal", blocks: ["promotion", "replication"], write: writeWal, ...idle },
+    ];
+  }
+
+  /** Call about once a second. */
+  tick(): void {
+    const everyMs = this.#volumes.some(({ error }) => error !== null) ? retryMs : testEveryMs;
+    if (this.#options.loop.activeMs - this.#testedAtMs >= everyMs) void this.#test();
+  }
+
+  /** Resolves when `findings` is up to date. */
+  async check(): Promise<void> {
+    await withTimeout(this.#options.clock, stallMs + 500, this.#test());
+  }
+
+  get findings(): Finding[] {
+    const { activeMs } = this.#options.loop;
+    return this.#volumes.flatMap(({ name, blocks, pending, error }): Finding[] => {
+      const isStalled = pending !== null && activeMs - pending.sinceMs >= stallMs;
+      if (!isStalled && error === null) return [];
+      const problem = `a test write to ${name} ${isStalled ? `has taken more than ${stallMs / 1000} s` : `failed: ${error}`}`;
+      const fix = "Check this node's storage and its kernel log.";
+      return [{ check: "storage", level: "error", subject: name, blocks, problem, fix }];
+    });
+  }
+
+  #test(): Promise<unknown> {
+    const sinceMs = this.#options.loop.activeMs;
+    this.#testedAtMs = sinceMs;
+    const write = async (volume: Volume) => {
+      volume.error = await volume.write().then(() => null, describeError);
+      volume.pending = null;
+    };
+    for (const volume of this.#volumes) volume.pending ??= { sinceMs, done: write(volume) };
+    return Promise.all(this.#volumes.map(({ pending }) => pending?.done));
+  }
+}
