@@ -1,5 +1,6 @@
 /** `pg_replica doctor`: has every node run its readiness checks now, and prints the cause and fix of each problem. */
 
+import { examine, withFindings } from "../../agent/commands/examination.js";
 import { type Diagnosis, diagnose } from "../../control/diagnosis.js";
 import { type Finding, skipped } from "../../control/findings.js";
 import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
@@ -24,9 +25,11 @@ const columns = ["node", "check", "level", "subject", "blocks", "problem", "fix"
 export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
   const agent = await findAgent(flags);
-  const cached = await readView(agent);
-  const members = await Promise.all(cached.members.map((member) => recheck(agent, member)));
-  const view = { ...cached, members };
+  const view = await examine(
+    () => readView(agent),
+    (node) => freshFindings(agent, node),
+  );
+  const { members } = view;
   const outlook = failoverOutlook(view);
   const findings = diagnose(view);
   const summary = describeOutlook(outlook);
@@ -65,11 +68,8 @@ export async function freshFindings(agent: AgentClient, node?: string): Promise<
   }
 }
 
-/** Replaces a member's findings with fresh ones. A node that cannot be checked now keeps its last results. */
 export async function recheck(agent: AgentClient, member: MemberView): Promise<MemberView> {
-  const fresh = await freshFindings(agent, member.name);
-  const notRun = fresh.some(({ check }) => check === "node");
-  return { ...member, problem: null, findings: notRun ? [...(member.findings ?? []), ...fresh] : fresh };
+  return withFindings(member, await freshFindings(agent, member.name));
 }
 
 function prettyFinding({ node, check, level, blocks, problem, fix }: Diagnosis, { colors }: Terminal): string {

@@ -30,7 +30,9 @@ test("failover needs a majority without the primary and a standby that can be pr
 
 test("in quorum mode a candidate needs standbys that can replicate from it", () => {
   const quorum = (...members: number[]) => ({ synchronous: "quorum", syncSet: { members, acks: 1 } }) as const;
-  assert.equal(candidates({}, { findings: [{ ...typo, blocks: ["replication"], peer: 2 }] }, quorum(1, 2, 3)), "c");
+  assert.equal(candidates({}, { findings: [{ ...typo, blocks: ["replication"], peer: 1 }] }, quorum(1, 2, 3)), "b,c");
+  // If b had the last commit, c could neither confirm its commits nor take over.
+  assert.equal(candidates({}, { findings: [{ ...typo, blocks: ["replication"], peer: 2 }] }, quorum(1, 2, 3)), "none");
   assert.equal(candidates({}, { role: "stopped", state: "rejoining" }, quorum(1, 2, 3)), "none");
   assert.equal(candidates({}, witness, quorum(1, 2)), "b");
 });
