@@ -7,6 +7,7 @@ import type { Millis, NodeId } from "../raft/types.js";
 import { judgeCrash, lastCommitOf } from "./crash-wait.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability.js";
+import { handicapOf } from "./handicap.js";
 import { writtenUnder } from "./heard.js";
 import { estimateLoss, nothingLost } from "./loss.js";
 import { compareLsn, lsnDifference } from "./lsn.js";
@@ -66,7 +67,8 @@ function decide(input: LeaderInput, recruit: Recruit): Choice {
   const missing = tooFew(input, found);
   if (missing !== null) return acceptsLoss(input, recruit) ? electWithLoss(input, recruit, missing) : notYet(missing);
   const contenders = [...electorate, ...reserves(input)];
-  const late = isBeyondCompare(input, contenders, found) ? null : stragglers(input, contenders);
+  const fit = found.filter(({ member }) => handicapOf(input, member) === 0);
+  const late = isBeyondCompare(input, contenders, fit) ? null : stragglers(input, contenders);
   const why = holderAfterRestart(input, recruit, found) ?? late ?? plannedTarget(input, recruit);
   if (why !== null) return notYet(why);
   const complete = withOrigin(input.state, recruit, found);
@@ -107,14 +109,32 @@ function electWithLoss(input: LeaderInput, recruit: Recruit, missing: string): C
 function electOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): Choice {
   const all = withOrigin(input.state, recruit, [...found, ...positionsOf(input, reserves(input))]);
   const proven = all.map(({ member, report }) => ({ member, report: provenReport(input, found, report) }));
-  const choice = chooseOfSet(input, recruit, proven);
+  const isProvenBest = ({ report }: Candidate) => {
+    const isAhead = ({ member }: Candidate) =>
+      proven.some((other) => other.member === member && comparePositions(other.report, report) > 0);
+    return (
+      tooFew(
+        input,
+        found.filter((other) => !isAhead(other)),
+      ) === null
+    );
+  };
+  const choice = chooseOfSet(input, recruit, proven, isProvenBest);
   if ("ready" in choice) return choice;
   const own = all.find(({ member }) => member.id === choice.best.member.id);
   return { ...choice, best: own ?? choice.best };
 }
 
-/** Chooses the highest position, since only that is certain to hold every commit. The lag limit does not apply. */
-function chooseOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): Choice {
+/**
+ * Chooses a node that is certain to hold every commit: the best of all, or one for which `isProvenBest` finds that the
+ * nodes that are not ahead of it would have sufficed for an election. The lag limit does not apply.
+ */
+function chooseOfSet(
+  input: LeaderInput,
+  recruit: Recruit,
+  found: readonly Candidate[],
+  isProvenBest: (candidate: Candidate) => boolean,
+): Choice {
   const electable = found.filter(({ member }) => isElectable(member));
   const first = best(found);
   const waiting = shutdownNotReplayed(input, recruit, [first]);
@@ -131,8 +151,39 @@ function chooseOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candi
     const remedy = member.tags.nofailover ? "remove the tag" : "end the maintenance";
     return notYet(`${member.name} has the best position but ${whyNotElectable(member)}; ${remedy} or allow data loss`);
   }
-  const chosen = preferred(input, recruit, level);
-  return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, "") };
+  const usual = preferred(input, recruit, level);
+  const mayPassOver = input.state.durability.inForce !== null && recruit.waitLsn === null;
+  const better = mayPassOver ? electable.filter((one) => bySuitability(input, recruit, one, usual) < 0) : [];
+  const ranked = better.sort((a, b) => bySuitability(input, recruit, a, b) || byRank(input, a, b));
+  const chosen = ranked.find(isProvenBest) ?? usual;
+  const isBehind = comparePositions(chosen.report, first.report) < 0;
+  const remark = isBehind ? `${first.member.name} has more WAL, but no further acknowledged commit` : "";
+  return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, remark) };
+}
+
+/** Orders nodes by their prospects as the primary, whatever their positions. One failed promotion is forgiven. */
+function bySuitability(input: LeaderInput, recruit: Recruit, a: Candidate, b: Candidate): number {
+  const isTarget = ({ member }: Candidate) => Number(member.id === recruit.target);
+  const isDeposed = ({ member }: Candidate) =>
+    Number(recruit.reason === "operator" && member.id === input.state.lastGranted?.holder);
+  const failures = ({ member }: Candidate) => {
+    const count = unopenedPromotions(input.state).filter(({ holder }) => holder === member.id).length;
+    return Math.max(0, count - 1);
+  };
+  const byHandicap = handicapOf(input, a.member) - handicapOf(input, b.member);
+  return isTarget(b) - isTarget(a) || isDeposed(a) - isDeposed(b) || failures(a) - failures(b) || byHandicap;
+}
+
+/** Nodes take turns: the one whose last failed promotion is oldest goes first. */
+function byFitness(input: LeaderInput, { member: a }: Candidate, { member: b }: Candidate): number {
+  const failed = unopenedPromotions(input.state).map(({ holder }) => holder);
+  return failed.lastIndexOf(a.id) - failed.lastIndexOf(b.id) || handicapOf(input, a) - handicapOf(input, b);
+}
+
+function byRank(input: LeaderInput, a: Candidate, b: Candidate): number {
+  return (
+    comparePositions(b.report, a.report) || byFitness(input, a, b) || byPreference(input.state, a.member, b.member)
+  );
 }
 
 function best(found: readonly Candidate[]): Candidate {
@@ -171,12 +222,13 @@ function choose(input: LeaderInput, recruit: Recruit, found: readonly Candidate[
   const complete = electable.filter(({ report }) => isComplete(recruit, report));
   const eligible = complete.length > 0 ? complete : electable;
   const first = preferred(input, recruit, eligible);
-  const chosen = insteadOf(input, recruit, first, eligible) ?? first;
+  const untried = insteadOf(input, recruit, first, eligible);
+  const chosen = untried ?? fitterThan(input, recruit, first, eligible) ?? first;
   const lag = judgeLag(input, recruit, chosen);
   if (lag.tooFar && !recruit.allowDataLoss) return notYet(lag.text);
-  const inVain =
-    chosen === first ? "" : `${first.member.name} has more WAL, but was promoted twice and never became writable`;
-  const remark = [lag.text, inVain].filter((text) => text !== "").join("; ");
+  const flaw = untried === null ? "a problem that doctor reports" : "was promoted twice and never became writable";
+  const passedOver = chosen === first ? "" : `${first.member.name} has more WAL, but ${flaw}`;
+  const remark = [lag.text, passedOver].filter((text) => text !== "").join("; ");
   return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, remark) };
 }
 
@@ -196,9 +248,31 @@ function insteadOf(
   const others = eligible.filter((one) => one !== first && tokensEqual(one.report.token, first.report.token));
   if (lastTwo.length < 2 || !isInVain || others.length === 0 || isForHolderOnly(input, recruit)) return null;
   const next = preferred(input, recruit, others);
+  return isWithinLag(input, recruit, first, next) ? next : null;
+}
+
+/** Replaces a best candidate that has a handicap, but never gives up commits that a surviving primary has. */
+function fitterThan(
+  input: LeaderInput,
+  recruit: Recruit,
+  first: Candidate,
+  eligible: readonly Candidate[],
+): Candidate | null {
+  if (first.member.id === recruit.target || eligible.some((one) => hasAllKnown(input, one))) return null;
+  const fitter = eligible.filter(
+    (one) =>
+      byFitness(input, one, first) < 0 &&
+      handicapOf(input, one.member) < handicapOf(input, first.member) &&
+      tokensEqual(one.report.token, first.report.token) &&
+      isWithinLag(input, recruit, first, one),
+  );
+  return fitter.sort((a, b) => byFitness(input, a, b) || byRank(input, a, b))[0] ?? null;
+}
+
+function isWithinLag(input: LeaderInput, recruit: Recruit, first: Candidate, next: Candidate): boolean {
   const limit = input.maximumLagOnFailover;
   const isTooFar = limit >= 0 && lsnDifference(first.report.lsn, next.report.lsn) > limit;
-  return isTooFar || judgeLag(input, recruit, next).tooFar ? null : next;
+  return !isTooFar && !judgeLag(input, recruit, next).tooFar;
 }
 
 /**
@@ -215,15 +289,7 @@ function shutdownNotReplayed(input: LeaderInput, recruit: Recruit, found: readon
 }
 
 function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Candidate[]): Candidate {
-  // Nodes with equal positions take turns: the one whose last failed promotion is oldest goes first.
-  const failed = unopenedPromotions(input.state).map(({ holder }) => holder);
-  const ranked = [...eligible].sort((a, b) => {
-    const byPosition = comparePositions(b.report, a.report);
-    if (byPosition !== 0) return byPosition;
-    const byTurn = failed.lastIndexOf(a.member.id) - failed.lastIndexOf(b.member.id);
-    if (byTurn !== 0) return byTurn;
-    return byPreference(input.state, a.member, b.member);
-  });
+  const ranked = [...eligible].sort((a, b) => byRank(input, a, b));
   const first = ranked[0] as Candidate;
   const target = ranked.find(({ member }) => member.id === recruit.target);
   if (target === undefined) return first;

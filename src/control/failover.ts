@@ -9,6 +9,7 @@ import { membershipChange } from "./configuration.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { describeSet, hasSet, neededPositions } from "./durability.js";
 import { elect, plannedLimitMs } from "./election.js";
+import { giveWay } from "./give-way.js";
 import type { Heard } from "./heard.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
 import {
@@ -16,6 +17,7 @@ import {
   describeUnelectable,
   isElectable,
   isReleased,
+  majorityOf,
   memberById,
   nodeName,
   promotionOf,
@@ -27,6 +29,7 @@ import { setChange, whyCommitsWait } from "./set-change.js";
 import { isInterim, returnToPreferredSite } from "./sites/preference.js";
 import { setForPromotion } from "./sites/sync-set.js";
 import { electStandbyLeader, whyNoStandbyLeader } from "./standby/leader.js";
+import { replacementOfStranded } from "./stranded.js";
 import { postponesQuorumMode, surrenderVote } from "./surrendered-vote.js";
 import { tokensEqual } from "./token.js";
 import type { FailoverReason, Member, Phase } from "./types.js";
@@ -107,6 +110,17 @@ export const failoverTable: readonly FailoverRow[] = [
             `Node ${holderName(input)} has not renewed its lease; choosing a new primary.`,
           )
         : null,
+  },
+  {
+    name: "stranded",
+    phases: ["steady"],
+    when: "quorum mode, too few standbys can connect to the primary, and enough of them can connect to one another",
+    act: (input) => {
+      const target = input.state.paused ? undefined : replacementOfStranded(input);
+      if (target === undefined) return null;
+      const text = `Commits wait because too few standbys can connect to ${holderName(input)}; moving the primary to ${target.name}.`;
+      return begin(input, "not-renewed", text, target.id);
+    },
   },
   {
     name: "handover stuck",
@@ -201,6 +215,12 @@ export const failoverTable: readonly FailoverRow[] = [
     phases: ["steady"],
     when: "the holder has been open for D/4, renews, is a caught-up voter and not the leader",
     act: transfer,
+  },
+  {
+    name: "give way",
+    phases: ["steady", "recruit"],
+    when: "there has been no primary for max(4 D, 12 s), and another voter hears a member that the leader does not",
+    act: giveWay,
   },
   {
     name: "wait for reports",
@@ -407,6 +427,10 @@ function transfer(input: LeaderInput): LeaderAction | null {
   const progress = input.raft.progress.find(({ id }) => id === holder);
   if (progress === undefined || !progress.recentActive) return null;
   if (input.raft.lastIndex - progress.match > transferSlack || isReleased(input.state)) return null;
+  // An election that the holder cannot win leaves the cluster without a leader, which can cost the lease.
+  const { unheard = [], unresponsive } = input.gossip.get(holder)?.gossip ?? {};
+  const reached = input.raft.voters.filter((id) => !unheard.includes(id));
+  if (unresponsive === true || reached.length < majorityOf(input.raft.voters.length)) return null;
   return { type: "transfer", to: holder, text: `handing Raft leadership to ${holderName(input)}, the primary` };
 }
 

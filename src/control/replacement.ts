@@ -18,13 +18,15 @@ export interface ReplacementInput {
   readonly maximumLagOnFailover: number;
 }
 
+type Node = Pick<Gossip, "id" | "role" | "token" | "storageVerified"> &
+  Partial<Pick<Gossip, "receiveLsn" | "replayLsn">>;
+
 /** Returns the reason why no healthier node could take over, or null if one could. */
 export function whyNoReplacement(input: ReplacementInput): string | null {
   const { state, selfId, voters, gossip, nowMs } = input;
-  const alive = [...gossip.values()].flatMap((heard) =>
-    nowMs - heard.receivedAtMs <= state.leaseMs ? [heard.gossip] : [],
-  );
-  if (isPaused(input, alive)) return "automatic failover is paused";
+  const heard = [...gossip.values()].flatMap((one) => (nowMs - one.receivedAtMs <= state.leaseMs ? [one.gossip] : []));
+  if (isPaused(input, heard)) return "automatic failover is paused";
+  const alive: readonly Node[] = [...heard, ...heardByOthers(input, heard)];
 
   const isQuorumMode = hasSet(state.durability);
   const electors = isQuorumMode ? state.durability.members : voters;
@@ -50,6 +52,17 @@ export function whyNoReplacement(input: ReplacementInput): string | null {
     : "every standby exceeds pg_replica.maximum_lag_on_failover";
 }
 
+/** Members that are cut off from this node but not from its peers. Nothing more is known, so they are presumed healthy. */
+function heardByOthers({ state, selfId, gossip, nowMs }: ReplacementInput, heard: readonly Gossip[]): Node[] {
+  // The peers notice a lost member a little later than this node.
+  const isCutOff = (id: NodeId) => nowMs - (gossip.get(id)?.receivedAtMs ?? 0) > 2 * state.leaseMs;
+  return state.members
+    .filter(
+      ({ id }) => isCutOff(id) && heard.some((peer) => peer.id !== selfId && peer.unheard?.includes(id) === false),
+    )
+    .map(({ id, kind }) => ({ id, role: kind === "data" ? "standby" : "stopped", token: state.current }));
+}
+
 /** A node with a stalled disk cannot apply a pause or resume, so the node that has applied the most decides. */
 function isPaused({ state, selfId, gossip }: ReplacementInput, alive: readonly Gossip[]): boolean {
   const ownApplied = gossip.get(selfId)?.gossip.applied ?? 0;
@@ -58,14 +71,14 @@ function isPaused({ state, selfId, gossip }: ReplacementInput, alive: readonly G
 }
 
 /** Nodes without a server and 0.1.0 agents do not check their storage, and are presumed healthy. */
-function canWrite({ storageVerified }: Gossip): boolean {
+function canWrite({ storageVerified }: Node): boolean {
   return storageVerified !== false;
 }
 
-function isWithinLag({ gossip, selfId, maximumLagOnFailover }: ReplacementInput, standby: Gossip): boolean {
+function isWithinLag({ gossip, selfId, maximumLagOnFailover }: ReplacementInput, standby: Node): boolean {
   const written = gossip.get(selfId)?.written?.lsn;
   if (maximumLagOnFailover < 0 || written === undefined) return true;
   return [standby.receiveLsn, standby.replayLsn].some(
-    (lsn) => lsn !== null && lsnDifference(written, lsn) <= maximumLagOnFailover,
+    (lsn) => lsn === undefined || (lsn !== null && lsnDifference(written, lsn) <= maximumLagOnFailover),
   );
 }

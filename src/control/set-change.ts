@@ -26,6 +26,7 @@ export function setChange(input: LeaderInput): LeaderAction | null {
   if (state.handover !== null || isReleased(state) || input.raft.votersOutgoing.length > 0) return null;
   // A failed primary cannot prove one either, and a smaller k would only block the election of complete standbys.
   if (!renews(input)) return null;
+  if (input.gossip.get(holder)?.gossip.unresponsive === true) return null;
   const policy = quorumPolicy(state);
   const wanted = policy === undefined ? wantedSet(input, holder) : wantedUnder(policy, input, holder, current);
   if (wanted === null) return null;
@@ -140,11 +141,23 @@ function hasWorkingMajority(input: LeaderInput): boolean {
 /**
  * Returns the standbys that count as alive. If every standby must acknowledge, one that does not stream counts as
  * failed. The same applies while no guarantee is in force, so that a node promoted with data loss does not wait for a
- * hung server. Otherwise the whole node must be silent.
+ * hung server, and after a while if the cluster has a majority without such nodes. Otherwise the whole node must be silent.
  */
 function livingOf(input: LeaderInput, standbys: readonly NodeId[], needsAll: boolean): readonly NodeId[] {
   const isStrict = needsAll || input.state.durability.inForce === null;
-  return standbys.filter((id) => !(isLate(input, id) && (isStrict || isSilent(input, id))));
+  const isDispensable = (id: NodeId) => isLate(input, id, longStall) && hasStreamingMajority(input, standbys);
+  return standbys.filter((id) => !(isLate(input, id) && (isStrict || isSilent(input, id) || isDispensable(id))));
+}
+
+/** Measured in leases. A live standby that has not reconnected by then is unlikely to. */
+const longStall = 5;
+
+/** Whether some of these standbys stream, and the others could be down without the loss of the majority. */
+function hasStreamingMajority(input: LeaderInput, standbys: readonly NodeId[]): boolean {
+  const { voters } = input.raft;
+  const isOut = (id: NodeId) => standbys.includes(id) && isLate(input, id);
+  const working = voters.filter((id) => isActive(input, id) && !onlyVotes(input, id) && !isOut(id));
+  return standbys.some((id) => !isLate(input, id)) && working.length >= majorityOf(voters.length);
 }
 
 function setOf(input: LeaderInput, holder: NodeId, standbys: readonly NodeId[]): SyncSet {

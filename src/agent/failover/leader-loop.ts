@@ -7,6 +7,7 @@
 
 import { OutageClock } from "../../control/crash-wait.js";
 import type { LeaderAction, LeaderInput } from "../../control/decisions.js";
+import { giveWayAfterMs, toBetterConnected } from "../../control/give-way.js";
 import { reportedProgress } from "../../control/handover.js";
 import {
   applyCommand,
@@ -66,6 +67,8 @@ export class LeaderLoop {
   #offer: Pause | null = null;
   #stopTimer: (() => void) | null = null;
   #phase: PhaseMark = { key: "", sinceMs: 0 };
+  /** Since when the commit index has stood still before the end of the log. */
+  #uncommitted: PhaseMark | null = null;
   #reports = new Map<NodeId, Report>();
   #reportsFor: Token | null = null;
   #firstReportMs: number | null = null;
@@ -94,8 +97,27 @@ export class LeaderLoop {
     if (!this.#leading) return;
     this.#notePhase(state);
     this.#promoteAhead();
-    if (this.#acting !== 0) return;
+    if (this.#giveWayIfBlocked(state, status) || this.#acting !== 0) return;
     this.#act(state, status);
+  }
+
+  /** A leader whose own disk has stalled can keep its majority of heartbeats, and yet lack one for its entries. */
+  #giveWayIfBlocked(state: ControlState, status: Status): boolean {
+    const now = this.#options.clock.now();
+    const { term, commit, lastIndex } = status;
+    if (commit === lastIndex) this.#uncommitted = null;
+    else if (this.#uncommitted?.key !== `${term} ${commit}`)
+      this.#uncommitted = { key: `${term} ${commit}`, sinceMs: now };
+    if (now - (this.#uncommitted?.sinceMs ?? now) <= giveWayAfterMs(state.leaseMs)) return false;
+    const transfer = toBetterConnected(this.#inputOf(state, status, now));
+    if (transfer !== null) this.#transfer(transfer, now, state.leaseMs);
+    return transfer !== null;
+  }
+
+  #transfer({ to, text }: Extract<LeaderAction, { type: "transfer" }>, now: number, leaseMs: number): void {
+    if (!this.#mayOffer(text, now, leaseMs)) return;
+    this.#options.log.info(text);
+    this.#options.driver.transferLeadership(to);
   }
 
   /** Called when a standby reports its position after the primary's exit. Before the release, that changes no decision. */
@@ -239,9 +261,7 @@ export class LeaderLoop {
       case "transfer":
         // A transfer blocks no client, however long it takes, but commits may be waiting for standbys.
         this.#waitFor(whyCommitsWait(input) ?? "");
-        if (!this.#mayOffer(action.text, now, state.leaseMs)) return;
-        log.info(action.text);
-        driver.transferLeadership(action.to);
+        this.#transfer(action, now, state.leaseMs);
         return;
       case "propose":
         this.#propose(action);

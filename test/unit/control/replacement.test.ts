@@ -82,3 +82,9 @@ test("the lag of a standby that has received nothing since its start is measured
   assert.equal(obstacle([{}, { receiveLsn: null }, null]), "");
   assert.match(obstacle([{}, { receiveLsn: null, replayLsn: "0/100" }, null]), /maximum_lag_on_failover/);
 });
+
+test("a standby that only the other nodes hear is presumed healthy", () => {
+  assert.equal(obstacle([stalled, { ...healthy, unheard: [] }, null], quorumCluster()), "");
+  assert.match(obstacle([stalled, { ...healthy, unheard: [3] }, null], quorumCluster()), /no majority/);
+  assert.match(obstacle([stalled, { ...stalled, unheard: [] }, null], quorumCluster()), /no majority/);
+});

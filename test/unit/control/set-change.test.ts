@@ -446,3 +446,18 @@ test("a witness has no not-streaming timer", () => {
   const { state } = quorumCluster(["a", "b", "w"]);
   assert.deepEqual([...trackUnsynced(noneUnsynced, { state, gossip: new Map(), now }).sinceMs.keys()], [2]);
 });
+
+test("live standbys leave after five leases without WAL, if another streams and a majority remains", () => {
+  const stalled = (...ids: number[]) => ({ unsyncedSinceMs: new Map(ids.map((id) => [id, now - 5001])) });
+  const withWitness = () => quorumCluster(["a", "b", "c", "d", "w"], 2);
+  assert.deepEqual(wants(withWitness(), stalled(3, 4)), [[1, 2], 1]);
+  assert.equal(wants(withWitness(), stalled(2, 3, 4)), null);
+  assert.equal(wants(quorumCluster(["a", "b", "c", "d", "e"], 2), stalled(3, 4, 5)), null);
+});
+
+test("the set does not change while the primary is unresponsive, because it could not prove the new one", () => {
+  const cluster = quorumCluster(["a", "b", "w"]);
+  const primary = (unresponsive: boolean) => new Map([[1, { receivedAtMs: now, gossip: gossip(1, { unresponsive }) }]]);
+  assert.deepEqual(wants(cluster, { unsyncedSinceMs: late(2), gossip: primary(false) }), [[1], 0]);
+  assert.equal(wants(cluster, { unsyncedSinceMs: late(2), gossip: primary(true) }), null);
+});

@@ -1,0 +1,30 @@
+/** Judges from gossip which nodes would make a poor primary. An election chooses them last. */
+import type { LeaderInput } from "./decisions.js";
+import { hasSet } from "./durability.js";
+import { blockerOf } from "./findings.js";
+import { heardWithin } from "./positions.js";
+import type { Gossip, Member } from "./types.js";
+
+type Input = Pick<LeaderInput, "state" | "gossip" | "now">;
+
+/** 2 if the node is not expected to serve as the primary, 1 if its text indexes would be invalid, and otherwise 0. */
+export function handicapOf(input: Input, member: Member): number {
+  const said = input.gossip.get(member.id)?.gossip;
+  if (blockerOf(said?.readiness?.findings, "promotion") !== undefined || isOutOfReach(input, member)) return 2;
+  const own = said?.collations ?? {};
+  const primary = input.gossip.get(input.state.lastGranted?.holder ?? 0)?.gossip.collations ?? {};
+  return Number(Object.keys(own).some((library) => library in primary && own[library] !== primary[library]));
+}
+
+/** True if no other server reaches this node's port, or too few could replicate from it to confirm its commits. */
+function isOutOfReach(input: Input, { id }: Member): boolean {
+  const { state, gossip } = input;
+  const others = state.members.flatMap((other): Gossip[] => {
+    const said = gossip.get(other.id)?.gossip;
+    const isRunning = heardWithin(input, other.id, state.leaseMs) && said?.role === "standby";
+    return other.id !== id && isRunning ? [said] : [];
+  });
+  const operation = hasSet(state.durability) ? "replication" : "connection";
+  const able = others.filter(({ readiness }) => blockerOf(readiness?.findings, operation, id) === undefined);
+  return able.length < Math.min(Math.max(state.durability.acks, 1), others.length);
+}
