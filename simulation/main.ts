@@ -25,6 +25,7 @@ const usage = `usage: npm run sim -- [options]
   --seed S        first seed, or "random" (default 1); schedule i has seed S + i
   --nodes LIST    nodes of a cluster, 1 to 9 (default 3); of a list like 3,5,7 the seed takes one, 6 : 3 : 1
   --stack NAME    what runs on top of Raft: ${stacks.join(", ")} (default agent)
+  --liveness      leave the faults in place; the same as --stack liveness
   --workers N     threads (default: all cores)
   --keep-going    continue after a violation, and count violations by invariant
   --no-recorded   skip the seeds of simulation/seeds.txt
@@ -40,6 +41,7 @@ function fromCommandLine() {
       seed: { type: "string", default: "1" },
       nodes: { type: "string", default: "3" },
       stack: { type: "string", default: "agent" },
+      liveness: { type: "boolean", default: false },
       workers: { type: "string", default: String(availableParallelism()) },
       "keep-going": { type: "boolean", default: false },
       "no-recorded": { type: "boolean", default: false },
@@ -56,7 +58,7 @@ function fromCommandLine() {
     schedules: integer("--schedules", schedules, 1),
     seed: values.seed === "random" ? randomInt(2 ** 32) : integer("--seed", values.seed, 0),
     nodes: values.nodes.split(",").map((size) => integer("--nodes", size, 1, 9)),
-    stack: stackNamed(values.stack),
+    stack: values.liveness ? "liveness" : stackNamed(values.stack),
     workers: integer("--workers", values.workers, 1, 256),
     keepGoing: values["keep-going"],
     recorded: !values["no-recorded"],

@@ -17,6 +17,7 @@ import type {
 import type { AppMessage } from "../../src/transport/types.js";
 import type { ClusterKnobs } from "../cluster/knobs.js";
 import type { Disk, DiskWrite } from "../disk/disk.js";
+import { withLastingFaults } from "../liveness/schedule.js";
 import { RaftChecker } from "../raft/checker.js";
 import { Liveness } from "../raft/liveness.js";
 import { checkLeaseHold, pump, readKey, synced, written } from "../raft/node-loop.js";
@@ -87,7 +88,7 @@ export function runSchedule(options: ScheduleOptions): ScheduleResult {
 
 /** Runs a schedule of any stack. Only one may run at a time in a thread. */
 export async function simulate(options: ScheduleOptions): Promise<ScheduleResult> {
-  const world = new World(calmIfScripted(options));
+  const world = new World(calmIfScripted(options.stack === "liveness" ? withLastingFaults(options) : options));
   return world.layer.runner === undefined ? world.run() : world.runAgents(world.layer.runner);
 }
 

@@ -6,8 +6,11 @@ import type { Layer } from "../engine/layer.js";
 import type { ScheduleOptions, World } from "../engine/world.js";
 import { RaftLayer } from "../raft/layer.js";
 
-/** "features" is the agent with sites, a second cluster, slots, a pooler and configuration changes in every schedule. */
-export const stacks = ["agent", "features", "raft"] as const;
+/**
+ * "features" is the agent with sites, a second cluster, slots, a pooler and configuration changes in every schedule.
+ * "liveness" is the agent under faults that are not repaired.
+ */
+export const stacks = ["agent", "features", "liveness", "raft"] as const;
 export type Stack = (typeof stacks)[number];
 
 export function planSchedule(options: ScheduleOptions): { knobs: Knobs; createLayer(world: World): Layer } {

@@ -1,14 +1,21 @@
 /** Every scenario. The unit tests run each with several seeds. */
 import { timelineBetweenTenures } from "./archive.js";
 import { exitBeforePromotion } from "./exit-notice.js";
+import { noStreamingAnywhere, strandedPrimary, undialedLeader } from "./firewalls.js";
 import type { Scenario } from "./script.js";
 import { promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
+import { electionDuringSharedStall, electionDuringStall } from "./stalls.js";
 import { upstreamReusesTimeline } from "./standby.js";
 import { streamsWaitForStandbys } from "./streams.js";
 
 export const scenarios: readonly Scenario[] = [
   timelineBetweenTenures,
   exitBeforePromotion,
+  undialedLeader,
+  strandedPrimary,
+  noStreamingAnywhere,
+  electionDuringStall,
+  electionDuringSharedStall,
   taggedSecondSite,
   taggedStrictStandby,
   promotionInOtherSite,

@@ -152,6 +152,13 @@ export class Script {
     pause(this.world, this.host(id).machine, ms);
   }
 
+  /** Writes to the node's volumes wait until the stall ends. */
+  stallStorage(id: NodeId, ms: number): void {
+    const host = this.host(id);
+    host.hungUntilMs = this.world.nowMs + ms;
+    host.outageUntilMs.storageStall = host.hungUntilMs;
+  }
+
   /** Cuts the agents of these nodes off from the others. Replaces an earlier cut. */
   cutAgents(...ids: NodeId[]): void {
     this.world.network.split(this.world.nodes.length - 1, ids);

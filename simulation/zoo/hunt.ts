@@ -32,7 +32,7 @@ export async function isKilledBy(mutant: Mutant, { seed, nodes, code }: Kill): P
 /** Finds a schedule that fails with the mutant and passes without it. Returns null after `limit` schedules. */
 export async function hunt(mutant: Mutant, firstSeed: number, limit: number): Promise<Kill | null> {
   for (let seed = firstSeed; seed < firstSeed + limit; seed++) {
-    const nodes = mutant.set?.nodes ?? (mutant.stack === "agent" || seed % 2 === 1 ? 3 : 5);
+    const nodes = mutant.set?.nodes ?? ((mutant.stack ?? "raft") !== "raft" || seed % 2 === 1 ? 3 : 5);
     const { violation } = await runMutant(mutant, { seed, nodes });
     if (violation === null) continue;
     const original = (await runMutant({ ...mutant, patches: [] }, { seed, nodes })).violation;

@@ -7,6 +7,7 @@ import { elections } from "./elections.js";
 import { exitNotice } from "./exit-notice.js";
 import { failover } from "./failover.js";
 import { lease } from "./lease.js";
+import { liveness } from "./liveness.js";
 import { membership } from "./membership.js";
 import type { Mutant } from "./mutant.js";
 import { persistence } from "./persistence.js";
@@ -35,6 +36,7 @@ export const mutants: readonly Mutant[] = [
   ...lease,
   ...failover,
   ...crashes,
+  ...liveness,
   ...exitNotice,
   ...switchover,
   ...sites,

@@ -1,0 +1,37 @@
+/** Bugs that show only while a fault lasts. */
+import { noStreamingAnywhere } from "../scenarios/firewalls.js";
+import { bug, exposedBy, type Mutant } from "./mutant.js";
+
+const lasting = (mutant: Mutant): Mutant => ({ ...mutant, stack: "liveness" });
+
+export const liveness: readonly Mutant[] = [
+  lasting(
+    bug(
+      "stranded-primary-stays",
+      "I46",
+      "The primary stays although no standby can connect to it, and another node could commit.",
+      "src/control/failover.js",
+      { "input.state.paused ? undefined : replacementOfStranded(input)": "undefined" },
+      { quorum: true, witnesses: 0, sites: null },
+    ),
+  ),
+  lasting(
+    bug(
+      "doctor-ignores-links-between-standbys",
+      "I47",
+      "Doctor counts the votes of nodes that cannot reach each other.",
+      "src/control/outlook.js",
+      { "linkedGroups(working)": "[working]" },
+    ),
+  ),
+  exposedBy(
+    noStreamingAnywhere,
+    bug(
+      "stranded-primary-moves-in-vain",
+      "2",
+      "The primary moves to a node that no standby can connect to either.",
+      "src/control/stranded.js",
+      { " && canCommit(member)": "", " && handicapOf(input, member) === 0": "" },
+    ),
+  ),
+];
