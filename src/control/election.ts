@@ -110,14 +110,8 @@ function electOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candid
   const all = withOrigin(input.state, recruit, [...found, ...positionsOf(input, reserves(input))]);
   const proven = all.map(({ member, report }) => ({ member, report: provenReport(input, found, report) }));
   const isProvenBest = ({ report }: Candidate) => {
-    const isAhead = ({ member }: Candidate) =>
-      proven.some((other) => other.member === member && comparePositions(other.report, report) > 0);
-    return (
-      tooFew(
-        input,
-        found.filter((other) => !isAhead(other)),
-      ) === null
-    );
+    const notAhead = found.filter((other) => comparePositions(other.report, report) <= 0);
+    return tooFew(input, notAhead) === null;
   };
   const choice = chooseOfSet(input, recruit, proven, isProvenBest);
   if ("ready" in choice) return choice;
@@ -146,16 +140,17 @@ function chooseOfSet(
     return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, loss) };
   }
   const level = electable.filter(({ report }) => comparePositions(report, first.report) === 0);
-  if (level.length === 0) {
+  const usual = level.length === 0 ? undefined : preferred(input, recruit, level);
+  const mayPassOver = input.state.durability.inForce !== null && recruit.waitLsn === null;
+  const isBetter = (one: Candidate) => usual === undefined || bySuitability(input, recruit, one, usual) < 0;
+  const better = mayPassOver ? electable.filter(isBetter) : [];
+  const ranked = better.sort((a, b) => bySuitability(input, recruit, a, b) || byRank(input, a, b));
+  const chosen = ranked.find(isProvenBest) ?? usual;
+  if (chosen === undefined) {
     const { member } = first;
     const remedy = member.tags.nofailover ? "remove the tag" : "end the maintenance";
     return notYet(`${member.name} has the best position but ${whyNotElectable(member)}; ${remedy} or allow data loss`);
   }
-  const usual = preferred(input, recruit, level);
-  const mayPassOver = input.state.durability.inForce !== null && recruit.waitLsn === null;
-  const better = mayPassOver ? electable.filter((one) => bySuitability(input, recruit, one, usual) < 0) : [];
-  const ranked = better.sort((a, b) => bySuitability(input, recruit, a, b) || byRank(input, a, b));
-  const chosen = ranked.find(isProvenBest) ?? usual;
   const isBehind = comparePositions(chosen.report, first.report) < 0;
   const remark = isBehind ? `${first.member.name} has more WAL, but no further acknowledged commit` : "";
   return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, remark) };

@@ -6,7 +6,7 @@ import { failoverOutlook } from "../../../src/control/outlook.js";
 import type { Gossip, MemberView, NodeView } from "../../../src/control/types.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
 import { position, quorumCluster, steadyCluster, tags } from "./fixtures.js";
-import { type Change, decide, elect, heard, now, pause, promotion, responding } from "./leader-fixtures.js";
+import { type Change, decide, elect, heard, now, pause, promotion, responding, retag } from "./leader-fixtures.js";
 
 const five = ["a", "b", "c", "d", "e"];
 const blocking = (blocks: string[], peer?: number): Finding => ({
@@ -86,6 +86,14 @@ describe("a quorum election", () => {
     assert.equal(elect(cluster, three, { gossip }), "promote 2");
     assert.equal(elect(cluster, { ...three, 5: at("0/100") }, { gossip }), "promote 3");
     assert.equal(elect(cluster, { ...three, 5: at("0/100") }), "promote 2");
+  });
+
+  test("does without an ineligible node that is ahead on the same terms", () => {
+    const { cluster, at } = recruiting(five, 2);
+    retag(cluster, 2, { nofailover: true });
+    const three = { 2: at("0/900"), 3: at("0/300"), 4: at("0/200") };
+    assert.match(elect(cluster, three), /b has the best position but is tagged nofailover/);
+    assert.equal(elect(cluster, { ...three, 5: at("0/100") }), "promote 3");
   });
 
   test("passes over a node whose promotion has failed twice", () => {
