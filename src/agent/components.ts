@@ -72,6 +72,7 @@ import { RestartSchedule } from "./server/restart-schedule.js";
 import { SlotKeeper } from "./server/slots.js";
 import { SmartStop } from "./server/smart-stop.js";
 import { StorageWatch } from "./server/storage-watch.js";
+import { StallMonitor } from "./server/stall-monitor.js";
 import { SuccessorKeeper } from "./server/successors.js";
 
 export type PersistedState = Pick<Components, "identity" | "nodeState" | "bootId" | "rejoinGivenUp">;
@@ -137,6 +138,7 @@ export class Components implements NodeContext {
   readonly successors: SuccessorKeeper;
   readonly retention: Retention;
   readonly archivePermit: ArchivePermit;
+  readonly stalls: StallMonitor;
   readonly members: MemberKeeper;
   readonly configuration: ConfigContext["configuration"];
   readonly applier: ConfigApplier;
@@ -214,6 +216,7 @@ export class Components implements NodeContext {
     this.successors = new SuccessorKeeper(this);
     this.retention = new Retention(this);
     this.archivePermit = new ArchivePermit(this);
+    this.stalls = new StallMonitor(this);
     this.members = new MemberKeeper(this);
     this.configuration = env.configuration ?? null;
     this.applier = new ConfigApplier(this);
@@ -378,6 +381,7 @@ export class Components implements NodeContext {
     onServer(2000, () => this.retention.tick());
     onServer(2000, () => this.archivePermit.update());
     onServer(2000, divergedWalPruner(this));
+    onServer(3000, () => this.stalls.tick());
     periodic.every(500, () => switchovers.look());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());

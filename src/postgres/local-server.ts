@@ -22,6 +22,7 @@ import { createSlotAccess } from "./replication/slot-access.js";
 import { maintainSlots } from "./replication/slots.js";
 import { isFlushedBy, setSyncList } from "./replication/sync-standbys.js";
 import { Observer } from "./server/observe.js";
+import { ServerStallProbes } from "./server/stall-probes.js";
 import { type ReplayEnd, StartupProcess } from "./server/startup-process.js";
 import { createUpstreamAccess } from "./standby/access.js";
 import type { LocalServer } from "./types.js";
@@ -113,6 +114,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     },
     slotAccess: createSlotAccess(access, common),
     upstreamAccess: createUpstreamAccess(context, options, () => startupProcess.disturbed()),
+    stallProbes: new ServerStallProbes(access, pgdata),
     keepLogicalSlots: (wish) => keepLogicalSlots(context, wish),
     probeCommit: async () => {
       await access.flushRecord();

@@ -9,6 +9,7 @@ import type { Marker } from "./replication/marker.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
 import type { SlotAccess } from "./replication/slot-access-types.js";
 import type { MemberSlots } from "./replication/slots.js";
+import type { StallProbes } from "./server/stall-probes-types.js";
 import type { UpstreamAccess } from "./standby/types.js";
 import type { Divergence } from "./wal/diverged-wal.js";
 import type { WalPiece } from "./wal/lost-commits.js";
@@ -191,6 +192,8 @@ export interface LocalServer {
   readonly slotAccess?: SlotAccess;
   /** Absent on a node without a server. */
   readonly upstreamAccess?: UpstreamAccess;
+  /** Absent in the simulator. */
+  readonly stallProbes?: StallProbes;
   /** Configures PostgreSQL 17's synchronization of logical slots. */
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
   /** Writes and flushes a WAL record, as a commit does. */

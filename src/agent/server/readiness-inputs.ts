@@ -36,6 +36,7 @@ export function readinessInputs(
     poolers,
     reachability,
     storageWatch,
+    stalls,
   }: {
     selfId: NodeId;
     config: () => AgentConfig;
@@ -49,11 +50,13 @@ export function readinessInputs(
     poolers: Reporter;
     reachability: Pick<Reachability, "findings" | "servers" | "isClosed">;
     storageWatch: Reporter;
+    stalls: Reporter;
   },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
   return {
     observed: (hasPriorityTag) => [
+      ...stalls.findings,
       ...applier.findings,
       ...drift.findings,
       ...successors.findings,

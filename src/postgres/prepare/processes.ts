@@ -46,6 +46,11 @@ export function processorTicksOf(pid: number): number | null {
   return fields === null ? null : Number(fields[11]) + Number(fields[12]);
 }
 
+/** The letter that `ps` shows for the state of a process; null when it is gone. */
+export function stateOf(pid: number): string | null {
+  return statFields(pid)?.[0] ?? null;
+}
+
 /** Fields of /proc/PID/stat after the name, which may itself contain blanks and parentheses. */
 function statFields(pid: number): string[] | null {
   try {

@@ -1,6 +1,7 @@
-/** Observes the startup process of a server that rejects connections. */
+/** Observes the startup process through the operating system, which works even if the server rejects connections. */
+import type { ProcessSample } from "../../control/stalls/standby-sample.js";
 import type { Lsn } from "../../control/types.js";
-import { processorTicksOf, serversIn, titleOf } from "../prepare/processes.js";
+import { processorTicksOf, serversIn, stateOf, titleOf } from "../prepare/processes.js";
 import type { ServerObservation } from "../types.js";
 import { isConsistentAt } from "./control-file.js";
 import { isAsleep } from "./postmaster.js";
@@ -31,7 +32,7 @@ export class StartupProcess {
    * nothing.
    */
   #restsForMs(): number {
-    const pid = this.#resting?.pid ?? serversIn(this.#pgdata).find(isStartupProcess) ?? null;
+    const pid = this.#resting?.pid ?? findStartupProcess(this.#pgdata);
     const ticks = pid === null ? null : processorTicksOf(pid);
     if (pid === null || ticks === null || !isAsleep(pid)) {
       this.#resting = null;
@@ -63,6 +64,18 @@ export class StartupProcess {
     if (!isConsistent) return { inRecovery: null, replayDone: true, replayLsn: null, timeline: null };
     return { inRecovery: true, replayDone: true, replayLsn: lsn, timeline };
   }
+}
+
+export function findStartupProcess(pgdata: string): number | null {
+  return serversIn(pgdata).find(isStartupProcess) ?? null;
+}
+
+const processStates: Readonly<Record<string, ProcessSample["state"]>> = { T: "stopped", t: "stopped", D: "io" };
+
+/** Returns null if the process is gone. */
+export function sampleProcess(pid: number): ProcessSample | null {
+  const cpuTicks = processorTicksOf(pid);
+  return cpuTicks === null ? null : { state: processStates[stateOf(pid) ?? ""] ?? "other", cpuTicks };
 }
 
 /** "postgres: main: startup recovering 00000002000000000000001A" */

@@ -5,6 +5,7 @@
  * so a primary's checkpoint queues the file instead of removing it.
  */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { fsyncDirectory, isMissing, replaceFileDurably } from "../../storage/durable-file.js";
 
@@ -14,11 +15,20 @@ const statusDirectory = (directory: string) => join(directory, "pg_wal", "archiv
 /** The queued files in the archiver's order, with history files first. */
 export function filesToArchive(directory: string): string[] {
   const notes = statusDirectory(directory);
-  const names = (existsSync(notes) ? readdirSync(notes) : [])
+  const queued = queuedIn(existsSync(notes) ? readdirSync(notes) : []);
+  // PostgreSQL removes orphaned status files by itself.
+  return queued.filter((name) => existsSync(join(directory, "pg_wal", name)));
+}
+
+/** The first queued file of a running server, or null. Does not block the agent if the volume stalls. */
+export async function nextToArchive(directory: string): Promise<string | null> {
+  return queuedIn(await readdir(statusDirectory(directory)))[0] ?? null;
+}
+
+function queuedIn(entries: readonly string[]): string[] {
+  const names = entries
     .filter((name) => name.endsWith(".ready"))
     .map((name) => name.slice(0, -".ready".length))
-    // PostgreSQL removes orphaned status files by itself.
-    .filter((name) => existsSync(join(directory, "pg_wal", name)))
     .sort();
   const isHistory = (name: string) => name.endsWith(".history");
   return [...names.filter(isHistory), ...names.filter((name) => !isHistory(name))];

@@ -1,0 +1,133 @@
+/** Checks that receiving, replay, archiving and the slot copies advance, and reconnects a WAL receiver that does not. */
+import { describeError } from "../../control/errors.js";
+import { describeFinding, type Finding } from "../../control/findings.js";
+import { memberById, primaryPosition, tokensEqual } from "../../control/index.js";
+import { ArchivingWatch } from "../../control/stalls/archiving.js";
+import { ReceivingWatch } from "../../control/stalls/receiving.js";
+import { ReplayWatch, replayFinding } from "../../control/stalls/replay.js";
+import { SlotCopiesWatch } from "../../control/stalls/slot-copies.js";
+import { offeredPosition } from "../../control/stalls/standby-sample.js";
+import type { SlotAccess } from "../../postgres/replication/slot-access-types.js";
+import type { StallProbes } from "../../postgres/server/stall-probes-types.js";
+import type { ServerObservation } from "../../postgres/types.js";
+import type { NodeContext } from "../context.js";
+import { singleFlight } from "../runtime/single-flight.js";
+
+export interface StallMonitorOptions extends Pick<NodeContext, "selfId" | "state" | "gossip" | "clock" | "log"> {
+  readonly loop: { readonly activeMs: number };
+  readonly server: { readonly stallProbes?: StallProbes; readonly slotAccess?: Pick<SlotAccess, "list"> };
+  readonly isServerUp: () => boolean;
+  readonly reconciler: {
+    readonly observation: Pick<ServerObservation, "inRecovery" | "markerToken" | "lowerThanPrimary"> | null;
+    readonly upstreamName: string | undefined;
+  };
+  readonly retention: { readonly findings: readonly Finding[] };
+}
+
+type Activity = "receiving" | "replay" | "archiving" | "slot synchronization";
+
+export class StallMonitor {
+  readonly #options: StallMonitorOptions;
+  readonly #receiving = new ReceivingWatch();
+  readonly #replay = new ReplayWatch();
+  readonly #archiving = new ArchivingWatch();
+  readonly #slots = new SlotCopiesWatch();
+  readonly #findings = new Map<Activity, Finding>();
+  /** They run independently, because the fault that stalls one activity may also block its probe. */
+  readonly #checks: ReadonlyArray<() => void>;
+
+  constructor(options: StallMonitorOptions) {
+    const { stallProbes: probes } = options.server;
+    const failed = (error: unknown) => options.log.debug(`could not check for a stall: ${describeError(error)}`);
+    const checks = probes && [
+      () => this.#checkStandby(probes),
+      () => this.#checkArchiving(probes),
+      () => this.#checkSlots(),
+    ];
+    this.#options = options;
+    this.#checks = (checks ?? []).map((check) => singleFlight(() => check().catch(failed)));
+  }
+
+  /** A server that is down is reported as such. */
+  get findings(): readonly Finding[] {
+    return this.#options.isServerUp() ? [...this.#findings.values()] : [];
+  }
+
+  /** Call this every few seconds. */
+  tick(): void {
+    if (this.#options.isServerUp()) for (const check of this.#checks) check();
+  }
+
+  get #isStandby(): boolean {
+    return this.#options.reconciler.observation?.inRecovery === true;
+  }
+
+  /** A failover or switchover needs the workers, and controls the WAL receiver itself. */
+  get #isSteady(): boolean {
+    const { phase, handover } = this.#options.state();
+    return phase.kind === "steady" && handover === null;
+  }
+
+  async #checkStandby(probes: StallProbes): Promise<void> {
+    const { selfId, state, gossip, clock, loop, reconciler, log } = this.#options;
+    const sample = this.#isStandby ? await probes.standby() : null;
+    if (sample === null) {
+      this.#report("receiving", null);
+      this.#report("replay", null);
+      return;
+    }
+    const offered = offeredPosition({ state: state(), gossip, now: clock.now() }, selfId, reconciler.upstreamName);
+    this.#report("receiving", this.#receiving.observe(sample, offered, loop.activeMs));
+    const pid = this.#isSteady ? this.#receiving.receiverToEnd(sample, loop.activeMs) : null;
+    if (pid !== null) {
+      log.warning(`terminating the stalled WAL receiver (PID ${pid}), so that the server reconnects`);
+      probes.endReceiver(pid);
+    }
+    const stall = this.#replay.observe(sample, offered, loop.activeMs);
+    if (stall === null) return this.#report("replay", null);
+    const conflict = await probes.recoveryConflict().catch(() => "unknown" as const);
+    // The conflict may have ended in between, and replay would then look hung.
+    if (conflict === "none" && (await probes.standby())?.replayLsn !== sample.replayLsn) return;
+    this.#report("replay", replayFinding(stall, conflict, reconciler.observation?.lowerThanPrimary ?? []));
+  }
+
+  async #checkArchiving(probes: StallProbes): Promise<void> {
+    if (!this.#isSteady) return;
+    const sample = await probes.archiver(this.#isStandby);
+    this.#report("archiving", this.#archiving.observe(sample, this.#options.loop.activeMs));
+  }
+
+  async #checkSlots(): Promise<void> {
+    const { server, state, retention, loop } = this.#options;
+    const isCarrying = this.#carriesSlots();
+    const listing = isCarrying ? await server.slotAccess?.list().catch(() => null) : undefined;
+    if (listing === null) {
+      // The health probes report a primary whose worker does not answer.
+      return this.#report("slot synchronization", this.#isStandby ? this.#slots.observeFailure(loop.activeMs) : null);
+    }
+    const explained = new Set(retention.findings.map(({ subject }) => subject));
+    const recorded = (state().slots?.slots ?? []).filter(({ name }) => !explained.has(name));
+    this.#report("slot synchronization", this.#slots.observe(listing ?? null, recorded, loop.activeMs));
+  }
+
+  /** True if there are recorded slots, and this node is on the history of a live primary and could succeed it. */
+  #carriesSlots(): boolean {
+    const { selfId, gossip, clock, reconciler } = this.#options;
+    const state = this.#options.state();
+    if (!state.slots?.slots.length || !this.#isSteady || state.standby !== undefined) return false;
+    if (memberById(state, selfId)?.tags.novote || primaryPosition(state, gossip, clock.now()) === null) return false;
+    return tokensEqual(reconciler.observation?.markerToken ?? null, state.current);
+  }
+
+  #report(activity: Activity, finding: Finding | null): void {
+    const { log } = this.#options;
+    if (finding?.problem === this.#findings.get(activity)?.problem) return;
+    if (finding === null) {
+      this.#findings.delete(activity);
+      log.info(`${activity} is no longer stalled`);
+      return;
+    }
+    this.#findings.set(activity, finding);
+    log.warning(`this node ${describeFinding(finding)}. ${finding.fix}`);
+  }
+}

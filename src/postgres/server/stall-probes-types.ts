@@ -1,0 +1,15 @@
+/** What the agent needs of its server to tell whether receiving, replay and archiving advance. */
+import type { ArchiverSample } from "../../control/stalls/archiving.js";
+import type { RecoveryConflict } from "../../control/stalls/replay.js";
+import type { StandbySample } from "../../control/stalls/standby-sample.js";
+
+export interface StallProbes {
+  /** Resolves with null if the server is not in recovery. */
+  standby(): Promise<StandbySample | null>;
+  /** Runs a query, so it fails while replay holds a lock on a catalog. */
+  recoveryConflict(): Promise<RecoveryConflict>;
+  /** Tells the WAL receiver to exit. PostgreSQL starts another when replay needs more WAL. */
+  endReceiver(pid: number): void;
+  /** Resolves with null, and runs no query, if no file is waiting to be archived. */
+  archiver(inRecovery: boolean): Promise<ArchiverSample | null>;
+}

@@ -1,0 +1,79 @@
+// Receiving, replay and archiving that do not advance. The faults run at the same time, because each takes 40 s to count.
+// @long
+
+import assert from "node:assert/strict";
+import pg from "pg";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { diagnose } from "../../../src/control/diagnosis.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
+import { fillSegment } from "../../support/archives.js";
+import { ask } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import { backendPid, freeze } from "../../support/freeze.js";
+import { configure } from "../../support/settings.js";
+import { deadlineMs, roles, waitForCopies, waitUntilTrue } from "../../support/slots.js";
+
+const { scenario } = useCluster({
+  failoverTimeoutMs: 6000,
+  settings: { archive_mode: "on", archive_command: "true", max_standby_streaming_delay: "-1" },
+});
+
+/** Waits until the stalls that `node` knows of are exactly these, each as "node check". */
+async function waitForStalls(cluster: DemoCluster, node: string, expected: readonly string[]): Promise<void> {
+  const areReported = async () => {
+    const found = diagnose(await cluster.node(node).view())
+      .filter(({ check }) => ["streaming", "replay", "archiver", "slotsync"].includes(check))
+      .map((finding) => `${finding.node} ${finding.check}`);
+    return String(found.sort()) === String(expected.toSorted()) || `they are [${found}]`;
+  };
+  await waitFor(`the stalls [${expected}]`, areReported, deadlineMs);
+}
+
+scenario("blocked replay and a failing archive are reported, and a stuck receiver is reconnected", async (cluster) => {
+  const { primary, next: blocked, other: stuck } = await roles(cluster);
+  await ask(cluster, primary, "CREATE TABLE t (i int)");
+  await ask(cluster, primary, "SELECT pg_create_physical_replication_slot('idle', true)");
+  await waitForCopies(cluster, ["idle"]);
+  await waitUntilTrue(cluster, blocked, "to_regclass('t') IS NOT NULL");
+  await configure(cluster, [primary], { archive_command: "false hunter2" });
+  const log = await watchLog(cluster, stuck);
+  const reader = new pg.Client(serverConfig(cluster, cluster.node(blocked)));
+  reader.on("error", () => {});
+  await reader.connect();
+  const thaw = freeze(await backendPid(cluster, stuck, "walreceiver"));
+  try {
+    const { rows } = await reader.query<{ pid: number }>("SELECT pg_backend_pid() AS pid");
+    await reader.query("BEGIN; TABLE t");
+    await ask(cluster, primary, "ALTER TABLE t ADD j int");
+    await waitUntilTrue(cluster, primary, "current_setting('archive_command') <> 'true'");
+    await fillSegment(cluster, primary);
+
+    await waitUntilTrue(
+      cluster,
+      stuck,
+      "EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('t') AND attname = 'j')",
+    );
+    assert.match(await log(), /terminating the stalled WAL receiver/);
+    await waitForStalls(cluster, stuck, [`${blocked} replay`, `${primary} archiver`]);
+    const doctor = await pgReplica(cluster, stuck, "doctor");
+    assert.match(doctor.out, new RegExp(`Failover would work now: .*\\b${blocked}\\b.* can take over`));
+    for (const { out } of [doctor, await pgReplica(cluster, stuck, "list")]) {
+      assert.match(out, new RegExp(`replay has not advanced .* PID ${rows[0]?.pid}\\b`));
+      assert.match(out, /archived no WAL .* archive_command fails/);
+      assert.doesNotMatch(out, /hunter2/);
+    }
+    const metrics = await (await fetch(`http://127.0.0.1:${cluster.node(stuck).httpPort}/metrics`)).text();
+    assert.match(
+      metrics,
+      new RegExp(`^pg_replica_findings.*member="${blocked}",check="replay",level="warning"} 1$`, "m"),
+    );
+    assert.equal((await reader.query("COMMIT")).command, "COMMIT", "the conflicting transaction was left alone");
+  } finally {
+    thaw();
+    await reader.end();
+  }
+  await configure(cluster, [primary], { archive_command: "true" });
+  await waitForStalls(cluster, stuck, []);
+});

@@ -1,0 +1,140 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { StallMonitor } from "../../../../src/agent/server/stall-monitor.js";
+import { type Finding, warning } from "../../../../src/control/findings.js";
+import { noSlots } from "../../../../src/control/retention/record.js";
+import type { ArchiverSample } from "../../../../src/control/stalls/archiving.js";
+import type { RecoveryConflict } from "../../../../src/control/stalls/replay.js";
+import type { SlotListing } from "../../../../src/postgres/replication/slot-access-types.js";
+import { gossip, steadyCluster } from "../../control/fixtures.js";
+import { receiver, standby } from "../../control/stalls/samples.js";
+import { LogLines } from "../fakes.js";
+import { SteppedClock } from "../stepped-clock.js";
+
+/** Standby b, whose primary is at 0/200 like itself. */
+class Node {
+  readonly cluster = steadyCluster();
+  readonly clock = new SteppedClock();
+  readonly log = new LogLines();
+  readonly loop = { activeMs: 0 };
+  readonly ended: number[] = [];
+  readonly retention = { findings: [] as Finding[] };
+  writeLsn = "0/200";
+  isUp = true;
+  sample = standby();
+  conflict = async (): Promise<RecoveryConflict> => "none";
+  archiver = async (): Promise<ArchiverSample | null> => null;
+  readonly #heard = new Map();
+  readonly monitor = new StallMonitor({
+    selfId: 2,
+    state: () => this.cluster.state,
+    gossip: this.#heard,
+    clock: this.clock,
+    log: this.log.logger,
+    loop: this.loop,
+    isServerUp: () => this.isUp,
+    retention: this.retention,
+    reconciler: {
+      observation: { inRecovery: true, markerToken: this.cluster.first, lowerThanPrimary: [] },
+      upstreamName: "a",
+    },
+    server: {
+      stallProbes: {
+        standby: async () => this.sample,
+        recoveryConflict: () => this.conflict(),
+        archiver: () => this.archiver(),
+        endReceiver: (pid) => this.ended.push(pid),
+      },
+      slotAccess: {
+        list: async () => {
+          const slots = [{ name: "p", restartLsn: "0/100", catalogXmin: 0, isActive: false, isInvalid: false }];
+          return { inRecovery: true, lsn: "0/200", slots } as Partial<SlotListing> as SlotListing;
+        },
+      },
+    },
+  });
+
+  /** Returns the checks that have a finding afterwards. */
+  async run(seconds: number): Promise<string[]> {
+    for (let second = 0; second < seconds; second += 3) {
+      const primary = gossip(1, { role: "primary", writeLsn: this.writeLsn });
+      this.#heard.set(1, { gossip: primary, receivedAtMs: this.clock.now() });
+      this.monitor.tick();
+      await this.clock.advance(3000);
+      this.loop.activeMs += 3000;
+    }
+    return this.monitor.findings.map(({ check }) => check);
+  }
+}
+
+const blocked = standby({ receiveLsn: "0/900", waitEvent: null });
+
+test("a stalled receiver is ended once, and the stall and its end are each logged once", async () => {
+  const node = new Node();
+  assert.deepEqual(await node.run(60), []);
+  node.writeLsn = "0/900";
+  assert.deepEqual(await node.run(45), ["streaming"]);
+  node.sample = standby({ receiver: { ...receiver, pid: 71 } });
+  await node.run(15);
+  node.sample = standby({ receiveLsn: "0/900", replayLsn: "0/900", receiver: { ...receiver, pid: 71 } });
+  assert.deepEqual([await node.run(3), node.ended], [[], [70]]);
+  assert.match(
+    node.log.lines.join("\n"),
+    /^warning: .*received no WAL.*\nwarning: terminating.*\ninfo: .*no longer stalled$/,
+  );
+});
+
+test("no receiver is ended during a switchover", async () => {
+  const node = new Node();
+  node.writeLsn = "0/900";
+  node.cluster.apply({ type: "handover", from: node.cluster.first, target: null });
+  assert.deepEqual([await node.run(60), node.ended], [["streaming"], []]);
+});
+
+test("time during which the agent did not run is no stall", async () => {
+  const node = new Node();
+  node.sample = blocked;
+  await node.run(6);
+  await node.clock.advance(600_000);
+  assert.deepEqual(await node.run(6), []);
+});
+
+test("hung replay still blocks promotion during a failover, and is not reported once the server is down", async () => {
+  const node = new Node();
+  node.sample = blocked;
+  await node.run(45);
+  node.cluster.begin();
+  await node.run(6);
+  assert.deepEqual(node.monitor.findings[0]?.blocks, ["promotion"]);
+  node.isUp = false;
+  assert.deepEqual(await node.run(3), []);
+});
+
+test("a conflict that ends just before it is looked up is not taken for hung replay", async () => {
+  const node = new Node();
+  node.sample = blocked;
+  node.conflict = async () => {
+    node.sample = standby({ replayLsn: "0/900", receiveLsn: "0/900" });
+    return "none";
+  };
+  await node.run(60);
+  assert.deepEqual(node.log.lines, []);
+});
+
+test("stalled replay is reported although its query fails and the archiver's probe hangs", async () => {
+  const node = new Node();
+  node.sample = blocked;
+  node.conflict = () => Promise.reject(new Error("lock timeout"));
+  node.archiver = () => new Promise(() => {});
+  assert.deepEqual(await node.run(45), ["replay"]);
+  assert.deepEqual(node.monitor.findings[0]?.blocks, []);
+});
+
+test("a stalled copy is reported unless the node already names a problem with that slot", async () => {
+  const node = new Node();
+  const slots = [{ name: "p", restartLsn: "0/180", catalogXmin: 0, token: "1.1" }];
+  node.cluster.state = { ...node.cluster.state, slots: { ...noSlots, slots } };
+  assert.deepEqual(await node.run(45), ["slotsync"]);
+  node.retention.findings = [warning("slots", "p", "its name is taken", "Drop it.")];
+  assert.deepEqual(await node.run(3), []);
+});
