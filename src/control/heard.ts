@@ -1,5 +1,6 @@
 /** Each member's latest gossip, and the facts retained from its earlier gossip. */
 import type { Millis, NodeId } from "../raft/types.js";
+import { type LagHistory, noteLag } from "./lasting-lag.js";
 import { compareLsn } from "./lsn.js";
 import { compareTokens, tokensEqual } from "./token.js";
 import type { Gossip, Lsn, Reached, Token } from "./types.js";
@@ -13,6 +14,8 @@ export interface Heard {
   readonly reached?: Reached | undefined;
   /** When the member stopped receiving WAL although its primary had written more, by the receiver's clock. */
   readonly getsNothingSinceMs?: Millis | undefined;
+  /** Present while the member is streaming. */
+  readonly lag?: LagHistory | undefined;
   /** When the member last reported a replay position, by the receiver's clock. */
   readonly positionAtMs?: Millis | undefined;
   /** When the member last reported a rewind or copy in progress, by the receiver's clock. */
@@ -39,7 +42,28 @@ export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs:
   const wait = gossip.promotionWait;
   const lastPromotionWait = wait === undefined ? before?.lastPromotionWait : { token: wait.token, atMs: receivedAtMs };
   const positionAtMs = gossip.replayLsn === null ? before?.positionAtMs : receivedAtMs;
-  return { receivedAtMs, gossip, written, reached, positionAtMs, getsNothingSinceMs, rejoiningAtMs, lastPromotionWait };
+  const lag = noteLag(before?.lag, gossip, newestWritten(all), receivedAtMs);
+  return {
+    receivedAtMs,
+    gossip,
+    written,
+    reached,
+    positionAtMs,
+    getsNothingSinceMs,
+    lag,
+    rejoiningAtMs,
+    lastPromotionWait,
+  };
+}
+
+/** The last position of the newest primary that has reported one. */
+function newestWritten(all: HeardGossip): Lsn | undefined {
+  let newest: Heard["written"];
+  for (const { written } of all.values()) {
+    if (written !== undefined && (newest === undefined || compareTokens(written.token, newest.token) > 0))
+      newest = written;
+  }
+  return newest?.lsn;
 }
 
 function lacksWal({ role, token, receiveLsn }: Gossip, all: HeardGossip): boolean {

@@ -88,8 +88,9 @@ function obstacleOf(member: MemberView, group: readonly MemberView[], view: Node
 }
 
 /** A standby replays all the WAL it has received before it reports its position, so replay lag does not count. */
-export function exceedsLagLimit({ receiveLagBytes, lagBytes }: MemberView, { self }: NodeView): boolean {
-  const lag = Math.min(receiveLagBytes ?? Number.POSITIVE_INFINITY, lagBytes ?? 0);
+export function exceedsLagLimit(member: MemberView, { self }: NodeView): boolean {
+  const { receiveLagBytes, lagBytes, lastingLagBytes = Number.POSITIVE_INFINITY } = member;
+  const lag = Math.min(receiveLagBytes ?? Number.POSITIVE_INFINITY, lagBytes ?? 0, lastingLagBytes);
   return self.maximumLagOnFailover >= 0 && lag > self.maximumLagOnFailover;
 }
 

@@ -771,6 +771,8 @@ export interface MemberView {
   readonly lagBytes: number | null;
   /** Of `receiveLsn`. */
   readonly receiveLagBytes: number | null;
+  /** The receive lag without short bursts (`lasting-lag.ts`); absent unless the member is streaming. */
+  readonly lastingLagBytes?: number;
   readonly syncState: "async" | "sync" | "quorum" | null;
   readonly tags: Tags;
   readonly maintenance?: Maintenance;

@@ -3,6 +3,7 @@
 import type { Millis, NodeId, Status } from "../raft/types.js";
 import { describeFinding, type Finding, isProblem, warning } from "./findings.js";
 import { type Heard, type HeardGossip, writtenUnder } from "./heard.js";
+import { lastingLagBytes } from "./lasting-lag.js";
 import { lsnDifference } from "./lsn.js";
 import { currentHolder } from "./membership.js";
 import { getsNothing } from "./set-change.js";
@@ -45,6 +46,7 @@ function memberView(
   const lsn = said === undefined ? null : said.role === "primary" ? said.writeLsn : (said.replayLsn ?? said.receiveLsn);
   const receiveLsn = said === undefined || said.role === "primary" ? null : said.receiveLsn;
   const isStreaming = !isSilent && said?.state === "streaming";
+  const lasting = isStreaming ? lastingLagBytes(heard?.lag) : undefined;
   return {
     id: member.id,
     name: member.name,
@@ -59,6 +61,7 @@ function memberView(
     receiveLsn,
     lagBytes: member.kind === "data" ? lagBytes(said, lsn, written) : null,
     receiveLagBytes: member.kind === "data" ? lagBytes(said, receiveLsn, written) : null,
+    ...(lasting === undefined ? {} : { lastingLagBytes: lasting }),
     syncState: isStreaming ? (acknowledges(state, member.id) ? "quorum" : "async") : null,
     tags: member.tags,
     ...(member.maintenance === undefined ? {} : { maintenance: member.maintenance }),
@@ -71,7 +74,7 @@ function memberView(
     ...problemsOf(member.name, isSilent ? undefined : said?.readiness?.findings, {
       address: addressProblem(member, state.members),
       collation: collationProblem(said?.collations, primary?.gossip.collations),
-      streaming: heard !== undefined && isStreaming && getsNothing(state, heard, now) ? arrivesNothing : null,
+      streaming: isStreaming ? streamingProblem(state, heard, now) : null,
       clock: clockProblem(heard, primary),
     }),
     version: said?.agentVersion ?? null,
@@ -131,8 +134,12 @@ function collationProblem(own: CollationVersions | undefined, primary: Collation
   return `sorts text by ${differences} as the primary does: as primary it would need a REINDEX of indexes over text`;
 }
 
-const arrivesNothing =
-  "is connected to the primary but receives no WAL: check for a network that loses large packets (a wrong MTU) or a hung disk";
+/** Covers a standby that does not report the stall itself, as one before 0.4.0. */
+function streamingProblem(state: ControlState, heard: Heard | undefined, now: Millis): string | null {
+  if (heard === undefined || !getsNothing(state, heard, now)) return null;
+  if (heard.gossip.readiness?.findings.some(({ check }) => check === "streaming")) return null;
+  return "is connected to the primary but receives no WAL: check for a network that loses large packets (a wrong MTU) or a hung disk";
+}
 
 /**
  * Detects an address copied from another node's configuration. If this node became primary, standbys could not find it.
