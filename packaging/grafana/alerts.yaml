@@ -51,7 +51,9 @@ groups:
         annotations:
           summary: "Standby {{ $labels.node }} is not streaming"
       - alert: PgReplicaLag
-        expr: pg_replica_lag_bytes > 64 * 1024 * 1024 and pg_replica_maintenance == 0
+        expr: >-
+          pg_replica_lag_bytes > 64 * 1024 * 1024 and pg_replica_maintenance == 0
+          unless pg_replica_replay_delay_seconds > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -91,19 +93,42 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster }} could not fail over if its primary failed"
           description: "Run pg_replica doctor for the cause and the fix."
+      # These four rules cover every finding, except those of the checks node, failover and waiting, which the rules above cover.
+      - alert: PgReplicaStalled
+        expr: >-
+          max by (cluster, member, check) (pg_replica_findings{check=~"streaming|replay|archiver|slotsync"})
+          unless on (cluster, member) pg_replica_member_maintenance == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} has work waiting but does not advance ({{ $labels.check }})"
+          description: "Run pg_replica doctor for the cause and the fix."
       - alert: PgReplicaReadinessErrors
-        expr: pg_replica_readiness_errors > 0 and pg_replica_maintenance == 0
+        expr: >-
+          max by (cluster, member, check) (pg_replica_findings{level="error", check!~"node|failover|streaming|replay|archiver|slotsync"})
+          unless on (cluster, member) pg_replica_member_maintenance == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} would fail to restart, replicate, rejoin or be promoted"
+          summary: "{{ or $labels.member $labels.cluster }} would fail to restart, replicate, rejoin or be promoted ({{ $labels.check }})"
           description: "Run pg_replica doctor for the cause and the fix."
       - alert: PgReplicaReadinessWarnings
-        expr: pg_replica_readiness_warnings + pg_replica_readiness_unknown > 0 and pg_replica_maintenance == 0
+        expr: >-
+          max by (cluster, member, check) (pg_replica_findings{level="warning", check!~"node|waiting|streaming|replay|archiver|slotsync"})
+          unless on (cluster, member) pg_replica_member_maintenance == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ or $labels.member $labels.cluster }} needs attention ({{ $labels.check }})"
+          description: "Run pg_replica doctor for the cause and the fix."
+      - alert: PgReplicaReadinessUnknown
+        expr: >-
+          max by (cluster, member, check) (pg_replica_findings{level="unknown"})
+          unless on (cluster, member) pg_replica_member_maintenance == 1
         for: 1h
         labels: { severity: info }
         annotations:
-          summary: "{{ $labels.node }} has readiness checks that warn or cannot run"
+          summary: "A readiness check of {{ or $labels.member $labels.cluster }} cannot run ({{ $labels.check }})"
           description: "Run pg_replica doctor for the cause and the fix."
       - alert: PgReplicaPaused
         expr: max by (cluster) (pg_replica_paused) == 1

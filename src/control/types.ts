@@ -694,6 +694,8 @@ export interface NodeView {
     readonly rejoinGivenUp?: boolean;
     readonly pendingRestart: boolean;
     readonly replayPaused: boolean;
+    /** recovery_min_apply_delay; absent unless this is a delayed standby. */
+    readonly replayDelayMs?: Millis;
     /** True if this standby may hold rows that the cluster has lost. */
     readonly diverged?: boolean;
     /** True if this node holds a live lease and ordinary clients may write. */

@@ -4,6 +4,7 @@
  * rather than shown as 0.
  */
 import { Gauge, Registry } from "prom-client";
+import { diagnose } from "../control/diagnosis.js";
 import type { Finding } from "../control/findings.js";
 import { failoverOutlook } from "../control/outlook.js";
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
@@ -119,6 +120,11 @@ const ownMetrics: readonly Metric[] = [
   },
   { name: "wal_write_position_bytes", help: "Position up to which the primary has written WAL.", value: ownWriteLsn },
   { name: "replay_paused", help: "1 if replay is paused.", value: (view) => flag(view.self.replayPaused) },
+  {
+    name: "replay_delay_seconds",
+    help: "This standby's recovery_min_apply_delay; 0 on a primary.",
+    value: ofServer((view) => seconds(view.self.replayDelayMs ?? 0)),
+  },
   { name: "lag_bytes", help: "WAL by which this node is behind the primary.", value: (view) => view.self.lagBytes },
   {
     name: "lag_seconds",
@@ -330,6 +336,7 @@ export function renderMetrics(view: NodeView, nowMs: number = Date.now()): Promi
   addInfo(registry, view, own);
   for (const metric of ownMetrics) addSample(registry, "pg_replica_", metric, view, own);
   for (const metric of memberMetrics) addMemberSamples(registry, metric, view, own, nowMs);
+  addFindings(registry, view, own);
   for (const metric of patroniMetrics) addSample(registry, "patroni_", metric, view, patroni);
   return registry.metrics();
 }
@@ -341,6 +348,15 @@ function addInfo(registry: Registry, view: NodeView, labels: Record<string, stri
   const info = gauge(registry, "pg_replica_member_info", "Site and upstream of a member; always 1.", names);
   for (const { name, tags, upstream } of isRemoved(view) ? [] : view.members) {
     info.set({ ...labels, member: name, site: tags.site ?? "", upstream: upstream ?? "" }, 1);
+  }
+}
+
+/** Every node exports the findings of all members, so that an alert also covers a node that is not scraped. */
+function addFindings(registry: Registry, view: NodeView, labels: Record<string, string>): void {
+  const help = "Number of findings that pg_replica doctor would show; member is empty for the cluster as a whole.";
+  const findings = gauge(registry, "pg_replica_findings", help, [...Object.keys(labels), "member", "check", "level"]);
+  for (const { node, check, level } of isRemoved(view) ? [] : diagnose(view)) {
+    findings.inc({ ...labels, member: node ?? "", check, level });
   }
 }
 

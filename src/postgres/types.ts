@@ -37,6 +37,8 @@ export interface ServerObservation {
   readonly writeLsn: Lsn | null;
   readonly flushLsn: Lsn | null;
   readonly replayPaused: boolean;
+  /** recovery_min_apply_delay */
+  readonly replayDelayMs?: number;
   /**
    * Settings that made PostgreSQL pause replay because the primary's values are higher. Only a restart resolves this.
    */

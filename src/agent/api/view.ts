@@ -163,6 +163,7 @@ export function buildView(sources: ViewSources): NodeView {
       postmasterStartTime: observation?.postmasterStartTime ?? null,
       pendingRestart: own.pendingRestart,
       replayPaused: observation?.replayPaused ?? false,
+      ...(observation?.inRecovery && observation.replayDelayMs ? { replayDelayMs: observation.replayDelayMs } : {}),
       diverged: own.role === "standby" && isDiverged(sources, own),
       writable,
       leaseRemainingMs: lease.token === null ? null : lease.remainingMs,

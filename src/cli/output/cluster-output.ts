@@ -2,6 +2,7 @@
 
 import type { Colors } from "picocolors/types.js";
 import { historyRow } from "../../agent/api/history-row.js";
+import { type Diagnosis, diagnose } from "../../control/diagnosis.js";
 import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
 import { describeUpstream, healthyPrimary, leadingMember, standbyLeaderOf } from "../../control/progress.js";
 import { replicationTree } from "../../control/sites/tree.js";
@@ -50,6 +51,7 @@ function clusterData(view: NodeView, members: readonly MemberView[]): Record<str
     name: view.clusterName ?? null,
     config_version: view.configVersion ?? 0,
     members: members.map(memberData),
+    findings: diagnose(view),
   };
 }
 
@@ -236,6 +238,7 @@ function footer(view: NodeView, colors: Colors): string[] {
     lines.push(colors.yellow(` Restart of ${printable(member)} scheduled at: ${at}`));
   }
   if (view.scheduled) lines.push(colors.yellow(` ${printable(scheduledText(view.scheduled))}`));
+  for (const { problem } of clusterProblems(view)) lines.push(colors.yellow(` ${printable(problem)}`));
   for (const { name, problem, maintenance } of view.members) {
     if (problem) lines.push(colors.yellow(` ${printable(name)} ${printable(problem)}`));
     if (maintenance === undefined) continue;
@@ -246,11 +249,17 @@ function footer(view: NodeView, colors: Colors): string[] {
   return lines;
 }
 
+/** The findings about the cluster as a whole, except the two that have lines of their own. */
+function clusterProblems(view: NodeView): Diagnosis[] {
+  return diagnose(view).filter(({ node, check }) => node === null && check !== "failover" && check !== "waiting");
+}
+
 function readinessFooter(view: NodeView, colors: Colors): string[] {
   // The footer already reports these states.
   if (!view.quorum || view.paused || view.phase !== "steady") return [];
   const outlook = failoverOutlook(view);
-  if (outlook.ready && !view.members.some(({ problem }) => problem)) return [];
+  const hasProblems = view.members.some(({ problem }) => problem) || clusterProblems(view).length > 0;
+  if (outlook.ready && !hasProblems) return [];
   const paint = outlook.ready ? colors.yellow : colors.red;
   return [paint(` ${printable(describeOutlook(outlook))} Run "pg_replica doctor" for details.`)];
 }

@@ -88,6 +88,7 @@ export class Observer {
       writeLsn: status.writeLsn ?? null,
       flushLsn: status.flushLsn ?? null,
       replayPaused,
+      replayDelayMs: settings.applyDelayMs,
       lowerThanPrimary,
       lagSeconds: inRecovery ? this.#lagSeconds(status) : null,
       receiver: receiver ? { status: receiver.status, latestEndLsn: receiver.latestEndLsn ?? null } : null,

@@ -8,7 +8,8 @@ import { primaryView, standbyView } from "./fake-view.js";
 const folder = fileURLToPath(new URL("../../../../packaging/grafana/", import.meta.url));
 
 async function offered(): Promise<{ names: Set<string>; labels: Set<string> }> {
-  const text = `${await renderMetrics(primaryView())}\n${await renderMetrics(standbyView())}`;
+  // A pause is a finding, without which that metric has no sample.
+  const text = `${await renderMetrics(primaryView())}\n${await renderMetrics(standbyView({ paused: true }))}`;
   const samples = text.split("\n").filter((line) => line !== "" && !line.startsWith("#"));
   return {
     names: new Set(samples.map((line) => line.replace(/[{ ].*/, ""))),

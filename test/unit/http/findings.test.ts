@@ -1,0 +1,91 @@
+// Every finding reaches the operator, whatever its check is called.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import pc from "picocolors";
+import { parse } from "yaml";
+import { showCluster } from "../../../src/cli/output/cluster-output.js";
+import { type Diagnosis, diagnose } from "../../../src/control/diagnosis.js";
+import { type Finding, warning } from "../../../src/control/findings.js";
+import { type Heard, hear } from "../../../src/control/heard.js";
+import { memberViews } from "../../../src/control/view.js";
+import { renderMetrics } from "../../../src/http/metrics.js";
+import { pageState } from "../../../src/http/page-model.js";
+import { gossip, steadyCluster } from "../control/fixtures.js";
+import { fakeMember, primaryView, standbyView } from "./fake-view.js";
+
+const colors = pc.createColors(false);
+
+/** Node b as the others see it, after it has received nothing for a minute or has merely gossiped `findings`. */
+function heardOfB(findings: readonly Finding[], writeLsn = "0/200") {
+  const { state, first: token } = steadyCluster();
+  const all = new Map<number, Heard>();
+  for (const atMs of [0, 1000, 60_000]) {
+    all.set(1, hear(gossip(1, { role: "primary", token, writeLsn }), 1, all, atMs));
+    all.set(2, hear(gossip(2, { token, readiness: { findings, hbaRevision: 1 } }), 2, all, atMs));
+  }
+  return memberViews(state, null, all, 60_000)[1] ?? assert.fail();
+}
+
+const b = heardOfB([
+  warning("novel", "x", "first problem", "Fix it."),
+  warning("novel", "y", "second problem", "Fix it."),
+]);
+const c = fakeMember(3, "c", { tags: { ...b.tags, replicatefrom: "gone" } });
+const view = primaryView({ members: [fakeMember(1, "a"), { ...b, raftRole: "voter" }, c] });
+
+test("the findings of a member and of the cluster are in doctor, list and the page", () => {
+  const problems = (findings: readonly Diagnosis[] = []) => findings.map(({ problem }) => problem);
+  const expected = problems(diagnose(view));
+  assert.match(expected.join(), /replicatefrom=gone.*first problem.*second problem/);
+  for (const problem of expected) assert(showCluster(view, { format: "pretty", colors }).includes(problem), problem);
+  assert.deepEqual(problems(JSON.parse(showCluster(view, { format: "json", colors })).findings), expected);
+  assert.deepEqual(problems(pageState(view, false).readiness?.findings), expected);
+});
+
+test("a stall that a standby reports itself is not shown a second time", () => {
+  const own = warning("streaming", "WAL receiver", "it has received no WAL", "Fix it.");
+  assert.deepEqual(
+    heardOfB([], "0/900").mismatches?.map(({ check }) => check),
+    ["streaming"],
+  );
+  assert.equal(heardOfB([own], "0/900").mismatches, undefined);
+});
+
+test("the findings metric counts by member, check and level, and has no sample without a finding", async () => {
+  const samples = (text: string) => text.split("\n").filter((line) => line.startsWith("pg_replica_findings"));
+  assert.deepEqual(samples(await renderMetrics(view)), [
+    'pg_replica_findings{cluster="6b1c",node="a",member="",check="topology",level="warning"} 1',
+    'pg_replica_findings{cluster="6b1c",node="a",member="b",check="novel",level="warning"} 2',
+  ]);
+  assert.deepEqual(samples(await renderMetrics(primaryView())), []);
+  assert.deepEqual(samples(await renderMetrics({ ...view, self: { ...view.self, state: "removed" } })), []);
+});
+
+test("a delayed standby exports its delay, which silences the lag alert", async () => {
+  const text = await renderMetrics(standbyView({ self: { replayDelayMs: 3_600_000 } }));
+  assert.match(text, /^pg_replica_replay_delay_seconds\S+ 3600$/m);
+});
+
+/** The alerts whose selector on the findings metric matches these labels. */
+function alertsFor(labels: Record<string, string>): string[] {
+  const file = readFileSync(new URL("../../../../packaging/grafana/alerts.yaml", import.meta.url), "utf8");
+  const rules: Array<{ alert: string; expr: string }> = parse(file).groups[0].rules;
+  const selects = (selector: string) =>
+    [...selector.matchAll(/(\w+)(=~|!~|=)"(.*?)"/g)].every(
+      ([, name = "", operator, value]) => new RegExp(`^(?:${value})$`).test(labels[name] ?? "") === (operator !== "!~"),
+    );
+  return rules.flatMap(({ alert, expr }) => {
+    const selector = /pg_replica_findings\{(.*?)\}/.exec(expr)?.[1];
+    return selector !== undefined && selects(selector) ? [alert] : [];
+  });
+}
+
+test("a finding of any check and level raises exactly one alert", () => {
+  assert.deepEqual(alertsFor({ check: "novel", level: "error" }), ["PgReplicaReadinessErrors"]);
+  assert.deepEqual(alertsFor({ check: "novel", level: "warning" }), ["PgReplicaReadinessWarnings"]);
+  assert.deepEqual(alertsFor({ check: "novel", level: "unknown" }), ["PgReplicaReadinessUnknown"]);
+  for (const check of ["streaming", "replay", "archiver", "slotsync"]) {
+    for (const level of ["error", "warning"]) assert.deepEqual(alertsFor({ check, level }), ["PgReplicaStalled"]);
+  }
+});
