@@ -91,6 +91,7 @@ export class Agent implements Owner {
     const components = new Components(this, env, await this.#readPersistedState(identity));
     await components.inPlace.load();
     await components.applier.load();
+    await components.volumes.load();
     await components.transport.start();
     components.peerStatus.listening();
     components.connectPeers(identity.knownPeers);

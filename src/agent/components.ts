@@ -74,6 +74,7 @@ import { SmartStop } from "./server/smart-stop.js";
 import { StorageWatch } from "./server/storage-watch.js";
 import { StallMonitor } from "./server/stall-monitor.js";
 import { SuccessorKeeper } from "./server/successors.js";
+import { VolumeMonitor } from "./server/volumes.js";
 
 export type PersistedState = Pick<Components, "identity" | "nodeState" | "bootId" | "rejoinGivenUp">;
 
@@ -134,6 +135,8 @@ export class Components implements NodeContext {
   readonly inPlace: RestartInPlace;
   readonly restartSchedule: RestartSchedule;
   readonly health: HealthMonitor;
+  readonly volumeProbes: Environment["volumeProbes"];
+  readonly volumes: VolumeMonitor;
   readonly slots: SlotKeeper;
   readonly successors: SuccessorKeeper;
   readonly retention: Retention;
@@ -212,6 +215,8 @@ export class Components implements NodeContext {
       agent.command("restart", { ...request, node: this.selfName }),
     );
     this.health = new HealthMonitor(this);
+    this.volumeProbes = env.volumeProbes;
+    this.volumes = new VolumeMonitor(this);
     this.slots = new SlotKeeper(this);
     this.successors = new SuccessorKeeper(this);
     this.retention = new Retention(this);
@@ -373,6 +378,7 @@ export class Components implements NodeContext {
     });
     const onServer = (everyMs: number, job: () => void) => periodic.every(everyMs, this.#withServer(job));
     onServer(1000, () => this.health.regularMeasure());
+    onServer(1000, () => this.volumes.tick());
     onServer(250, () => this.applier.poll());
     onServer(1000, () => this.drift.poll());
     onServer(2000, () => smartStop.look());
@@ -529,6 +535,7 @@ export class Components implements NodeContext {
       buildGossip(this.#viewSources()),
       this.lastCommit.gossip(),
       this.reachability.gossip(),
+      this.volumes.gossip(),
     );
     this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }));
   }
@@ -565,6 +572,7 @@ export class Components implements NodeContext {
       loopAgeMs: this.clock.now() - Math.max(this.#stalledAtMs, this.reconciler.progressAtMs),
       loopLagMs: this.loop.worstLagMs,
       unfit: this.lease.token === null ? null : (this.reconciler.unfit() ?? this.health.unresponsive()),
+      incomplete: this.volumes.isIncomplete,
       walSpace: this.health.walSpace,
       certificateEndMs: this.network.certificateEndMs(),
       exitNotice: this.exitNotice,

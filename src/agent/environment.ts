@@ -12,6 +12,7 @@ import type { Clock } from "./runtime/clock.js";
 import type { Logger } from "./runtime/logger.js";
 import type { Scheduler } from "./runtime/scheduler.js";
 import type { ReadinessProbes } from "./server/readiness.js";
+import type { VolumeProbes } from "./server/volumes.js";
 
 export interface Environment {
   readonly clock: Clock;
@@ -32,6 +33,8 @@ export interface Environment {
   readonly restartProbes?: RestartProbes | undefined;
   /** Absent on a node without a server. */
   readonly configuration?: ServerConfiguration | undefined;
+  /** Absent on a witness. */
+  readonly volumeProbes?: VolumeProbes | undefined;
   readonly endpoints?: Endpoints;
   /** Commands that access arbitrary paths or servers outside the cluster. */
   readonly hostCommands?: ReadonlyMap<string, (context: CommandContext, args: Args) => Promise<unknown>>;

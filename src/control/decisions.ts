@@ -88,6 +88,10 @@ export interface NodeInput {
   readonly promotedElsewhere?: { readonly ledForMs: Millis } | null;
   /** An operator wants this standby copied from its primary again. */
   readonly rebuildAsked?: boolean;
+  /** The volume that this node lacks, if that rules out its promotion. */
+  readonly whyIncomplete?: string | null;
+  /** The damage to this standby's data that a new copy would repair. */
+  readonly whyRebuild?: string | null;
   readonly server: {
     /**
      * If this is false and `replayDone` is true, the server rejects connections but is known to have replayed all its

@@ -249,6 +249,7 @@ function asHolder(input: NodeInput, token: Token): NodeAction {
   if (server.inRecovery && isFirst && !tokensEqual(input.pledgedFor, token)) {
     return pledging(input, token, "disconnecting from the upstream");
   }
+  if (server.inRecovery && input.whyIncomplete) return none(`not promoting this server: ${input.whyIncomplete}`);
   if (server.inRecovery) return promotion(input, token, `promoting this server under token ${formatToken(token)}`);
   // A restarted agent resumes the lease first, because preparing a switchover can take minutes.
   if (state.handover !== null && tokensEqual(state.handover.from, token) && tokensEqual(lease.token, token)) {
@@ -342,6 +343,10 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
   // This also applies to a server that fails to start or rejects connections.
   if (input.rebuildAsked === true && state.phase.kind === "steady") {
     const text = `an operator asked for a new copy of ${primary.name}`;
+    return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
+  }
+  if (input.whyRebuild && state.phase.kind === "steady" && input.caughtUp) {
+    const text = `${input.whyRebuild}; rebuilding from ${primary.name}`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
   }
   const { pointedAt, promotedUnder } = input;

@@ -31,6 +31,10 @@ export interface HealthInput {
   /** How long reading the data directory has failed; null if it is readable. */
   readonly unreadableMs: Millis | null;
   readonly wal: WalSpace | null;
+  /** Set if this server lacks a volume; `successors` are the members that have it. */
+  readonly lostVolume?: { readonly why: string; readonly successors: readonly NodeId[] } | null;
+  /** True if a switchover that this primary requested for its own health has not taken place. */
+  readonly hasSwitchoverFailed?: boolean;
   /** Possible switchover targets. */
   readonly successors: readonly Successor[];
   /** Why a failover could not succeed now; null if it could. */
@@ -92,7 +96,7 @@ export function decideHealth(input: HealthInput): Health {
       : { kind: "slow", why: `${overdue.why}, and ${obstacle}` };
   }
   if (symptoms[0] !== undefined) return { kind: "slow", why: symptoms[0].why };
-  return fullVolume(input) ?? { kind: "fit" };
+  return lostVolume(input) ?? fullVolume(input) ?? { kind: "fit" };
 }
 
 function symptomsOf(input: HealthInput): readonly Symptom[] {
@@ -111,6 +115,7 @@ function symptomsOf(input: HealthInput): readonly Symptom[] {
     unanswered("no new connection was answered", input.connectionWaitingMs, timeoutMs),
     unreadable(input),
     overdueCheckpoint(input),
+    failedToLeave(input),
   ].filter((symptom) => symptom !== null);
 }
 
@@ -128,6 +133,22 @@ function overdueCheckpoint({ checkpoint, unresponsiveTimeoutMs }: HealthInput): 
   // The forced checkpoint is entitled to the timeout like any other request.
   const forcedAgoMs = checkpoint.unchangedMs - checkpoint.timeoutMs * (overdueAfterIntervals - 1);
   return { why, isOverdue: forcedAgoMs > unresponsiveTimeoutMs };
+}
+
+/** The server can still serve its other data, so it stays unless a standby has the volume. */
+function lostVolume(input: HealthInput): Health | null {
+  if (!input.lostVolume) return null;
+  const { why, successors } = input.lostVolume;
+  if (input.paused) return { kind: "warning", why: `${why}; failover is paused` };
+  const target = input.successors.find(({ id }) => successors.includes(id));
+  if (target === undefined) return { kind: "warning", why: `${why}, and no standby that has it can take over` };
+  return { kind: "leave", why: `${why}, and ${target.name} has it`, target: target.id };
+}
+
+/** A switchover begins with a checkpoint, which fails if a dirty buffer belongs on the lost volume. */
+function failedToLeave(input: HealthInput): Symptom | null {
+  const health = input.hasSwitchoverFailed === true ? lostVolume(input) : null;
+  return health?.kind === "leave" ? { why: `${health.why}, but the switchover failed`, isOverdue: true } : null;
 }
 
 /** A full WAL volume causes a PANIC, which loses every session and any unreplicated commits. */

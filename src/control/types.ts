@@ -637,6 +637,8 @@ export interface Gossip {
   readonly unresponsive?: boolean;
   /** True if that test has just succeeded. Undefined without a running server, and from 0.1.0 agents. */
   readonly storageVerified?: boolean;
+  /** The volumes that are absent or outdated on this node: tablespace OIDs, "data" and "pg_wal". */
+  readonly missingVolumes?: readonly string[];
   /** Whether automatic failover is paused as of `applied`. Undefined from 0.1.0 agents. */
   readonly paused?: boolean;
   /** The members whose gossip has not arrived for a lease. Absent before 0.4.0. */
@@ -698,6 +700,8 @@ export interface NodeView {
     readonly replayDelayMs?: Millis;
     /** True if this standby may hold rows that the cluster has lost. */
     readonly diverged?: boolean;
+    /** True if this node lacks a volume that another node may have. */
+    readonly incomplete?: true;
     /** True if this node holds a live lease and ordinary clients may write. */
     readonly writable: boolean;
     readonly leaseRemainingMs: Millis | null;

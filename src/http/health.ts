@@ -47,9 +47,9 @@ function isLeader(view: NodeView): boolean {
   return isWritablePrimary(view) || isStandbyLeader(view);
 }
 
-/** A leader whose rows the cluster has not lost. */
+/** A leader whose rows the cluster has not lost, and that lacks none which another node has. */
 function isReadableLeader(view: NodeView): boolean {
-  return isLeader(view) && view.self.diverged !== true;
+  return isLeader(view) && view.self.diverged !== true && view.self.incomplete !== true;
 }
 
 /** Describes a standby's WAL source in Patroni's terms. */
@@ -62,7 +62,7 @@ export function replicationState(view: NodeView): HealthQuery["replicationState"
 function isReplica(view: NodeView, query: HealthQuery): boolean {
   const { self } = view;
   if (self.role !== "standby" || !replicaStates.has(self.state) || self.diverged === true) return false;
-  if (isStandbyLeader(view)) return false;
+  if (self.incomplete === true || isStandbyLeader(view)) return false;
   if (query.replicationState !== null && replicationState(view) !== query.replicationState) return false;
   return withinLag(view, query);
 }

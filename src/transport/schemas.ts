@@ -131,6 +131,7 @@ const gossip: Schema<Gossip> = v.object({
   walRoomBytes: v.exactOptional(v.nullable(v.pipe(v.number(), v.finite()))),
   unresponsive: v.exactOptional(v.boolean()),
   storageVerified: v.exactOptional(v.boolean()),
+  missingVolumes: v.exactOptional(v.array(text)),
   paused: v.exactOptional(v.boolean()),
   unheard: v.exactOptional(v.array(nodeId)),
   stalled: v.exactOptional(v.object({ token, reaches: v.array(nodeId) })),

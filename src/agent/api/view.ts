@@ -77,6 +77,7 @@ export interface ViewSources {
   readonly loopAgeMs: number;
   readonly loopLagMs: number;
   readonly unfit: string | null;
+  readonly incomplete?: boolean;
   readonly walSpace: WalSpace | null;
   readonly certificateEndMs: number | null;
   /** `Gossip.endOf` and the local server's final WAL position. */
@@ -165,6 +166,7 @@ export function buildView(sources: ViewSources): NodeView {
       replayPaused: observation?.replayPaused ?? false,
       ...(observation?.inRecovery && observation.replayDelayMs ? { replayDelayMs: observation.replayDelayMs } : {}),
       diverged: own.role === "standby" && isDiverged(sources, own),
+      ...(sources.incomplete && { incomplete: true }),
       writable,
       leaseRemainingMs: lease.token === null ? null : lease.remainingMs,
       token: own.token,

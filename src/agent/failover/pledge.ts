@@ -5,7 +5,7 @@
 
 import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
-import { lastFollowable, tokensEqual } from "../../control/index.js";
+import { isElectable, lastFollowable, memberById, tokensEqual } from "../../control/index.js";
 import { type Branch, strayed, strayedFrom } from "../../control/lineage.js";
 import type { Lsn, Report, Token } from "../../control/types.js";
 import { replayedAll } from "../../postgres/server/observe.js";
@@ -14,11 +14,13 @@ import type { NodeContext, Outbox } from "../context.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep } from "../runtime/clock.js";
 import type { ServerMonitor } from "../server/monitor.js";
+import type { VolumeMonitor } from "../server/volumes.js";
 import type { NodeRecord } from "./node-record.js";
 
 export interface PledgerOptions extends NodeContext {
   readonly server: Pick<LocalServer, "pledge" | "followUnasked" | "leftTimelineAt">;
   readonly router: Pick<Outbox, "sendReport">;
+  readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable">;
 }
 
 interface PledgerParts {
@@ -77,7 +79,16 @@ export class Pledger {
 
   /** Resends the current report, because a new leader starts without any. */
   repeatReport(): void {
-    if (this.#report !== null) this.#options.router.sendReport(this.#report.token, this.#report.report);
+    if (this.#report === null) return;
+    const { token, report } = this.#report;
+    const why = report.kind === "position" ? this.#whyWithheld() : null;
+    this.#options.router.sendReport(token, why === null ? report : { kind: "unable", why });
+  }
+
+  /** A node that lacks a volume reveals its position only after its member record has ruled out its promotion. */
+  #whyWithheld(): string | null {
+    const { volumes, state, selfId } = this.#options;
+    return isElectable(memberById(state(), selfId)) ? (volumes?.whyNotPromotable() ?? null) : null;
   }
 
   /** Drops the report. It is still accurate, but this node cannot be promoted until its server restarts. */
@@ -97,7 +108,7 @@ export class Pledger {
    * @returns the final observation, or null if replay does not finish promptly
    */
   async settled(waitLsn: Lsn | null, signal: AbortSignal): Promise<ServerObservation | null> {
-    const seen = await this.#settle(waitLsn, signal);
+    const seen = this.#whyWithheld() === null ? await this.#settle(waitLsn, signal) : null;
     this.#hasSettled = seen !== null;
     return seen;
   }
@@ -240,7 +251,7 @@ export class Pledger {
     const isRejoining = record.rejoinUnder(result.markerToken) !== null;
     const report: Report = isRejoining ? { kind: "rejoining" } : this.#unlessStrayed(position);
     this.#report = { token, report };
-    this.#options.router.sendReport(token, report);
+    this.repeatReport();
   }
 
   /** Reports no position if the server diverged from the cluster's history at an unknown point. */

@@ -28,6 +28,7 @@ import type { HealthMonitor } from "../server/health.js";
 import { ServerMonitor } from "../server/monitor.js";
 import { Shutdown, type ShutdownOptions } from "../server/shutdown.js";
 import { SyncStandbys } from "../server/sync-standbys.js";
+import type { VolumeMonitor } from "../server/volumes.js";
 import { Tracker, type TrackerOptions } from "../standby/tracker.js";
 import type { ExitNotice } from "./exit-notice.js";
 import { Upstream, type UpstreamOptions } from "./follow.js";
@@ -51,6 +52,7 @@ export type ReconcilerOptions = ShutdownOptions &
     readonly quorumStatus: Pick<QuorumStatus, "ledForMs">;
     readonly health: Pick<HealthMonitor, "unfit">;
     readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;
+    readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable" | "whyRebuild">;
   };
 
 /**
@@ -352,6 +354,8 @@ export class Reconciler {
     const seen = this.#watch.last;
     return decideNode({
       rebuildAsked: this.#rejoiner.rebuildAsked,
+      whyIncomplete: this.#options.volumes?.whyNotPromotable() ?? null,
+      whyRebuild: this.#options.volumes?.whyRebuild() ?? null,
       now: this.#options.clock.now(),
       selfId,
       state,

@@ -10,6 +10,7 @@ import type { Network } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { Shutdown } from "../server/shutdown.js";
+import type { VolumeMonitor } from "../server/volumes.js";
 import { keepLostWal } from "./diverged-wal.js";
 import type { NodeRecord } from "./node-record.js";
 
@@ -18,6 +19,7 @@ export interface RejoinerOptions extends NodeContext {
   readonly network: Pick<Network, "whyNoPrimary" | "whyNotCopyable">;
   /** The token of the rejoin that `prepare` abandoned before this start, or "". */
   readonly rejoinGivenUp: string;
+  readonly volumes?: Pick<VolumeMonitor, "whyNoRejoin">;
 }
 
 interface RejoinerComponents {
@@ -63,6 +65,8 @@ export class Rejoiner {
       log.debug("the last rejoin found no source; waiting before the next attempt");
       return;
     }
+    const obstacle = this.rebuildAsked ? null : this.#options.volumes?.whyNoRejoin();
+    if (obstacle) return this.#problems.tell(`cannot rejoin from node "${action.primary.name}": ${obstacle}`);
     // In a standby cluster, the source has just been inspected and need not be a primary.
     if (!action.otherSources && !(await this.#canRejoinFrom(action.primary, network.whyNoPrimary))) return;
     // After a failed copy, keep serving readers until its cause is gone.

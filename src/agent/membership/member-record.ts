@@ -9,6 +9,7 @@ import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
 import type { LeaseKeeper } from "../failover/lease.js";
+import type { VolumeMonitor } from "../server/volumes.js";
 import { describeSelf, founderId, holdsPassword, type Identity, serverMajor } from "./bootstrap.js";
 
 export interface MemberKeeperOptions extends NodeContext {
@@ -18,6 +19,7 @@ export interface MemberKeeperOptions extends NodeContext {
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly changed: Pick<ChangedSettings, "has" | "takenOver">;
   readonly lease: Pick<LeaseKeeper, "settlement">;
+  readonly volumes?: Pick<VolumeMonitor, "needsTags">;
 }
 
 export class MemberKeeper {
@@ -56,10 +58,13 @@ export class MemberKeeper {
     if (known === undefined) return;
     // The maintenance flag is set by an operator and does not come from this node's settings.
     const { maintenance: _, ...own } = known;
-    const record = { ...wanted, id: meta.raftId, tags: checkTags(wanted.tags, "") };
+    const tags = this.#options.volumes?.needsTags
+      ? { ...wanted.tags, nofailover: true, noloadbalance: true }
+      : wanted.tags;
+    const record = { ...wanted, id: meta.raftId, tags: checkTags(tags, "") };
     const differs = (member: object) => JSON.stringify(sorted(member)) !== JSON.stringify(sorted(own));
     // Newer tags are refused while a member runs 0.1.0, which must not hold back the other changes.
-    const { nofailover, failoverPriority, nosync, noloadbalance } = wanted.tags;
+    const { nofailover, failoverPriority, nosync, noloadbalance } = tags;
     const compatible = { ...record, tags: { ...own.tags, nofailover, failoverPriority, nosync, noloadbalance } };
     const member = state.protocol === undefined && differs(compatible) ? compatible : record;
     if (differs(member)) this.#submit({ type: "updateMember", member });

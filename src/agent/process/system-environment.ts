@@ -38,6 +38,7 @@ import { SecretFiles } from "./secret-files.js";
 import type { Link } from "./supervisor-link.js";
 import { systemClock } from "./system-clock.js";
 import { systemStore } from "./system-store.js";
+import { createVolumeProbes } from "./volume-probes.js";
 
 const restoreSocketEveryMs = 10_000;
 const checkExpiryEveryMs = 3_600_000;
@@ -62,6 +63,7 @@ export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent
       runHook,
       probes: agent.hasServer ? createProbes(agent.config, server) : createWitnessProbes(agent.config),
       restartProbes: agent.hasServer ? createRestartProbes(agent.config().server.pgdata, server) : undefined,
+      volumeProbes: createVolumeProbes(agent.config()),
       hostCommands: new Map<string, (context: CommandContext, args: Args) => Promise<unknown>>([
         ...provisioning.commands(),
         ["add", addNode],

@@ -24,6 +24,7 @@ import type { LeaseKeeper } from "../failover/lease.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import { StorageCheck } from "./storage-check.js";
+import type { VolumeMonitor } from "./volumes.js";
 
 export interface HealthMonitorOptions extends NodeContext {
   readonly loop: { readonly activeMs: number };
@@ -33,6 +34,7 @@ export interface HealthMonitorOptions extends NodeContext {
   readonly lease: Pick<LeaseKeeper, "token" | "open" | "live" | "expire">;
   readonly driver: { status(): { readonly config: { readonly voters: readonly NodeId[] } } };
   readonly reconciler: { readonly observation: ServerObservation | null };
+  readonly volumes?: Pick<VolumeMonitor, "reasonToLeave">;
 }
 
 /** Minimum interval between two switchover requests. */
@@ -249,6 +251,9 @@ export class HealthMonitor {
       checkpoint: this.#checkpointAge(),
       unreadableMs: this.#unreadableSinceMs === null ? null : loop.activeMs - this.#unreadableSinceMs,
       wal: this.walSpace,
+      lostVolume: this.#options.volumes?.reasonToLeave() ?? null,
+      hasSwitchoverFailed:
+        this.wantsToLeave && state().handover === null && loop.activeMs - (this.#leftAtMs ?? 0) > leaseMs(),
       // Getters, because these are needed only when something is wrong.
       get successors() {
         return successorsOf(state(), selfId, gossip, clock.now());

@@ -37,6 +37,7 @@ export function readinessInputs(
     reachability,
     storageWatch,
     stalls,
+    volumes,
   }: {
     selfId: NodeId;
     config: () => AgentConfig;
@@ -51,12 +52,14 @@ export function readinessInputs(
     reachability: Pick<Reachability, "findings" | "servers" | "isClosed">;
     storageWatch: Reporter;
     stalls: Reporter;
+    volumes: Reporter;
   },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
   return {
     observed: (hasPriorityTag) => [
       ...stalls.findings,
+      ...volumes.findings,
       ...applier.findings,
       ...drift.findings,
       ...successors.findings,

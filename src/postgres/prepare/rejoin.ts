@@ -8,6 +8,7 @@ import { clearPrimaryConninfo } from "../config/settings.js";
 import { type ControlFileDetails, ControlFileError, readControlFile } from "../server/control-file.js";
 import type { Bytes, ToolOptions } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
+import { forgetTablespaceRecords } from "../volumes/records.js";
 import { moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";
 import type { ToolLock } from "./lock.js";
@@ -113,6 +114,7 @@ export class Rejoin {
     moveIn(from, this.pgdata, ownEntries, (name) => this.step(`move-in:${name}`));
     rmSync(this.staging, { recursive: true, force: true });
     rmSync(this.stagingNew, { recursive: true, force: true });
+    if (from === this.stagingNew) forgetTablespaceRecords(this.stateDir);
     this.step("staging-removed");
     clearState(this.stateDir, kept, (name) => this.step(name));
     this.step("done");

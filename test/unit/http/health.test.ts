@@ -252,3 +252,10 @@ test("an internal error returns 500 and is logged but not shown to the client", 
   assert.doesNotMatch(await response.text(), /secret detail/);
   assert.match(problems.join(), /GET \/primary: secret detail/);
 });
+
+test("a node that lacks a volume receives no reads, but a primary still receives writes", async () => {
+  const incomplete = (view: NodeView): NodeView => ({ ...view, self: { ...view.self, incomplete: true } });
+  const noReads = { "/replica": 503, "/read-only": 503, "/async": 503, "/readiness": 503, "/health": 200 };
+  await expectCodes(incomplete(standbyView()), noReads);
+  await expectCodes(incomplete(primaryView()), { ...noReads, "/primary": 200 });
+});

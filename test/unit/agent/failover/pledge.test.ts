@@ -10,6 +10,7 @@ import { unreachable } from "../../../../src/postgres/server/observe.js";
 import type { PledgeOptions, ServerObservation } from "../../../../src/postgres/types.js";
 import type { NodeState } from "../../../../src/storage/types.js";
 import { type Cluster, newCluster, position, steadyCluster } from "../../control/fixtures.js";
+import { retag } from "../../control/leader-fixtures.js";
 import { failWith, hang, ScriptedNode } from "./scripted-node.js";
 
 /** A failover has begun, and the node has yet to answer. */
@@ -20,6 +21,7 @@ class Standby extends ScriptedNode {
   readonly pledger: Pledger;
   readonly reports: Array<[Token, Report]> = [];
   readonly pledges: PledgeOptions[] = [];
+  missingVolume: string | null = null;
   readonly #cancellation = new Cancellation();
 
   constructor(cluster: Cluster = steadyCluster(), selfId = 2, nodeState: Partial<NodeState> = {}) {
@@ -33,6 +35,7 @@ class Standby extends ScriptedNode {
     this.pledger = new Pledger(
       {
         ...this.context,
+        volumes: { whyNotPromotable: () => this.missingVolume },
         router: { sendReport: (token, report) => void this.reports.push([token, report]) },
         server: {
           pledge: async (options) => {
@@ -88,6 +91,17 @@ test("a standby records its pledge, stops its receiver and reports its position"
   assert.deepEqual(node.steps, ["record", "stop receiver"]);
   assert.deepEqual(node.reports, [node.reportOf()]);
   assert.deepEqual([node.record.pledge, node.pledger.pledgedFor], [node.token, node.token]);
+});
+
+test("a standby that lacks a volume withholds its position until it is ineligible", async () => {
+  const node = new Standby();
+  node.missingVolume = "tablespace 7 is missing";
+  await node.answer();
+  assert.deepEqual(node.reports, [[node.token, { kind: "unable", why: "tablespace 7 is missing" }]]);
+  assert.equal(await node.settled(), null);
+  retag(node.cluster, 2, { nofailover: true });
+  node.pledger.repeatReport();
+  assert.deepEqual(node.reports.at(-1), node.reportOf());
 });
 
 test("a pledge waits for WAL only if the old primary's shutdown checkpoint is known", async () => {

@@ -1,0 +1,230 @@
+/**
+ * Watches the volumes that hold the local server's data. A node that lacks one publishes the tags nofailover and
+ * noloadbalance in its member record. Every release then keeps it from being promoted, while its WAL position still counts.
+ */
+import { describeError } from "../../control/errors.js";
+import type { Finding } from "../../control/findings.js";
+import { defaultUnresponsiveTimeoutMs } from "../../control/health.js";
+import { currentHolder, isElectable, memberById } from "../../control/membership.js";
+import { tokensEqual } from "../../control/token.js";
+import type { Gossip, Token } from "../../control/types.js";
+import {
+  completeMembers,
+  disqualifying,
+  endangeredBy,
+  isLossAccepted,
+  lacks,
+  type VolumesInput,
+} from "../../control/volumes/cluster.js";
+import {
+  isTablespace,
+  judgeVolumes,
+  type VolumeObservation,
+  type VolumeRecord,
+} from "../../control/volumes/condition.js";
+import {
+  describeLoss,
+  lossFinding,
+  spaceFindings,
+  unresponsiveFinding,
+  volumeName,
+} from "../../control/volumes/findings.js";
+import type { NodeId } from "../../raft/types.js";
+import type { NodeContext } from "../context.js";
+import { sleep, withTimeout } from "../runtime/clock.js";
+import { Problems } from "../runtime/logger.js";
+import { singleFlight } from "../runtime/single-flight.js";
+
+export interface VolumeProbes {
+  /** `tablespaces` is null if the data directory cannot be read. */
+  observe(): Promise<{
+    readonly fixed: readonly VolumeObservation[];
+    readonly tablespaces: readonly VolumeObservation[] | null;
+  }>;
+  serverStartMs(): Promise<number>;
+  readRecords(): Promise<readonly VolumeRecord[]>;
+  writeRecords(records: readonly VolumeRecord[]): Promise<void>;
+}
+
+export interface VolumeMonitorOptions extends NodeContext {
+  /** Absent on a witness. */
+  readonly volumeProbes: VolumeProbes | undefined;
+  readonly loop: { readonly activeMs: number };
+  readonly reconciler: { readonly observation: { readonly inRecovery: boolean | null } | null };
+  readonly members: { keepRecord(): void };
+}
+
+/** CREATE and DROP TABLESPACE change the directory and its link one after the other. */
+const confirmMs = 250;
+/** If shared storage has failed, this is long enough to hear that the other nodes lack the volume too. */
+const settleMs = 2000;
+/** A hung volume must not keep the agent from voting. */
+const firstLookMs = 2000;
+
+export class VolumeMonitor {
+  readonly #options: VolumeMonitorOptions;
+  readonly #problems: Problems;
+  #records: readonly VolumeRecord[] = [];
+  #observations: readonly VolumeObservation[] = [];
+  #saved = "[]";
+  #hasLooked = false;
+  #lookingSinceMs: number | null = null;
+  #refusingSinceMs: number | null = null;
+  /** The election in which an operator accepted the loss of this node's missing data. */
+  #acceptedUnder: Token | null = null;
+  #logged: ReadonlySet<string> = new Set();
+
+  constructor(options: VolumeMonitorOptions) {
+    this.#options = options;
+    this.#problems = new Problems(options.log, options.clock.now);
+  }
+
+  /** Call before the agent takes part in an election. Without a server, it only reads the last records. */
+  async load(): Promise<void> {
+    const { volumeProbes: probes, clock, config, log } = this.#options;
+    if (probes === undefined) return;
+    this.#records = await probes.readRecords().catch((error: unknown) => {
+      log.warning(`cannot tell whether a tablespace was missing earlier: ${describeError(error)}`);
+      return [];
+    });
+    this.#saved = JSON.stringify(this.#records);
+    if (config().standsInFor === undefined) await withTimeout(clock, firstLookMs, this.#look());
+  }
+
+  /** Call every second while the server runs. */
+  tick(): void {
+    const { clock, state, members } = this.#options;
+    void this.#look();
+    const isIncomplete = this.isIncomplete;
+    if (isIncomplete && isLossAccepted(this.#input(), clock.now())) this.#acceptedUnder = state().current;
+    this.#refusingSinceMs = this.whyNotPromotable() === null ? null : (this.#refusingSinceMs ?? clock.now());
+    if (isIncomplete) members.keepRecord();
+    this.#logChanges();
+  }
+
+  get records(): readonly VolumeRecord[] {
+    return this.#records;
+  }
+
+  /** True if this node lacks data that another node may have. */
+  get isIncomplete(): boolean {
+    return disqualifying(this.#input()).length > 0;
+  }
+
+  whyNotPromotable(): string | null {
+    const [lost] = disqualifying(this.#input());
+    if (lost === undefined) return null;
+    const { current, phase } = this.#options.state();
+    const isAccepted = this.#acceptedUnder !== null && tokensEqual(this.#acceptedUnder, current);
+    return isAccepted && phase.kind !== "steady" ? null : describeLoss(lost);
+  }
+
+  /** True if the member record must carry the tags. A restarted agent keeps those that its predecessor published. */
+  get needsTags(): boolean {
+    const { state, selfId } = this.#options;
+    return this.whyNotPromotable() !== null && (this.#hasSettled || !isElectable(memberById(state(), selfId)));
+  }
+
+  /** Why this primary should hand over, and the members that could take its place; null if it is complete. */
+  reasonToLeave(): { readonly why: string; readonly successors: readonly NodeId[] } | null {
+    const why = this.#hasSettled ? this.whyNotPromotable() : null;
+    return why === null ? null : { why, successors: completeMembers(this.#input()) };
+  }
+
+  /** Why this standby must be cloned again, or null. It waits until its own volumes are back and the primary has them. */
+  whyRebuild(): string | null {
+    const stale = this.#records.find(({ id, condition }) => condition === "stale" && isTablespace(id));
+    return stale === undefined || this.whyNoRejoin() !== null ? null : describeLoss(stale);
+  }
+
+  /** Why an automatic rewind or re-clone must wait, or null. */
+  whyNoRejoin(): string | null {
+    const { state, selfName } = this.#options;
+    const input = this.#input();
+    const source = state().standby?.leader ?? currentHolder(state()) ?? 0;
+    const override = `To continue regardless, run "pg_replica reinit ${selfName}"`;
+    const absent = disqualifying(input).find(({ id, condition }) => condition !== "stale" && !lacks(input, source, id));
+    if (absent !== undefined) return `${describeLoss(absent)}, and a copy would fill its mount point. ${override}`;
+    const endangered = source === input.selfId ? undefined : endangeredBy(input, source);
+    if (endangered === undefined) return null;
+    return `that node lacks ${volumeName(endangered)}, and this one may have the last copy. ${override}`;
+  }
+
+  gossip(): Pick<Gossip, "missingVolumes"> {
+    const missing = this.#records.filter(({ condition }) => condition !== "present");
+    return missing.length === 0 ? {} : { missingVolumes: missing.map(({ id }) => id) };
+  }
+
+  get findings(): Finding[] {
+    const { selfName, loop, config } = this.#options;
+    const lost = disqualifying(this.#input());
+    const timeoutMs = config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs;
+    const isHung = this.#lookingSinceMs !== null && loop.activeMs - this.#lookingSinceMs > Math.max(timeoutMs, 5000);
+    return [
+      ...this.#records
+        .filter(({ condition }) => condition !== "present")
+        .map((record) => lossFinding(record, selfName, lost.includes(record))),
+      ...(isHung ? [unresponsiveFinding()] : []),
+      ...spaceFindings(this.#observations),
+    ];
+  }
+
+  get #hasSettled(): boolean {
+    return this.#refusingSinceMs !== null && this.#options.clock.now() - this.#refusingSinceMs >= settleMs;
+  }
+
+  #input(): VolumesInput {
+    const { state, selfId, gossip } = this.#options;
+    return { state: state(), selfId, gossip, records: this.#records };
+  }
+
+  async #look(): Promise<void> {
+    const { volumeProbes: probes, clock, loop } = this.#options;
+    if (probes === undefined || this.#lookingSinceMs !== null) return;
+    this.#lookingSinceMs = loop.activeMs;
+    try {
+      let records = await this.#judge(probes);
+      const wasPresent = (id: string) =>
+        (this.#records.find((one) => one.id === id)?.condition ?? "present") === "present";
+      if (records.some(({ id, condition }) => condition !== "present" && wasPresent(id))) {
+        await sleep(clock, confirmMs);
+        records = await this.#judge(probes);
+      }
+      this.#records = records;
+      this.#hasLooked = true;
+      this.#save();
+    } catch (error) {
+      this.#problems.tell(`could not check the volumes: ${describeError(error)}`);
+    } finally {
+      this.#lookingSinceMs = null;
+    }
+  }
+
+  async #judge(probes: VolumeProbes): Promise<VolumeRecord[]> {
+    const { fixed, tablespaces } = await probes.observe();
+    const stoppedUntilMs = this.#hasLooked ? null : await probes.serverStartMs();
+    const isReplaying = this.#options.reconciler.observation?.inRecovery !== false;
+    this.#observations = [...fixed, ...(tablespaces ?? [])];
+    const unobserved = tablespaces === null ? this.#records.filter(({ id }) => isTablespace(id)) : [];
+    return [...judgeVolumes(this.#records, this.#observations, { isReplaying, stoppedUntilMs }), ...unobserved];
+  }
+
+  /** A failed write is repeated after the next look. */
+  readonly #save = singleFlight(async () => {
+    const records = this.#records.filter(({ id }) => isTablespace(id));
+    const text = JSON.stringify(records);
+    if (text === this.#saved) return;
+    try {
+      await this.#options.volumeProbes?.writeRecords(records);
+      this.#saved = text;
+    } catch (error) {
+      this.#problems.tell(`could not record the condition of the tablespaces: ${describeError(error)}`);
+    }
+  });
+
+  #logChanges(): void {
+    const lines = new Set(this.findings.map(({ problem, fix }) => `${problem}. ${fix}`));
+    for (const line of lines) if (!this.#logged.has(line)) this.#options.log.warning(line);
+    this.#logged = lines;
+  }
+}
