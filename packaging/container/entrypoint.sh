@@ -32,7 +32,8 @@ create_node() {
   fi
 }
 
-if [ ! -e "$PGDATA/PG_VERSION" ] && [ ! -e "$PGDATA/pg_replica/meta" ]; then
+# A member whose data directory was emptied has left PGDATA.node, and supervise clones it again.
+if [ ! -e "$PGDATA/PG_VERSION" ] && [ ! -e "$PGDATA/pg_replica/meta" ] && [ ! -e "${PGDATA%/}.node" ]; then
   # The cluster may not have a primary yet.
   until create_node; do sleep 2; done
 fi

@@ -187,6 +187,7 @@ export class Agent implements Owner {
     this.#components?.readiness.reloaded();
     this.#components?.applier.reloaded();
     this.#components?.drift.reloaded();
+    this.#components?.nodeSaver.reloaded();
   }
 
   get isMissed(): boolean {

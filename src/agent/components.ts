@@ -43,6 +43,7 @@ import { LeaseKeeper } from "./failover/lease.js";
 import { Reconciler } from "./failover/reconciler.js";
 import type { Identity, KnownPeer } from "./membership/bootstrap.js";
 import { MemberKeeper } from "./membership/member-record.js";
+import { NodeSaver } from "./membership/node-saver.js";
 import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
 import { GossipTable } from "./peers/gossip.js";
 import { answerGuest, type GuestContext } from "./peers/guests.js";
@@ -143,6 +144,8 @@ export class Components implements NodeContext {
   readonly archivePermit: ArchivePermit;
   readonly stalls: StallMonitor;
   readonly members: MemberKeeper;
+  readonly saveNode: Environment["saveNode"];
+  readonly nodeSaver: NodeSaver;
   readonly configuration: ConfigContext["configuration"];
   readonly applier: ConfigApplier;
   readonly drift: DriftMonitor;
@@ -223,6 +226,8 @@ export class Components implements NodeContext {
     this.archivePermit = new ArchivePermit(this);
     this.stalls = new StallMonitor(this);
     this.members = new MemberKeeper(this);
+    this.saveNode = env.saveNode;
+    this.nodeSaver = new NodeSaver(this);
     this.configuration = env.configuration ?? null;
     this.applier = new ConfigApplier(this);
     this.drift = new DriftMonitor(this);
@@ -381,6 +386,7 @@ export class Components implements NodeContext {
     onServer(1000, () => this.volumes.tick());
     onServer(250, () => this.applier.poll());
     onServer(1000, () => this.drift.poll());
+    onServer(500, () => this.nodeSaver.tick());
     onServer(2000, () => smartStop.look());
     onServer(3000, () => this.slots.regularRound());
     onServer(1000, () => this.successors.tick());

@@ -7,6 +7,7 @@ import type { LocalServer, RestartProbes } from "../postgres/types.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
 import type { Args, CommandContext } from "./commands/context.js";
+import type { NodeFacts } from "./membership/node-saver.js";
 import type { Link } from "./process/supervisor-link.js";
 import type { Clock } from "./runtime/clock.js";
 import type { Logger } from "./runtime/logger.js";
@@ -35,6 +36,8 @@ export interface Environment {
   readonly configuration?: ServerConfiguration | undefined;
   /** Absent on a witness. */
   readonly volumeProbes?: VolumeProbes | undefined;
+  /** Saves what the node needs if its data directory is emptied. Absent on a node without a server. */
+  readonly saveNode?: ((facts: NodeFacts) => Promise<void>) | undefined;
   readonly endpoints?: Endpoints;
   /** Commands that access arbitrary paths or servers outside the cluster. */
   readonly hostCommands?: ReadonlyMap<string, (context: CommandContext, args: Args) => Promise<unknown>>;

@@ -34,6 +34,7 @@ import { Provisioning } from "./provisioning/provisioning.js";
 import { createProbes, createWitnessProbes } from "./readiness-probes.js";
 import { createRestartProbes } from "./restart-probes.js";
 import { runHook } from "./run-hook.js";
+import { saveLocalNode } from "./save-node.js";
 import { SecretFiles } from "./secret-files.js";
 import type { Link } from "./supervisor-link.js";
 import { systemClock } from "./system-clock.js";
@@ -64,6 +65,7 @@ export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent
       probes: agent.hasServer ? createProbes(agent.config, server) : createWitnessProbes(agent.config),
       restartProbes: agent.hasServer ? createRestartProbes(agent.config().server.pgdata, server) : undefined,
       volumeProbes: createVolumeProbes(agent.config()),
+      saveNode: agent.hasServer ? (facts) => saveLocalNode(agent.config(), facts) : undefined,
       hostCommands: new Map<string, (context: CommandContext, args: Args) => Promise<unknown>>([
         ...provisioning.commands(),
         ["add", addNode],

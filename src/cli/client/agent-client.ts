@@ -298,7 +298,7 @@ export async function readView(agent: AgentClient): Promise<NodeView> {
 }
 
 /** @throws CliError */
-export function parseView(agent: AgentClient, result: unknown): NodeView {
+export function parseView(agent: Pick<AgentClient, "where">, result: unknown): NodeView {
   const checked = v.safeParse(viewSchema, result);
   if (!checked.success) throw misunderstood(agent.where, describeIssues(checked.issues));
   return result as NodeView;

@@ -28,7 +28,8 @@ export async function makePlan(flags: SetupFlags, token: TokenContents | null, s
     return saved;
   }
   if (saved.isCreated && token === null) {
-    const hint = 'Mount its volume, or clone the primary again with "pg_replica setup --join" and a new token.';
+    const hint =
+      'Mount its volume. To clone the primary again, start the service, or run "pg_replica setup --join" with a new token.';
     throw new CliError("no-data", `the data directory "${saved.pgdata}" of node "${saved.nodeId}" is empty`, hint);
   }
   // The options of the interrupted run still apply unless they are given again.

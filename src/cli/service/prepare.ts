@@ -3,9 +3,10 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { type Configured, lastConfigFile, readOwnSetting, readStateDirectory } from "../../postgres/config/settings.js";
+import { type Configured, readOwnSetting, readStateDirectory } from "../../postgres/config/settings.js";
 import { keepOutWithoutLibrary } from "../../postgres/config/standby-signal.js";
 import type { PrepareOutcome } from "../../postgres/prepare/index.js";
+import { readSavedNode, startConfigFile } from "../../postgres/prepare/saved-node.js";
 import { errorCode } from "../../storage/errors.js";
 import { chooseStartSettings } from "../config/before-start.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -14,7 +15,9 @@ import type { Terminal } from "../output/terminal.js";
 import type { PrepareFlags } from "../program/options.js";
 import { findBindir } from "../setup/bindir.js";
 import { configuredRate } from "../setup/rate.js";
+import { requestCopyIfEmptied } from "./emptied.js";
 import { preparePrimaryStart } from "./primary-start.js";
+import { noteTablespaces, requireWalVolume } from "./volumes.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
 
 /** Errors that a retry cannot fix. */
@@ -28,7 +31,10 @@ const refusals: ReadonlySet<string> = new Set([
 ]);
 
 const hints: Readonly<Record<string, string>> = {
-  PREPARE_NOT_A_DATA_DIRECTORY: "Check -D and PGDATA.",
+  PREPARE_NOT_A_DATA_DIRECTORY:
+    'Check -D and PGDATA, and that the volume is mounted. If the data is lost, run "pg_replica join" or "pg_replica setup --join".',
+  PREPARE_NOT_MOUNTED:
+    'Mount the volume or a replacement. To use the directory without one, run "pg_replica join" or "pg_replica setup --join".',
   PREPARE_WRONG_USER: "Run this as the server's user.",
   EACCES: "Make the server's user the owner of the data directory and its contents, then run this again.",
   EIO: "The disk is failing; see the kernel log. Replace it and run pg_replica join on an empty directory.",
@@ -36,7 +42,7 @@ const hints: Readonly<Record<string, string>> = {
 };
 
 export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promise<void> {
-  const { isRejoinPending, prepare } = await import("../../postgres/prepare/index.js");
+  const { isRejoinPending, prepare, voteOnlyFile } = await import("../../postgres/prepare/index.js");
   const warn = (text: string) => terminal.note(`warning: ${text}`);
   const bar = new ProgressBar(terminal);
   // SIGHUP is meant for the server. Unhandled, it would abort a rewind.
@@ -45,7 +51,9 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
   const bindir = findBindir(flags.bindir);
   const usualStateDir = flags.stateDir ?? join(pgdata, "pg_replica");
   try {
-    const configFile = flags.configFile ?? lastConfigFile(pgdata);
+    const saved = readSavedNode(pgdata);
+    const isEmptied = saved !== null && (await requestCopyIfEmptied(saved, terminal));
+    const configFile = flags.configFile ?? startConfigFile(pgdata);
     await chooseStartSettings(pgdata, configFile, warn);
     const configured = whereConfigured(pgdata, bindir, configFile);
     const settings = readSettings(flags, configured);
@@ -59,8 +67,15 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
       await vote({ stateDir: usualStateDir, warn }, 0);
       throw error;
     });
+    try {
+      requireWalVolume(pgdata, stateDir, saved?.layout.walDirectory === join(pgdata, "pg_wal"));
+    } catch (error) {
+      await vote({ stateDir, warn }, 0);
+      throw error;
+    }
     const outcome = await prepare({
       pgdata,
+      isEmptied,
       bindir,
       maxRateKb,
       stateDir,
@@ -68,7 +83,11 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
       readSetting: async (name) => (configured === null ? "" : readOwnSetting({ ...configured, name })),
       log: (level, message) => terminal.note(`${level}: ${message}`),
       onProgress: (step, progress) => bar.update(step, progress),
-      assist: (directory) => new VoteOnlyAgent({ stateDir: directory, warn }),
+      // A node without an identity has no vote.
+      assist: (directory) =>
+        isEmptied && !existsSync(join(directory, voteOnlyFile))
+          ? undefined
+          : new VoteOnlyAgent({ stateDir: directory, warn }),
     });
     bar.end();
     if (libraries !== null && keepOutWithoutLibrary(pgdata, stateDir, libraries)) {
@@ -79,6 +98,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
     if (outcome.action !== "none") terminal.note(describeOutcome(outcome));
     await voteAfterFailure(pgdata, { stateDir, warn });
     await preparePrimaryStart(pgdata, stateDir, terminal);
+    await noteTablespaces(pgdata, stateDir, warn);
     // The vote-only agents of the last two steps accept "reinit".
     if (isRejoinPending(stateDir)) await runPrepare(flags, terminal);
   } catch (error) {

@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { openSync, writeSync } from "node:fs";
 import { join } from "node:path";
-import { lastConfigFile } from "../../postgres/config/settings.js";
+import { startConfigFile } from "../../postgres/prepare/saved-node.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError, exitCodes } from "../errors.js";
 import { configOption } from "../setup/node-options.js";
@@ -60,7 +60,7 @@ class Supervisor {
   constructor(options: SuperviseOptions) {
     this.#options = options;
     this.#logFd = options.logFile === null ? process.stderr.fd : openSync(options.logFile, "a", 0o600);
-    const configFile = options.configFile ?? lastConfigFile(options.pgdata);
+    const configFile = options.configFile ?? startConfigFile(options.pgdata);
     this.#configOption = configFile === undefined ? [] : [configOption(configFile)];
   }
 

@@ -14,6 +14,7 @@ export class PrepareError extends Error {
       | "PREPARE_CLONE_PENDING"
       | "PREPARE_DISK_FULL"
       | "PREPARE_MOUNT_POINT"
+      | "PREPARE_NOT_MOUNTED"
       | "PREPARE_REBUILD_FAILED",
     message: string,
     options?: ErrorOptions,

@@ -1,12 +1,22 @@
 /** What has a volume of its own mounted on it can be neither renamed nor removed: only emptied and filled again. */
 import { lstatSync, realpathSync } from "node:fs";
-import { join } from "node:path";
-import { readTextSync } from "../../storage/limited-read.js";
+import { realpath } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { readText, readTextSync } from "../../storage/limited-read.js";
 
 /** False for a link, wherever it leads. */
 export function isMountPoint(path: string): boolean {
   if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return false;
   return mountPointsOf(readTextSync("/proc/self/mountinfo")).has(realpathSync(path));
+}
+
+/** Returns the mount point of the file system that holds `path`, or that would hold it if it were created. */
+export async function mountPointOf(path: string): Promise<string> {
+  let place = await realpath(path).catch(() => null);
+  if (place === null) return path === dirname(path) ? path : mountPointOf(dirname(path));
+  const mountPoints = mountPointsOf(await readText("/proc/self/mountinfo"));
+  while (!mountPoints.has(place) && place !== dirname(place)) place = dirname(place);
+  return place;
 }
 
 /** For what is on its way into or out of a data directory, and has to be moved in one step: on the same file system. */

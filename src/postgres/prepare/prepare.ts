@@ -157,7 +157,10 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
   }
   await waitForServerToEnd(rejoin);
   rejoin.why = intent.why;
-  if (found === null) {
+  if (found === null && rejoin.options.isEmptied) {
+    refuseFixedEntries(rejoin.pgdata);
+    rejoin.enter("rebuild");
+  } else if (found === null) {
     checkDataDirectory(rejoin.pgdata);
     refuseFixedEntries(rejoin.pgdata);
     rejoin.info(`rejoin: ${intent.method} (${intent.why})`);

@@ -54,7 +54,7 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     nearby: intent.nearby,
     hasCommand: command !== "",
     prefersStandby: (await readSetting("pg_replica.clone_from")).toLowerCase() === "standby",
-    isRetry: intent.unfinished !== undefined || rejoin.phase.phase === "rebuild",
+    isRetry: intent.unfinished !== undefined || (rejoin.phase.phase === "rebuild" && !rejoin.options.isEmptied),
   };
   const source = await rejoin.findSource(intent, async ({ node, dsn }) => {
     const why = copiesOnlyPrimary({ ...preferences, primary: node }) ? await whyNotCopyable(dsn, check) : null;

@@ -73,7 +73,7 @@ const phaseSchema = v.object({
   kept: v.exactOptional(v.picklist(keptFor)),
 });
 const noteSchema = v.object({ token: v.string(), unfinished: v.optional(v.string()) });
-const layoutSchema = v.object({
+export const layoutSchema = v.object({
   format: v.literal(1),
   major: v.number(),
   walDirectory: v.nullable(v.string()),
@@ -95,6 +95,15 @@ export const voteOnlyFile = "rejoin.agent";
 /** Returns null if no rejoin is pending. @throws PrepareError if the file is invalid */
 export function readIntent(stateDir: string): RejoinIntent | null {
   return readJson(join(stateDir, intentFile), intentSchema, "PREPARE_BAD_INTENT");
+}
+
+export function writeIntent(stateDir: string, intent: RejoinIntent): void {
+  replaceFileDurably(join(stateDir, intentFile), `${JSON.stringify(intent, null, 2)}\n`);
+}
+
+/** Forgets a rejoin whose data is gone. */
+export function abandonRejoin(stateDir: string): void {
+  for (const name of [phaseFile, journalFile, postponedFile]) removeFileDurably(join(stateDir, name));
 }
 
 export function readPhase(stateDir: string): Phase | null {

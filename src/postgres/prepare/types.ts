@@ -16,6 +16,8 @@ export interface PrepareOptions {
   readonly stateDir?: string;
   /** postgresql.conf when it is outside PGDATA; default: what the server was last started with. */
   readonly configFile?: string | undefined;
+  /** True if `requestCopy` has just left the intent, in a directory without data. */
+  readonly isEmptied?: boolean;
   /** Rate limit for a full copy in kB/s, or 0 for none. */
   readonly maxRateKb?: number;
   /** Returns a setting as written, or "". Called only for a full copy, because each call starts a process. */
@@ -23,7 +25,7 @@ export interface PrepareOptions {
   readonly log: (level: "info" | "warning", message: string) => void;
   readonly onProgress?: (step: "rewind" | "rebuild", progress: Bytes) => void;
   /** Called if a rejoin is pending. The assistant is stopped before `prepare` returns. */
-  readonly assist?: (stateDir: string) => Assistant;
+  readonly assist?: (stateDir: string) => Assistant | undefined;
   /** How long to wait for a usable source once the node's own data are gone, before this run ends. Default 60 000. */
   readonly sourceDeadlineMs?: number;
   /**

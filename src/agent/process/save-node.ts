@@ -1,0 +1,48 @@
+/** Collects and writes what this node needs if its data directory is emptied. */
+import { access } from "node:fs/promises";
+import { join, resolve } from "node:path";
+import type { AgentConfig } from "../../control/types.js";
+import { mountPointOf } from "../../postgres/prepare/mounts.js";
+import { readNodeFiles } from "../../postgres/prepare/node-files.js";
+import { readSavedNode, saveNode } from "../../postgres/prepare/saved-node.js";
+import { surveyLayout } from "../../postgres/prepare/state.js";
+import { serverMajor } from "../membership/bootstrap.js";
+import type { NodeFacts } from "../membership/node-saver.js";
+
+export async function saveLocalNode(
+  config: AgentConfig,
+  { clusterId, addresses, lostPaths }: NodeFacts,
+): Promise<void> {
+  const { pgdata, configFile, versionNum } = config.server;
+  // The earlier copy is the one that will be needed.
+  if (lostPaths.includes(pgdata) || lostPaths.includes(join(pgdata, "pg_wal"))) return;
+  const stateDir = resolve(pgdata, config.stateDir);
+  const files = await readNodeFiles(pgdata, configFile);
+  const layout = surveyLayout(pgdata, serverMajor(versionNum));
+  const earlier = lostPaths.length === 0 ? undefined : readSavedNode(pgdata)?.mounts;
+  const mounts: Record<string, string> = {};
+  for (const path of [pgdata, stateDir, layout.walDirectory ?? pgdata, ...Object.values(layout.tablespaces)]) {
+    mounts[path] = (lostPaths.includes(path) ? earlier?.[path] : undefined) ?? (await mountPointOf(path));
+  }
+  // Fail if the directory was being emptied meanwhile.
+  for (const path of [configFile, join(pgdata, "PG_VERSION"), join(pgdata, "postmaster.pid")]) await access(path);
+  const absolute = (path: string) => path && resolve(pgdata, path);
+  await saveNode({
+    format: 1,
+    pgdata,
+    name: config.nodeId,
+    clusterId,
+    stateDir,
+    configFile,
+    addresses: [...addresses],
+    credentials: {
+      secretFile: absolute(config.secretFile),
+      tlsCertFile: absolute(config.tlsCertFile),
+      tlsKeyFile: absolute(config.tlsKeyFile),
+      tlsCaFile: absolute(config.tlsCaFile),
+    },
+    layout,
+    mounts,
+    files,
+  });
+}

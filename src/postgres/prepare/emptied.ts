@@ -1,0 +1,74 @@
+/** Recognizes a member's data directory that an operator has emptied, and requests the copy that refills it. */
+import { randomBytes } from "node:crypto";
+import { chmodSync, existsSync, mkdirSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { compareTokens, parseToken } from "../../control/token.js";
+import * as storage from "../../storage/index.js";
+import type { RejoinIntent } from "../types.js";
+import { PrepareError } from "./errors.js";
+import { mountPointOf, stagingPlace } from "./mounts.js";
+import { restoreNodeFiles } from "./node-files.js";
+import type { SavedNode } from "./saved-node.js";
+import { abandonRejoin, readPhase, writeIntent, writeLayout } from "./state.js";
+
+/** An earlier agent exits within a few seconds once its data directory is gone. */
+const lockWaitMs = 10_000;
+
+/** Signs of a database, or of one that `join` or `setup` is creating. */
+const signsOfData = ["PG_VERSION", "base", "global", "pg_replica/clone.phase", "setup.unfinished", "setup.finished"];
+
+export function isEmptied({ pgdata, stateDir }: SavedNode): boolean {
+  if (signsOfData.some((name) => existsSync(join(pgdata, name)))) return false;
+  if (readPhase(stateDir) === null) return true;
+  // A rejoin also removes the data, but keeps the configuration. Its phase survives in a separate state directory.
+  return ![join(pgdata, "postgresql.auto.conf"), join(stagingPlace(pgdata), "staging")].some(existsSync);
+}
+
+/** An unmounted volume looks like an empty directory. @throws PrepareError */
+export async function requireMounts({ mounts }: SavedNode): Promise<void> {
+  for (const [directory, expected] of Object.entries(mounts)) {
+    const found = await mountPointOf(directory);
+    // A deeper mount point is a new volume for this directory.
+    if (found === expected || found.startsWith(expected === "/" ? expected : `${expected}/`)) continue;
+    const message = `no volume is mounted on "${expected}", which held "${directory}"`;
+    throw new PrepareError("PREPARE_NOT_MOUNTED", message);
+  }
+}
+
+export function createDataDirectory(pgdata: string): void {
+  mkdirSync(pgdata, { recursive: true, mode: 0o700 });
+  // A directory created with mkdir usually has a mode that PostgreSQL refuses.
+  if ((statSync(pgdata).mode & 0o027) !== 0) chmodSync(pgdata, 0o700);
+}
+
+/**
+ * Leaves the node's configuration and a request for a full copy. A state directory that has survived keeps its identity,
+ * because it still has every vote. Otherwise the node registers as a new member, and can never create a cluster.
+ * @throws PrepareError, StorageError
+ */
+export async function requestCopy(node: SavedNode, intent: RejoinIntent): Promise<void> {
+  const { pgdata, stateDir, name: nodeName, clusterId } = node;
+  const identity = { nodeName, clusterId, systemIdentifier: intent.systemIdentifier };
+  createDataDirectory(pgdata);
+  await storage.refuseCopy(stateDir);
+  const lock = await storage.lockStateDir(stateDir, lockWaitMs);
+  try {
+    const meta = await storage.readMeta(stateDir);
+    const incarnation = randomBytes(8).toString("hex");
+    if (meta === null) await storage.formatStateDir(stateDir, { format: 1, ...identity, incarnation, raftId: 0 });
+    else storage.checkMeta(meta, identity);
+    const state = await storage.readNodeState(stateDir);
+    const isNewer = (token: string) => compareTokens(parseToken(token), parseToken(intent.token)) > 0;
+    if ([state.pledge, state.pointedAt, state.promotedUnder, state.rejoin].some(isNewer)) {
+      throw new PrepareError("PREPARE_SOURCE_NOT_READY", `node "${intent.source.node}" is no longer the primary`);
+    }
+    // The node no longer vouches for WAL that it has confirmed, until it has replayed the marker.
+    await storage.writeNodeState(stateDir, { ...state, rejoin: intent.token });
+    abandonRejoin(stateDir);
+    restoreNodeFiles(pgdata, node.files);
+    writeLayout(stateDir, node.layout);
+    writeIntent(stateDir, intent);
+  } finally {
+    await lock.release();
+  }
+}

@@ -1,0 +1,120 @@
+// Nodes that lose a tablespace's volume or the contents of their data directory.
+import assert from "node:assert/strict";
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+} from "node:fs";
+import { join } from "node:path";
+import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
+import { own } from "../../harness/installation.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
+import { ask } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+
+const { scenario } = useCluster({ settings: { allow_in_place_tablespaces: "on" } });
+const deadlineMs = 60_000;
+let oid = "";
+
+const mountPoint = ({ pgdata }: DemoNode) => `${pgdata}-cold`;
+
+function unmount(node: DemoNode): void {
+  renameSync(mountPoint(node), `${mountPoint(node)}.volume`);
+  mkdirSync(mountPoint(node), 0o700);
+  own(mountPoint(node));
+}
+
+function mount(node: DemoNode): void {
+  renameSync(mountPoint(node), `${mountPoint(node)}.${Date.now()}`);
+  renameSync(`${mountPoint(node)}.volume`, mountPoint(node));
+}
+
+async function replicaStatus({ address, httpPort }: DemoNode): Promise<number> {
+  return (await fetch(`http://${address}:${httpPort}/replica`)).status;
+}
+
+/** Waits until the node has these rows, passes its health check and may be promoted. */
+function waitForRepair(cluster: DemoCluster, node: DemoNode, rows: number): Promise<unknown> {
+  const isRepaired = async () => {
+    const [found] = await ask(cluster, node.name, "SELECT count(*)::int AS rows FROM cold");
+    const { members } = await node.view();
+    const isEligible = members.findLast(({ name }) => name === node.name)?.tags.nofailover === false;
+    return (found?.rows === rows && isEligible && (await replicaStatus(node)) === 200) || `${found?.rows} rows`;
+  };
+  return waitFor(`${node.name} to be repaired`, isRepaired, deadlineMs);
+}
+
+scenario("a primary that loses a tablespace hands over to the only standby that has it", async (cluster) => {
+  const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
+  await ask(cluster, "a", "CREATE TABLESPACE cold LOCATION ''");
+  await ask(cluster, "a", "CREATE TABLE cold TABLESPACE cold AS SELECT generate_series(1, 1000) AS id");
+  oid = String((await ask(cluster, "a", "SELECT oid FROM pg_tablespace WHERE spcname = 'cold'"))[0]?.oid);
+  for (const node of cluster.nodes) {
+    const records = join(node.pgdata, "pg_replica", "tablespaces.json");
+    await waitFor(`${node.name} to see the table`, () => readFileSync(records, "utf8").includes('"holdsData":true'));
+    // One machine allows only in-place tablespaces, so turn each into a link.
+    const link = join(node.pgdata, "pg_tblspc", oid);
+    renameSync(link, mountPoint(node));
+    symlinkSync(mountPoint(node), link);
+  }
+  await ask(cluster, "a", "CHECKPOINT");
+
+  await b.stopHost();
+  unmount(b);
+  b.startHost();
+  await ask(cluster, "a", "INSERT INTO cold VALUES (1001)");
+  await waitFor("replay to fill the mount point of b", () => readdirSync(mountPoint(b)).length > 0, deadlineMs);
+  await cluster.waitForHealthy();
+  assert.equal(await replicaStatus(b), 503);
+  const isReported = async () => {
+    const { code, out } = await pgReplica(cluster, "a", "doctor");
+    return (code !== 0 && out.includes(`tablespace ${oid}`) && out.includes("reinit b")) || out;
+  };
+  await waitFor("doctor to report the tablespace", isReported, deadlineMs);
+
+  unmount(a);
+  await cluster.waitForPrimary(["b", "c"]);
+  assert.equal((await cluster.primary())?.name, c.name);
+  for (const node of [a, b]) mount(node);
+  for (const node of [a, b]) await waitForRepair(cluster, node, 1001);
+});
+
+scenario(
+  "an emptied first node clones itself with its own settings and tablespace, twice in a row",
+  async (cluster) => {
+    const a = cluster.node("a");
+    const memberId = async () => (await a.view()).self.id;
+    const { clusterId } = await a.view();
+    appendFileSync(join(a.pgdata, "pg_replica.conf"), "work_mem = '7MB'\n");
+    await ask(cluster, "a", "SELECT pg_reload_conf()");
+    const isSaved = () => {
+      const { files } = JSON.parse(readFileSync(`${a.pgdata}.node`, "utf8")) as { files: { base64?: string }[] };
+      return files.some(({ base64 = "" }) => Buffer.from(base64, "base64").includes("7MB"));
+    };
+    await waitFor("a to save its settings", isSaved);
+
+    for (const removesDirectory of [false, true]) {
+      const before = await memberId();
+      await a.stopHost();
+      const paths = removesDirectory ? [a.pgdata] : readdirSync(a.pgdata).map((name) => join(a.pgdata, name));
+      for (const path of paths) rmSync(path, { recursive: true, maxRetries: 5 });
+      const log = await watchLog(cluster, "a");
+      a.startHost();
+      await waitForRepair(cluster, a, 1001);
+      await cluster.waitForHealthy();
+      assert.match(await log(), /full copy: the data directory was emptied/);
+      assert.ok((await memberId()) > before, "the node has a new identity");
+      assert.equal((await a.view()).clusterId, clusterId);
+      assert.deepEqual(await ask(cluster, "a", "SHOW work_mem"), [{ work_mem: "7MB" }]);
+      const [location] = await ask(cluster, "a", `SELECT pg_tablespace_location(${oid}) AS path`);
+      assert.equal(location?.path, mountPoint(a));
+      assert.equal(existsSync(join(a.pgdata, "pg_replica.spaces")), false);
+    }
+  },
+);
