@@ -364,7 +364,7 @@ export class Components implements NodeContext {
   #scheduleFixedJobs(): void {
     const { periodic, clock, driver, submit, log } = this;
     const agent = this.#agent;
-    const preflight = (target: string | null) => agent.command("preflight", { target });
+    const preflight = (target: string | null, force: boolean) => agent.command("preflight", { target, force });
     const switchovers = new ScheduledSwitchovers({ clock, driver, submit, preflight, log });
     const splitBrain = new SplitBrainDetector({
       state: this.state,

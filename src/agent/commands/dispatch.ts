@@ -202,7 +202,7 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
   if (isHealthy && !allowDataLoss) {
     requireCandidate(state, state.lastGranted?.holder ?? null, target);
     // An explicit failover may be an emergency even though the primary still holds its lease.
-    if (args.planned !== false) await requireSafeSwitchover(context, target);
+    if (args.planned !== false) await requireSafeSwitchover(context, target, args.force === true);
     const warning = args.planned === false || args.warned === true ? null : await unloggedWarning(context);
     await startSwitchover(context, current, target, args);
     return `switchover from ${holder?.name ?? "?"} to ${targetName(state, target)} started${warning === null ? "" : `; ${warning}`}`;

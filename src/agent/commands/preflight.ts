@@ -8,6 +8,7 @@ import type { Member } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { parseFindings } from "../../transport/schemas.js";
 import { CommandError } from "../errors.js";
+import { requireSameCollation } from "./collation.js";
 import { type Args, type CommandContext, namedMember, primaryId, requireCandidate, resolveTarget } from "./context.js";
 
 const tooOld = skipped("node", "the node is older than 0.3.0", "Upgrade pg_replica on this node.");
@@ -38,7 +39,7 @@ async function findingsOf(
  */
 export async function preflight(context: CommandContext, args: Args): Promise<null> {
   if (args.restart !== undefined) await requireRestartable(context, namedMember(context, args.restart));
-  else await requireSafeSwitchover(context, resolveTarget(context.state(), args.target));
+  else await requireSafeSwitchover(context, resolveTarget(context.state(), args.target), args.force === true);
   return null;
 }
 
@@ -54,9 +55,14 @@ export async function requireRestartable(context: CommandContext, member: Member
 
 /**
  * @param target null if the election may choose any standby, in which case all of them must pass
+ * @param isForced true if the operator accepts a candidate with another collation version
  * @throws CommandError if the primary could not come back as a standby, or its successor could not accept writes
  */
-export async function requireSafeSwitchover(context: CommandContext, target: NodeId | null): Promise<void> {
+export async function requireSafeSwitchover(
+  context: CommandContext,
+  target: NodeId | null,
+  isForced: boolean,
+): Promise<void> {
   const state = context.state();
   const primary = memberById(state, primaryId(state) ?? 0);
   if (primary === undefined) return;
@@ -87,6 +93,7 @@ export async function requireSafeSwitchover(context: CommandContext, target: Nod
     refuseIf(candidate, blockerOf(findings.get(candidate), "switchover"), alternative);
     refuseIf(candidate, blockerOf(findings.get(candidate), "slots"), alternative);
     refuseIf(primary, login(primary), alternative);
+    if (!isForced) requireSameCollation(viewOf(context, candidate));
     const able = syncSet.filter(
       (member) => member !== candidate && context.isAlive(member.id) && login(member) === undefined,
     );

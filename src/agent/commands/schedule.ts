@@ -29,7 +29,7 @@ export async function schedule(context: CommandContext, args: Args): Promise<str
   if (target === holder) {
     throw new CommandError("is-primary", `${name} is already the primary`, "Name another node.", "22023");
   }
-  await requireSafeSwitchover(context, target);
+  await requireSafeSwitchover(context, target, args.force === true);
   const due = new Date(dueMs).toISOString();
   accepted(
     context,
@@ -54,7 +54,7 @@ export interface ScheduledSwitchoversOptions {
   readonly driver: Pick<RaftDriver, "state" | "status">;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
   /** Rejects with code "not-ready" if the switchover fails its readiness checks. */
-  readonly preflight: (target: string | null) => Promise<unknown>;
+  readonly preflight: (target: string | null, force: boolean) => Promise<unknown>;
   readonly log: Pick<Logger, "warning">;
 }
 
@@ -104,7 +104,8 @@ export class ScheduledSwitchovers {
   /** Other obstacles, such as an ineligible target, are recorded in history when the command is applied. */
   #refusal(target: NodeId | null): Promise<string | null> {
     const { driver, preflight } = this.#options;
-    return preflight(target === null ? null : nodeName(driver.state, target)).then(
+    const force = driver.state.scheduled?.drain?.force === true;
+    return preflight(target === null ? null : nodeName(driver.state, target), force).then(
       () => null,
       (error: unknown) => (error instanceof CommandError && error.code === "not-ready" ? error.message : null),
     );

@@ -142,11 +142,16 @@ function chooseSuccessor(
     (view.synchronous === "quorum" && member.tags.nosync ? "it is never a synchronous standby" : null);
   const site = view.policies?.sites?.preferred ?? view.members.find(({ name }) => name === view.primary)?.tags.site;
   const inSite = ({ tags }: MemberView) => Number(tags.site === site);
+  const sortsDifferently = ({ mismatches = [] }: MemberView) =>
+    Number(mismatches.some(({ check }) => check === "collation"));
   const eligible = standbys
     .filter((member) => whyNot(member) === null)
     .sort(
       (a, b) =>
-        inSite(b) - inSite(a) || b.tags.failoverPriority - a.tags.failoverPriority || (a.name < b.name ? -1 : 1),
+        sortsDifferently(a) - sortsDifferently(b) ||
+        inSite(b) - inSite(a) ||
+        b.tags.failoverPriority - a.tags.failoverPriority ||
+        (a.name < b.name ? -1 : 1),
     )
     .map(({ name }) => name);
   if (candidate !== null && !eligible.includes(candidate)) {

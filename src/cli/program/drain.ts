@@ -17,7 +17,7 @@ export function withDrain(command: Command): Command {
       "how long the primary waits for running transactions (default: pg_replica.drain_timeout)",
       seconds(0, 3600),
     )
-    .option("--force", "continue even if the drain times out or pre_switchover fails");
+    .option("--force", "continue despite a drain timeout, a failed pre_switchover or another collation version");
 }
 
 /** Returns a client that adds the drain options to any switchover or restart that it requests. */
@@ -35,7 +35,7 @@ export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promis
     call: (command, args) =>
       agent.call(
         command,
-        ["failover", "schedule", "restart", "dryRun"].includes(command) ? { ...args, ...drain } : args,
+        ["failover", "schedule", "restart", "dryRun", "preflight"].includes(command) ? { ...args, ...drain } : args,
       ),
   };
 }

@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Args } from "../../../../src/agent/commands/context.js";
+import { handleCommand } from "../../../../src/agent/commands/dispatch.js";
 import { checkNode, preflight } from "../../../../src/agent/commands/preflight.js";
+import { ScheduledSwitchovers } from "../../../../src/agent/commands/schedule.js";
 import { CommandError } from "../../../../src/agent/errors.js";
-import { type Finding, type Operation, restartBlocker } from "../../../../src/control/findings.js";
+import { type Finding, type Operation, restartBlocker, warning } from "../../../../src/control/findings.js";
+import type { Status } from "../../../../src/raft/types.js";
 import { type Cluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { standbyCluster, tagNofailover } from "../../control/standby/builders.js";
 import { type ContextFacts, fakeContext } from "./fake-context.js";
@@ -133,6 +136,57 @@ describe("a switchover to any node", () => {
     ],
     ["in a standby cluster, where it stops no server", { cluster: standbyCluster, findings: { a: [typo] } }, null],
   ]);
+});
+
+describe("a switchover in a cluster with two collation versions", () => {
+  const mismatch = warning("collation", "c", "c sorts text by libc 2.36 and not 2.28", "Install the same version.");
+  const mixed = { members: { c: { mismatches: [mismatch] } } };
+  testCases({ target: "c" }, [
+    ["if the named candidate differs from the primary", mixed, /^c sorts text by libc 2.36/],
+    [
+      "if only the candidate's clock differs",
+      { members: { c: { mismatches: [{ ...mismatch, check: "clock" }] } } },
+      null,
+    ],
+  ]);
+  testCases({ target: "b" }, [["if only another standby differs", mixed, null]]);
+  testCases({}, [
+    ["if the election could choose the standby that differs", mixed, /^c sorts text/],
+    ["if the standby that differs is down", { ...mixed, dead: [3] }, null],
+  ]);
+  testCases({ target: "c", force: true }, [
+    ["if it is forced", mixed, null],
+    ["if it is forced but a check fails", { ...mixed, findings: { c: [blocking("promotion")] } }, /cannot be promoted/],
+  ]);
+
+  test("needs force when it is requested or scheduled, but not as a failover", async () => {
+    const at = "2030-01-01T00:00Z";
+    const run = (command: string, args: Args) => handleCommand(agent(mixed).context, command, { target: "c", ...args });
+    await assert.rejects(run("failover", { planned: true }), { code: "not-ready", hint: /--force/ });
+    await assert.rejects(run("schedule", { at }), { code: "not-ready" });
+    assert.match(String(await run("failover", { planned: true, force: true })), /to c started/);
+    assert.match(String(await run("schedule", { at, force: true })), /to c scheduled/);
+    assert.match(String(await run("failover", { planned: false })), /to c started/);
+  });
+
+  test("keeps the operator's consent until the scheduled time", async () => {
+    for (const force of [true, false]) {
+      const cluster = steadyCluster();
+      const { context, clock, submitted } = agent({ ...mixed, cluster: () => cluster });
+      const drain = { timeoutMs: null, force };
+      cluster.apply({ type: "schedule", from: cluster.first, target: 3, dueMs: 1000, due: "then", drain });
+      new ScheduledSwitchovers({
+        clock,
+        driver: { state: cluster.state, status: () => ({ role: "leader" }) as Status },
+        submit: context.submit,
+        preflight: (target, isForced) => preflight(context, { target, force: isForced }),
+        log: { warning: () => undefined },
+      }).look(1000);
+      await clock.advance(0);
+      const types = submitted.map(({ type }) => type);
+      assert.deepEqual(types, force ? ["startScheduled"] : ["startScheduled", "cancelHandover"]);
+    }
+  });
 });
 
 describe("a switchover to a named node", () => {
