@@ -31,7 +31,7 @@ import { moveStandbyLeader, standbyCommands } from "./standby/commands.js";
 const lockWaitMs = 10_000;
 const supervisorGoneMs = 1000;
 const surrenderMs = 3000;
-/** A fast shutdown waits for the standbys and writes a checkpoint. */
+/** Renewed while the server is stopping: a shutdown that advances may take any time, and `Shutdown` ends one that does not. */
 const supervisorGoneStoppingMs = 120_000;
 
 export class Agent implements Owner {
@@ -198,6 +198,7 @@ export class Agent implements Owner {
   serverStopping(): void {
     this.#stopping = true;
     this.#components?.inPlace.serverStopping();
+    this.#components?.reconciler.serverStopping();
     if (this.#surrendersVote()) this.#components?.announce();
   }
 
@@ -212,7 +213,8 @@ export class Agent implements Owner {
     if (this.#stopping && !this.#env.postmaster.isStoppingOrGone()) this.#stopping = false;
     const patienceMs = this.#stopping ? supervisorGoneStoppingMs : supervisorGoneMs;
     this.#env.clock.after(patienceMs, () => {
-      if (!this.#ending) this.#end(1, "the supervisor exited while the postmaster is still running");
+      if (this.#stopping && this.#lock?.wanted !== true) this.supervisorGone();
+      else if (!this.#ending) this.#end(1, "the supervisor exited while the postmaster is still running");
     });
   }
 

@@ -1,4 +1,5 @@
 /** Everything outside the agent's own memory. Production and the simulator each provide one implementation. */
+import type { ShutdownProgress } from "../control/shutdown-watch.js";
 import type { AgentConfig, ControlState, Lsn, NodeView, Token } from "../control/types.js";
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
@@ -119,6 +120,8 @@ export interface Postmaster {
   hasDataDirectory(): boolean;
   /** Resolves with the end of the shutdown checkpoint. */
   waitForShutdownCheckpoint(timeoutMs: number): Promise<Lsn>;
+  /** Without it, a shutdown never appears to advance. @throws after a torn read of pg_control */
+  shutdownProgress?(): ShutdownProgress;
   /** Returns how many of the processes still existed. */
   endBackends(pids: readonly number[]): number;
   /** Resolves with null after a torn read, and rejects if pg_control is unreadable. */

@@ -15,7 +15,7 @@ export const guards: Readonly<Record<string, readonly string[]>> = {
     ...names("agent/standby", "commands compare plan tracker"),
   ],
   restart: [
-    ...names("control", "health replacement restart-conditions restart-permit restart-turn route"),
+    ...names("control", "health replacement restart-conditions restart-permit restart-turn route shutdown-watch"),
     ...names("agent/server", "health restart-in-place restart-schedule shutdown"),
     ...names("agent", "commands/restart failover/switchover api/poolers"),
   ],

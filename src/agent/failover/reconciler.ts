@@ -26,7 +26,7 @@ import { Cancellation } from "../runtime/cancellation.js";
 import { Problems } from "../runtime/logger.js";
 import type { HealthMonitor } from "../server/health.js";
 import { ServerMonitor } from "../server/monitor.js";
-import { Shutdown, type ShutdownOptions } from "../server/shutdown.js";
+import { consumersOf, Shutdown, type ShutdownOptions } from "../server/shutdown.js";
 import { SyncStandbys } from "../server/sync-standbys.js";
 import type { VolumeMonitor } from "../server/volumes.js";
 import { Tracker, type TrackerOptions } from "../standby/tracker.js";
@@ -178,6 +178,8 @@ export class Reconciler {
   /** The periodic poll. Skipping it is safe, because every change of the committed state or the lease triggers a pass. */
   regularKick(): void {
     this.#watch.ageOut();
+    // Outside the pass, which may itself be waiting for the shutdown.
+    if (!this.serverGone) this.#shutdown.insist();
     if (this.#options.clock.now() < this.#restsUntilMs) return;
     if (this.#isSettled() && ++this.#looksLeftOut < settledLookEvery) return;
     this.#looksLeftOut = 0;
@@ -202,7 +204,12 @@ export class Reconciler {
 
   /** Stops the server so that its service manager restarts it. */
   restartServer(): void {
-    if (!this.leaving && !this.serverGone) this.#shutdown.restart();
+    if (!this.leaving && !this.serverGone) this.#shutdown.restart(consumersOf(this.#options.state(), this.observation));
+  }
+
+  /** Called when a fast shutdown begins, whoever requested it. */
+  serverStopping(): void {
+    this.#shutdown.serverStopping();
   }
 
   /** True if the rejoin before this start of the server ended without changing the data. */
@@ -391,7 +398,6 @@ export class Reconciler {
 
   async #perform(action: NodeAction): Promise<void> {
     if (this.leaving) {
-      this.#shutdown.insist();
       if (action.type === "pledge") this.#options.router.sendReport(action.token, this.#shutdown.report());
       return;
     }

@@ -7,7 +7,6 @@ import { describeError } from "../../control/errors.js";
 import { candidateLimitMs, drainTimeoutMs, isCheckpointWorthwhile, notReadyFor } from "../../control/handover.js";
 import { tokensEqual } from "../../control/token.js";
 import type { CommandBody, ControlState, DrainOptions, Lsn, SwitchoverProgress } from "../../control/types.js";
-import { isSlotOf } from "../../postgres/replication/slots.js";
 import type { LocalServer, OpenTransaction } from "../../postgres/types.js";
 import type { Poolers } from "../api/poolers.js";
 import type { NodeContext } from "../context.js";
@@ -16,7 +15,7 @@ import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import type { Hooks } from "../server/hooks.js";
 import type { ServerMonitor } from "../server/monitor.js";
-import type { Shutdown } from "../server/shutdown.js";
+import { consumersOf, type Shutdown } from "../server/shutdown.js";
 import type { ExitNotice } from "./exit-notice.js";
 
 export interface SwitchoverOptions extends NodeContext {
@@ -159,9 +158,7 @@ export class Switchover {
   async #stop({ from: token }: Handover): Promise<void> {
     const { state, exitNotice, selfName } = this.#options;
     const { watch, shutdown, reconciler } = this.#parts;
-    const isMember = (slotName: string) => state().members.some(({ id }) => isSlotOf(id, slotName));
-    const others = watch.last?.standbys.filter(({ slotName }) => !isMember(slotName)) ?? [];
-    const shutdownLsn = await shutdown.handOver(others.map(({ pid }) => pid));
+    const shutdownLsn = await shutdown.handOver(consumersOf(state(), watch.last));
     if (shutdownLsn === null) return;
     exitNotice.ended(token, shutdownLsn);
     await exitNotice.answered();
@@ -193,6 +190,7 @@ export class Switchover {
     } while (isCheckpointWorthwhile(roundsMs) && !health.wantsToLeave);
   }
 
+  /** The limit is on the total time, because a candidate that needs longer would keep clients waiting after the shutdown. */
   async #awaitReplay(lsn: Lsn, signal: AbortSignal): Promise<void> {
     const { clock, state } = this.#options;
     const untilMs = clock.now() + candidateLimitMs(state().leaseMs);

@@ -12,6 +12,7 @@ import { createLocalServer } from "../../postgres/local-server.js";
 import { whyNoPrimary, whyNotCopyable } from "../../postgres/prepare/index.js";
 import { hasCrashed, pollControlFile, readControlFile } from "../../postgres/server/control-file.js";
 import * as postmaster from "../../postgres/server/postmaster.js";
+import { readShutdownProgress } from "../../postgres/server/shutdown-progress.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { lastCommitEnd } from "../../postgres/wal/last-commit.js";
 import { oldestWalLsn } from "../../postgres/wal/wal-files.js";
@@ -120,6 +121,7 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     hasEndedWhole: () => postmaster.hasEndedWhole(pgdata),
     hasDataDirectory: () => existsSync(join(pgdata, "PG_VERSION")),
     waitForShutdownCheckpoint: (timeoutMs) => postmaster.waitForShutdownCheckpoint(pgdata, timeoutMs),
+    shutdownProgress: () => readShutdownProgress(pgdata, postmasterPid),
     endBackends: (pids) => postmaster.endBackends(pgdata, pids),
     readControlFile: () => pollControlFile(pgdata),
     redoLsn: () => readControlFile(pgdata).redoLsn,

@@ -1,11 +1,16 @@
-/** All the ways in which the agent stops its own server. Once one has begun, the reconciler performs no other action. */
+/**
+ * The one path of every shutdown, whoever asked for it. `ShutdownWatch` holds the time limits. Once the agent itself has
+ * begun a shutdown, the reconciler performs no other action.
+ */
 
 import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
 import { formatToken } from "../../control/index.js";
+import { describeProcesses, type ShutdownPurpose, ShutdownWatch } from "../../control/shutdown-watch.js";
 import { inSameSite } from "../../control/sites/policy.js";
-import type { Lsn, Report, Token } from "../../control/types.js";
-import type { RejoinIntent } from "../../postgres/types.js";
+import type { ControlState, Lsn, Report, Token } from "../../control/types.js";
+import { isSlotOf } from "../../postgres/replication/slots.js";
+import type { RejoinIntent, ServerObservation } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster, StateStore } from "../environment.js";
 import type { LeaseKeeper } from "../failover/lease.js";
@@ -16,22 +21,34 @@ export interface ShutdownOptions extends NodeContext {
   readonly lease: Pick<LeaseKeeper, "forget">;
   readonly link: Pick<Link, "expire">;
   readonly store: Pick<StateStore, "writeFile">;
-  readonly postmaster: Pick<Postmaster, "stop" | "waitForShutdownCheckpoint" | "endBackends">;
+  readonly postmaster: Pick<Postmaster, "stop" | "waitForShutdownCheckpoint" | "endBackends" | "shutdownProgress">;
 }
 
-/** How long a shutdown may take before it is escalated to immediate mode. */
-const stopPatienceMs = 60_000;
+/** By then the leader may have stopped waiting for the switchover. */
 const handoverPatienceMs = 10_000;
-/** PostgreSQL's shutdown waits for every receiver to get all WAL, including a stalled or lagging subscriber. */
-const receiverPatienceMs = 2000;
-const insistEveryMs = 500;
+/** PostgreSQL's shutdown waits for every consumer to get all WAL, however far behind it is, while clients are locked out. */
+const consumerPatienceMs = 2000;
+const signalEveryMs = 500;
+/** Most shutdowns are over before the first look. */
+const lookEveryMs = 1000;
+const remindEveryMs = 60_000;
+
+/** The PIDs of the WAL senders that serve non-members, such as subscribers and `pg_receivewal`. */
+export function consumersOf({ members }: ControlState, seen: ServerObservation | null): number[] {
+  const others = seen?.standbys.filter(({ slotName }) => !members.some(({ id }) => isSlotOf(id, slotName))) ?? [];
+  return others.map(({ pid }) => pid);
+}
 
 export class Shutdown {
   readonly #options: ShutdownOptions;
   #underWay: boolean;
   #rejoining: boolean;
-  #isRestart = false;
-  #stopAskedAtMs = 0;
+  #watch: ShutdownWatch | null = null;
+  /** The mode that this agent has requested; null if it only watches. */
+  #mode: "fast" | "immediate" | null = null;
+  #remindAtMs = 0;
+  #lookAtMs = 0;
+  readonly #terminated = new Set<number>();
 
   constructor(options: ShutdownOptions) {
     this.#options = options;
@@ -61,15 +78,22 @@ export class Shutdown {
       await this.#options.link.expire();
     } finally {
       // Stop even if the supervisor does not reply. The lease expires by itself.
-      this.#stop("immediate");
+      this.#begin("roleChange", "immediate");
     }
   }
 
-  /** Stops the server for a restart. The lease is handled as in any other shutdown. */
-  restart(): void {
-    this.#isRestart = true;
+  /**
+   * Stops the server for a restart. The lease is handled as in any other shutdown.
+   * @param consumers see `consumersOf`
+   */
+  restart(consumers: readonly number[] = []): void {
     this.#underWay = true;
-    this.#stop("fast");
+    this.#begin("restart", "fast", consumers);
+  }
+
+  /** Called when any shutdown begins. One that a service manager or `pg_ctl` requested gets its limits here. */
+  serverStopping(): void {
+    if (this.#watch === null) this.#begin("external", null);
   }
 
   /** @param unfinished the token of an earlier rejoin that has not completed */
@@ -106,68 +130,134 @@ export class Shutdown {
     await store.writeFile("rejoin.json", `${JSON.stringify(intent, null, 2)}\n`);
     this.#underWay = true;
     this.#rejoining = true;
-    this.#stop("fast");
+    this.#begin("roleChange", "fast");
   }
 
   /**
-   * @param receivers the PIDs of WAL senders that serve non-members
-   * @returns the end of the shutdown checkpoint, or null on timeout. The failover then waits for the server to exit or
-   * the lease to expire.
+   * @param receivers see `consumersOf`
+   * @returns the end of the shutdown checkpoint, or null if it comes too late. The failover then waits for the server to
+   * exit or the lease to expire.
    */
   async handOver(receivers: readonly number[]): Promise<Lsn | null> {
-    const { log, lease, link, announce, postmaster } = this.#options;
+    const { lease, link, announce } = this.#options;
     this.#underWay = true;
     // Forget the token first, so that a confirmation in flight cannot extend the lease.
     lease.forget();
+    let watch: ShutdownWatch;
     try {
       await link.expire();
     } finally {
-      this.#stop("fast");
+      watch = this.#begin("roleChange", "fast", receivers);
       // This makes the next primary start holding new connections (`ConnectionHold`).
       announce();
-      void this.#endLate(receivers);
     }
-    try {
-      return await postmaster.waitForShutdownCheckpoint(handoverPatienceMs);
-    } catch (error) {
-      // The lease is expired and the token forgotten, so this server can no longer acknowledge a commit.
-      log.warning(
-        `the server did not shut down in time for the switchover: ${describeError(error)}; forcing an immediate shutdown`,
-      );
-      this.#stop("immediate");
-      return null;
+    return this.#awaitCheckpoint(watch);
+  }
+
+  async #awaitCheckpoint(watch: ShutdownWatch): Promise<Lsn | null> {
+    const { clock, postmaster, state, log } = this.#options;
+    for (let patienceMs = handoverPatienceMs; ; patienceMs = lookEveryMs) {
+      try {
+        const lsn = await postmaster.waitForShutdownCheckpoint(patienceMs);
+        watch.checkpointCompleted(clock.now());
+        return lsn;
+      } catch (error) {
+        this.insist();
+        if (!watch.hasCheckpointAdvancedSince(clock.now() - handoverPatienceMs)) {
+          // The lease is expired and the token forgotten, so this server can no longer acknowledge a commit.
+          this.#force(
+            `the server did not shut down in time for the switchover, waiting for ${watch.awaited}: ${describeError(error)}`,
+          );
+          return null;
+        }
+      }
+      if (state().handover === null) {
+        log.warning("the switchover continues as a failover, while this server finishes its shutdown checkpoint");
+        return null;
+      }
+      // The wait also fails at once if the server's files are unreadable.
+      await sleep(clock, 10);
     }
   }
 
-  /**
-   * Terminates lagging WAL senders. Before the shutdown checkpoint they prolong the outage; after it they keep this
-   * node down.
-   */
-  async #endLate(receivers: readonly number[]): Promise<void> {
-    const { clock, postmaster, log } = this.#options;
-    await sleep(clock, receiverPatienceMs);
-    // A walsender that is blocked in a send exits only on the second signal.
-    for (let left = postmaster.endBackends(receivers); left > 0; left = postmaster.endBackends(receivers)) {
-      log.warning(`terminating ${left} replication connections that have not received all WAL in time`);
-      await sleep(clock, insistEveryMs);
-    }
-  }
-
-  /** A hung archiver or a lost signal must not keep this node out of the cluster forever. */
+  /** Enforces the time limits of a shutdown in progress. Call it periodically until the postmaster has exited. */
   insist(): void {
-    if (this.#options.clock.now() - this.#stopAskedAtMs < stopPatienceMs) return;
-    if (this.#isRestart) {
-      // Aborting a long shutdown checkpoint would cost a crash recovery and the contents of unlogged tables.
-      this.#options.log.warning("still waiting for the server to shut down for the requested restart");
-      this.#stop("fast");
+    const { clock, log } = this.#options;
+    const watch = this.#watch;
+    const nowMs = clock.now();
+    if (watch === null || nowMs < this.#lookAtMs) return;
+    this.#lookAtMs = nowMs + lookEveryMs;
+    this.#observe(watch);
+    if (this.#mode !== "immediate" && watch.isOverdue(nowMs)) {
+      const seconds = Math.round(watch.stalledForMs(nowMs) / 1000);
+      const kept = watch.isClean ? "; its checkpoint is complete, and unarchived WAL stays queued" : "";
+      this.#force(`the shutdown has made no progress for ${seconds} s, waiting for ${watch.awaited}${kept}`);
       return;
     }
-    this.#options.log.warning(`the server has not stopped within ${stopPatienceMs} ms; forcing an immediate shutdown`);
-    this.#stop("immediate");
+    const late = watch.dispensable(nowMs).filter(({ pid }) => !this.#terminated.has(pid));
+    if (late.length > 0) {
+      void this.#terminate(
+        late.map(({ pid }) => pid),
+        () => `asking ${describeProcesses(late)} to exit, so that the shutdown can finish`,
+      );
+    }
+    if (nowMs < this.#remindAtMs) return;
+    log.warning(`the shutdown is still waiting for ${watch.awaited}`);
+    // The signal may have been lost.
+    this.#request(this.#mode);
   }
 
-  #stop(mode: "fast" | "immediate"): void {
-    this.#stopAskedAtMs = this.#options.clock.now();
-    this.#options.postmaster.stop(mode);
+  #begin(
+    purpose: ShutdownPurpose,
+    mode: "fast" | "immediate" | null,
+    consumers: readonly number[] = [],
+  ): ShutdownWatch {
+    const { clock } = this.#options;
+    this.#watch = new ShutdownWatch(purpose, clock.now());
+    this.#lookAtMs = clock.now() + lookEveryMs;
+    this.#request(mode);
+    if (consumers.length > 0) {
+      const text = (count: number) =>
+        `terminating ${count} replication connections that have not received all WAL in time`;
+      clock.after(consumerPatienceMs, () => void this.#terminate(consumers, text));
+    }
+    return this.#watch;
+  }
+
+  #observe(watch: ShutdownWatch): void {
+    const { postmaster, clock, log } = this.#options;
+    try {
+      const progress = postmaster.shutdownProgress?.();
+      if (progress !== undefined) watch.observe(progress, clock.now());
+    } catch (error) {
+      log.debug(`could not observe the shutdown: ${describeError(error)}`);
+    }
+  }
+
+  /** @param describe returns the log message, given how many of the processes were still running */
+  async #terminate(pids: readonly number[], describe: (count: number) => string): Promise<void> {
+    const { clock, postmaster, log } = this.#options;
+    for (const pid of pids) this.#terminated.add(pid);
+    try {
+      const count = postmaster.endBackends(pids);
+      if (count === 0) return;
+      log.warning(describe(count));
+      // A WAL sender that is blocked in a send exits only on the second signal.
+      do await sleep(clock, signalEveryMs);
+      while (postmaster.endBackends(pids) > 0);
+    } catch (error) {
+      log.warning(`could not terminate process ${pids.join(", ")}: ${describeError(error)}`);
+    }
+  }
+
+  #force(why: string): void {
+    this.#options.log.warning(`${why}; forcing an immediate shutdown`);
+    this.#request("immediate");
+  }
+
+  #request(mode: "fast" | "immediate" | null): void {
+    this.#mode = mode;
+    this.#remindAtMs = this.#options.clock.now() + remindEveryMs;
+    if (mode !== null) this.#options.postmaster.stop(mode);
   }
 }

@@ -97,7 +97,11 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
     }
     if (outcome.action !== "none") terminal.note(describeOutcome(outcome));
     await voteAfterFailure(pgdata, { stateDir, warn });
-    await preparePrimaryStart(pgdata, stateDir, terminal);
+    if (await preparePrimaryStart(pgdata, stateDir, terminal)) {
+      // The server starts as a standby after all, which would not archive its queue.
+      const { archiveLeftovers } = await import("../../postgres/prepare/archive.js");
+      await archiveLeftovers({ pgdata, bindir, configFile, log: (level, text) => terminal.note(`${level}: ${text}`) });
+    }
     await noteTablespaces(pgdata, stateDir, warn);
     // The vote-only agents of the last two steps accept "reinit".
     if (isRejoinPending(stateDir)) await runPrepare(flags, terminal);

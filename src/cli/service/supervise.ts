@@ -1,6 +1,6 @@
 /**
  * `pg_replica supervise`: a minimal service manager. It runs `prepare` before each start and restarts the server whenever
- * it exits. SIGTERM and SIGINT request a fast shutdown, which may take any time; SIGQUIT requests an immediate one.
+ * it exits. SIGTERM and SIGINT request a fast shutdown, whose time limits the agent enforces; SIGQUIT requests an immediate one.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { openSync, writeSync } from "node:fs";

@@ -21,6 +21,7 @@ import { readFileIfThere, removeFileDurably } from "../../storage/durable-file.j
 import { isFullDisk } from "../../storage/errors.js";
 import { ControlFileError } from "../server/control-file.js";
 import { isServerRunning } from "../server/postmaster.js";
+import { awaitsRestartPermit } from "../server/primary-start.js";
 import type { RejoinIntent } from "../types.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
 import { completeForkSegments } from "../wal/switch-segment.js";
@@ -52,7 +53,9 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
   completeForks(pgdata, options.log);
   if (!isRejoinPending(stateDir)) {
     checkDataDirectory(pgdata);
-    if (!isServerRunning(pgdata)) await archiveLeftovers({ ...options, pgdata });
+    // A primary that restarts in place archives its own WAL, without keeping its clients waiting.
+    const archivesItself = isServerRunning(pgdata) || (await awaitsRestartPermit(pgdata, stateDir));
+    if (!archivesItself) await archiveLeftovers({ ...options, pgdata });
     return { action: "none", why: "no rejoin is pending", sourceNode: null };
   }
   const lock = await acquireToolLock(stateDir, (message) => options.log("warning", message));

@@ -52,7 +52,7 @@ export function stateOf(pid: number): string | null {
 }
 
 /** Fields of /proc/PID/stat after the name, which may itself contain blanks and parentheses. */
-function statFields(pid: number): string[] | null {
+export function statFields(pid: number): string[] | null {
   try {
     const text = readTextSync(`/proc/${pid}/stat`);
     return text.slice(text.lastIndexOf(")") + 2).split(" ");

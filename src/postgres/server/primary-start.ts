@@ -2,9 +2,9 @@
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Lsn } from "../../control/types.js";
-import { markDurably, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { markDurably, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { bootId } from "../../storage/state-dir-lock.js";
-import { adoptionFile } from "../types.js";
+import { adoptionFile, restartNoteFile } from "../types.js";
 import { readControlFile } from "./control-file.js";
 import { isServerRunning, waitForShutdownCheckpoint } from "./postmaster.js";
 import { unloggedBytes } from "./unlogged.js";
@@ -16,6 +16,15 @@ const ticketLifetimeSeconds = 60n;
 /** Returns the end of the shutdown checkpoint, or null unless the server was a primary and has stopped cleanly. */
 export async function cleanShutdownLsn(pgdata: string): Promise<Lsn | null> {
   return isServerRunning(pgdata) ? null : waitForShutdownCheckpoint(pgdata, 0).catch(() => null);
+}
+
+/** True if the server has stopped cleanly for a restart in place, and the permit has yet to be claimed. */
+export async function awaitsRestartPermit(pgdata: string, stateDir: string): Promise<boolean> {
+  return Boolean(readFileIfThere(join(stateDir, restartNoteFile))) && (await cleanShutdownLsn(pgdata)) !== null;
+}
+
+export function hasStartTicket(stateDir: string): boolean {
+  return existsSync(join(stateDir, ticketFile));
 }
 
 /** Lets the next start skip recovery, provided that it comes soon, in this boot, and finds this directory unchanged. */

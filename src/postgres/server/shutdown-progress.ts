@@ -1,0 +1,71 @@
+/** Observes a server that is shutting down. It accepts no connections then, and the extension's workers have exited. */
+import type { Activity } from "../../control/activity.js";
+import type { ServerProcess, ShutdownProgress } from "../../control/shutdown-watch.js";
+import { titleOf } from "../prepare/processes.js";
+import { readControlFile } from "./control-file.js";
+import {
+  descendantsOf,
+  ownBytesOf,
+  type ProcessEntry,
+  processTable,
+  storageWaitsOf,
+  waitsOf,
+} from "./process-activity.js";
+
+/** @throws ControlFileError, for example after a torn read */
+export function readShutdownProgress(pgdata: string, postmasterPid: number): ShutdownProgress {
+  const { state } = readControlFile(pgdata);
+  const checkpoint = state.startsWith("shut down") ? "complete" : state === "shutting down" ? "running" : "pending";
+  const table = processTable();
+  const processes = table.flatMap((entry): ServerProcess[] => {
+    const named = entry.parent === postmasterPid ? parseTitle(titleOf(entry.pid)) : null;
+    if (named === null) return [];
+    const work = workOf(entry, named, table, checkpoint);
+    return [{ pid: entry.pid, isAsleep: entry.state === "S", ...named, ...work }];
+  });
+  return { checkpoint, processes };
+}
+
+type Named = Pick<ServerProcess, "kind" | "title" | "sentLsn">;
+
+/** Returns null for a process that outlasts the others or is not the server's, as in a container. */
+export function parseTitle(line: string): Named | null {
+  const title = /^postgres: (?:.*: )?(.*)$/.exec(line)?.[1];
+  if (title === undefined || /^(logger|stats collector|io worker( \d+)?|pg_replica log relay)$/.test(title))
+    return null;
+  // A session's title begins with the name of its role, which may be any of these words.
+  if (/^checkpointer( +performing .*)?$/.test(title)) return { kind: "checkpointer", title, sentLsn: null };
+  if (/^archiver( +(archiving|last was|failed on) [0-9A-F]{8}\S*)?$/.test(title)) {
+    return { kind: "archiver", title, sentLsn: null };
+  }
+  if (!title.startsWith("walsender ")) return { kind: "other", title, sentLsn: null };
+  return { kind: "walsender", title, sentLsn: / streaming ([0-9A-F]+\/[0-9A-F]+)$/.exec(title)?.[1] ?? null };
+}
+
+function workOf(
+  entry: ProcessEntry,
+  { kind, title }: Named,
+  table: readonly ProcessEntry[],
+  checkpoint: ShutdownProgress["checkpoint"],
+): Activity & Pick<ServerProcess, "step"> {
+  switch (kind) {
+    case "other":
+      // There can be thousands, and all that they have left to do is to exit.
+      return { step: title, bytes: 0, storageWaits: null };
+    case "walsender":
+      return { step: title, bytes: ownBytesOf(entry.pid), storageWaits: storageWaitsOf([entry]) };
+    case "checkpointer": {
+      // Until its checkpoint starts, it polls the WAL senders. Afterwards any wait is for storage, also on FUSE.
+      const storageWaits = checkpoint === "running" ? waitsOf([entry]) : storageWaitsOf([entry]);
+      return { step: title, bytes: ownBytesOf(entry.pid), storageWaits };
+    }
+    case "archiver": {
+      // An archive_library runs in the archiver itself.
+      const command = descendantsOf(table, entry.pid);
+      const workers = command.length > 0 ? command : [entry];
+      // Not the sum: a script that polls or retries moves bytes forever, but no attempt gets further than the last.
+      const bytes = Math.max(...workers.map(({ pid }) => ownBytesOf(pid)));
+      return { step: `${title} ${command[0]?.pid ?? ""}`, bytes, storageWaits: storageWaitsOf(workers) };
+    }
+  }
+}
