@@ -33,8 +33,6 @@ export interface HealthInput {
   readonly wal: WalSpace | null;
   /** Set if this server lacks a volume; `successors` are the members that have it. */
   readonly lostVolume?: { readonly why: string; readonly successors: readonly NodeId[] } | null;
-  /** True if a switchover that this primary requested for its own health has not taken place. */
-  readonly hasSwitchoverFailed?: boolean;
   /** Possible switchover targets. */
   readonly successors: readonly Successor[];
   /** Why a failover could not succeed now; null if it could. */
@@ -96,7 +94,7 @@ export function decideHealth(input: HealthInput): Health {
       : { kind: "slow", why: `${overdue.why}, and ${obstacle}` };
   }
   if (symptoms[0] !== undefined) return { kind: "slow", why: symptoms[0].why };
-  return lostVolume(input) ?? fullVolume(input) ?? { kind: "fit" };
+  return fullVolume(input) ?? { kind: "fit" };
 }
 
 function symptomsOf(input: HealthInput): readonly Symptom[] {
@@ -115,7 +113,7 @@ function symptomsOf(input: HealthInput): readonly Symptom[] {
     unanswered("no new connection was answered", input.connectionWaitingMs, timeoutMs),
     unreadable(input),
     overdueCheckpoint(input),
-    failedToLeave(input),
+    lostVolume(input),
   ].filter((symptom) => symptom !== null);
 }
 
@@ -135,20 +133,14 @@ function overdueCheckpoint({ checkpoint, unresponsiveTimeoutMs }: HealthInput): 
   return { why, isOverdue: forcedAgoMs > unresponsiveTimeoutMs };
 }
 
-/** The server can still serve its other data, so it stays unless a standby has the volume. */
-function lostVolume(input: HealthInput): Health | null {
-  if (!input.lostVolume) return null;
+/**
+ * The server can still serve its other data, so it stays unless a standby has the volume. A switchover is no option,
+ * because no checkpoint completes while a dirty buffer belongs on that volume.
+ */
+function lostVolume(input: HealthInput): Symptom | null {
+  if (!input.lostVolume || input.paused) return null;
   const { why, successors } = input.lostVolume;
-  if (input.paused) return { kind: "warning", why: `${why}; failover is paused` };
-  const target = input.successors.find(({ id }) => successors.includes(id));
-  if (target === undefined) return { kind: "warning", why: `${why}, and no standby that has it can take over` };
-  return { kind: "leave", why: `${why}, and ${target.name} has it`, target: target.id };
-}
-
-/** A switchover begins with a checkpoint, which fails if a dirty buffer belongs on the lost volume. */
-function failedToLeave(input: HealthInput): Symptom | null {
-  const health = input.hasSwitchoverFailed === true ? lostVolume(input) : null;
-  return health?.kind === "leave" ? { why: `${health.why}, but the switchover failed`, isOverdue: true } : null;
+  return input.successors.some(({ id }) => successors.includes(id)) ? { why, isOverdue: true } : null;
 }
 
 /** A full WAL volume causes a PANIC, which loses every session and any unreplicated commits. */

@@ -252,8 +252,6 @@ export class HealthMonitor {
       unreadableMs: this.#unreadableSinceMs === null ? null : loop.activeMs - this.#unreadableSinceMs,
       wal: this.walSpace,
       lostVolume: this.#options.volumes?.reasonToLeave() ?? null,
-      hasSwitchoverFailed:
-        this.wantsToLeave && state().handover === null && loop.activeMs - (this.#leftAtMs ?? 0) > leaseMs(),
       // Getters, because these are needed only when something is wrong.
       get successors() {
         return successorsOf(state(), selfId, gossip, clock.now());

@@ -173,19 +173,10 @@ test("a standby that is tagged nofailover is not a successor", () => {
   assert.deepEqual(names, ["c"]);
 });
 
-test("a primary that lacks a volume hands over only to a standby that has it", () => {
-  const lostVolume = { why: "tablespace 7 is missing", successors: [3] };
-  const successors = [b, { ...b, id: 3, name: "c" }];
-  const leaving = { kind: "leave", why: "tablespace 7 is missing, and c has it", target: 3 };
-  assert.deepEqual(decideHealth({ ...fit, lostVolume, successors }), leaving);
-  assert.equal(kind({ lostVolume, successors, paused: true }), "warning");
-  assert.equal(kind({ lostVolume }), "warning");
-});
-
-test("a primary that lacks a volume gives up its lease if the switchover fails and a complete standby remains", () => {
-  const failed = { lostVolume: { why: "tablespace 7 is missing", successors: [2] }, hasSwitchoverFailed: true };
-  assert.equal(kind(failed), "hung");
-  assert.equal(kind({ ...failed, whyNoReplacement: "too few synchronous standbys are available" }), "slow");
-  assert.equal(kind({ ...failed, successors: [] }), "warning");
-  assert.equal(kind({ hasSwitchoverFailed: true }), "fit");
+test("a primary that lacks a volume gives up its lease only if a standby that has it can take over", () => {
+  const lostVolume = { why: "tablespace 7 is missing", successors: [2] };
+  assert.deepEqual(decideHealth({ ...fit, lostVolume }), { kind: "hung", why: lostVolume.why });
+  assert.equal(kind({ lostVolume, whyNoReplacement: "too few synchronous standbys are available" }), "slow");
+  assert.equal(kind({ lostVolume, paused: true }), "fit");
+  assert.equal(kind({ lostVolume, successors: [{ ...b, id: 3 }] }), "fit");
 });
