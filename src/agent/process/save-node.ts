@@ -1,5 +1,5 @@
 /** Collects and writes what this node needs if its data directory is emptied. */
-import { access } from "node:fs/promises";
+import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { AgentConfig } from "../../control/types.js";
 import { mountPointOf } from "../../postgres/prepare/mounts.js";
@@ -24,8 +24,8 @@ export async function saveLocalNode(
   for (const path of [pgdata, stateDir, layout.walDirectory ?? pgdata, ...Object.values(layout.tablespaces)]) {
     mounts[path] = (lostPaths.includes(path) ? earlier?.[path] : undefined) ?? (await mountPointOf(path));
   }
-  // Fail if the directory was being emptied meanwhile.
-  for (const path of [configFile, join(pgdata, "PG_VERSION"), join(pgdata, "postmaster.pid")]) await access(path);
+  // The server has stopped, or its directory was being emptied meanwhile.
+  if (![configFile, join(pgdata, "PG_VERSION"), join(pgdata, "postmaster.pid")].every(existsSync)) return;
   const absolute = (path: string) => path && resolve(pgdata, path);
   await saveNode({
     format: 1,
