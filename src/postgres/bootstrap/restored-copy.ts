@@ -3,6 +3,7 @@
  * and version, from a point in the primary's history, and all WAL since that point must be available.
  */
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
+import { lstat, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type pg from "pg";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
@@ -52,6 +53,10 @@ interface Restore {
   readonly beforeCheck?: () => void;
 }
 
+/** The command may be waiting silently for a service, such as one that restores a snapshot. */
+const commandStallLimitMs = 3_600_000;
+const answerTimeoutMs = 30_000;
+
 /** @throws RestoredCopyError */
 export async function restoreCopy(restore: Restore): Promise<void> {
   await runCommand(restore);
@@ -59,7 +64,7 @@ export async function restoreCopy(restore: Restore): Promise<void> {
   await checkCopy(restore);
 }
 
-async function runCommand({ command, target, bindir, lockFd }: Restore): Promise<void> {
+async function runCommand({ command, target, bindir, lockFd, log }: Restore): Promise<void> {
   mkdirSync(target, { recursive: true, mode: 0o700 });
   const { text, source, node, clusterId, systemIdentifier, major } = command;
   const environment = {
@@ -73,7 +78,8 @@ async function runCommand({ command, target, bindir, lockFd }: Restore): Promise
     PG_REPLICA_BINDIR: bindir,
   };
   try {
-    await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], environment, lockFd });
+    const limits = { stallLimitMs: commandStallLimitMs, remoteProgress: () => sizeOf(target), warn: log };
+    await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], environment, lockFd, ...limits });
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;
     throw new RestoredCopyError(
@@ -82,6 +88,15 @@ async function runCommand({ command, target, bindir, lockFd }: Restore): Promise
       { cause: error },
     );
   }
+}
+
+/** A daemon or another host may write the files on the command's behalf. Null if they cannot be listed. */
+async function sizeOf(directory: string): Promise<string | null> {
+  const names = await readdir(directory, { recursive: true }).catch(() => null);
+  if (names === null) return null;
+  let blocks = 0;
+  for (const name of names) blocks += (await lstat(join(directory, name)).catch(() => null))?.blocks ?? 0;
+  return `${names.length} ${blocks}`;
 }
 
 async function checkCopy(restore: Restore): Promise<void> {
@@ -108,7 +123,8 @@ async function checkCopy(restore: Restore): Promise<void> {
   const labelled = label === null ? null : startOfBackupLabel(label);
   if (label !== null && labelled === null) throw refusal("left a backup_label without a start location", again);
   if (command.skipsWalCheck !== true) {
-    await withConnection(command.source.dsn, { application_name: "pg_replica clone" }, async (client) => {
+    const options = { application_name: "pg_replica clone", query_timeout: answerTimeoutMs };
+    await withConnection(command.source.dsn, options, async (client) => {
       await checkHistory(restore, client, control, labelled ?? parseLsn(control.redoLsn));
     });
   }
@@ -197,9 +213,12 @@ async function bringMissingWal(
     last = missing;
     restore.log(`fetching the WAL segment ${missing} with the copy's restore_command`);
     const text = expandCommand(command, { f: missing, p: `pg_wal/${missing}`, r: missing });
-    await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], cwd: restore.target }).catch((error: unknown) => {
+    const run = { bindir: "/bin", tool: "sh", args: ["-c", text], cwd: restore.target, warn: restore.log };
+    await runTool(run).catch((error: unknown) => {
       if (!(error instanceof ToolError)) throw error;
-      restore.log(error.message);
+      // A command that was killed may have left a part of the segment.
+      if (error.code === "TOOL_KILLED") rmSync(join(restore.target, "pg_wal", missing), { force: true });
+      restore.log(`restore_command failed: ${error.message}`);
     });
   }
 }

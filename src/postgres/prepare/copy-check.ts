@@ -6,6 +6,7 @@ import { describeError } from "../../control/errors.js";
 import { errorCode } from "../../storage/errors.js";
 import { withConnection } from "../client/connection.js";
 import { withParameters } from "../client/conninfo.js";
+import { backupProgressOn } from "../server/backup-progress.js";
 import { runTool, ToolError, type ToolOptions, toolConnection } from "../server/tools.js";
 import { findExtraFiles } from "./source-files.js";
 
@@ -80,7 +81,8 @@ export async function runTrialBackup(
     dsn,
     ...commands,
   ];
-  const lines = await runTool({ ...tool, tool: "psql", args, environment });
+  const remoteProgress = () => backupProgressOn(sourceDsn);
+  const lines = await runTool({ ...tool, tool: "psql", args, environment, remoteProgress });
   const error = lines.find((line) => /: {2}(?!0[01])[0-9A-Z]{5}: /.test(line));
   if (error !== undefined) throw new ToolError("TOOL_FAILED", "psql", `the trial backup failed: ${error}`, lines);
 }

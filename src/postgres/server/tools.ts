@@ -14,6 +14,7 @@ import {
 } from "../client/conninfo.js";
 import { emptyDirectory } from "../prepare/entries.js";
 import { endAtOnce } from "../prepare/processes.js";
+import { StallGuard, type StallOptions, stallLimitOf, stallVariable } from "./stall-guard.js";
 
 export class ToolError extends Error {
   override readonly name = "ToolError";
@@ -46,7 +47,7 @@ export interface ToolOptions {
 const keptLines = 200;
 const shownLines = 12;
 
-interface ToolRun extends ToolOptions {
+interface ToolRun extends ToolOptions, StallOptions {
   readonly tool: string;
   readonly args: readonly string[];
   readonly environment?: Readonly<Record<string, string | undefined>>;
@@ -55,14 +56,14 @@ interface ToolRun extends ToolOptions {
   readonly input?: string;
   /** Receives each line of standard output. */
   readonly onOutput?: (line: string) => void;
-  /** After this time, the tool and all of its children are killed. */
+  /** After this time, the tool and all of its children are killed. Otherwise only time without progress is limited. */
   readonly limitMs?: number;
 }
 
 /**
  * Runs a tool to completion. Standard input is empty by default, and messages are in English because some are parsed.
  * @returns the last lines of standard output and standard error, in order of arrival
- * @throws ToolError if the tool is missing, is killed or exits with a nonzero status
+ * @throws ToolError if the tool is missing, stalls, is killed or exits with a nonzero status
  */
 export async function runTool(run: ToolRun): Promise<string[]> {
   const program = join(run.bindir, run.tool);
@@ -73,6 +74,7 @@ export async function runTool(run: ToolRun): Promise<string[]> {
     throw new ToolError("TOOL_NOT_FOUND", run.tool, message, []);
   }
   run.signal?.throwIfAborted();
+  const stallLimitMs = run.limitMs === undefined ? stallLimitOf(run) : 0;
   const child = spawn(program, run.args, {
     stdio: [
       run.input === undefined ? "ignore" : "pipe",
@@ -95,12 +97,16 @@ export async function runTool(run: ToolRun): Promise<string[]> {
           isOverdue = true;
           if (child.pid !== undefined) endAtOnce(-child.pid);
         }, run.limitMs);
+  const guard = stallLimitMs > 0 && child.pid !== undefined ? new StallGuard(child.pid, stallLimitMs, run) : null;
   // A tool that exits before reading all input reports the cause itself.
   child.stdin?.on("error", () => undefined).end(run.input);
   const lines: string[] = [];
+  let doneBytes: number | null = null;
   const take = (line: string) => {
     const progress = parseProgress(line);
+    if (progress === null || progress.doneBytes !== doneBytes) guard?.advanced();
     if (progress !== null) {
+      doneBytes = progress.doneBytes;
       run.onProgress?.(progress);
     } else if (line.trim() !== "") {
       lines.push(line);
@@ -115,10 +121,14 @@ export async function runTool(run: ToolRun): Promise<string[]> {
     take(line);
   };
   const ended = Promise.all(outputs.map((output) => readLines(output, output === child.stdout ? takeOutput : take)));
+  let hasStalled = false;
   const [status, signal] = await new Promise<[number | null, NodeJS.Signals | null]>((resolve, reject) => {
     child.on("error", reject);
     child.on("exit", (code, killedBy) => resolve([code, killedBy]));
-  }).finally(() => clearTimeout(limit));
+  }).finally(async () => {
+    clearTimeout(limit);
+    hasStalled = (await guard?.end()) ?? false;
+  });
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise((resolve) => {
     timer = setTimeout(resolve, 500);
@@ -127,9 +137,10 @@ export async function runTool(run: ToolRun): Promise<string[]> {
   // The timer would keep this process alive and delay the server start that waits for `prepare`.
   clearTimeout(timer);
   for (const output of outputs) output.destroy();
-  if (status === 0) return lines;
-  const killed = isOverdue ? `was killed after ${(run.limitMs ?? 0) / 1000} s` : `was terminated by ${signal}`;
-  const how = signal === null ? `exited with status ${status}` : killed;
+  if (status === 0 && !hasStalled) return lines;
+  let how = signal === null ? `exited with status ${status}` : `was terminated by ${signal}`;
+  if (isOverdue && signal !== null) how = `was killed after ${(run.limitMs ?? 0) / 1000} s`;
+  if (hasStalled) how += ` after ${stallLimitMs / 1000} s without progress (${stallVariable} changes this limit)`;
   const said = lines.slice(-shownLines);
   const message = [`${run.tool} ${how}${said.length > 0 ? "; last output:" : " and produced no output"}`, ...said].join(
     "\n  ",
@@ -234,7 +245,13 @@ async function baseBackup(options: BaseBackup, moreArguments: readonly string[] 
   for (const [theirs, ours] of options.tablespaces ?? []) {
     if (theirs !== ours) args.push(`--tablespace-mapping=${escapeEquals(theirs)}=${escapeEquals(ours)}`);
   }
-  await runTool({ ...options, tool: "pg_basebackup", args, environment });
+  // Its child streams WAL for as long as the source writes any, even if the copy is stuck.
+  let isCopying = true;
+  const onProgress = (progress: Bytes) => {
+    isCopying = progress.doneBytes < progress.totalBytes;
+    options.onProgress?.(progress);
+  };
+  await runTool({ ...options, tool: "pg_basebackup", args, environment, onProgress, ignoresChildren: () => isCopying });
 }
 
 const escapeEquals = (path: string) => path.replaceAll("=", "\\=");
