@@ -16,12 +16,15 @@ export interface RestartScheduleOptions
 const scheduleFile = "scheduled-restart.json";
 /** The wall clock can be stepped, so no timer runs for longer than this. */
 const longestTimerMs = 10_000;
+const clearAgainMs = 1000;
 
 export class RestartSchedule {
   readonly #options: RestartScheduleOptions;
   readonly #restart: (request: RestartRequest) => Promise<unknown>;
   #current: ScheduledRestart | null = null;
   #isWriting = false;
+  /** Why the schedule that is due could not be removed, and whether history already says that it was skipped. */
+  #stuck: { readonly cause: string; isReported: boolean } | null = null;
   #stopTimer: (() => void) | null = null;
 
   constructor(options: RestartScheduleOptions, restart: (request: RestartRequest) => Promise<unknown>) {
@@ -70,6 +73,7 @@ export class RestartSchedule {
     try {
       await this.#options.store.writeFile(scheduleFile, restart === null ? "" : `${JSON.stringify(restart)}\n`);
       this.#current = restart;
+      this.#stuck = null;
     } finally {
       this.#isWriting = false;
     }
@@ -89,19 +93,42 @@ export class RestartSchedule {
   }
 
   async #run(restart: ScheduledRestart): Promise<void> {
-    const { clock, log, selfName, submit } = this.#options;
-    const { dueMs, ...request } = restart;
-    let cause = "the node was not running at that time";
+    const { dueMs: _, ...request } = restart;
+    const stuck = this.#stuck;
     try {
       // The schedule is removed first, so that the next agent cannot repeat the restart.
       await this.#save(null);
-      if (clock.wallMs() - dueMs <= latestStartMs) {
-        await this.#restart(request);
-        return;
-      }
     } catch (error) {
-      cause = describeError(error);
+      return this.#retry(restart, describeError(error));
     }
+    if (stuck?.isReported) return;
+    if (this.#isLate(restart)) return this.#skip(restart, stuck?.cause ?? "the node was not running at that time");
+    try {
+      await this.#restart(request);
+    } catch (error) {
+      await this.#skip(restart, describeError(error));
+    }
+  }
+
+  /** A schedule that is still on disk counts as skipped only once it is too late for the next agent to carry it out. */
+  async #retry(restart: ScheduledRestart, problem: string): Promise<void> {
+    const { clock, log } = this.#options;
+    if (this.#current !== restart) return;
+    const cause = `could not clear "${scheduleFile}" in the state directory: ${problem}`;
+    if (this.#stuck === null) log.warning(`the scheduled restart is delayed: ${cause}`);
+    this.#stuck ??= { cause, isReported: false };
+    this.#stopTimer = clock.after(clearAgainMs, () => void this.#run(restart));
+    if (this.#stuck.isReported || !this.#isLate(restart)) return;
+    this.#stuck.isReported = true;
+    await this.#skip(restart, cause);
+  }
+
+  #isLate({ dueMs }: ScheduledRestart): boolean {
+    return this.#options.clock.wallMs() - dueMs > latestStartMs;
+  }
+
+  async #skip(restart: ScheduledRestart, cause: string): Promise<void> {
+    const { log, selfName, submit } = this.#options;
     const text = `The restart of node ${selfName} scheduled for ${dueText(restart)} was skipped: ${cause}.`;
     log.warning(text);
     await submit({ type: "notice", text });

@@ -7,6 +7,7 @@ import { accepted, LogLines, nodeContext, settle } from "../fakes.js";
 function machine(initialFile: string | null = null) {
   let file = initialFile;
   const log = new LogLines();
+  const disk = { isFull: false };
   let wallMs = 0;
   let timer: (() => void) | null = null;
   const events: unknown[] = [];
@@ -18,6 +19,7 @@ function machine(initialFile: string | null = null) {
   };
   return {
     events,
+    disk,
     log,
     async startAgent() {
       const schedule = new RestartSchedule(
@@ -28,6 +30,7 @@ function machine(initialFile: string | null = null) {
           store: {
             readFile: async () => file,
             writeFile: async (_name, text) => {
+              if (disk.isFull) throw new Error("no space left on device");
               file = text;
             },
           },
@@ -71,6 +74,32 @@ test("a canceled restart does not run, and an overdue one is recorded as skipped
   await schedule.add({ dueMs: 2000 });
   await advanceTo(63_000);
   assert.match(events.join(), /^The restart .* was skipped: the node was not running at that time\.$/);
+});
+
+test("a schedule that cannot be cleared delays its restart, which then runs once", async () => {
+  const { startAgent, advanceTo, events, disk, log } = machine();
+  await (await startAgent()).add({ dueMs: 1000 });
+  disk.isFull = true;
+  await advanceTo(1000);
+  assert.deepEqual(events, []);
+  assert.ok(log.has(/restart is delayed: could not clear .* no space left/));
+  disk.isFull = false;
+  await advanceTo(2000);
+  assert.deepEqual(events, [{}]);
+  assert.equal((await startAgent()).current, null);
+});
+
+test("a schedule that cannot be cleared for a minute is skipped once, and cleared when the disk works again", async () => {
+  const { startAgent, advanceTo, events, disk } = machine();
+  const schedule = await startAgent();
+  await schedule.add({ dueMs: 1000 });
+  disk.isFull = true;
+  for (const ms of [1000, 62_000, 63_000]) await advanceTo(ms);
+  disk.isFull = false;
+  await advanceTo(64_000);
+  assert.equal(events.length, 1);
+  assert.match(String(events[0]), /was skipped: could not clear .* no space left on device/);
+  assert.deepEqual([schedule.current, (await startAgent()).current], [null, null]);
 });
 
 test("of two concurrent requests, the second is refused and does not replace the first", async () => {
