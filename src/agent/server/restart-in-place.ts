@@ -16,7 +16,7 @@ import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
 import type { LeaseKeeper } from "../failover/lease.js";
 import type { NodeRecord } from "../failover/node-record.js";
-import { sleep } from "../runtime/clock.js";
+import { sleep, withTimeout } from "../runtime/clock.js";
 
 export interface RestartInPlaceOptions extends NodeContext {
   readonly store: Pick<StateStore, "readFile" | "writeFile">;
@@ -48,6 +48,8 @@ type Note = v.InferOutput<typeof noteSchema>;
 const longestSilenceMs = 30_000;
 const shortestClaimTimeoutMs = 30_000;
 const claimRetryMs = 100;
+/** Poolers stay paused while the note is written. */
+const noteLimitMs = 10_000;
 const finalRefusals: ReadonlySet<string> = new Set(["stale-token", "no-permit"]);
 
 export class RestartInPlace {
@@ -104,9 +106,15 @@ export class RestartInPlace {
    * @param waitMs how long the leader should refrain from a failover
    */
   async plan(waitMs: number): Promise<boolean> {
-    const { lease, clock, announce } = this.#options;
+    const { lease, clock, announce, log } = this.#options;
     if (lease.token === null || this.whyNot() !== null) return false;
-    const isSaved = await this.#save({ token: lease.token, awaitedUntilMs: waitMs > 0 ? clock.wallMs() + waitMs : 0 });
+    const note = { token: lease.token, awaitedUntilMs: waitMs > 0 ? clock.wallMs() + waitMs : 0 };
+    const isSaved = await withTimeout(clock, noteLimitMs, this.#save(note));
+    if (isSaved === undefined) {
+      log.warning(`could not write "${restartNoteFile}" in the state directory within ${noteLimitMs / 1000} s`);
+      this.cancel();
+      return false;
+    }
     if (isSaved) announce();
     else this.#note = null;
     return isSaved;

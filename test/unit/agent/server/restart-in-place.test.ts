@@ -17,6 +17,8 @@ class Host {
   readonly events: string[] = [];
   note: string | null = null;
   isDiskFull = false;
+  /** Writes wait for this. */
+  disk: Promise<void> | null = null;
   hasLeader = true;
 
   constructor(names?: readonly string[]) {
@@ -85,7 +87,8 @@ class Host {
     return this.cluster.try(body);
   }
 
-  #write(text: string): void {
+  async #write(text: string): Promise<void> {
+    if (this.disk !== null) await this.disk;
     if (this.isDiskFull) throw new Error("no space left on device");
     this.note = text;
   }
@@ -96,6 +99,16 @@ type Change = (host: Host, agent: Agent) => unknown;
 
 const beginSwitchover: Change = ({ cluster }) => cluster.apply({ type: "handover", from: cluster.first, target: 2 });
 const pause: Change = ({ cluster }) => cluster.apply({ type: "pause", paused: true });
+
+test("a restart is not planned if its note cannot be written within 10 s, and the late note is withdrawn", async () => {
+  const host = new Host();
+  const { inPlace } = await host.startPrimaryAgent();
+  host.disk = new Promise((resolve) => host.clock.after(20_000, resolve));
+  assert.equal(await host.clock.finish(inPlace.plan(60_000)), false);
+  assert.deepEqual([host.clock.now(), inPlace.isPlanned, inPlace.waitMs()], [10_000, false, 0]);
+  await host.clock.advance(20_000);
+  assert.equal(host.note, "");
+});
 
 test("a primary keeps its token through a clean shutdown, and its next start claims the permit", async () => {
   const host = new Host();
