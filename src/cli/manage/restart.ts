@@ -169,14 +169,22 @@ function checkRestartInPlace(before: NodeView, { self, primary }: NodeView, term
 async function waitForReplay(agent: AgentClient, primary: string, node: string, deadlineMs: number): Promise<void> {
   const target = (await nodeView(agent, primary)).self.flushLsn ?? "0/0";
   const mayBeDelayed = (await nodeView(agent, node)).self.tags.nofailover;
-  const missing = await missingAfter(mayBeDelayed ? delayedReplayMs : deadlineMs, pollMs, async () => {
-    const { replayLsn } = (await nodeView(agent, node)).self;
-    return replayLsn !== null && compareLsn(replayLsn, target) >= 0;
-  });
-  if (missing === null || mayBeDelayed) return;
+  let replayLsn: string | null = null;
+  const hasReplayed = async () => {
+    replayLsn = (await nodeView(agent, node)).self.replayLsn;
+    return (
+      (replayLsn !== null && compareLsn(replayLsn, target) >= 0) || `it is at ${replayLsn ?? "an unknown position"}`
+    );
+  };
+  if (mayBeDelayed) {
+    await missingAfter(delayedReplayMs, pollMs, hasReplayed);
+    return;
+  }
+  const missing = await missingAfter(deadlineMs, pollMs, hasReplayed, () => replayLsn);
+  if (missing === null) return;
   throw new CliError(
     "timeout",
-    `node "${node}" did not replay the primary's restart within ${deadlineMs} ms`,
+    `node "${node}" did not replay the primary's restart at ${target}, and made no progress for ${deadlineMs} ms: ${missing}`,
     'When it has caught up, run "pg_replica restart --rolling --pending".',
     exitCodes.failed,
   );

@@ -56,7 +56,7 @@ export class AdminConsole {
     try {
       clients.push(await this.#open());
       clients.push(await this.#open());
-      await Promise.race(clients.map((client) => client.query("PAUSE").catch(ignoring(/already/))));
+      await Promise.race(clients.map((client) => named("PAUSE", client.query("PAUSE")).catch(ignoring(/already/))));
     } finally {
       for (const client of clients) void client.end();
     }
@@ -138,7 +138,7 @@ export class AdminConsole {
 
   async #query(command: string): Promise<pg.QueryResult> {
     if (this.#client === null) throw new Error("PgBouncer closed the connection");
-    return this.#client.query(command);
+    return named(command, this.#client.query(command));
   }
 
   async #open(): Promise<pg.Client> {
@@ -146,9 +146,17 @@ export class AdminConsole {
     client.on("error", () => {
       if (this.#client === client) this.close();
     });
-    await client.connect();
+    await named("a login", client.connect());
     return client;
   }
+}
+
+/** node-postgres does not say what has timed out. */
+function named<T>(request: string, answer: Promise<T>): Promise<T> {
+  return answer.catch((error: unknown) => {
+    if (!(error instanceof Error) || !/^(Query read timeout|timeout expired)$/.test(error.message)) throw error;
+    throw new Error(`its console did not answer ${request} within ${answerTimeoutMs / 1000} s`, { cause: error });
+  });
 }
 
 function ignoring(message: RegExp): (error: unknown) => undefined {
