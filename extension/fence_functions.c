@@ -76,6 +76,8 @@ object_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, 
 		previous_object_access(access, class_id, object_id, sub_id, arg);
 	if (access == OAT_DROP)
 		pg_replica_guard_drop(class_id, object_id);
+	if (access == OAT_POST_ALTER)
+		pg_replica_guard_alter(class_id);
 	if (access == OAT_FUNCTION_EXECUTE && class_id == ProcedureRelationId && object_id < lengthof(position_of) &&
 		position_of[object_id] != 0)
 	{

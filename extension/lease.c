@@ -77,6 +77,7 @@ request_shared_memory(void)
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_successors_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_refusals_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_readers_size()));
+	RequestAddinShmemSpace(MAXALIGN(pg_replica_agent_database_size()));
 }
 
 /*
@@ -121,6 +122,7 @@ create_shared_memory(void)
 	pg_replica_successors_attach();
 	pg_replica_refusals_attach();
 	pg_replica_readers_attach();
+	pg_replica_agent_database_attach();
 	LWLockRelease(AddinShmemInitLock);
 }
 

@@ -5,9 +5,9 @@
  * The marker is stored as the comment on the function that writes it, and pg_replica.token shows it. Like a table row,
  * it is transactional, WAL-logged and present in every copy, but logical replication neither sends nor changes it.
  *
- * A node that lost the marker would rank behind all others, whatever WAL it has. It therefore cannot be dropped, by
- * DROP EXTENSION or otherwise, while pg_replica manages the server. Databases that never held a marker are not
- * protected.
+ * A node that lost the marker would rank behind all others, whatever WAL it has. A statement that would remove it
+ * therefore parks it first (marker_parking.c), or is refused. Other databases are not protected, even if they are copies
+ * with an old marker.
  */
 #include "pg_replica.h"
 
@@ -29,6 +29,10 @@
 #include "utils/lsyscache.h"
 
 PG_FUNCTION_INFO_V1(pg_replica_mark);
+
+/* About the current utility statement. The object access hook acts on these, once PostgreSQL has checked the privileges. */
+static bool drops_extension = false;
+static bool renames_agent_database = false;
 
 static void
 refuse(const char *what)
@@ -75,6 +79,15 @@ is_used(Oid one, Oid used)
 	return OidIsValid(used) && one == used;
 }
 
+/* After a change of pg_replica.advertise_dsn, the previous database is needed until the marker is written again. */
+static DatabaseUse
+use_of(Oid database)
+{
+	DatabaseUse use = pg_replica_database_use(get_database_name(database));
+
+	return use != DATABASE_REPLACEABLE && is_used(database, pg_replica_marker_database()) ? DATABASE_NEEDED : use;
+}
+
 /* The agents would lose the marker and the database that they log in to, so no node could be promoted. */
 static void
 refuse_database(const char *what)
@@ -83,7 +96,8 @@ refuse_database(const char *what)
 			(errcode(ERRCODE_OBJECT_IN_USE),
 			 errmsg("cannot %s the database that pg_replica uses", what),
 			 errdetail("The agents connect to this database, and it contains pg_replica.token."),
-			 errhint("First set another database in pg_replica.advertise_dsn (dbname=...) on every node and reload.")));
+			 errhint("Finish any upgrade of pg_replica, or first set another database in pg_replica.advertise_dsn "
+					 "(dbname=...) on every node and reload.")));
 }
 
 static void
@@ -96,17 +110,50 @@ refuse_role(const char *what)
 			 errhint("First set another role in pg_replica.advertise_dsn (user=...) on every node, reload, and switch over.")));
 }
 
+static void
+drop_marker(void)
+{
+	DatabaseUse use = use_of(MyDatabaseId);
+
+	/* The agent can only put back a whole extension. */
+	if (use == DATABASE_REPLACEABLE && drops_extension)
+		pg_replica_park_marker();
+	else if (use != DATABASE_UNUSED)
+		refuse("drop");
+}
+
+static void
+drop_database(Oid database)
+{
+	DatabaseUse use = use_of(database);
+
+	if (use == DATABASE_REPLACEABLE)
+		pg_replica_park_marker();
+	else if (use == DATABASE_NEEDED)
+		refuse_database("drop");
+}
+
 /* Called before an object is dropped. */
 void
 pg_replica_guard_drop(Oid classId, Oid objectId)
 {
 	/* An upgrade of the extension may replace them. */
 	if (!creating_extension && keeps_marker(classId, objectId) && is_marked() && !pg_replica_is_marker_session())
-		refuse("drop");
-	if (classId == DatabaseRelationId && is_used(objectId, pg_replica_marker_database()))
-		refuse_database("drop");
+		drop_marker();
+	if (classId == DatabaseRelationId)
+		drop_database(objectId);
 	if (classId == AuthIdRelationId && is_used(objectId, pg_replica_marker_role()))
 		refuse_role("drop");
+	if (classId == AuthIdRelationId)
+		pg_replica_guard_role_drop(objectId);
+}
+
+/* Called after an object was altered. */
+void
+pg_replica_guard_alter(Oid classId)
+{
+	if (classId == DatabaseRelationId && renames_agent_database)
+		pg_replica_park_marker();
 }
 
 /* Checks COMMENT ON the marker function, which does not invoke the object access hook. */
@@ -152,20 +199,37 @@ check_alter_role(const AlterRoleStmt *alter)
 	if ((turns_off(alter->options, "canlogin") || turns_off(alter->options, "superuser")) &&
 		is_used(get_rolespec_oid(alter->role, true), pg_replica_marker_role()))
 		refuse_role("lock out");
+	pg_replica_guard_role_change(alter);
+}
+
+static void
+check_rename(const RenameStmt *rename)
+{
+	if (rename->renameType == OBJECT_ROLE && is_used(get_role_oid(rename->subname, true), pg_replica_marker_role()))
+		refuse_role("rename");
+	if (rename->renameType == OBJECT_DATABASE)
+	{
+		DatabaseUse use = use_of(get_database_oid(rename->subname, true));
+
+		if (use == DATABASE_NEEDED)
+			refuse_database("rename");
+		renames_agent_database = use == DATABASE_REPLACEABLE;
+	}
 }
 
 void
 pg_replica_guard_marker(const Node *statement)
 {
+	drops_extension = IsA(statement, DropStmt) && ((const DropStmt *) statement)->removeType == OBJECT_EXTENSION;
+	renames_agent_database = false;
 	if (IsA(statement, CommentStmt))
 		check_comment((const CommentStmt *) statement);
 	else if (IsA(statement, AlterDatabaseStmt))
 		check_alter_database((const AlterDatabaseStmt *) statement);
 	else if (IsA(statement, AlterRoleStmt))
 		check_alter_role((const AlterRoleStmt *) statement);
-	else if (IsA(statement, RenameStmt) && ((const RenameStmt *) statement)->renameType == OBJECT_ROLE &&
-			 is_used(get_role_oid(((const RenameStmt *) statement)->subname, true), pg_replica_marker_role()))
-		refuse_role("rename");
+	else if (IsA(statement, RenameStmt))
+		check_rename((const RenameStmt *) statement);
 }
 
 Datum

@@ -134,7 +134,7 @@ check_configuration(void)
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("pg_replica: pg_replica.node_id is not set"),
 				 errhint("Set pg_replica.node_id in postgresql.conf, for example pg_replica.node_id = 'db1'; or set "
-						 "pg_replica.enabled = off.")));
+						 "pg_replica.enabled = off. If postgresql.conf was replaced, run \"pg_replica prepare\".")));
 	socket_path = pg_replica_socket_path(&problem);
 	if (socket_path != NULL && is_inside(socket_path, DataDir))
 	{

@@ -9,6 +9,8 @@
  * fence.c			hooks that keep every backend from writing without a lease
  * fence_functions.c	fences built-in functions that write
  * marker_guard.c	writes and protects the promotion marker
+ * marker_parking.c	keeps the marker while its database is replaced
+ * role_guard.c		protects the replication role from the restore of a dump
  * sessions.c		reports read-only status to sessions and terminates fenced writers
  * repair.c			statements that a superuser may run while the marker is blocked
  * worker_wait.c	other extensions' background workers wait for the primary to open
@@ -278,6 +280,28 @@ extern void pg_replica_worker_await_open(void);
 
 extern void pg_replica_guard_drop(Oid classId, Oid objectId);
 extern void pg_replica_guard_marker(const Node *statement);
+extern void pg_replica_guard_alter(Oid classId);
+
+/* ---- the agents' database (marker_parking.c) ---- */
+
+typedef enum DatabaseUse
+{
+	DATABASE_UNKNOWN,			/* the agent has not named its database */
+	DATABASE_UNUSED,
+	DATABASE_NEEDED,
+	DATABASE_REPLACEABLE		/* the agents' database, whose marker may be parked */
+} DatabaseUse;
+
+extern Size pg_replica_agent_database_size(void);
+extern void pg_replica_agent_database_attach(void);
+extern void pg_replica_use_database(List *arguments, StringInfo result);
+extern DatabaseUse pg_replica_database_use(const char *database);
+extern void pg_replica_park_marker(void);
+
+/* ---- the replication role (role_guard.c) ---- */
+
+extern void pg_replica_guard_role_drop(Oid role);
+extern void pg_replica_guard_role_change(const AlterRoleStmt *alter);
 
 /* ---- sessions (sessions.c) ---- */
 

@@ -364,8 +364,8 @@ take_settings(Supervisor *supervisor)
 		ereport(WARNING,
 				(errmsg("pg_replica: the configuration files no longer name node \"%s\" (pg_replica.node_id); the agent keeps "
 						"its previous settings", pg_replica_node_id),
-				 errhint("Restore the line in postgresql.conf that includes this node's pg_replica.conf, and reload. If the "
-						 "server restarts before that, it leaves the cluster.")));
+				 errhint("Unless the agent does so, restore the line in postgresql.conf that includes this node's "
+						 "pg_replica.conf, and reload.")));
 		return;
 	}
 	if (supervisor->config != NULL)

@@ -17,6 +17,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "catalog/pg_database.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "port/pg_bswap.h"
@@ -24,6 +25,7 @@
 #include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
+#include "storage/lock.h"
 #include "storage/sinval.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
@@ -32,6 +34,8 @@
 #include "utils/memutils.h"
 
 #define SOCKET_PREFIX "pg_replica."
+/* PostgreSQL waits 5 s for the other sessions to leave a database. */
+#define GIVE_WAY_POLL_MS 500
 
 typedef struct Worker
 {
@@ -61,19 +65,37 @@ reload_if_pending(void)
 	}
 }
 
+/*
+ * True if a statement is waiting to drop, rename, move or copy this worker's database. Its lock keeps the next worker out
+ * until it has finished.
+ */
+static bool
+is_in_the_way(void)
+{
+	LOCKTAG		tag;
+	int			count;
+
+	SET_LOCKTAG_OBJECT(tag, InvalidOid, DatabaseRelationId, MyDatabaseId, 0);
+	pfree(GetLockConflicts(&tag, RowExclusiveLock, &count));
+	return count > 0;
+}
+
 /* Waits for a socket, and meanwhile does what an idle backend must do. */
 static void
 wait_for(int fd, int event)
 {
+	bool		may_give_way = event == WL_SOCKET_READABLE && OidIsValid(MyDatabaseId);
+
 	/* Exit code 1 makes the postmaster restart this worker, unless the server is shutting down. */
-	if (ProcDiePending)
+	if (ProcDiePending || (may_give_way && is_in_the_way()))
 		proc_exit(1);
 	QueryCancelPending = false;
 	CHECK_FOR_INTERRUPTS();
 	reload_if_pending();
 	if (catchupInterruptPending)
 		ProcessCatchupInterrupt();
-	(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | event, fd, -1, PG_WAIT_EXTENSION);
+	(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | event | (may_give_way ? WL_TIMEOUT : 0), fd,
+							 GIVE_WAY_POLL_MS, PG_WAIT_EXTENSION);
 	ResetLatch(MyLatch);
 }
 

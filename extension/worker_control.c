@@ -229,5 +229,6 @@ const WorkerCommand pg_replica_control_commands[] = {
 	{"log-snapshot", 1, pg_replica_log_snapshot},
 	{"end-old-readers", 0, pg_replica_end_old_readers},
 	{"wake-archiver", 0, wake_archiver},
+	{"use-database", 2, pg_replica_use_database},
 	{NULL}
 };

@@ -6,17 +6,21 @@
 
 #include "access/htup_details.h"
 #include "catalog/pg_authid.h"
+#include "commands/dbcommands.h"
 #include "executor/spi.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
 #include "replication/slot.h"
+#include "storage/ipc.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
+
+static NameData database_name;
 
 /*
  * connect DATABASE [NAME VALUE]...
@@ -30,7 +34,18 @@ connect_database(List *arguments, StringInfo result)
 	for (int i = 1; i + 1 < list_length(arguments); i += 2)
 		if (pg_replica_find_setting(list_nth(arguments, i)) != NULL)
 			SetConfigOption(list_nth(arguments, i), list_nth(arguments, i + 1), PGC_SUSET, PGC_S_OVERRIDE);
+	namestrcpy(&database_name, linitial(arguments));
 	BackgroundWorkerInitializeConnection(linitial(arguments), NULL, BGWORKER_BYPASS_ALLOWCONN);
+}
+
+/* A standby replays a rename without ending the database's sessions. The marker in it would become outdated. */
+static void
+exit_if_renamed(void)
+{
+	const char *name = get_database_name(MyDatabaseId);
+
+	if (name == NULL || strcmp(name, NameStr(database_name)) != 0)
+		proc_exit(1);
 }
 
 static void
@@ -61,6 +76,7 @@ run_query(List *arguments, StringInfo result)
 		elog(FATAL, "pg_replica SQL worker is not connected to a database");
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
+	exit_if_renamed();
 	pgstat_report_activity(STATE_RUNNING, lsecond(arguments));
 	role = get_role_oid(linitial(arguments), true);
 	SetSessionAuthorization(OidIsValid(role) && superuser_arg(role) ? role : BOOTSTRAP_SUPERUSERID, true);

@@ -26,6 +26,7 @@ import { buildGossip, buildView } from "./api/view.js";
 import { ScheduledSwitchovers } from "./commands/schedule.js";
 import { ConfigApplier, type ConfigContext } from "./config/applier.js";
 import type { ChangedSettings } from "./config/changed-settings.js";
+import { DatabaseKeeper } from "./config/database-keeper.js";
 import { DriftMonitor } from "./config/drift-monitor.js";
 import { refusalOf } from "./consensus/command-gate.js";
 import { Proposer } from "./consensus/proposer.js";
@@ -149,6 +150,7 @@ export class Components implements NodeContext {
   readonly configuration: ConfigContext["configuration"];
   readonly applier: ConfigApplier;
   readonly drift: DriftMonitor;
+  readonly database: DatabaseKeeper;
   readonly #agent: Owner;
   readonly #startedAtMs: number;
   #tickedAtMs: number;
@@ -231,6 +233,7 @@ export class Components implements NodeContext {
     this.configuration = env.configuration ?? null;
     this.applier = new ConfigApplier(this);
     this.drift = new DriftMonitor(this);
+    this.database = new DatabaseKeeper(this);
     this.readiness = new ReadinessMonitor({ ...readinessInputs(this, roundTripMs), probes: env.probes, now, log });
   }
 
@@ -387,6 +390,7 @@ export class Components implements NodeContext {
     onServer(250, () => this.applier.poll());
     onServer(1000, () => this.drift.poll());
     onServer(500, () => this.nodeSaver.tick());
+    onServer(1000, () => void this.database.poll());
     onServer(2000, () => smartStop.look());
     onServer(3000, () => this.slots.regularRound());
     onServer(1000, () => this.successors.tick());

@@ -15,6 +15,7 @@ import { ServerError } from "./errors.js";
 import { follow, followUnasked, receiverConninfo } from "./replication/follow.js";
 import { keepLogicalSlots } from "./replication/logical-slots.js";
 import { writeMarker } from "./replication/marker.js";
+import { MarkerDatabase } from "./replication/marker-database.js";
 import { MarkerReader } from "./replication/marker-reader.js";
 import { pledge } from "./replication/pledge.js";
 import { promote } from "./replication/promotion.js";
@@ -39,6 +40,8 @@ export interface LocalServerOptions {
   /** The current pg_replica.advertise_dsn, which names the role and the database. */
   readonly dsn: string;
   readonly markerKey: string;
+  /** The current pg_replica.replication_user. */
+  readonly replicationUser?: string | undefined;
   readonly bindir: string;
   readonly pgdata: string;
   /** Default: pg_replica in the data directory. */
@@ -65,6 +68,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
   const access: ServerAccess = workers ? createWorkerAccess(workers, common) : createLoginAccess(common);
   const context = { access, configurator: new Configurator(access, onLineDisabled), log };
   const marker = new MarkerReader(access.sql, (message) => log("warning", message));
+  const markerDatabase = new MarkerDatabase(access, marker, common.dsn);
   const startupProcess = new StartupProcess(pgdata);
   const observer = new Observer({ access, marker, pgdata, replayEnd: () => startupProcess.end(askReplay) });
   const divergedWal = new DivergedWal(options.stateDir ?? join(pgdata, "pg_replica"));
@@ -99,7 +103,8 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       return followUnasked(context, target).finally(() => startupProcess.disturbed());
     },
     writeMarker: async (wanted) => {
-      await writeMarker(access.sql, wanted).finally(() => marker.invalidate());
+      const how = { mayPark: markerDatabase.mayPark, replicationUser: options.replicationUser };
+      await writeMarker(access.sql, wanted, how).finally(() => marker.invalidate());
       await standbyAsked;
     },
     setSyncList: (list, deadlineMs) => setSyncList(context, list, deadlineMs),
@@ -141,6 +146,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       (await access.sql.query<{ row: T }>(`SELECT to_json(q) AS row FROM (${text}) q`, values)).map(({ row }) => row),
     parser: access.parser,
     poolerRoles: new PoolerRoles(access.sql),
+    markerDatabase,
     countClients: () => countClients(access.sql),
     close: async () => access.close(),
   };

@@ -6,6 +6,7 @@ import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } fro
 import type { PoolerRoles } from "./access/pooler-roles.js";
 import type { ConfigParser } from "./access/types.js";
 import type { Marker } from "./replication/marker.js";
+import type { MarkerDatabase } from "./replication/marker-database.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
 import type { SlotAccess } from "./replication/slot-access-types.js";
 import type { MemberSlots } from "./replication/slots.js";
@@ -224,6 +225,8 @@ export interface LocalServer {
   readonly parser?: ConfigParser | undefined;
   /** Absent in the simulator. */
   readonly poolerRoles?: PoolerRoles;
+  /** Absent in the simulator. */
+  readonly markerDatabase?: MarkerDatabase;
   /** Counts client sessions, excluding those of this node's agent. */
   countClients(): Promise<number>;
   close(): Promise<void>;

@@ -12,6 +12,8 @@ export interface PoolerSweepOptions extends Pick<NodeContext, "state" | "clock" 
 }
 
 const retryMs = 2000;
+/** The restore of a dump can bring a role back. */
+const repeatMs = 60_000;
 
 export class PoolerSweep {
   readonly #options: PoolerSweepOptions;
@@ -28,7 +30,7 @@ export class PoolerSweep {
   async poll(): Promise<void> {
     const { server, state, clock, log } = this.#options;
     if (server.poolerRoles === undefined || clock.now() < this.#notBeforeMs) return;
-    const wanted = JSON.stringify([state().current, state().poolerKeys]);
+    const wanted = JSON.stringify([state().current, state().poolerKeys, Math.floor(clock.now() / repeatMs)]);
     if (wanted === this.#sweptFor) return;
     this.#notBeforeMs = Number.POSITIVE_INFINITY;
     this.#sweptFor = "";

@@ -88,6 +88,9 @@ function localServer(agent: AgentHandle, link: Link): LocalServer {
     get dsn() {
       return agent.config().advertiseDsn;
     },
+    get replicationUser() {
+      return agent.config().replicationUser;
+    },
     log: (level, message) => agent.log[level](message),
     askReplay: () => link.replay(),
     workers: server.workers && { ...server.workers, status: () => link.status() },

@@ -31,6 +31,7 @@ export function readinessInputs(
     reconciler,
     applier,
     drift,
+    database,
     successors,
     retention,
     poolers,
@@ -46,6 +47,7 @@ export function readinessInputs(
     reconciler: Reconciler;
     applier: Reporter;
     drift: Reporter;
+    database: Reporter;
     successors: Reporter;
     retention: Reporter;
     poolers: Reporter;
@@ -62,6 +64,7 @@ export function readinessInputs(
       ...volumes.findings,
       ...applier.findings,
       ...drift.findings,
+      ...database.findings,
       ...successors.findings,
       ...retention.findings,
       ...poolers.findings,

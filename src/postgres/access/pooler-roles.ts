@@ -95,6 +95,6 @@ function comment(clusterId: string): string {
 }
 
 /** Also escapes the characters to which `bindParameters` gives a meaning. */
-function identifier(name: string): string {
+export function identifier(name: string): string {
   return `U&"${name.replace(/["'$\\]/g, (character) => `\\00${character.charCodeAt(0).toString(16)}`)}"`;
 }

@@ -10,6 +10,8 @@ import type { StandbyLimits } from "../server/control-file.js";
 export type Row = Record<string, unknown>;
 
 export interface Statements {
+  /** True if the last statement ran in another database, because the agents' own does not exist. */
+  readonly isInStandIn?: boolean;
   /** Runs one statement in its own transaction. `deadlineMs` is counted from the call. */
   query<T extends Row>(text: string, values?: readonly unknown[], deadlineMs?: number): Promise<T[]>;
 }

@@ -2,31 +2,47 @@
 
 import { Queue } from "../../storage/queue.js";
 import { databaseOf } from "../client/conninfo.js";
+import { hasSqlState, ServerError } from "../errors.js";
 import { applicationName, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";
 import type { AccessOptions, Row, Session, Statements } from "./types.js";
 import { WorkerChannel } from "./worker-channel.js";
+
+/** Where the worker runs while the agents' database does not exist. Slots and roles are shared by all databases. */
+const standIns = ["template1", "template0"];
+
+/** An interrupted DROP DATABASE leaves a connection limit of -2. */
+const existsSql = "SELECT 1 AS found FROM pg_database WHERE datname = $1::name AND datconnlimit <> -2";
 
 export class WorkerSession implements Session {
   readonly #options: AccessOptions;
   readonly #channel: WorkerChannel;
   readonly #queue = new Queue();
   #database = "";
+  #isInStandIn = false;
 
   constructor(socketName: string, options: AccessOptions) {
     this.#options = options;
     this.#channel = new WorkerChannel("SQL worker", socketName);
   }
 
+  get isInStandIn(): boolean {
+    return this.#isInStandIn;
+  }
+
   query<T extends Row>(text: string, values?: readonly unknown[], deadlineMs?: number): Promise<T[]> {
     return this.run((statements) => statements.query<T>(text, values, deadlineMs));
   }
 
+  /** The database is chosen once, so that a task knows where its statements run. */
   run<T>(task: (statements: Statements) => Promise<T>): Promise<T> {
-    return this.#queue.run(() => task({ query: this.#query }));
+    return this.#queue.run(async () => {
+      this.#isInStandIn = await this.#chooseDatabase();
+      return task({ query: this.#query, isInStandIn: this.#isInStandIn });
+    });
   }
 
   queryAuthFile<T extends Row>(path: string, text: string): Promise<T[]> {
-    return this.#queue.run(() => this.#request<T>("query-auth-file", [text, path]));
+    return this.run(() => this.#request<T>("query-auth-file", [text, path]));
   }
 
   close(): void {
@@ -37,11 +53,39 @@ export class WorkerSession implements Session {
     this.#request<T>("query", [bindParameters(text, values)], deadlineMs);
 
   async #request<T>(command: string, words: readonly string[], deadlineMs?: number): Promise<T[]> {
-    const dsn = this.#options.dsn();
-    const database = databaseOf(dsn);
-    if (!this.#channel.isConnected || database !== this.#database) await this.#connect(database);
-    const request = [command, roleOf(dsn), ...words];
+    if (!this.#channel.isConnected) await this.#connect(this.#database);
+    const request = [command, roleOf(this.#options.dsn()), ...words];
     return this.#channel.request<T[]>(request, deadlineMs ?? this.#options.deadlines.queryMs);
+  }
+
+  /** @returns true for a stand-in */
+  async #chooseDatabase(): Promise<boolean> {
+    const own = databaseOf(this.#options.dsn());
+    const isMissing = async (): Promise<boolean> => (await this.#query(existsSql, [own])).length === 0;
+    if (this.#channel.isConnected && this.#database === own) return false;
+    if (this.#channel.isConnected && this.#isInStandIn && (await isMissing())) return true;
+    try {
+      await this.#connect(own);
+      return false;
+    } catch (error) {
+      if (!hasExited(error)) throw error;
+      if ((await this.#connectToStandIn()) && (await isMissing())) return true;
+      this.#channel.disconnect();
+      throw error;
+    }
+  }
+
+  async #connectToStandIn(): Promise<boolean> {
+    for (const database of standIns) {
+      try {
+        await this.#connect(database);
+        return true;
+      } catch (error) {
+        // A template is locked while CREATE DATABASE copies it.
+        if (!hasExited(error) && !hasSqlState(error, lockNotAvailable)) throw error;
+      }
+    }
+    return false;
   }
 
   async #connect(database: string): Promise<void> {
@@ -49,10 +93,21 @@ export class WorkerSession implements Session {
     const identity = { application_name: applicationName, "pg_replica.marker_key": markerKey };
     const settings = Object.entries({ ...sessionSettings, ...newerSessionSettings, ...identity }).flat();
     this.#channel.disconnect();
-    this.#database = "";
-    await this.#channel.request(["connect", database, ...settings], deadlines.connectMs);
     this.#database = database;
+    try {
+      await this.#channel.request(["connect", database, ...settings], deadlines.connectMs);
+    } catch (error) {
+      this.#channel.disconnect();
+      throw error;
+    }
   }
+}
+
+const lockNotAvailable = "55P03";
+
+/** A missing database is a FATAL error, with which the worker exits instead of replying. */
+function hasExited(error: unknown): boolean {
+  return error instanceof ServerError && error.code === "SERVER_UNREACHABLE";
 }
 
 /** Replaces $1, $2, ... outside string literals with literals, whose types PostgreSQL infers as it does for parameters. */

@@ -24,12 +24,18 @@ export class MarkerReader {
   readonly #now: () => number;
   #last: { readonly token: Token | null; readonly timeline: number } | null = null;
   #hasFailed = false;
+  #isParked = false;
   #refreshAtMs = 0;
 
   constructor(session: Statements, warn: (message: string) => void, now = () => performance.now()) {
     this.#now = now;
     this.#session = session;
     this.#warn = warn;
+  }
+
+  /** As of the last successful read. */
+  get isParked(): boolean {
+    return this.#isParked;
   }
 
   /** The result is at least as new as `status`. @throws ServerError if a standby's marker can be neither read nor inferred */
@@ -56,12 +62,14 @@ export class MarkerReader {
   invalidate(): void {
     this.#last = null;
     this.#hasFailed = false;
+    this.#isParked = false;
   }
 
   async #read(timeline: number): Promise<Token | null> {
     this.#refreshAtMs = Number.POSITIVE_INFINITY;
     try {
-      const token = await readMarker(this.#session);
+      const { token, isParked } = await readMarker(this.#session);
+      this.#isParked = isParked;
       this.#last = { token, timeline };
       this.#hasFailed = false;
       return token;

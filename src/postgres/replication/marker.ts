@@ -1,14 +1,32 @@
-/** The marker of a promotion: a comment (see the extension's SQL) and a logical message, by which standbys and clones know whose WAL they hold. */
-import { formatToken } from "../../control/token.js";
+/**
+ * The marker of a promotion: a comment (see the extension's SQL) and a logical message, by which standbys and clones know
+ * whose WAL they hold. While its database is being replaced, it is parked in a shared catalog (extension/marker_parking.c).
+ */
+import { compareTokens, formatToken } from "../../control/token.js";
 import type { Token } from "../../control/types.js";
 import type { Session, Statements } from "../access/types.js";
 import { ServerError } from "../errors.js";
+import { grantRewindFunctions } from "./marker-grants.js";
 
 export interface Marker {
   readonly token: Token;
   readonly parent: Token | null;
   readonly node: string;
 }
+
+export interface MarkerOptions {
+  /** False while some member would not find a parked marker. */
+  readonly mayPark?: boolean;
+  /** Gets back the privileges that it had in a replaced database. */
+  readonly replicationUser?: string | undefined;
+}
+
+export interface StoredMarker {
+  readonly token: Token | null;
+  readonly isParked: boolean;
+}
+
+const parkingPlace = "pg_shdescription WHERE objoid = 0 AND classoid = 'pg_database'::regclass";
 
 /** A marker is committed locally; a longer wait means that this promotion cannot open. */
 const markerDeadlineMs = 10_000;
@@ -19,14 +37,24 @@ const markerDeadlineMs = 10_000;
  */
 const markSql = `
 SELECT pg_replica._mark($1), pg_logical_emit_message(true, 'pg_replica', $2)::text AS message
-WHERE NOT EXISTS (SELECT FROM pg_replica.token t WHERE (t.term, t.index) > ($3::bigint, $4::bigint))`;
+WHERE NOT EXISTS (SELECT FROM pg_replica.token t WHERE (t.term, t.index) > ($3::bigint, $4::bigint))
+  AND NOT EXISTS (SELECT FROM ${parkingPlace})`;
+
+/** Reading the view keeps a concurrent DROP EXTENSION, which parks the marker again, waiting. */
+const unparkSql = `
+WITH unparked AS (DELETE FROM ${parkingPlace})
+SELECT pg_replica._mark($1), pg_logical_emit_message(true, 'pg_replica', $2)::text AS message
+FROM (SELECT count(*) FROM pg_replica.token) locked`;
+
+const parkSql = `DELETE FROM ${parkingPlace}; INSERT INTO pg_shdescription VALUES (0, 'pg_database'::regclass, $1)`;
 
 /** The session must have the marker key: this is written before the server is open. */
-export async function writeMarker(session: Session, marker: Marker): Promise<void> {
+export async function writeMarker(session: Session, marker: Marker, options: MarkerOptions = {}): Promise<void> {
   return session.run(async (statements) => {
+    if (statements.isInStandIn) return park(statements, marker, options);
     // The cluster's first primary creates the extension up front, to keep a spurious error out of its new log.
     if (marker.parent === null) await createExtension(statements);
-    await withExtension(statements, () => mark(statements, marker));
+    if (!(await withExtension(statements, () => mark(statements, marker)))) await unpark(statements, marker, options);
   });
 }
 
@@ -43,26 +71,67 @@ function createExtension(statements: Statements): Promise<unknown> {
   return statements.query("CREATE EXTENSION IF NOT EXISTS pg_replica", [], markerDeadlineMs);
 }
 
-const readSql = `
-SELECT d.description FROM pg_description d
+const parkedSql = `SELECT description, true AS "isParked" FROM ${parkingPlace}`;
+const readSql = `${parkedSql}
+UNION ALL SELECT d.description, false FROM pg_description d
 WHERE d.objoid = to_regprocedure('pg_replica._mark(text)') AND d.classoid = 'pg_proc'::regclass AND d.objsubid = 0`;
 
-/** The token of the last marker that this server has written or replayed; null if there is none. */
-export async function readMarker(statements: Statements): Promise<Token | null> {
-  const [row] = await statements.query<{ description: string }>(readSql);
-  const [, term, index] = /^token (\d+)\.(\d+) after /.exec(row?.description ?? "") ?? [];
+type MarkerRow = { readonly description: string; readonly isParked: boolean };
+
+/**
+ * The last marker that this server has written or replayed. A parked one takes precedence, because the new database may be
+ * a copy with an old marker.
+ * @throws ServerError if the database is gone and nothing is parked, as in the middle of DROP DATABASE
+ */
+export async function readMarker(statements: Statements): Promise<StoredMarker> {
+  const rows = await statements.query<MarkerRow>(readSql);
+  const parked = rows.find(({ isParked }) => isParked);
+  if (parked === undefined && statements.isInStandIn) throw missingDatabase();
+  return { token: tokenOf(parked ?? rows[0]), isParked: parked !== undefined };
+}
+
+function tokenOf(row: MarkerRow | undefined): Token | null {
+  const [, term, index] = /^token (\d+)\.(\d+)\b/.exec(row?.description ?? "") ?? [];
   return term === undefined ? null : { term: Number(term), index: Number(index) };
 }
 
-async function mark(statements: Statements, marker: Marker): Promise<void> {
-  const { token, parent, node } = marker;
-  const content = JSON.stringify({ token, parent, node });
-  const values = [markerText(marker), content, token.term, token.index];
-  const written = await statements.query(markSql, values, markerDeadlineMs);
-  if (written.length !== 1) {
-    const message = `cannot enable writes under token ${token.term}.${token.index}: the database already contains a newer token`;
-    throw new ServerError("MARKER_OUTDATED", message);
-  }
+/** @returns false if the marker is parked, or the database has a newer one */
+async function mark(statements: Statements, marker: Marker): Promise<boolean> {
+  const values = [markerText(marker), messageOf(marker), marker.token.term, marker.token.index];
+  return (await statements.query(markSql, values, markerDeadlineMs)).length === 1;
+}
+
+async function unpark(statements: Statements, marker: Marker, { replicationUser }: MarkerOptions): Promise<void> {
+  const parked = await readParked(statements);
+  if (parked === null || compareTokens(parked, marker.token) > 0) throw outdated(marker);
+  // This comes first, because nothing would repeat it once the marker is back.
+  if (replicationUser) await grantRewindFunctions(statements, replicationUser);
+  await statements.query(unparkSql, [markerText(marker), messageOf(marker)], markerDeadlineMs);
+}
+
+/** A promotion must not wait for the database, which only a primary could create. */
+async function park(statements: Statements, marker: Marker, { mayPark }: MarkerOptions): Promise<void> {
+  const parked = await readParked(statements);
+  if (parked === null && !mayPark) throw missingDatabase();
+  if (parked !== null && compareTokens(parked, marker.token) > 0) throw outdated(marker);
+  await statements.query(parkSql, [markerText(marker)], markerDeadlineMs);
+}
+
+async function readParked(statements: Statements): Promise<Token | null> {
+  return tokenOf((await statements.query<MarkerRow>(parkedSql))[0]);
+}
+
+function messageOf({ token, parent, node }: Marker): string {
+  return JSON.stringify({ token, parent, node });
+}
+
+function outdated({ token }: Marker): ServerError {
+  const message = `cannot enable writes under token ${formatToken(token)}: the database already contains a newer token`;
+  return new ServerError("MARKER_OUTDATED", message);
+}
+
+function missingDatabase(): ServerError {
+  return new ServerError("SERVER_STATE", "the database named in pg_replica.advertise_dsn does not exist");
 }
 
 /** Formats the text that the pg_replica.token view parses. */

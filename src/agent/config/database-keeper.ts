@@ -1,0 +1,97 @@
+/**
+ * Lets an administrator replace the agents' database, as the restore of a dump does. On the primary, it then puts the extension,
+ * the marker and the replication role's privileges into the new one.
+ */
+import { describeError } from "../../control/errors.js";
+import { type Finding, warning } from "../../control/findings.js";
+import { promotionOf, tokensEqual } from "../../control/index.js";
+import type { Token } from "../../control/types.js";
+import type { DatabaseState, MarkerDatabase } from "../../postgres/replication/marker-database.js";
+import type { LocalServer } from "../../postgres/types.js";
+import type { NodeId } from "../../raft/types.js";
+import type { NodeContext } from "../context.js";
+import type { LeaseKeeper } from "../failover/lease.js";
+import { Problems } from "../runtime/logger.js";
+
+export interface DatabaseKeeperOptions extends Pick<NodeContext, "selfName" | "log" | "clock" | "config" | "state"> {
+  readonly server: Pick<LocalServer, "writeMarker"> & {
+    readonly markerDatabase?: Pick<MarkerDatabase, "name" | "state" | "allowReplacement">;
+  };
+  readonly lease: Pick<LeaseKeeper, "token" | "open">;
+  readonly transport: { spoken(): ReadonlyMap<NodeId, number> };
+}
+
+/** The first peer protocol whose agents read a parked marker. */
+const parkingProtocol = 3;
+/** A dump creates the extension first thing, and would fail if the agent did so at the same moment. */
+const settleMs = 2000;
+/** A restore creates the database directly after dropping it. */
+const missingForMs = 5000;
+
+export class DatabaseKeeper {
+  readonly #options: DatabaseKeeperOptions;
+  readonly #problems: Problems;
+  #seen: { readonly state: DatabaseState; readonly sinceMs: number } = { state: "intact", sinceMs: 0 };
+  #isRunning = false;
+
+  constructor(options: DatabaseKeeperOptions) {
+    this.#options = options;
+    this.#problems = new Problems(options.log, options.clock.now);
+  }
+
+  /** Only the primary reports, because a delayed standby may be replaying a gap that has long been closed. */
+  get findings(): Finding[] {
+    const name = this.#options.server.markerDatabase?.name;
+    if (this.#openToken() === null || !this.#hasBeen("missing", missingForMs)) return [];
+    const problem = `database "${name}" does not exist, so no node can be rewound or cloned`;
+    const fix = "Create the database, or name another one in pg_replica.advertise_dsn on every node and reload.";
+    return [{ ...warning("database", "pg_replica.advertise_dsn", problem, fix), level: "error" }];
+  }
+
+  /** Call about once a second. It does no I/O unless something has changed. Never rejects. */
+  async poll(): Promise<void> {
+    const { server, clock } = this.#options;
+    const database = server.markerDatabase;
+    if (database === undefined || this.#isRunning) return;
+    this.#isRunning = true;
+    try {
+      if (database.state !== this.#seen.state) this.#seen = { state: database.state, sinceMs: clock.now() };
+      await database.allowReplacement(!this.#hasOldMember());
+      if (this.#hasBeen("new", settleMs)) await this.#restore(database.name);
+    } catch (error) {
+      this.#problems.tell(`could not set up the database of pg_replica: ${describeError(error)}`);
+    } finally {
+      this.#isRunning = false;
+    }
+  }
+
+  async #restore(name: string): Promise<void> {
+    const { server, state, config, selfName: node, log } = this.#options;
+    const token = this.#openToken();
+    if (token === null) return;
+    const parent = promotionOf(state(), token)?.parent ?? null;
+    await server.writeMarker({ token, parent, node, markerKey: config().markerKey });
+    log.info(`restored the extension and the promotion marker in database "${name}"`);
+  }
+
+  #hasBeen(state: DatabaseState, forMs: number): boolean {
+    return this.#seen.state === state && this.#options.clock.now() - this.#seen.sinceMs >= forMs;
+  }
+
+  /** Null unless this node is the open primary. */
+  #openToken(): Token | null {
+    const { lease, state } = this.#options;
+    return lease.open && state().phase.kind === "steady" && tokensEqual(lease.token, state().current)
+      ? lease.token
+      : null;
+  }
+
+  /** A member that is down does not count: the marker is back in its usual place within seconds. */
+  #hasOldMember(): boolean {
+    const { state, transport } = this.#options;
+    const spoken = transport.spoken();
+    return state().members.some(
+      ({ id, kind }) => kind === "data" && (spoken.get(id) ?? parkingProtocol) < parkingProtocol,
+    );
+  }
+}

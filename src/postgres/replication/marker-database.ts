@@ -1,0 +1,54 @@
+/** The database that holds the marker, which an administrator may replace (extension/marker_parking.c). */
+import type { ServerAccess } from "../access/types.js";
+import { databaseOf } from "../client/conninfo.js";
+import { hasSqlState } from "../errors.js";
+import type { MarkerReader } from "./marker-reader.js";
+
+/** "missing" and "new" both mean that the marker is parked. */
+export type DatabaseState = "intact" | "missing" | "new";
+
+/** The error of a library before 0.4.0 for a command that it does not know. */
+const internalError = "XX000";
+
+export class MarkerDatabase {
+  readonly #access: Pick<ServerAccess, "askWorker" | "sql">;
+  readonly #reader: Pick<MarkerReader, "isParked">;
+  readonly #dsn: () => string;
+  #mayPark = false;
+  #told = "";
+
+  constructor(
+    access: Pick<ServerAccess, "askWorker" | "sql">,
+    reader: Pick<MarkerReader, "isParked">,
+    dsn: () => string,
+  ) {
+    this.#access = access;
+    this.#reader = reader;
+    this.#dsn = dsn;
+  }
+
+  get name(): string {
+    return databaseOf(this.#dsn());
+  }
+
+  get mayPark(): boolean {
+    return this.#mayPark;
+  }
+
+  /** As of the last observation. */
+  get state(): DatabaseState {
+    if (this.#access.sql.isInStandIn) return "missing";
+    return this.#reader.isParked ? "new" : "intact";
+  }
+
+  /** Tells the server whether the database may be replaced, if that has changed. Without workers, it never may. */
+  async allowReplacement(mayPark: boolean): Promise<void> {
+    const words = [this.name, String(mayPark)];
+    this.#mayPark = mayPark;
+    if (words.join() === this.#told) return;
+    await this.#access.askWorker?.("use-database", ...words).catch((error: unknown) => {
+      if (!hasSqlState(error, internalError)) throw error;
+    });
+    this.#told = words.join();
+  }
+}
