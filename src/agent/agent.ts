@@ -188,6 +188,7 @@ export class Agent implements Owner {
     this.#components?.applier.reloaded();
     this.#components?.drift.reloaded();
     this.#components?.nodeSaver.reloaded();
+    this.#components?.files.reloaded();
   }
 
   get isMissed(): boolean {
@@ -199,6 +200,7 @@ export class Agent implements Owner {
     this.#stopping = true;
     this.#components?.inPlace.serverStopping();
     this.#components?.reconciler.serverStopping();
+    void this.#components?.files.check();
     if (this.#surrendersVote()) this.#components?.announce();
   }
 
@@ -346,6 +348,7 @@ export class Agent implements Owner {
       },
       checkReadiness: (loginsTo) =>
         Promise.all([
+          components.files.check(),
           components.drift.check(),
           components.retention.refresh(),
           components.reachability.check(loginsTo),

@@ -28,6 +28,7 @@ import { ConfigApplier, type ConfigContext } from "./config/applier.js";
 import type { ChangedSettings } from "./config/changed-settings.js";
 import { DatabaseKeeper } from "./config/database-keeper.js";
 import { DriftMonitor } from "./config/drift-monitor.js";
+import { FileKeeper } from "./config/file-keeper.js";
 import { refusalOf } from "./consensus/command-gate.js";
 import { Proposer } from "./consensus/proposer.js";
 import { RaftDriver } from "./consensus/raft-driver.js";
@@ -150,6 +151,7 @@ export class Components implements NodeContext {
   readonly configuration: ConfigContext["configuration"];
   readonly applier: ConfigApplier;
   readonly drift: DriftMonitor;
+  readonly files: FileKeeper;
   readonly database: DatabaseKeeper;
   readonly #agent: Owner;
   readonly #startedAtMs: number;
@@ -233,6 +235,7 @@ export class Components implements NodeContext {
     this.configuration = env.configuration ?? null;
     this.applier = new ConfigApplier(this);
     this.drift = new DriftMonitor(this);
+    this.files = new FileKeeper(this);
     this.database = new DatabaseKeeper(this);
     this.readiness = new ReadinessMonitor({ ...readinessInputs(this, roundTripMs), probes: env.probes, now, log });
   }
@@ -390,6 +393,7 @@ export class Components implements NodeContext {
     onServer(250, () => this.applier.poll());
     onServer(1000, () => this.drift.poll());
     onServer(500, () => this.nodeSaver.tick());
+    onServer(1000, () => this.files.poll());
     onServer(1000, () => void this.database.poll());
     onServer(2000, () => smartStop.look());
     onServer(3000, () => this.slots.regularRound());

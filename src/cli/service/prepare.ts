@@ -3,6 +3,7 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { describeError } from "../../control/errors.js";
+import { restoreBeforeStart } from "../../postgres/config/own-lines.js";
 import { type Configured, readOwnSetting, readStateDirectory } from "../../postgres/config/settings.js";
 import { keepOutWithoutLibrary } from "../../postgres/config/standby-signal.js";
 import type { PrepareOutcome } from "../../postgres/prepare/index.js";
@@ -54,6 +55,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
     const saved = readSavedNode(pgdata);
     const isEmptied = saved !== null && (await requestCopyIfEmptied(saved, terminal));
     const configFile = flags.configFile ?? startConfigFile(pgdata);
+    await restoreBeforeStart(pgdata, configFile, warn);
     await chooseStartSettings(pgdata, configFile, warn);
     const configured = whereConfigured(pgdata, bindir, configFile);
     const settings = readSettings(flags, configured);

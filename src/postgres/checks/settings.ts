@@ -12,6 +12,8 @@ export interface Installation {
   readonly configFile: string;
 }
 
+export type ConfigPaths = Pick<Installation, "pgdata" | "configFile">;
+
 export interface StartSettings {
   /** Values as written, by lower-case name. Settings left at their default are absent. */
   readonly values: ReadonlyMap<string, string>;
@@ -27,7 +29,7 @@ const assignment = /^\s*([^\s='#]+)\s*=?\s*('(?:[^'\\]|\\.|'')*'|[^\s'#]+)/;
 
 /** @param proposed contents by path, used instead of what those files hold now */
 export async function readStartSettings(
-  { pgdata, configFile }: Installation,
+  { pgdata, configFile }: ConfigPaths & Partial<Installation>,
   proposed?: ReadonlyMap<string, string>,
 ): Promise<StartSettings> {
   const values = new Map<string, string>();

@@ -4,7 +4,7 @@ import type { NodeConfig } from "../../control/cluster-config/document.js";
 import { describeError } from "../../control/errors.js";
 import { isMissing, replaceFileAsync } from "../../storage/durable-file.js";
 import { readText } from "../../storage/limited-read.js";
-import { type Installation, readStartSettings } from "../checks/settings.js";
+import { type ConfigPaths, type Installation, readStartSettings } from "../checks/settings.js";
 import { parameterFile, renderParameters, withInclude, withRules } from "./render.js";
 
 export interface FileChange {
@@ -21,7 +21,7 @@ export function readBytes(path: string): Promise<string> {
   return readText(path, "latin1").catch((error: unknown) => (isMissing(error) ? "" : Promise.reject(error)));
 }
 
-export async function ruleFiles(installation: Installation): Promise<{ pg_hba: string; pg_ident: string }> {
+export async function ruleFiles(installation: ConfigPaths): Promise<{ pg_hba: string; pg_ident: string }> {
   const { pgdata, configFile } = installation;
   const { values } = await readStartSettings(installation);
   const path = (kind: string) =>

@@ -6,6 +6,7 @@ import { restrictFile } from "../../storage/durable-file.js";
 import { Queue } from "../../storage/queue.js";
 import { roleOf } from "../access/session-settings.js";
 import { type Installation, readStartSettings } from "../checks/settings.js";
+import { restoreOwnLines } from "../config/own-lines.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 import { StartFallback } from "./fallback.js";
@@ -45,6 +46,8 @@ export function createServerConfiguration(
         await fallback.installing(config.parameters, affectsStart, postmaster.runId());
         await writeFiles(installation, config);
       }),
+    restoreOwnLines: (quietForMs, onRepair) =>
+      queue.run(() => restoreOwnLines({ ...installation, quietForMs, onRepair })),
     async reload() {
       const before = await loadTime();
       if (!(await postmaster.reload())) throw new ServerError("SERVER_STATE", "the server is not running");

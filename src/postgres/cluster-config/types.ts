@@ -39,6 +39,8 @@ export interface ServerConfiguration {
   isInstalled(config: NodeConfig): Promise<boolean>;
   /** Replaces the files one at a time, each atomically. */
   install(config: NodeConfig): Promise<void>;
+  /** See src/postgres/config/own-lines.ts. Absent in a model. */
+  restoreOwnLines?(quietForMs: number, onRepair: (message: string) => void): Promise<void>;
   /** Resolves when new sessions see the files' contents. */
   reload(): Promise<void>;
   effect(config: NodeConfig): Promise<Effect>;

@@ -22,7 +22,7 @@ import {
 } from "./parser.js";
 
 const head = "# Settings of this node, written by pg_replica. You can add your own.\n";
-const includeLine = "include_if_exists = 'pg_replica.conf'";
+export const includeLine = "include_if_exists = 'pg_replica.conf'";
 
 /** Returns the name of the pg_replica file that a line of postgresql.conf includes, if any. */
 function includedOwnFile(line: string): string | undefined {
@@ -191,8 +191,8 @@ export function lastConfigFile(pgdata: string): string | undefined {
   return undefined;
 }
 
-const hbaBegin = "# pg_replica: begin of managed lines";
-const hbaEnd = "# pg_replica: end of managed lines";
+export const hbaBegin = "# pg_replica: begin of managed lines";
+export const hbaEnd = "# pg_replica: end of managed lines";
 
 /**
  * Replaces the managed block of pg_hba.conf. A new block goes at the end, so that the operator's rules take precedence.
