@@ -1,7 +1,7 @@
 /** The readiness checks that touch the real server, its files and its peers. */
 import { describeError } from "../../control/errors.js";
 import { type Finding, restartBlocker, skipped, warning } from "../../control/findings.js";
-import type { AgentConfig, Member } from "../../control/types.js";
+import type { AgentConfig, ControlState, Member } from "../../control/types.js";
 import { findUncopyable } from "../../postgres/bootstrap/copyable.js";
 import { checkArchive } from "../../postgres/checks/archive.js";
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
@@ -13,10 +13,16 @@ import type { ReadinessProbes } from "../server/readiness.js";
 import { checkExpiry } from "./certificate-expiry.js";
 import { loadCredentials, loadHttpConfigToken, loadHttpTls, loadHttpToken } from "./credentials.js";
 import { isProvisioned } from "./provisioning/files.js";
+import { createResourceProbe } from "./resource-probe.js";
 
 const maxUncopyable = 5;
 
-export function createProbes(config: () => AgentConfig, server: Pick<LocalServer, "inspect">): ReadinessProbes {
+export function createProbes(
+  config: () => AgentConfig,
+  server: Pick<LocalServer, "inspect">,
+  state: () => ControlState | null = () => null,
+): ReadinessProbes {
+  const checkShares = createResourceProbe(config, server, state);
   const installation = config().server;
   const checks = new LocalChecks(installation, {
     inspect: (text, values) => server.inspect(text, values),
@@ -28,7 +34,12 @@ export function createProbes(config: () => AgentConfig, server: Pick<LocalServer
       const { findings, values, hbaText } = await checks.run(reparse);
       const setting = (name: string) => values.get(`pg_replica.${name}`) ?? "";
       const own = [...checkIdentity(config(), setting), ...(await checkCredentials(config(), setting))];
-      return { findings: [...findings, ...own], hbaText, hasPriorityTag: /failover_priority/i.test(setting("tags")) };
+      const shares = await checkShares();
+      return {
+        findings: [...findings, ...own, ...shares],
+        hbaText,
+        hasPriorityTag: /failover_priority/i.test(setting("tags")),
+      };
     },
     copy: async () => [
       ...(await checkArchive(installation).catch((error: unknown) => [skipped("archive", error)])),

@@ -63,7 +63,9 @@ export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent
       configuration: agent.hasServer ? createServerConfiguration(configured, processes) : undefined,
       link,
       runHook,
-      probes: agent.hasServer ? createProbes(agent.config, server) : createWitnessProbes(agent.config),
+      probes: agent.hasServer
+        ? createProbes(agent.config, server, () => agent.state())
+        : createWitnessProbes(agent.config),
       restartProbes: agent.hasServer ? createRestartProbes(agent.config().server.pgdata, server) : undefined,
       volumeProbes: createVolumeProbes(agent.config()),
       saveNode: agent.hasServer ? (facts) => saveLocalNode(agent.config(), facts) : undefined,

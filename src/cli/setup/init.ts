@@ -5,7 +5,12 @@ import { join } from "node:path";
 import { initCluster } from "../../postgres/bootstrap/init.js";
 import { parseBoolean } from "../../postgres/checks/settings.js";
 import { editRawFile } from "../../postgres/config/parser.js";
-import { ensureHbaLines, lastConfigFile, writeNodeConfiguration } from "../../postgres/config/settings.js";
+import {
+  ensureHbaLines,
+  lastConfigFile,
+  reserveWorkers,
+  writeNodeConfiguration,
+} from "../../postgres/config/settings.js";
 import { lowLimits } from "../../postgres/config/standby-limits.js";
 import { runSingleUserRecovery } from "../../postgres/server/tools.js";
 import { type CliCredentials, checkPasswordFile, readCredentials } from "../client/credentials.js";
@@ -86,6 +91,7 @@ export async function runInit(given: StandbyInitFlags, terminal: Terminal): Prom
     terminal.note(role);
     await makeReplicationRole({ ...flags, auth }, { pgdata: flags.pgdata, bindir });
   }
+  reserveWorkers(join(flags.pgdata, "postgresql.conf"));
   writeNodeConfiguration(flags.pgdata, settings);
   await recordLimits(flags, bindir, terminal);
   ensureHbaLines(settings.hba_file ?? join(flags.pgdata, "pg_hba.conf"), rules);

@@ -7,6 +7,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { readFileIfThere } from "../../storage/durable-file.js";
+import { ownWorkers } from "../checks/resources.js";
 import { parseBoolean, parseList } from "../checks/settings.js";
 import { stagingPlace } from "../prepare/mounts.js";
 import { inEnglish, runTool, ToolError } from "../server/tools.js";
@@ -56,6 +57,16 @@ export function writeIncludedSettings(settings: SettingEdits, configFile: string
     const isIncluded = splitLines(text ?? "").some((line) => includedOwnFile(line) === "pg_replica.conf");
     return appendLines(text ?? "", isIncluded ? [] : [includeLine]);
   });
+}
+
+/** Adds pg_replica's workers to the default in a new postgresql.conf. The value takes the place where an operator would edit it. */
+export function reserveWorkers(configFile: string): void {
+  editRawFile(configFile, (text) =>
+    (text ?? "").replace(
+      /^#(max_worker_processes = )(\d+)/m,
+      (_, assignment: string, standard: string) => `${assignment}${Number(standard) + ownWorkers}`,
+    ),
+  );
 }
 
 /** Returns the contents of pg_replica.conf, by lower-case name. */
