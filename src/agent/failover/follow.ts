@@ -109,7 +109,10 @@ export class Upstream {
   async keep(): Promise<void> {
     const state = this.#options.state();
     const token = this.token;
-    if (token === null || state.phase.kind !== "steady" || !tokensEqual(state.current, token)) return;
+    if (token === null || !tokensEqual(state.current, token)) return;
+    // The archive cannot wait for the opening: that may depend on this standby, and `lacksWal` does not wait for it.
+    const needsArchive = this.#isBehind() || this.#target?.archive === true;
+    if (state.phase.kind !== "steady" && !(state.phase.kind === "granted" && needsArchive)) return;
     const source = this.#cascade.choose(this.#target?.dsn) ?? memberById(state, promotionOf(state, token)?.holder ?? 0);
     if (source === undefined) return;
     const target = this.#target;

@@ -181,6 +181,23 @@ test("the archive is enabled once for WAL that the primary has removed, and not 
   assert.equal(node.targets[0]?.archive, false);
 });
 
+test("the archive is enabled for WAL that a new primary has removed before that primary opens, and only then", async () => {
+  const node = await following();
+  const { cluster } = node;
+  const parent = current(cluster);
+  cluster.begin();
+  const token = cluster.promote(3, parent);
+  cluster.grant();
+  cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/A00" });
+  await node.observe({ primaryConninfo: "" });
+  await node.upstream.follow(token, "host=c");
+  node.addresses = ["10.0.0.2"];
+  assert.deepEqual(await node.keep(), []);
+  node.oldestLsn = "0/900";
+  assert.equal((await node.keep())[0]?.archive, true);
+  assert.equal((await node.keep({ ...streaming, readsArchive: true }))[0]?.archive, false);
+});
+
 const never = Number.POSITIVE_INFINITY;
 const starting = { status: "starting", latestEndLsn: null };
 
