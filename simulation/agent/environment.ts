@@ -83,7 +83,7 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
     endBackends: () => 0,
     readControlFile: async () => ({ redoLsn: toLsn(host.flushed), walSegmentBytes: 1 << 24 }),
     redoLsn: () => toLsn(host.replayed),
-    walFreeBytes: async () => 2 ** 40,
+    walFreeBytes: async () => host.retained.freeBytes,
     oldestWalLsn: async () => toLsn(0),
     lastCommitEnd: (timeline, from) =>
       process.call(host.outageMs("storageStall") + 0.5, "read the WAL", () => {

@@ -9,6 +9,7 @@ import { emptyNodeState } from "../../src/storage/node-state.js";
 import type { Meta } from "../../src/storage/types.js";
 import { chooseJoinMethod } from "../cluster/joins.js";
 import { Server } from "../postgres/server.js";
+import { reserveBytes } from "../postgres/slots.js";
 import { branchAt, commonEnd } from "../postgres/wal.js";
 import type { AgentKnobs, Outage } from "./knobs.js";
 import { PrimaryStart } from "./primary-start.js";
@@ -64,7 +65,7 @@ export class AgentHost extends Server {
         httpTlsCaFile: "",
         stateDir: "",
         markerKey: "",
-        walSpaceReserve: 0,
+        walSpaceReserve: cluster.knobs.retention ? reserveBytes : 0,
       },
       logLevel: "info",
       advertiseDsn: `host=n${id}`,

@@ -56,6 +56,22 @@ export function modelSlotAccess(process: Process): SlotAccess {
       });
     },
     drop: (name) => step("drop a slot", () => void retained.slots.delete(name)),
+    evict: (name) => step("drop a slot", () => void retained.slots.delete(name)),
+    standbyWal: {
+      usage: () =>
+        step("list segments", () => ({
+          segments: segmentsBetween(retained.walStart, host.replayed).map(toLsn),
+          ...{ segmentBytes: segmentSize, ownLsn: toLsn(host.replayed), pendingCopies: [] },
+        })),
+      remove: ({ beforeLsn }) =>
+        step("remove segments", () => {
+          const removed = segmentsBetween(retained.walStart, Math.min(fromLsn(beforeLsn), retained.keptFrom)).length;
+          retained.walStart += removed * segmentSize;
+          cluster.world.marks.count("segmentGivenUp", removed);
+          return removed;
+        }),
+      requestRestartpoint: async () => undefined,
+    },
     endOldReaders: () =>
       step("end old readers", () => {
         if (retained.oldReaders.length === 0) return;

@@ -16,6 +16,7 @@ import { StreamModel } from "./streams.js";
 const knobStream = 70;
 const eventStream = 71;
 const slotCount = 2;
+const shortageMs = 6000;
 
 export function drawRetention(seed: number): boolean {
   return new Random(seed, knobStream).chance(0.1);
@@ -72,6 +73,10 @@ export class RetentionModel {
     });
     repeatFault("consumerOutage", 4000, () => {
       this.#areConsumersDown = this.#random.chance(0.3);
+    });
+    repeatFault("fullStandby", 8000, () => {
+      const standby = this.#random.pick(servers.filter((server) => server && server.phase !== "primary"));
+      if (standby) standby.retained.shortUntilMs = world.nowMs + shortageMs;
     });
     repeatFault("dropSlot", 6000, () => {
       const primary = this.#cluster.writable;
@@ -140,8 +145,10 @@ export class RetentionModel {
       for (const segment of retained.ready) this.accountFor(server, segment, "segmentArchived");
       retained.ready.clear();
     }
+    // The agent acts on its last measurement.
+    if (world.nowMs < retained.shortUntilMs + shortageMs) retained.givenUpTo = server.flushed;
     if (!retained.isGuarded) return;
-    const [segment] = this.#unarchived(server, retained.walStart, retained.keptFrom);
+    const [segment] = this.#unarchived(server, Math.max(retained.walStart, retained.givenUpTo), retained.keptFrom);
     if (segment !== undefined && writable && has(writable, { branch, at: segment + segmentSize }))
       throw new Violation("unarchived-wal-removed", `node ${id} removes segment ${segment}, which is not archived`);
     retained.walStart = retained.keptFrom;

@@ -8,6 +8,8 @@ import { branchAt, fromLsn, toLsn } from "./wal.js";
 
 /** A segment is identified by the position before its first record. */
 export const segmentSize = 4;
+/** `pg_replica.wal_space_reserve` */
+export const reserveBytes = 64 * 2 ** 20;
 
 export function segmentAt(position: number): number {
   return position - (position % segmentSize);
@@ -47,11 +49,21 @@ export class Retained {
   isGuarded = false;
   /** The catalog horizon that an open transaction on this standby has cached. It prunes with it after a promotion. */
   readerHorizon: number | null = null;
+  /** Until then, the WAL volume of this standby has two segments too little free space. */
+  shortUntilMs = Number.NEGATIVE_INFINITY;
+  /** The WAL before this position may have been given up for lack of space, although it was not archived. */
+  givenUpTo = 0;
   readonly #ready = new Set<number>();
   #queuedUpTo = 0;
   #named: { readonly life: number; readonly successors: Successors } | undefined;
 
   constructor(readonly server: Server) {}
+
+  get freeBytes(): number {
+    const { phase, cluster } = this.server;
+    const isShort = phase !== "primary" && cluster.world.nowMs < this.shortUntilMs;
+    return isShort ? 2 * reserveBytes - 2 * segmentSize : 2 ** 40;
+  }
 
   /** In shared memory, so undefined after a restart. */
   get successors(): Successors | undefined {

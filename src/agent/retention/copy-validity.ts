@@ -15,7 +15,15 @@ export interface Obstacle {
 export const obstacles = {
   noWal: {
     cause: "this node lacks WAL that the slot needs",
-    fix: "Wait until the node has fetched the WAL, or let the consumer catch up.",
+    fix: "Wait until the node has fetched the WAL, which it does if its volume has room, or let the consumer catch up.",
+  },
+  noRoom: {
+    cause: "this node has given up the slot's WAL, because its WAL volume was nearly full",
+    fix: "Let the consumer catch up, drop the slot on the primary, or give this node more space.",
+  },
+  overLimit: {
+    cause: "the slot needs more WAL than max_slot_wal_keep_size allows on this node",
+    fix: "Let the consumer catch up, or raise max_slot_wal_keep_size.",
   },
   removedWal: {
     cause: "this server has removed WAL that the slot needs",

@@ -1,5 +1,6 @@
 /** Changes the local server's slots, and remembers which of them belong to the cluster. */
 import { describeError } from "../../control/errors.js";
+import { formatOrigins, type Origin, originsFile, parseOrigins } from "../../control/retention/origins.js";
 import type { SlotState } from "../../control/retention/record.js";
 import { catalogGuard, isMemberSlot, matches, slotNamed } from "../../control/retention/slot-rules.js";
 import { ServerError } from "../../postgres/errors.js";
@@ -11,11 +12,6 @@ export interface RetentionContext
   extends Pick<NodeContext, "selfId" | "selfName" | "log" | "clock" | "state" | "submit"> {
   readonly store: Pick<StateStore, "readFile" | "writeFile">;
 }
-
-/** An original dates from this node's time as primary. A slot that is neither was created on the standby by a user. */
-export type Origin = "original" | "copy";
-
-const originsFile = "slots.carried";
 
 export class LocalSlots {
   #origins: string | undefined;
@@ -74,18 +70,14 @@ export class LocalSlots {
 
   async origins(): Promise<Map<string, Origin>> {
     this.#savedOrigins ??= (await this.context.store.readFile(originsFile)) ?? "";
-    const lines = [...(this.#origins ?? this.#savedOrigins).matchAll(/^(\w+) (original|copy)$/gm)];
-    return new Map(lines.map(([, name = "", origin]) => [name, origin as Origin]));
+    return parseOrigins(this.#origins ?? this.#savedOrigins);
   }
 
   /** A failed write is repeated on the next call. It must not stop the slots from advancing, which may free the disk. */
   async saveOrigins(origins: ReadonlyMap<string, Origin>): Promise<void> {
     const { store, log } = this.context;
     await this.origins();
-    this.#origins = [...origins]
-      .map(([name, origin]) => `${name} ${origin}\n`)
-      .sort()
-      .join("");
+    this.#origins = formatOrigins(origins);
     if (this.#origins === this.#savedOrigins) return;
     try {
       await store.writeFile(originsFile, this.#origins);

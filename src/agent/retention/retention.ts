@@ -2,12 +2,15 @@
 
 import { describeError } from "../../control/errors.js";
 import { type Finding, skipped, warning } from "../../control/findings.js";
-import { compareLsn, currentHolder, memberById, mustLetGo, tokensEqual, type WalSpace } from "../../control/index.js";
+import { compareLsn, currentHolder, memberById, tokensEqual } from "../../control/index.js";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
+import type { SlotState } from "../../control/retention/record.js";
+import { segmentStart } from "../../control/retention/room.js";
 import {
   catalogGuard,
   earlierLsn,
   isMemberSlot,
+  laterLsn,
   slotNamed,
   staleLimitMs,
   walGuard,
@@ -22,19 +25,20 @@ import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import { ArchiveKeeper } from "./archive-keeper.js";
 import { CatalogAudit } from "./catalog-audit.js";
+import { type Obstacle, obstacles } from "./copy-validity.js";
 import { DeclaredSlots } from "./declared-slots.js";
 import { LocalSlots, type RetentionContext } from "./local-slots.js";
+import { RoomKeeper, type RoomKeeperOptions } from "./room-keeper.js";
 import { SlotCopier } from "./slot-copier.js";
 import { isCopied, replicationDelayMs, SlotRecorder } from "./slot-recorder.js";
 
-export interface RetentionOptions extends RetentionContext {
+export interface RetentionOptions extends RetentionContext, RoomKeeperOptions {
   readonly server: Pick<LocalServer, "slotAccess">;
   readonly slots: { readonly found: SlotsFound; isCascaded(id: NodeId): boolean };
-  readonly health: { readonly walSpace: WalSpace | null };
   readonly peerStatus: { isAlive(id: NodeId): boolean };
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly reconciler: {
-    readonly observation: Pick<ServerObservation, "reachable" | "markerToken" | "receiver"> | null;
+    readonly observation: Pick<ServerObservation, "reachable" | "inRecovery" | "markerToken" | "receiver"> | null;
     readonly leaving: boolean;
   };
 }
@@ -51,9 +55,10 @@ interface Parts {
   readonly archive: ArchiveKeeper;
   readonly audit: CatalogAudit;
   readonly recorder: SlotRecorder;
+  readonly room: RoomKeeper;
 }
 
-function partsOn(local: LocalSlots): Parts {
+function partsOn(local: LocalSlots, options: RoomKeeperOptions): Parts {
   const audit = new CatalogAudit(local);
   return {
     local,
@@ -61,6 +66,7 @@ function partsOn(local: LocalSlots): Parts {
     archive: new ArchiveKeeper(local),
     audit,
     recorder: new SlotRecorder(local, audit),
+    room: new RoomKeeper(local, options),
   };
 }
 
@@ -74,8 +80,6 @@ export class Retention {
   /** The record's version at the time of that listing. */
   #listedVersion: number | undefined;
   readonly #queue = new Queue();
-  /** The position at which the WAL volume was last found full. */
-  #fullAtLsn = 0n;
   #isFetching = false;
   #hasChecked = false;
   /** Since when this standby has been streaming without completing a round. */
@@ -86,11 +90,11 @@ export class Retention {
     const local = slotAccess && new LocalSlots(options, slotAccess);
     this.#options = options;
     this.#problems = new Problems(options.log, options.clock.now);
-    this.#parts = local ? partsOn(local) : null;
+    this.#parts = local ? partsOn(local, options) : null;
   }
 
   get findings(): readonly Finding[] {
-    return this.#isUnchecked ? [unchecked] : this.#findings;
+    return [...(this.#parts?.room.findings ?? []), ...(this.#isUnchecked ? [unchecked] : this.#findings)];
   }
 
   /** True from a start, which may have followed a rejoin, until it is known whether this node can have the recorded slots. */
@@ -111,7 +115,7 @@ export class Retention {
 
   /** Call this every few seconds. */
   readonly tick = singleFlight(async () => {
-    if (this.#isInUse()) await this.#round();
+    if (this.#isInUse() || this.#parts?.room.isLow) await this.#round();
   });
 
   /** Runs a round now, so that the record and the findings are current. Never rejects. */
@@ -172,7 +176,7 @@ export class Retention {
   #round(isUrgent = false): Promise<void> {
     return this.#queue
       .run(async () => {
-        await this.#releaseIfFull();
+        await this.#makeRoom();
         await this.#releaseIfStale();
         await this.#synchronize(isUrgent);
       })
@@ -182,20 +186,9 @@ export class Retention {
       });
   }
 
-  /** Needs neither the cluster nor a successful round: WAL keeps arriving while the slots cannot be advanced. */
-  async #releaseIfFull(): Promise<void> {
-    const { state, selfId, readBarrier } = this.#options;
-    if (this.#parts === null || !readBarrier.caughtUp || !this.#isVolumeFull()) return;
-    const { local } = this.#parts;
-    const { slots, lsn, inRecovery } = await local.access.list();
-    this.#fullAtLsn = parseLsn(lsn);
-    const origins = await local.origins();
-    // The chosen node's copies are about to become the originals.
-    const isStandby = inRecovery && currentHolder(state()) !== selfId;
-    for (const { name, restartLsn, isActive } of slots) {
-      const isOurs = name === walGuard || (isStandby && origins.get(name) === "copy");
-      if (isOurs && !isActive && compareLsn(restartLsn ?? lsn, lsn) < 0) await local.access.drop(name);
-    }
+  async #makeRoom(): Promise<void> {
+    if (!this.#options.readBarrier.caughtUp) return;
+    if (await this.#parts?.room.makeRoom(this.#needs())) this.#hasChecked = false;
   }
 
   /** With hot_standby_feedback, the copies of a standby that cannot follow the record would hold back the primary's VACUUM. */
@@ -224,7 +217,7 @@ export class Retention {
 
   async #synchronize(isUrgent: boolean): Promise<void> {
     if (this.#parts === null || this.#currentToken() === null) return;
-    const { local, declared, archive, audit, recorder } = this.#parts;
+    const { local, declared, archive, audit, recorder, room } = this.#parts;
     const listing = await this.#auditedListing(this.#parts);
     const token = this.#currentToken();
     const isHolder = currentHolder(this.#options.state()) === this.#options.selfId;
@@ -233,35 +226,32 @@ export class Retention {
     this.#listing = listing;
     this.#listedVersion = this.#options.state().slots?.version;
     if (!isHolder && this.#options.slots.isCascaded(this.#options.selfId)) await local.dropNative(listing);
-    const floorLsn = this.#floor(listing);
+    if (!isHolder) await room.reconsider(listing, this.#needs());
+    // On the primary, the users' slots and the archiver retain their own WAL.
+    const roomLsn = isHolder ? (room.isLow ? listing.lsn : "0/0") : room.floorLsn;
+    const floorLsn = laterLsn(roomLsn, keepLimitLsn(listing));
     const findings = isHolder
       ? [...(await recorder.record(listing, token, isUrgent)), ...declared.reconcile(listing)]
-      : await new SlotCopier(local, audit, listing).follow(floorLsn);
+      : await new SlotCopier(local, audit, listing).follow((slot) => whyNotRetained(slot, listing, room));
     this.#staleSinceMs = null;
     const archiveFindings = await archive.round(listing, token, floorLsn);
-    this.#findings = [...findings, ...archiveFindings, ...(await this.#retainWal(local, listing, floorLsn))];
+    this.#findings = [...findings, ...archiveFindings, ...(await this.#retainWal(this.#parts, listing, floorLsn))];
     this.#hasChecked = true;
     for (const { problem, fix } of this.#findings) this.#problems.tell(`this node needs attention: ${problem}. ${fix}`);
   }
 
-  /** The oldest position for which WAL is retained. An abandoned slot or a broken archive must not fill every node's disk. */
-  #floor({ lsn, keepLimitMb }: SlotListing): Lsn {
-    const limit = keepLimitMb < 0 ? 0n : parseLsn(lsn) - (BigInt(keepLimitMb) << 20n);
-    return formatLsn(limit > this.#fullAtLsn ? limit : this.#fullAtLsn);
-  }
-
-  #isVolumeFull(): boolean {
-    const { walSpace } = this.#options.health;
-    return walSpace !== null && mustLetGo(walSpace);
-  }
-
-  async #retainWal(local: LocalSlots, listing: SlotListing, floorLsn: Lsn): Promise<Finding[]> {
+  /** The positions from which the archive and the recorded slots need WAL. */
+  #needs(): Lsn[] {
     const { slots, archive } = this.#options.state();
-    const needs = [archive?.fromLsn, ...(slots?.slots ?? []).map(({ restartLsn }) => restartLsn)].flatMap((lsn) =>
-      lsn && compareLsn(lsn, floorLsn) >= 0 ? [lsn] : [],
-    );
-    const oldest = parseLsn(needs.reduce(earlierLsn, listing.lsn));
-    const restartLsn = needs.length === 0 ? null : formatLsn(oldest - (oldest % BigInt(listing.segmentBytes)));
+    return [archive?.fromLsn, ...(slots?.slots ?? []).map(({ restartLsn }) => restartLsn)].flatMap((lsn) => lsn ?? []);
+  }
+
+  /** @param floorLsn the oldest position for which WAL is retained */
+  async #retainWal(parts: Parts, listing: SlotListing, floorLsn: Lsn): Promise<Finding[]> {
+    const { local, room } = parts;
+    const segmentAt = (lsn: Lsn) => segmentStart(earlierLsn(lsn, listing.lsn), listing.segmentBytes);
+    const needs = this.#needs().filter((lsn) => compareLsn(lsn, floorLsn) >= 0);
+    const restartLsn = needs.length === 0 ? null : segmentAt(needs.reduce(earlierLsn));
     const problem = await local.setGuard(listing, { name: walGuard, restartLsn, catalogXmin: 0 });
     if (problem !== null) {
       // A guard that cannot be advanced would retain all future WAL.
@@ -275,19 +265,31 @@ export class Retention {
         ),
       ];
     }
-    if (listing.inRecovery && restartLsn !== null) void this.#fetchWal(local, listing, restartLsn);
+    const fetchLsn = listing.inRecovery ? await room.oldestThatFits(listing, needs) : null;
+    if (fetchLsn !== null) void this.#fetchWal(parts, listing, segmentAt(fetchLsn));
     return [];
   }
 
-  async #fetchWal({ access }: LocalSlots, listing: SlotListing, fromLsn: Lsn): Promise<void> {
+  async #fetchWal({ local, room }: Parts, listing: SlotListing, fromLsn: Lsn): Promise<void> {
     const state = this.#options.state();
     const primary = memberById(state, currentHolder(state) ?? 0);
     if (this.#isFetching || primary === undefined) return;
     this.#isFetching = true;
-    const isWanted = () => tokensEqual(this.#currentToken(), state.current) && !this.#isVolumeFull();
-    await access.fetchWal(listing, fromLsn, primary.dsn, isWanted).catch((error: unknown) => {
+    const isWanted = () => tokensEqual(this.#currentToken(), state.current) && !room.isLow;
+    await local.access.fetchWal(listing, fromLsn, primary.dsn, isWanted).catch((error: unknown) => {
       this.#problems.tell(`could not fetch WAL from node "${primary.name}": ${describeError(error)}`);
     });
     this.#isFetching = false;
   }
+}
+
+/** The oldest position that max_slot_wal_keep_size allows a slot. */
+function keepLimitLsn({ lsn, keepLimitMb }: SlotListing): Lsn {
+  const limit = parseLsn(lsn) - (BigInt(keepLimitMb) << 20n);
+  return formatLsn(keepLimitMb < 0 || limit < 0n ? 0n : limit);
+}
+
+function whyNotRetained(slot: SlotState, listing: SlotListing, room: RoomKeeper): Obstacle | null {
+  if (slot.restartLsn !== null && compareLsn(slot.restartLsn, keepLimitLsn(listing)) < 0) return obstacles.overLimit;
+  return room.hasGivenUp(slot) ? obstacles.noRoom : null;
 }

@@ -3,6 +3,7 @@ import { describeError } from "../../control/errors.js";
 import { type Finding, warning } from "../../control/findings.js";
 import { compareLsn } from "../../control/lsn.js";
 import { memberById, promotionOf } from "../../control/membership.js";
+import type { Origin } from "../../control/retention/origins.js";
 import { noSlots, type RecordedSlot, type SlotRecord } from "../../control/retention/record.js";
 import {
   covers,
@@ -17,7 +18,8 @@ import { ServerError } from "../../postgres/errors.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { CatalogAudit } from "./catalog-audit.js";
 import { type CopyFacts, type Obstacle, obstacles, refused, whyInvalid, whyNotReady } from "./copy-validity.js";
-import { type LocalSlots, type Origin, report } from "./local-slots.js";
+import { type LocalSlots, report } from "./local-slots.js";
+import { displace, displacedName } from "./namesakes.js";
 
 /** One pass over the slots. */
 export class SlotCopier {
@@ -40,26 +42,27 @@ export class SlotCopier {
 
   /**
    * For a standby that has replayed the current primary's marker.
-   * @param floorLsn no copy may retain WAL from before this position
+   * @param whyNotRetained why this node keeps no WAL for a slot, or null if it does
    * @returns a finding for each slot that promoting this node would lose
    */
-  async follow(floorLsn: Lsn): Promise<Finding[]> {
+  async follow(whyNotRetained: (slot: RecordedSlot) => Obstacle | null): Promise<Finding[]> {
     await this.#begin(false);
     for (const slot of this.#record.slots) {
       const { name, restartLsn, logical } = slot;
       const present = slotNamed(this.#listing.slots, name);
-      if (present !== undefined && !this.#belongsToCluster(present)) {
-        this.#obstacles.set(name, obstacles.nameTaken);
-        continue;
-      }
-      const isTooOld = compareLsn(restartLsn ?? floorLsn, floorLsn) < 0;
+      if (this.#isNameTaken(name)) this.#obstacles.set(name, obstacles.nameTaken);
+      if (this.#isNameTaken(name) || present?.isNative) continue;
+      const notRetained = whyNotRetained(slot);
+      const isTooOld = notRetained !== null;
       const isTooNew = logical !== undefined && compareLsn(restartLsn ?? "0/0", this.#listing.lsn) > 0;
       const facts = await this.#facts(slot, false, null);
       // An earlier copy stays until the snapshot is replayed, so that it goes on retaining the mapping files.
       const awaitsSnapshot = logical?.snapshotAt !== undefined && facts.snapshot === undefined;
       let invalid = whyInvalid(slot, facts);
       if (!isTooOld && !isTooNew && !awaitsSnapshot) invalid ??= await this.#write(slot, facts);
-      const obstacle = invalid ?? whyNotReady(slot, facts);
+      // Fetching WAL or restarting does not help a slot whose WAL is not retained.
+      const isAboutWal = invalid === obstacles.noWal || invalid === obstacles.removedWal;
+      const obstacle = (isAboutWal ? notRetained : null) ?? invalid ?? notRetained ?? whyNotReady(slot, facts);
       if (obstacle !== null) this.#obstacles.set(name, obstacle);
       // PostgreSQL does not offer an invalidated copy, and a new one would not show that the rows are gone.
       const isEvidence =
@@ -90,13 +93,14 @@ export class SlotCopier {
       const facts = await this.#facts(slot, this.#isOwn(slot, wasPrimary), { marker });
       if (slot.logical !== undefined && this.#guardProblem !== null) unguarded.add(slot.name);
       const obstacle =
-        (wasPrimary ? null : this.#namesake(facts.present)) ??
+        (!wasPrimary && this.#isNameTaken(slot.name) ? obstacles.nameTaken : null) ??
         whyInvalid(slot, facts) ??
         (facts.isOwn ? null : await this.#write(slot, facts));
       if (obstacle === null) continue;
       this.#obstacles.set(slot.name, obstacle);
       await this.#drop(slot.name);
     }
+    if (!wasPrimary) await this.#withdrawLost();
     const isChecked = this.#record.isChecked === true;
     const needsAudit = isChecked && wasPrimary && this.#listing.slots.some((slot) => this.#isUnrecordedOriginal(slot));
     if (this.#obstacles.size > 0 || unguarded.size > 0 || needsAudit)
@@ -104,8 +108,27 @@ export class SlotCopier {
   }
 
   /** A slot that a user created on this standby has its own position, so it cannot stand in for the recorded one. */
-  #namesake(present: LocalSlot | undefined): Obstacle | null {
-    return present === undefined || present.isNative || this.#belongsToCluster(present) ? null : obstacles.nameTaken;
+  #isNameTaken(name: string): boolean {
+    return [name, displacedName(name, this.#record)].some((one) => {
+      const present = slotNamed(this.#listing.slots, one);
+      return present !== undefined && !present.isNative && !this.#belongsToCluster(present);
+    });
+  }
+
+  /**
+   * Leaves no logical slot under the name of one that is lost. A physical slot can stay, because its consumer names its own
+   * position and gets an error if that WAL is missing.
+   */
+  async #withdrawLost(): Promise<void> {
+    for (const [name, obstacle] of this.#obstacles) {
+      const present = slotNamed(this.#listing.slots, name);
+      const wasLogical = this.#record.native.includes(name) || slotNamed(this.#record.slots, name)?.logical;
+      if (!wasLogical || present?.logical === undefined || present.isInvalid) continue;
+      if (present.isNative) {
+        if (obstacle === obstacles.noWal) await this.#local.access.evict(name);
+      } else if (!this.#belongsToCluster(present))
+        await displace(this.#local, this.#listing, present, displacedName(name, this.#record));
+    }
   }
 
   /** An original that is behind its record comes from a restored disk, and replay may have removed its catalog rows. */
@@ -167,11 +190,15 @@ export class SlotCopier {
     this.#guardProblem = await this.#local.guardCatalog(listing, oldestXmin(slots));
     if (slots.some(({ mapping }) => mapping !== undefined))
       this.#mappings = new Set((await this.#local.access.mappings()).map(({ name }) => name));
-    const oldestLsn = slots.flatMap(({ restartLsn }) => restartLsn ?? []).reduce(earlierLsn, listing.lsn);
+    const carried = [...slots, ...listing.slots.filter(({ name }) => native.includes(name))];
+    const oldestLsn = carried.flatMap(({ restartLsn }) => restartLsn ?? []).reduce(earlierLsn, listing.lsn);
     this.#walStart = await this.#local.access.walStart(listing, oldestLsn);
     for (const name of native) {
       const present = slotNamed(listing.slots, name);
       if (!present?.isNative || present.isInvalid) this.#obstacles.set(name, obstacles.notSynchronized);
+      // PostgreSQL does not know of the segments that the agent has removed.
+      else if (compareLsn(present.restartLsn ?? this.#walStart, this.#walStart) < 0)
+        this.#obstacles.set(name, obstacles.noWal);
     }
     const origins = new Map([...this.#origins].filter(([name]) => slotNamed(listing.slots, name) !== undefined));
     for (const { name } of slots) {

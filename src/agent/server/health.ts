@@ -185,7 +185,8 @@ export class HealthMonitor {
     const { postmaster, loop, reconciler, log } = this.#options;
     try {
       const freeBytes = await postmaster.walFreeBytes();
-      const sample = { atMs: loop.activeMs, freeBytes, writeLsn: reconciler.observation?.writeLsn ?? null };
+      const seen = reconciler.observation;
+      const sample = { atMs: loop.activeMs, freeBytes, writeLsn: seen?.writeLsn ?? seen?.receiveLsn ?? null };
       this.#walSamples = [...this.#walSamples.filter(({ atMs }) => sample.atMs - atMs <= walSamplesMs), sample];
       this.#walSegmentBytes ??= (await postmaster.readControlFile())?.walSegmentBytes ?? null;
     } catch (error) {

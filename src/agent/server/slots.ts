@@ -122,8 +122,9 @@ export class SlotKeeper {
     this.#lastToken = token;
     this.#wasSettled = false;
     const isSettled = this.#isSettled();
-    const isFull = this.#isVolumeFull();
     const isStandby = reconciler.observation.inRecovery === true;
+    // A standby weighs its member slots against the rest of what it retains (retention/room-keeper.ts).
+    const isFull = this.#isVolumeFull() && (!isStandby || currentHolder(state()) === this.#options.selfId);
     const members = this.#others().map((id) => {
       const isAway = this.#isAway(id);
       const said = peerStatus.isAlive(id) ? gossip.get(id)?.gossip : undefined;

@@ -24,6 +24,7 @@ import { isServerRunning } from "../server/postmaster.js";
 import { awaitsRestartPermit } from "../server/primary-start.js";
 import type { RejoinIntent } from "../types.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
+import { makeRoomToStart } from "../wal/room-to-start.js";
 import { completeForkSegments } from "../wal/switch-segment.js";
 import { correctHistory } from "../wal/timeline-history.js";
 import { archiveLeftovers } from "./archive.js";
@@ -49,6 +50,7 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
   checkOwner(pgdata);
   checkStateDirectory(stateDir);
   await endOrphans(pgdata, (text) => options.log("warning", text));
+  if (!isRejoinPending(stateDir)) await makeRoomToStart({ pgdata, stateDir, log: options.log });
   await pruneDivergedWal({ pgdata, stateDir, log: options.log });
   completeForks(pgdata, options.log);
   if (!isRejoinPending(stateDir)) {

@@ -1,8 +1,10 @@
 /** What the agent needs of its server to carry slots and unarchived WAL across a change of primary. */
 import type { SlotConfig } from "../../control/cluster-config/document.js";
 import type { ArchiveRecord, LoggedSnapshot, SlotState } from "../../control/retention/record.js";
+import type { WalUsage } from "../../control/retention/room.js";
 import type { LocalSlot, Removal } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
+import type { WalRemoval } from "../wal/wal-removal.js";
 
 export interface WalPosition {
   /** Replayed on a standby, flushed on a primary. */
@@ -39,11 +41,27 @@ export interface ArchiveProgress {
   readonly warnings: readonly string[];
 }
 
+export interface StandbyWalUsage extends WalUsage {
+  /** The temporary slots with which PostgreSQL waits until it can synchronize a failover slot. They retain WAL meanwhile. */
+  readonly pendingCopies: ReadonlyArray<{ readonly name: string; readonly restartLsn: Lsn }>;
+}
+
+export interface StandbyWal {
+  usage(segmentBytes: number): Promise<StandbyWalUsage>;
+  /** Spares whatever the server or one of its slots still needs. Returns the number of segments removed. */
+  remove(removal: WalRemoval): Promise<number>;
+  /** May return before the restartpoint is complete. */
+  requestRestartpoint(): Promise<void>;
+}
+
 export interface SlotAccess {
+  readonly standbyWal: StandbyWal;
   list(): Promise<SlotListing>;
   /** Creates or overwrites a slot without checking that its WAL and catalog rows exist. */
   write(slot: SlotState): Promise<void>;
   drop(name: string): Promise<void>;
+  /** Like `drop`, but first terminates the process that uses the slot. */
+  evict(name: string): Promise<void>;
   /** Terminates the sessions that may not know of the catalog guard, and waits until they are gone. */
   endOldReaders(listing: SlotListing): Promise<void>;
   /** Writes a snapshot, given in hexadecimal, to a primary's WAL. */

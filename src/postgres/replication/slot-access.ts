@@ -16,6 +16,7 @@ import { ArchiveBacklog, type ArchiverStatistics } from "../wal/archive-backlog.
 import { removedCatalogRows } from "../wal/catalog-pruning.js";
 import { digestOf, readLoggedSnapshot } from "../wal/logged-snapshot.js";
 import { fetchOlderWal, walStart } from "../wal/older-wal.js";
+import { createStandbyWal } from "../wal/standby-wal.js";
 import type { SlotAccess, SlotListing } from "./slot-access-types.js";
 
 type Listed = Omit<SlotListing, "inRecovery" | "lsn" | "timeline" | "decodesOnStandby">;
@@ -34,6 +35,9 @@ SELECT current_setting('max_replication_slots')::int AS capacity, current_settin
 FROM pg_replication_slots s WHERE NOT temporary AND (slot_type = 'physical' OR confirmed_flush_lsn IS NOT NULL)`;
 
 const dropSql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1";
+
+const terminateSql =
+  "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = $1 AND active";
 
 /** The library of 0.3.0 cannot tell sessions of the guard. This includes the SQL worker's own session. */
 const sessionsSql =
@@ -65,7 +69,11 @@ export function createSlotAccess(
     wake: async () => askWorker?.("wake-archiver"),
     now: () => performance.now(),
   });
+  const drop = async (name: string): Promise<void> => {
+    await (askWorker ? askWorker("drop-slot", name) : sql.query(dropSql, [name]));
+  };
   return {
+    standbyWal: createStandbyWal(access, pgdata),
     list: async () => {
       const listed = askWorker ? await askWorker<Listed>("list-slots") : ((await sql.query(listSql))[0] as Listed);
       const { inRecovery, replayLsn, flushLsn, timeline, versionNum } = await access.status();
@@ -77,9 +85,19 @@ export function createSlotAccess(
       const fields = [name, restartLsn, catalogXmin, database, plugin, confirmedLsn, twoPhase, twoPhaseLsn, snapshot];
       await ask("write-slot", ...fields.map((field) => String(field ?? "0/0")));
     },
-    drop: async (name) => {
-      await (askWorker ? askWorker("drop-slot", name) : sql.query(dropSql, [name]));
-    },
+    drop,
+    evict: (name) =>
+      untilNoneIsLeft(async () => {
+        if ((await sql.query(terminateSql, [name])).length > 0) return 1;
+        try {
+          await drop(name);
+          return 0;
+        } catch (error) {
+          // object_in_use: the consumer has reconnected.
+          if (error instanceof ServerError && error.sqlState === "55006") return 1;
+          throw error;
+        }
+      }, `the process that uses replication slot "${name}"`),
     endOldReaders: async ({ oldReaders }) => {
       if (oldReaders === undefined) await endAllSessions(sql);
       else await untilNoneIsLeft(() => ask<number>("end-old-readers"));
@@ -111,14 +129,13 @@ export function createSlotAccess(
   };
 }
 
-async function untilNoneIsLeft(terminate: () => Promise<number>): Promise<void> {
+async function untilNoneIsLeft(
+  terminate: () => Promise<number>,
+  who = "a session that could damage the copied replication slots",
+): Promise<void> {
   const deadline = new Deadline(exitTimeoutMs);
   while ((await terminate()) > 0) {
-    if (deadline.passed)
-      throw new ServerError(
-        "SERVER_DEADLINE",
-        "a session that could damage the copied replication slots has not exited",
-      );
+    if (deadline.passed) throw new ServerError("SERVER_DEADLINE", `${who} has not exited`);
     await sleep(exitPollMs);
   }
 }

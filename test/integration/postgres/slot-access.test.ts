@@ -9,6 +9,7 @@ import { parseLsn } from "../../../src/control/lsn.js";
 import type { SlotAccess } from "../../../src/postgres/replication/slot-access-types.js";
 import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
+import { storedSlots } from "../../../src/postgres/wal/stored-slots.js";
 import { waitFor } from "../../harness/wait.js";
 import { markerKeyOf, withLibrary } from "./library.js";
 import { type ControlledServer, ServerGroup } from "./servers.js";
@@ -106,4 +107,18 @@ test("if the library cannot list old readers, all sessions are terminated, inclu
   await access.endOldReaders(listing);
   await assert.rejects(client.query("SELECT"));
   assert.equal(await server.text(`SELECT count(*) FROM pg_stat_activity WHERE pid = ANY ('${pids}')`), "0");
+});
+
+test("the slots' files show the positions that the server reports", async () => {
+  await server.query("SELECT pg_create_physical_replication_slot('stored', true)");
+  await server.query("SELECT pg_create_physical_replication_slot('stored_unused')");
+  const restartLsn = await server.text("SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'stored'");
+  const found = storedSlots(await server.text("SHOW data_directory")).filter(({ name }) => name.startsWith("stored"));
+  assert.deepEqual(found, [{ name: "stored", restartLsn, isSynced: false }]);
+});
+
+test("a server that has left recovery keeps all its WAL", async () => {
+  const { segmentBytes, lsn } = await access.list();
+  assert.equal((await access.standbyWal.usage(segmentBytes)).ownLsn, "0/0");
+  assert.equal(await access.standbyWal.remove({ segmentBytes, beforeLsn: lsn, keepsUnarchived: false }), 0);
 });

@@ -1,7 +1,7 @@
 // Real Retention components and the real state machine, over servers that exist only as lists of slots.
 
 import { logicalSlot } from "../../../../simulation/postgres/slots.js";
-import { toLsn as lsn } from "../../../../simulation/postgres/wal.js";
+import { fromLsn, toLsn as lsn } from "../../../../simulation/postgres/wal.js";
 import { Retention, type RetentionOptions } from "../../../../src/agent/retention/retention.js";
 import { versionNeeded } from "../../../../src/control/command-versions.js";
 import { blockerOf } from "../../../../src/control/findings.js";
@@ -15,9 +15,9 @@ import {
   oldestXmin,
   type Removal,
 } from "../../../../src/control/retention/slot-rules.js";
-import type { CommandBody, Outcome, Token } from "../../../../src/control/types.js";
+import type { CommandBody, Gossip, Outcome, Token } from "../../../../src/control/types.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
-import type { SlotAccess, SlotListing } from "../../../../src/postgres/replication/slot-access-types.js";
+import type { SlotAccess, SlotListing, StandbyWal } from "../../../../src/postgres/replication/slot-access-types.js";
 import type { ServerObservation, SlotsFound } from "../../../../src/postgres/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { LogLines, live, nodeContext } from "../fakes.js";
@@ -26,6 +26,7 @@ import { SteppedClock } from "../stepped-clock.js";
 export { logicalSlot, lsn };
 
 const streaming = { status: "streaming" } as ServerObservation["receiver"];
+const segmentBytes = 16;
 const noSpace: WalSpace = { freeBytes: 0, reserveBytes: 1, fillBytesPerSecond: 0 };
 
 export class Node {
@@ -41,6 +42,11 @@ export class Node {
   data: { readonly position: number; readonly vacuumed: number; readonly marker: Token };
   listing: Partial<SlotListing> = {};
   walStart: string | null = null;
+  /** How far the last restartpoint is behind replay. */
+  restartpointLag = 0;
+  /** The positions of PostgreSQL's temporary copies of failover slots. */
+  readonly pendingCopies = new Map<string, number>();
+  readonly gossip = new Map<number, { readonly gossip: Gossip; readonly receivedAtMs: number }>();
   /** Overrides the slot keeper's view, which can be several seconds old. */
   found: Partial<SlotsFound> = {};
   walSpace: WalSpace | null = null;
@@ -68,6 +74,7 @@ export class Node {
     this.options = {
       ...nodeContext,
       selfId: id,
+      gossip: this.gossip,
       clock: model.clock,
       log: this.log.logger,
       state: () => model.cluster.state,
@@ -91,6 +98,7 @@ export class Node {
       reconciler: live(() => ({
         observation: {
           reachable: this.isReachable,
+          inRecovery: this.model.primary !== this,
           markerToken: this.data.marker,
           receiver: this.model.primary !== this && this.isStreaming ? streaming : null,
         },
@@ -127,8 +135,45 @@ export class Node {
     if (this.slots.get(name)?.isActive) throw new ServerError("SERVER_STATEMENT", `slot "${name}" is active`);
   }
 
+  /** Unless `walStart` is set, pg_wal begins with the oldest slot. */
+  #standbyWal(): StandbyWal {
+    const own = () => this.data.position - this.restartpointLag;
+    const kept = () => {
+      const reserved = [...this.slots.values()].flatMap((slot) => (slot.isInvalid ? [] : (slot.restartLsn ?? [])));
+      return Math.min(own(), ...reserved.map(fromLsn), ...this.pendingCopies.values());
+    };
+    const segmentsUpTo = (end: number) => {
+      const first = Math.floor(fromLsn(this.walStart ?? lsn(kept())) / segmentBytes);
+      const length = Math.max(0, Math.floor(end / segmentBytes) - first);
+      return Array.from({ length }, (_, index) => (first + index) * segmentBytes);
+    };
+    return {
+      usage: async () => ({
+        segments: segmentsUpTo(this.data.position + segmentBytes).map(lsn),
+        segmentBytes,
+        ownLsn: lsn(own()),
+        pendingCopies: [...this.pendingCopies].map(([name, position]) => ({ name, restartLsn: lsn(position) })),
+      }),
+      remove: async ({ beforeLsn, keepsUnarchived }) => {
+        this.calls.push(keepsUnarchived ? "remove archived WAL" : "remove WAL");
+        const removed = segmentsUpTo(Math.min(fromLsn(beforeLsn), kept()));
+        for (const start of removed) this.walStart = lsn(start + segmentBytes);
+        const { walSpace } = this;
+        this.walSpace = walSpace && { ...walSpace, freeBytes: walSpace.freeBytes + removed.length * segmentBytes };
+        return removed.length;
+      },
+      requestRestartpoint: async () => void this.calls.push("restartpoint"),
+    };
+  }
+
   #access(): SlotAccess {
     return {
+      standbyWal: this.#standbyWal(),
+      evict: async (name) => {
+        this.calls.push(`evict ${name}`);
+        this.slots.delete(name);
+        this.pendingCopies.delete(name);
+      },
       list: async () => {
         this.calls.push("list");
         const slots = [...this.slots.values()];
@@ -139,7 +184,7 @@ export class Node {
           inRecovery: this.model.primary !== this || this.model.cluster.state.phase.kind !== "steady",
           lsn: lsn(this.data.position),
           replicatedLsn: lsn(Math.max(...this.model.standbys.map(({ data }) => data.position))),
-          ...{ timeline: 1, segmentBytes: 16, capacity: 16, keepLimitMb: -1, removedLsn: null },
+          ...{ timeline: 1, segmentBytes, capacity: 16, keepLimitMb: -1, removedLsn: null },
           ...{ isArchiving: false, decodesOnStandby: false, ...this.listing },
         };
       },

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { displacedName } from "../../../../src/agent/retention/namesakes.js";
 import { refusal } from "../../../../src/control/outcome.js";
-import type { SlotState } from "../../../../src/control/retention/record.js";
+import { noSlots, type SlotState } from "../../../../src/control/retention/record.js";
 import { catalogGuard, type LocalSlot } from "../../../../src/control/retention/slot-rules.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import {
@@ -22,6 +23,8 @@ import {
 const onVersion16 = ({ a, b, c }: Model) => {
   for (const node of [a, b, c]) node.listing = { decodesOnStandby: true };
 };
+
+const displaced = ({ cluster }: Model, name: string) => displacedName(name, cluster.state.slots ?? noSlots);
 
 /** The primary records a state that only node c has the WAL for. */
 async function recordAheadOfB(model: Model, slot: SlotState): Promise<void> {
@@ -74,6 +77,7 @@ test("a standby gives up a slot's WAL at max_slot_wal_keep_size", async () => {
   await model.synchronize();
   assert.deepEqual([...model.b.slots.keys()], [catalogGuard]);
   assert.deepEqual([...model.c.slots.keys()], [catalogGuard, "cdc", "pg_replica_wal"]);
+  assert.match(blocker(model.b), /"cdc": the slot needs more WAL than max_slot_wal_keep_size allows/);
 });
 
 test("a standby drops a copy whose catalog rows it finds removed in the WAL", async () => {
@@ -144,8 +148,9 @@ test("a promotion does not overwrite a slot that a user created on the standby",
     onVersion16(one);
     one.b.put(logicalSlot("cdc", 50));
   });
+  const name = displaced(model, "cdc");
   await model.promote(model.b);
-  assert.equal(model.b.slots.get("cdc")?.catalogXmin, 50);
+  assert.equal(model.b.slots.get(name)?.catalogXmin, 50);
 });
 
 for (const [what, copy] of [
@@ -277,9 +282,88 @@ test("a promotion records the loss of a slot whose name a user has taken on that
     onVersion16(model);
     model.b.put(logicalSlot("cdc", 99));
   });
+  const name = displaced(model, "cdc");
   await model.promote(model.b);
   assert.match(history(model), /lost replication slot "cdc": this node has its own slot of that name/);
-  assert.equal(model.b.slots.get("cdc")?.restartLsn, lsn(99));
+  assert.equal(model.b.slots.get(name)?.restartLsn, lsn(99));
+});
+
+/** A user has created the logical slot "cdc" on node b, and reads from it. */
+function withNamesake(): Promise<Model> {
+  return withSlot((model) => {
+    onVersion16(model);
+    model.b.put(logicalSlot("cdc", 99), { isActive: true });
+  });
+}
+
+test("a promotion leaves no logical slot under the name of a lost one, and reports the new name", async () => {
+  const model = await withNamesake();
+  const name = displaced(model, "cdc");
+  await model.promote(model.b);
+  assert.deepEqual(model.b.userSlots, [name]);
+  assert(history(model).includes(`renamed its own replication slot "cdc" (confirmed up to 0/63) to "${name}"`));
+});
+
+test("a promotion that is repeated after the renaming does not give the name to the carried slot", async () => {
+  const model = await withNamesake();
+  const [name, { submit }] = [displaced(model, "cdc"), model];
+  model.submit = () => refusal("timeout", "the outcome is unknown");
+  await assert.rejects(model.promote(model.b), /could not record the loss/);
+  model.submit = submit;
+  await model.promote(model.b);
+  assert.deepEqual([model.b.userSlots, recorded(model)], [[name], []]);
+});
+
+test("a namesake is renamed even if it takes the last free slot", async () => {
+  const model = await withNamesake();
+  const name = displaced(model, "cdc");
+  model.b.listing = { decodesOnStandby: true, capacity: model.b.slots.size + 2 };
+  await model.promote(model.b);
+  assert.deepEqual(model.b.userSlots, [name]);
+});
+
+test("a namesake that cannot be renamed is dropped, and history has its position", async () => {
+  const model = await withNamesake();
+  model.b.writeError = new ServerError("SERVER_STATEMENT", "No space left");
+  await model.promote(model.b);
+  assert.deepEqual(model.b.userSlots, []);
+  assert.match(history(model), /dropped its own replication slot "cdc" \(confirmed up to 0\/63\).*No space left/);
+});
+
+test("a promotion waits until the namesake is gone", async () => {
+  const model = await withNamesake();
+  model.b.access.evict = () => Promise.reject(timeout());
+  await assert.rejects(model.promote(model.b), /has not exited/);
+  assert.deepEqual(recorded(model), ["cdc"]);
+});
+
+test("the namesake of a failover slot is renamed, and a physical namesake keeps its name", async () => {
+  const model = await withSlot((one) => {
+    onVersion16(one);
+    one.a.put(logicalSlot("native", 90), { isNative: true });
+    one.a.put(physicalSlot("barman", 90));
+    for (const slot of [logicalSlot("native", 99), physicalSlot("barman", 99)]) one.b.put(slot);
+  });
+  const name = displaced(model, "native");
+  await model.promote(model.b);
+  assert.deepEqual(model.b.userSlots, ["barman", "cdc", name]);
+});
+
+test("long names that begin alike get different valid names", () => {
+  const native = ["a".repeat(63), `${"a".repeat(62)}b`];
+  const names = native.map((name) => displacedName(name, { ...noSlots, version: 12345, native }));
+  assert.deepEqual([new Set(names).size, names.map(({ length }) => length)], [2, [63, 63]]);
+});
+
+test("a synchronized failover slot whose WAL is gone blocks a switchover, and a failover drops it", async () => {
+  const model = await withSlot((one) => {
+    onVersion16(one);
+    for (const node of [one.a, one.b]) node.put(logicalSlot("native", 50), { isNative: true });
+    one.b.walStart = lsn(80);
+  });
+  assert.match(blocker(model.b), /"native": this node lacks WAL/);
+  await model.promote(model.b);
+  assert.deepEqual([model.b.userSlots, model.cluster.state.slots?.lost], [["cdc"], ["native"]]);
 });
 
 test("a copy that has lost its catalog rows is not replaced after replay has lagged behind the record", async () => {

@@ -512,6 +512,17 @@ test("the rate at which the WAL volume fills is measured over the last five seco
   assert.equal(await rateAfter(2000), 0);
 });
 
+test("a standby's WAL volume fills at the rate at which it receives WAL", async () => {
+  const node = new Holder();
+  node.seen = { inRecovery: true, writeLsn: null, receiveLsn: "0/100" };
+  await node.measure();
+  node.clock.activeMs += 2000;
+  node.freeBytes -= 16 * megabyte;
+  node.seen = { ...node.seen, receiveLsn: "0/1000100" };
+  await node.measure();
+  assert.equal(node.keeper.walSpace?.fillBytesPerSecond, 8 * megabyte);
+});
+
 test("an unreadable data directory is logged once, and retried every second even with plenty of space", async () => {
   const node = new Holder();
   node.freeBytes = 100 * 1024 * megabyte;

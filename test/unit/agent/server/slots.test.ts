@@ -136,11 +136,11 @@ test("a slot advances only to a position that its member reports in the same his
   assert.equal(node.slots[1]?.members[1]?.confirmedLsn, null, "nobody uses the slot of a node that is gone");
 });
 
-test("on a nearly full volume, only absent members lose their WAL", () => {
+test("on a primary's nearly full volume, only absent members lose their WAL", () => {
   const cluster = newCluster(["a", "b", "c", "d"]);
-  const token = cluster.failover(1, null, 1, "0/100");
-  const node = new Keeper(cluster, token);
-  node.says(1, { token, role: "primary" });
+  const token = cluster.failover(2, null, 1, "0/100");
+  const node = new Keeper(cluster, token, { inRecovery: false });
+  node.says(1, { token, state: "streaming" });
   node.says(3, { token, state: "streaming" });
   node.says(4, { token, state: "rejoining" });
   const letGo = () => {
@@ -160,6 +160,16 @@ test("on a nearly full volume, only absent members lose their WAL", () => {
   node.isFull = false;
   node.nowMs += cluster.state.leaseMs + 1;
   assert.deepEqual(letGo(), []);
+});
+
+test("a standby leaves it to the room keeper which member loses its WAL", () => {
+  const cluster = steadyCluster();
+  const node = Object.assign(new Keeper(cluster, cluster.first), { isFull: true });
+  for (node.nowMs of [0, cluster.state.leaseMs + 1]) node.keeper.maintain();
+  assert.deepEqual(
+    node.slots.at(-1)?.members.map(({ letGo }) => letGo),
+    [false, false],
+  );
 });
 
 test("rows are kept from VACUUM for the readers of the primary's standbys only, as long as those run", () => {

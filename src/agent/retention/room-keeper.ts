@@ -1,0 +1,227 @@
+/** Keeps room on a standby's WAL volume, by giving up the oldest WAL that it holds for others. See docs/internals/retention.md. */
+import { describeError } from "../../control/errors.js";
+import { type Finding, warning } from "../../control/findings.js";
+import { compareLsn, currentHolder, mustLetGo, type WalSpace } from "../../control/index.js";
+import { lsnDifference } from "../../control/lsn.js";
+import type { SlotState } from "../../control/retention/record.js";
+import {
+  floorFor,
+  lacksRoom,
+  marginBytes,
+  missingBytes,
+  segmentStart,
+  spareBytes,
+} from "../../control/retention/room.js";
+import {
+  earlierLsn,
+  isMemberSlot,
+  isUserSlot,
+  type LocalSlot,
+  laterLsn,
+  slotNamed,
+  walGuard,
+} from "../../control/retention/slot-rules.js";
+import type { Lsn } from "../../control/types.js";
+import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import { isSlotOf } from "../../postgres/replication/slots.js";
+import type { Millis, NodeId } from "../../raft/types.js";
+import type { NodeContext } from "../context.js";
+import { Problems } from "../runtime/logger.js";
+import { singleFlight } from "../runtime/single-flight.js";
+import { type LocalSlots, report } from "./local-slots.js";
+
+export interface RoomKeeperOptions extends Pick<NodeContext, "gossip"> {
+  readonly health: { readonly walSpace: WalSpace | null };
+  readonly reconciler: {
+    readonly observation: { readonly reachable: boolean; readonly inRecovery: boolean | null } | null;
+  };
+}
+
+/** Removed files take this long to show as free space: the measurement is periodic, and some file systems free blocks late. */
+const settleMs = 5000;
+/** How long the load under which WAL was given up is expected to return. */
+const loadMemoryMs = 600_000;
+
+const noRoom: Finding = {
+  check: "space",
+  level: "error",
+  subject: "pg_wal",
+  blocks: ["promotion"],
+  problem: "its WAL volume has less free space than pg_replica.wal_space_reserve",
+  fix: "Free space on that volume or enlarge it. Never delete files from pg_wal.",
+};
+
+export class RoomKeeper {
+  readonly #local: LocalSlots;
+  readonly #options: RoomKeeperOptions;
+  readonly #problems: Problems;
+  #floorLsn: Lsn = "0/0";
+  /** The copies that were dropped since the volume last had room. */
+  readonly #dropped = new Set<string>();
+  /** The members whose WAL was given up, and the position from which this node has WAL for them. */
+  readonly #members = new Map<NodeId, Lsn>();
+  #lastRemoval = { atMs: Number.NEGATIVE_INFINITY as Millis, marginBytes: 0 };
+  #lackedRoom = false;
+
+  constructor(local: LocalSlots, options: RoomKeeperOptions) {
+    this.#local = local;
+    this.#options = options;
+    this.#problems = new Problems(local.context.log, local.context.clock.now);
+  }
+
+  get isLow(): boolean {
+    const { walSpace } = this.#options.health;
+    return walSpace !== null && mustLetGo(walSpace);
+  }
+
+  /** This standby retains no WAL from before here. */
+  get floorLsn(): Lsn {
+    return this.#floorLsn;
+  }
+
+  get findings(): Finding[] {
+    const { health, reconciler } = this.#options;
+    if (reconciler.observation?.inRecovery !== true) return [];
+    this.#lackedRoom = health.walSpace !== null && lacksRoom(health.walSpace, this.#lackedRoom);
+    return [...(this.#lackedRoom ? [noRoom] : []), ...this.#memberFindings()];
+  }
+
+  /** While space is short, a copy stays away even if its consumer has caught up, because the next restartpoint would pass it again. */
+  hasGivenUp({ name, restartLsn }: SlotState): boolean {
+    return restartLsn !== null && (compareLsn(restartLsn, this.#floorLsn) < 0 || this.#dropped.has(name));
+  }
+
+  /**
+   * Needs neither the cluster nor a successful round: WAL keeps arriving while the slots cannot be advanced. Never rejects.
+   * @param needs the positions from which the recorded slots and the archive need WAL
+   * @returns true if a copy was dropped
+   */
+  async makeRoom(needs: readonly Lsn[]): Promise<boolean> {
+    const { access, context } = this.#local;
+    const { walSpace } = this.#options.health;
+    if (walSpace === null || !mustLetGo(walSpace)) {
+      this.#dropped.clear();
+      return false;
+    }
+    if (context.clock.now() - this.#lastRemoval.atMs < settleMs) return false;
+    const droppedBefore = this.#dropped.size;
+    try {
+      const listing = await access.list();
+      // The chosen node's copies are about to become the originals.
+      if (listing.inRecovery && currentHolder(context.state()) !== context.selfId)
+        await this.#giveUpOldest(listing, walSpace, needs);
+      else if (slotNamed(listing.slots, walGuard) !== undefined) await access.drop(walGuard);
+    } catch (error) {
+      if (this.#options.reconciler.observation?.reachable)
+        this.#problems.tell(`could not free space in pg_wal: ${describeError(error)}`);
+    }
+    return this.#dropped.size > droppedBefore;
+  }
+
+  /** Lowers the floor to the oldest of `needs` whose WAL fits on the volume again. */
+  async reconsider(listing: SlotListing, needs: readonly Lsn[]): Promise<void> {
+    const givenUp = needs.filter((lsn) => compareLsn(lsn, this.#floorLsn) < 0);
+    if (givenUp.length === 0 || this.#options.health.walSpace === null) return;
+    const lsn = await this.oldestThatFits(listing, givenUp);
+    if (lsn === null) return;
+    this.#floorLsn = segmentStart(lsn, listing.segmentBytes);
+    this.#local.context.log.info(`the WAL volume has room again; retaining the WAL from ${lsn} on`);
+  }
+
+  /** The oldest of `needs` from which on the missing WAL can be fetched without filling the volume, or null. */
+  async oldestThatFits(listing: SlotListing, needs: readonly Lsn[]): Promise<Lsn | null> {
+    const { access, context } = this.#local;
+    const { walSpace } = this.#options.health;
+    const [oldest, ...newer] = needs.toSorted(compareLsn);
+    if (oldest === undefined) return null;
+    if (walSpace === null) return oldest;
+    const isRecent = context.clock.now() - this.#lastRemoval.atMs < loadMemoryMs;
+    const spare = spareBytes(walSpace, isRecent ? this.#lastRemoval.marginBytes : 0);
+    if (lsnDifference(listing.lsn, earlierLsn(oldest, listing.lsn)) <= spare) return oldest;
+    const walStart = await access.walStart(listing, oldest);
+    return [oldest, ...newer].find((lsn) => lsnDifference(walStart, earlierLsn(lsn, walStart)) <= spare) ?? null;
+  }
+
+  async #giveUpOldest(listing: SlotListing, space: WalSpace, needs: readonly Lsn[]): Promise<void> {
+    const { access, context } = this.#local;
+    const { segmentBytes } = listing;
+    const usage = await access.standbyWal.usage(segmentBytes);
+    const held = await this.#heldForOthers(listing);
+    const claims = [...needs, ...[...held, ...usage.pendingCopies].flatMap(({ restartLsn }) => restartLsn ?? [])];
+    const floorLsn = laterLsn(floorFor(usage, missingBytes(space), claims), this.#floorLsn);
+    const isOlder = ({ restartLsn }: Pick<SlotState, "restartLsn">) => compareLsn(restartLsn ?? floorLsn, floorLsn) < 0;
+    this.#floorLsn = floorLsn;
+    for (const slot of held.filter(isOlder)) await this.#giveUp(slot, listing, needs);
+    for (const { name } of usage.pendingCopies.filter(isOlder)) await access.evict(name);
+    // Until another primary has opened, this node may be elected again, and would then archive its own queue.
+    const keepsUnarchived = context.state().phase.kind !== "steady";
+    const removed = await access.standbyWal.remove({ segmentBytes, beforeLsn: floorLsn, keepsUnarchived });
+    if (removed > 0) {
+      this.#lastRemoval = { atMs: context.clock.now(), marginBytes: marginBytes(space) };
+      context.log.info(`removed the oldest ${removed} WAL segments, because the WAL volume is nearly full`);
+    }
+    const freedBytes = removed * segmentBytes;
+    // A restartpoint that cannot write its own files crashes the server.
+    if (freedBytes < missingBytes(space) && space.freeBytes + freedBytes >= segmentBytes) this.#requestRestartpoint();
+  }
+
+  readonly #requestRestartpoint = singleFlight(() =>
+    this.#local.access.standbyWal.requestRestartpoint().catch((error: unknown) => {
+      this.#problems.tell(`could not request a restartpoint: ${describeError(error)}`);
+    }),
+  );
+
+  /** Leaves out users' own slots and those in use. An invalidated copy retains nothing, and shows that catalog rows are gone. */
+  async #heldForOthers({ slots }: SlotListing): Promise<LocalSlot[]> {
+    const { phase, slots: record } = this.#local.context.state();
+    const origins = await this.#local.origins();
+    const isForOthers = ({ name, isNative }: LocalSlot) => {
+      if (name === walGuard || isMemberSlot(name) || origins.get(name) === "copy") return true;
+      // A former primary's originals would become copies once it has replayed the new marker, which it may have no room for.
+      return phase.kind === "steady" && (origins.has(name) || (isNative === true && record?.native.includes(name)));
+    };
+    return slots.filter((slot) => !slot.isActive && !slot.isInvalid && isForOthers(slot));
+  }
+
+  async #giveUp({ name, logical }: LocalSlot, listing: SlotListing, needs: readonly Lsn[]): Promise<void> {
+    const { access, context } = this.#local;
+    // Moving the guard leaves no moment at which a restartpoint could remove WAL that is still wanted.
+    if (name === walGuard && needs.some((lsn) => compareLsn(lsn, this.#floorLsn) >= 0)) {
+      if ((await this.#local.write(listing, { name, restartLsn: this.#floorLsn, catalogXmin: 0 })) === null) return;
+    }
+    await access.drop(name);
+    const cause = "because its WAL volume is nearly full";
+    if (isUserSlot(name)) {
+      this.#dropped.add(name);
+      const position = logical === undefined ? "" : ` (confirmed up to ${logical.confirmedLsn})`;
+      report(context, `gave up its copy of replication slot "${name}"${position}, ${cause}`);
+      return;
+    }
+    // The slot keeper creates a member's slot again.
+    const member = context.state().members.find(({ id }) => isSlotOf(id, name));
+    if (member === undefined || !this.#isBehind(member.id, this.#floorLsn)) return;
+    if (!this.#members.has(member.id))
+      report(context, `gave up the WAL that it kept for node ${member.name}, ${cause}`);
+    this.#members.set(member.id, this.#floorLsn);
+  }
+
+  #isBehind(id: NodeId, lsn: Lsn): boolean {
+    const replayLsn = this.#options.gossip.get(id)?.gossip.replayLsn ?? "0/0";
+    return id !== currentHolder(this.#local.context.state()) && compareLsn(replayLsn, lsn) < 0;
+  }
+
+  #memberFindings(): Finding[] {
+    for (const [id, lsn] of this.#members) if (!this.#isBehind(id, lsn)) this.#members.delete(id);
+    const { members } = this.#local.context.state();
+    return members
+      .filter(({ id }) => this.#members.has(id))
+      .map(({ name }) =>
+        warning(
+          "space",
+          name,
+          `it has given up WAL that node ${name} would need to follow it, because its WAL volume was nearly full`,
+          `Let ${name} catch up. If this node is promoted before that, ${name} needs the archive or a re-clone.`,
+        ),
+      );
+  }
+}

@@ -1,0 +1,69 @@
+/**
+ * Frees space on a stopped standby whose WAL volume is full. Its server may be unable to start or to finish replay, and the
+ * agent can give up WAL only on a running one (src/agent/retention/room-keeper.ts).
+ */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { describeError } from "../../control/errors.js";
+import { compareLsn } from "../../control/lsn.js";
+import { originsFile, parseOrigins } from "../../control/retention/origins.js";
+import { cutFor } from "../../control/retention/room.js";
+import { earlierLsn, isMemberSlot, walGuard } from "../../control/retention/slot-rules.js";
+import { readFileIfThere } from "../../storage/durable-file.js";
+import { type ControlFileDetails, readControlFile } from "../server/control-file.js";
+import { isServerRunning } from "../server/postmaster.js";
+import { dropStoredSlot, storedSlots } from "./stored-slots.js";
+import { removeWal, segmentFiles } from "./wal-removal.js";
+import { walVolumeFreeBytes } from "./wal-volume.js";
+
+interface Place {
+  readonly pgdata: string;
+  readonly stateDir: string;
+  readonly log: (level: "warning", message: string) => void;
+}
+
+/** More than the free space below which diverged WAL is removed, because that is the only copy. */
+const wantedBytes = 160 * 2 ** 20;
+
+/** Only logs a failure, because the server may start anyway. */
+export async function makeRoomToStart(place: Place): Promise<void> {
+  const { pgdata, log } = place;
+  const control = stoppedStandby(pgdata);
+  if (control === null) return;
+  try {
+    if ((await walVolumeFreeBytes(pgdata)) < control.walSegmentBytes) await giveUpOldestWal(place, control);
+  } catch (error) {
+    log("warning", `could not free space in pg_wal: ${describeError(error)}`);
+  }
+}
+
+/** With a backup label, recovery starts at the label's position instead of the one in pg_control. */
+function stoppedStandby(pgdata: string): ControlFileDetails | null {
+  if (existsSync(join(pgdata, "backup_label"))) return null;
+  try {
+    const control = readControlFile(pgdata);
+    const wasInRecovery = control.state === "in archive recovery" || control.state === "shut down in recovery";
+    return wasInRecovery && !isServerRunning(pgdata) ? control : null;
+  } catch {
+    // A missing or damaged data directory is reported by the later steps.
+    return null;
+  }
+}
+
+/** A former primary's originals count as users' slots, because it may be elected again. */
+async function giveUpOldestWal({ pgdata, stateDir, log }: Place, control: ControlFileDetails): Promise<void> {
+  const { walSegmentBytes: segmentBytes, redoLsn } = control;
+  const origins = parseOrigins(readFileIfThere(join(stateDir, originsFile)) ?? "");
+  // The agent's own slots stay, and go on retaining the WAL that is left.
+  const slots = storedSlots(pgdata).filter(({ name }) => name !== walGuard && !isMemberSlot(name));
+  const copies = slots.filter(({ name, isSynced }) => isSynced || origins.get(name) === "copy");
+  const ownLsn = slots.flatMap((slot) => (copies.includes(slot) ? [] : [slot.restartLsn])).reduce(earlierLsn, redoLsn);
+  const segments = (await segmentFiles(pgdata, segmentBytes)).map(({ startLsn }) => startLsn);
+  const beforeLsn = cutFor({ segments, segmentBytes, ownLsn }, Math.max(wantedBytes, 2 * segmentBytes));
+  for (const { name } of copies.filter(({ restartLsn }) => compareLsn(restartLsn, beforeLsn) < 0)) {
+    dropStoredSlot(pgdata, name);
+    log("warning", `gave up the copy of replication slot "${name}", because the WAL volume is full`);
+  }
+  const removed = await removeWal(pgdata, { segmentBytes, beforeLsn, keepsUnarchived: true });
+  if (removed > 0) log("warning", `removed the oldest ${removed} WAL segments, because the WAL volume is full`);
+}

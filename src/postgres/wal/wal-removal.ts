@@ -1,0 +1,55 @@
+/**
+ * Removes WAL that a standby no longer needs. PostgreSQL does that only in a restartpoint, and skips a restartpoint unless it has
+ * replayed a new checkpoint. A standby with a full volume cannot receive one.
+ */
+import { open, readdir, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { formatLsn, parseLsn } from "../../control/lsn.js";
+import type { Lsn } from "../../control/types.js";
+import { isSegmentName, segmentOf } from "../prepare/wal-chain.js";
+
+export interface SegmentFile {
+  readonly name: string;
+  readonly startLsn: Lsn;
+}
+
+export interface WalRemoval {
+  readonly segmentBytes: number;
+  /** No later than the redo position of the last restartpoint. The segment that contains it stays. */
+  readonly beforeLsn: Lsn;
+  /** True to stop at the first segment that waits to be archived. */
+  readonly keepsUnarchived: boolean;
+}
+
+/** Oldest first, on all timelines. */
+export async function segmentFiles(pgdata: string, segmentBytes: number): Promise<SegmentFile[]> {
+  const size = BigInt(segmentBytes);
+  return (await readdir(join(pgdata, "pg_wal")))
+    .filter(isSegmentName)
+    .map((name) => ({ name, start: segmentOf(name, size) * size }))
+    .sort((a, b) => Number(a.start - b.start))
+    .map(({ name, start }) => ({ name, startLsn: formatLsn(start) }));
+}
+
+/**
+ * Works from the oldest segment on, so that an interruption leaves no gap. Safe while the server runs.
+ * @returns the number of segments removed
+ */
+export async function removeWal(pgdata: string, removal: WalRemoval): Promise<number> {
+  const { segmentBytes, beforeLsn, keepsUnarchived } = removal;
+  const statusDirectory = join(pgdata, "pg_wal", "archive_status");
+  const statuses = new Set(await readdir(statusDirectory));
+  // The server may have written the restartpoint without having flushed it yet.
+  const control = await open(join(pgdata, "global", "pg_control"));
+  await control.sync().finally(() => control.close());
+  let removed = 0;
+  for (const { name, startLsn } of await segmentFiles(pgdata, segmentBytes)) {
+    if (parseLsn(startLsn) + BigInt(segmentBytes) > parseLsn(beforeLsn)) break;
+    const own = ["ready", "deferred", "done"].map((status) => `${name}.${status}`).filter((one) => statuses.has(one));
+    if (keepsUnarchived && own.some((one) => !one.endsWith(".done"))) break;
+    await rm(join(pgdata, "pg_wal", name), { force: true });
+    for (const one of own) await rm(join(statusDirectory, one), { force: true });
+    removed += 1;
+  }
+  return removed;
+}
