@@ -601,9 +601,10 @@ define_failover(void)
 							 "If no standby can be copied, the primary is.",
 							 &pg_replica_clone_from, 0, clone_from_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.wal_space_reserve",
-							"Minimum free space on the primary's pg_wal volume.",
+							"Minimum free space on the pg_wal volume.",
 							"If less is free, or the space would run out within 10 seconds, the primary switches over to a "
-							"standby that has more. 0 disables the check. A number without a unit is in megabytes.",
+							"standby that has more. A standby keeps twice as much free, by giving up WAL that it retains for "
+							"others. 0 disables the check. A number without a unit is in megabytes.",
 							&pg_replica_wal_space_reserve_mb, 64, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_MB, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.connection_wait",
 							"How long new connections wait for a server that is about to become a writable primary.",

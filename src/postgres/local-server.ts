@@ -71,7 +71,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
   const markerDatabase = new MarkerDatabase(access, marker, common.dsn);
   const startupProcess = new StartupProcess(pgdata);
   const observer = new Observer({ access, marker, pgdata, replayEnd: () => startupProcess.end(askReplay) });
-  const divergedWal = new DivergedWal(options.stateDir ?? join(pgdata, "pg_replica"));
+  const divergedWal = new DivergedWal(options.stateDir ?? join(pgdata, "pg_replica"), { patienceMs: 6000 });
   let idle = { isIdle: false, checkAtMs: 0 };
   /** Resolves when the last promotion has put standby.signal back on disk. */
   let standbyAsked = Promise.resolve();

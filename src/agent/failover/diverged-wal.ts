@@ -29,12 +29,15 @@ export async function keepLostWal(
 }
 
 /** Call the result every few seconds, because the volume may be filling up. */
-export function divergedWalPruner({ server, log, clock }: DivergedWalOptions): () => unknown {
+export function divergedWalPruner({ server, log, clock, submit, selfName }: DivergedWalOptions): () => unknown {
   const problems = new Problems(log, clock.now);
   return singleFlight(async () => {
     try {
-      for (const path of (await server.divergedWal?.prune()) ?? [])
-        log.info(`removed the diverged WAL in "${path}", because it is too old or the volume is nearly full`);
+      for (const path of (await server.divergedWal?.prune()) ?? []) {
+        const what = `removed the diverged WAL in "${path}", because it is too old or the volume is nearly full`;
+        log.info(what);
+        void submit({ type: "notice", text: `Node ${selfName} ${what}.` });
+      }
     } catch (error) {
       problems.tell(`could not remove diverged WAL: ${describeError(error)}`);
     }

@@ -23,6 +23,8 @@ export interface DivergedWalLimits {
   readonly maxAgeMs: number;
   /** Copies are removed when less is free. A new one takes at most half of the space above this. */
   readonly reserveBytes: number;
+  /** How long space must have been short first. Meanwhile the agent gives up WAL of which other nodes have a copy. */
+  readonly patienceMs: number;
   /** No further segment is copied after this time, because the rejoin waits. */
   readonly copyMs: number;
 }
@@ -31,6 +33,7 @@ const defaultLimits: DivergedWalLimits = {
   maxBytes: 2 ** 30,
   maxAgeMs: 7 * 86_400_000,
   reserveBytes: 128 * 2 ** 20,
+  patienceMs: 0,
   copyMs: 10_000,
 };
 
@@ -45,6 +48,7 @@ export interface Segment {
 export class DivergedWal {
   readonly #root: string;
   readonly #limits: DivergedWalLimits;
+  #shortSinceMs: number | null = null;
 
   constructor(stateDir: string, limits: Partial<DivergedWalLimits> = {}) {
     this.#root = join(stateDir, divergedWalDirectory);
@@ -107,12 +111,13 @@ export class DivergedWal {
 
   /** Removes the oldest copies until the rest, and `extraBytes` more, are within the limits. Returns their paths. */
   async prune(extraBytes = 0): Promise<string[]> {
-    const { maxBytes, maxAgeMs, reserveBytes } = this.#limits;
+    const { maxBytes, maxAgeMs } = this.#limits;
     const copies = await this.#copies();
+    if (copies.length === 0) this.#shortSinceMs = null;
     let totalBytes = copies.reduce((sum, { bytes }) => sum + bytes, extraBytes);
     const removed: string[] = [];
     for (const { path, bytes, atMs } of copies) {
-      if (totalBytes <= maxBytes && Date.now() - atMs < maxAgeMs && (await this.#freeBytes()) >= reserveBytes) break;
+      if (totalBytes <= maxBytes && Date.now() - atMs < maxAgeMs && !(await this.#staysShort())) break;
       await remove(path);
       removed.push(path);
       totalBytes -= bytes;
@@ -139,6 +144,13 @@ export class DivergedWal {
       if (directory) copies.push({ path, bytes: names.length * (segment?.size ?? 0), atMs: directory.mtimeMs });
     }
     return copies.sort((a, b) => a.atMs - b.atMs);
+  }
+
+  async #staysShort(): Promise<boolean> {
+    const { reserveBytes, patienceMs } = this.#limits;
+    const isShort = (await this.#freeBytes()) < reserveBytes;
+    this.#shortSinceMs = isShort ? (this.#shortSinceMs ?? performance.now()) : null;
+    return this.#shortSinceMs !== null && performance.now() - this.#shortSinceMs >= patienceMs;
   }
 
   async #freeBytes(): Promise<number> {

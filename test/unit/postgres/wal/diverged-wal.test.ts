@@ -85,6 +85,17 @@ test("a nearly full volume gets no copy and loses those that it has", async (con
   assert.deepEqual(await full.prune(), [path]);
 });
 
+test("copies outlast a shortage of space until other WAL has had time to go", async (context) => {
+  const { directory, keep } = node(context);
+  const { path } = await keep();
+  let nowMs = 0;
+  context.mock.method(performance, "now", () => nowMs);
+  const full = new DivergedWal(directory, { reserveBytes: Number.MAX_SAFE_INTEGER, patienceMs: 6000 });
+  for (nowMs of [0, 5999]) assert.deepEqual(await full.prune(), []);
+  nowMs = 6000;
+  assert.deepEqual(await full.prune(), [path]);
+});
+
 test("a rejoin that runs out of space gets that of all copies on its volume", async (context) => {
   const { wal, store, keep } = node(context);
   const { path } = await keep();
