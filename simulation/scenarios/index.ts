@@ -5,7 +5,12 @@ import { noStreamingAnywhere, strandedPrimary, undialedLeader } from "./firewall
 import type { Scenario } from "./script.js";
 import { promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
 import { electionDuringSharedStall, electionDuringStall } from "./stalls.js";
-import { upstreamReusesTimeline } from "./standby.js";
+import {
+  handoverAfterForcedPromotion,
+  handoverTakenBack,
+  handoverUsedOnce,
+  upstreamReusesTimeline,
+} from "./standby.js";
 import { streamsWaitForStandbys } from "./streams.js";
 
 export const scenarios: readonly Scenario[] = [
@@ -21,4 +26,7 @@ export const scenarios: readonly Scenario[] = [
   promotionInOtherSite,
   streamsWaitForStandbys,
   upstreamReusesTimeline,
+  handoverUsedOnce,
+  handoverAfterForcedPromotion,
+  handoverTakenBack,
 ];

@@ -1,11 +1,13 @@
-import type { Scenario } from "./script.js";
+import { remoteDsn } from "../standby/remote-site.js";
+import type { Scenario, Script } from "./script.js";
 
 const never = Number.POSITIVE_INFINITY;
+const quiet = { startsAsStandby: true, swapEvery: never, disasterEvery: never, remoteFailoverEvery: never };
 
 export const upstreamReusesTimeline: Scenario = {
   name: "upstream-reuses-timeline",
   text: "A standby leader does not resume streaming from a source that was rewound to another timeline with the same number.",
-  knobs: { swaps: { startsAsStandby: true, swapEvery: never, disasterEvery: never, remoteFailoverEvery: never } },
+  knobs: { swaps: quiet },
   async run(script) {
     const { remote } = script.cluster.swaps;
     const first = await script.until("a primary in the other cluster", () => remote.primary);
@@ -33,3 +35,103 @@ export const upstreamReusesTimeline: Scenario = {
     await script.until("the leader to follow the new history", () => leader.branch === first.branch);
   },
 };
+
+export const handoverUsedOnce: Scenario = {
+  name: "handover-used-once",
+  text: "After a swap and its reversal, a node that missed the promotion cannot use the first handover again.",
+  knobs: { swaps: quiet },
+  async run(script) {
+    const { swaps } = script.cluster;
+    swaps.isScripted = true;
+    await following(script);
+    await handOver(script);
+    const absent = script.hosts.find(({ id }) => id !== script.state.standby?.leader)!;
+    script.cutReplication(absent.id);
+    script.agent(absent.id).command("promoteCluster", { target: `n${script.state.standby?.leader}` });
+    await script.acknowledged();
+
+    await demote(script);
+    // The node can reach the other cluster again, but gets no WAL before the command has run.
+    script.cutReplication();
+    script.agent(absent.id).command("promoteCluster", { target: `n${absent.id}` });
+    await script.sleep(script.leaseMs);
+    script.expect(script.state.standby !== undefined, "the promotion to be refused");
+    swaps.isScripted = false;
+  },
+};
+
+export const handoverAfterForcedPromotion: Scenario = {
+  name: "handover-after-forced-promotion",
+  text: "A cluster that was once promoted by force accepts a new handover, even if its upstream is set again meanwhile.",
+  knobs: { swaps: quiet },
+  async run(script) {
+    const { swaps } = script.cluster;
+    swaps.isScripted = true;
+    await following(script);
+    swaps.remote.isCutOff = true;
+    script.agent(1).command("promoteCluster", { allow_data_loss: true });
+    const primary = await script.steady();
+    swaps.remote.isCutOff = false;
+    script.agent(primary.id).command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });
+    await following(script);
+
+    await handOver(script);
+    const { current } = script.state;
+    script.agent(1).command("setUpstream", { upstream: remoteDsn });
+    await script.until("the new upstream", () => script.state.current !== current);
+    await script.sleep(script.leaseMs);
+    script.agent(1).command("promoteCluster", {});
+    await script.until("a planned promotion", () => script.state.origin?.planned, script.leaseMs);
+    swaps.isScripted = false;
+  },
+};
+
+export const handoverTakenBack: Scenario = {
+  name: "handover-taken-back",
+  text: "A node that is cut off from its cluster cannot vouch for a handover, which that cluster may have taken back.",
+  knobs: { swaps: { ...quiet, startsAsStandby: false } },
+  async run(script) {
+    const { swaps } = script.cluster;
+    swaps.isScripted = true;
+    await script.steady();
+    await demote(script);
+    const leader = script.state.standby!.leader!;
+    const absent = script.hosts.find(({ id }) => id !== leader)!;
+    swaps.remote.replicate();
+    swaps.remote.isCutOff = true;
+    script.cutAgents(absent.id);
+    script.cutReplication(absent.id);
+    script.agent(leader).command("promoteCluster", { allow_data_loss: true, target: `n${leader}` });
+    await script.until("the handover to be taken back", () => script.state.standby === undefined);
+
+    swaps.remote.isCutOff = false;
+    swaps.askForHandover(script.agent(absent.id));
+    await script.sleep(script.leaseMs);
+    script.expect(swaps.remote.role === "standby", "the other cluster to stay a standby cluster");
+    script.reconnect();
+    swaps.isScripted = false;
+  },
+};
+
+/** Waits until every node streams the WAL of the other cluster's primary. */
+async function following(script: Script): Promise<void> {
+  await script.until("every node to follow the other cluster", () => script.cluster.swaps.whyNotFollowing() === null);
+}
+
+/** Demotes the other cluster, and waits until every node has replayed its last WAL. */
+async function handOver(script: Script): Promise<void> {
+  const { remote } = script.cluster.swaps;
+  const last = remote.primary!;
+  remote.demote(script.state.clusterId, 100);
+  await script.until("the last WAL on every node", () => script.hosts.every((host) => host.replayed === last.flushed));
+  await script.sleep(script.leaseMs);
+}
+
+/** Hands over to the other cluster, and waits until the former primary is back. */
+async function demote(script: Script): Promise<void> {
+  const primary = script.cluster.writable!;
+  script.cluster.swaps.remote.replicate();
+  script.agent(primary.id).command("demoteCluster", { upstream: remoteDsn });
+  await script.until("the demotion", () => script.state.standby?.handedOver);
+  await script.sleep(2 * script.leaseMs);
+}

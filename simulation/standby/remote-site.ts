@@ -1,6 +1,7 @@
 /** A model of the other cluster: two servers that fail over, follow the simulated cluster, and swap roles with it. */
+import { handoverFields } from "../../src/agent/standby/view.js";
 import { type ClusterRole, judgePromotion, type RemoteRole } from "../../src/control/standby/upstream.js";
-import type { HandedOver } from "../../src/control/types.js";
+import type { HandedOver, Token } from "../../src/control/types.js";
 import type { Cluster } from "../cluster/cluster.js";
 import { endSession, ship } from "../postgres/replication.js";
 import { Server } from "../postgres/server.js";
@@ -74,13 +75,18 @@ export class RemoteSite {
     return running.sort((a, b) => b.timeline - a.timeline || b.flushed - a.flushed)[0];
   }
 
+  get #token(): Token {
+    return { term: this.#term, index: 2 };
+  }
+
   roleOf(server: Server): RemoteRole {
     const { role, handedOver } = this;
     const standbyLeader = { name: "r", timeline: server.timeline, lsn: toLsn(server.replayed), streaming: true };
     const cluster = {
       clusterId: remoteClusterId,
       role,
-      handedOver,
+      token: this.#token,
+      ...handoverFields(handedOver, true),
       standbyLeader: role === "standby" ? standbyLeader : null,
     };
     return { name: `n${server.id}:5432`, inRecovery: server.phase !== "primary", cluster };
@@ -130,7 +136,9 @@ export class RemoteSite {
     const server = this.#best;
     if (this.role !== "standby" || server === undefined) return false;
     const own = { timeline: server.timeline, lsn: toLsn(server.replayed), marker: server.markerToken };
-    if (judgePromotion({ clusterId: remoteClusterId }, own, upstream).kind !== "proven") return false;
+    const standby = { upstream: { dsn: null, slot: "remote", restoreCommand: null }, since: this.#token, leader: null };
+    const state = { clusterId: remoteClusterId, standby, ...(this.#term > 0 && { termOffset: this.#term }) };
+    if (judgePromotion(state, own, upstream).kind !== "proven") return false;
     this.promote(1000);
     return true;
   }
@@ -153,10 +161,11 @@ export class RemoteSite {
     this.lastWrite = { branch: primary.branch, at: primary.flushed };
     primary.commit();
     const { timeline, markerToken: token, flushed } = primary;
+    const successorToken = this.#cluster.truth.current;
     this.handedOver =
-      successor === null || token === null
+      successor === null || token === null || successorToken === null
         ? null
-        : { to: successor, slot: "remote", token, timeline, lsn: toLsn(flushed) };
+        : { to: successor, slot: "remote", token, timeline, lsn: toLsn(flushed), successorToken };
     this.role = "standby";
     this.isSplit = false;
     this.slotAt = null;

@@ -1,7 +1,8 @@
 /** An operator who swaps the roles of the two clusters, the faults of the other site, and the checks that span both. */
-import { clusterRole } from "../../src/agent/standby/view.js";
+import { CommandError } from "../../src/agent/errors.js";
 import { isElectable, memberById } from "../../src/control/membership.js";
-import type { RemoteRole } from "../../src/control/standby/upstream.js";
+import type { ClusterRole } from "../../src/control/standby/upstream.js";
+import type { AgentProcess } from "../agent/agent-process.js";
 import type { Cluster } from "../cluster/cluster.js";
 import { Random } from "../engine/random.js";
 import { Violation } from "../engine/violation.js";
@@ -37,6 +38,8 @@ export function drawSwaps(seed: number, always = false): SwapKnobs | null {
 
 export class Swaps {
   readonly remote: RemoteSite;
+  /** A scenario sets this while it takes the place of the operator. */
+  isScripted = false;
   readonly #cluster: Cluster;
   #lastWrite: { readonly branch: Branch; readonly at: number } | null = null;
   /** True from a forced demotion until the simulated cluster's last lease has ended. */
@@ -104,20 +107,11 @@ export class Swaps {
   #operate(): void {
     const { truth, processes, world, random } = this.#cluster;
     const { remote } = this;
+    if (this.isScripted) return;
     if (remote.role === "primary" && remote.primary === undefined) remote.promote(1);
     if (truth.standby !== undefined) this.#command("promoteCluster", {});
     if (remote.isCutOff) return;
-    const roles = processes.flatMap((process): RemoteRole[] => {
-      if (!process?.agent.components || !process.host.reachable) return [];
-      return [
-        {
-          name: `n${process.id}`,
-          inRecovery: process.host.phase !== "primary",
-          cluster: clusterRole(process.agent.view()),
-        },
-      ];
-    });
-    if (remote.promoteWithProof(roles)) this.#remotePromoted();
+    for (const process of processes) if (process?.state.standby?.handedOver) this.askForHandover(process);
     // Neither cluster may continue, because the role was given up, or went to a third one or to one that cannot take it.
     const isOrphaned =
       remote.handedOver === null
@@ -132,6 +126,21 @@ export class Swaps {
       this.#mayStillWrite ||= remote.isSplit;
       this.#command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });
     }
+  }
+
+  /** The other cluster tries a planned promotion, and only this node answers it. */
+  askForHandover(process: AgentProcess): void {
+    const { remote } = this;
+    const { agent, host, id } = process;
+    const ask = async () => {
+      if (!host.reachable) return;
+      const cluster = (await agent.command("clusterRole", {})) as ClusterRole;
+      const role = { name: `n${id}`, inRecovery: host.phase !== "primary", cluster };
+      if (!remote.isCutOff && remote.promoteWithProof([role])) this.#remotePromoted();
+    };
+    process.later(0, "clusterRole", () =>
+      ask().catch((error: unknown) => error instanceof CommandError || this.#cluster.world.fail(error)),
+    );
   }
 
   /** True if every node needs a primary first: to be rewound, or for the WAL that lets it accept connections. */

@@ -1,6 +1,11 @@
 /** Bugs in standby clusters and in the swap of roles. */
 
-import { upstreamReusesTimeline } from "../scenarios/standby.js";
+import {
+  handoverAfterForcedPromotion,
+  handoverTakenBack,
+  handoverUsedOnce,
+  upstreamReusesTimeline,
+} from "../scenarios/standby.js";
 import type { SwapKnobs } from "../standby/swaps.js";
 import { bug, exposedBy, leaseMs, type Mutant } from "./mutant.js";
 import { livePrimary, never } from "./scenarios.js";
@@ -19,6 +24,7 @@ const under = (swaps: Partial<SwapKnobs>) => ({
 const swapping = under({ swapEvery: 2 });
 const lagging = { dataPartitionEveryMs: leaseMs / 2, dataPartitionForMs: 3 * leaseMs };
 const upstream = "src/control/standby/upstream.js";
+const handover = "src/control/standby/handover.js";
 const apply = "src/control/standby/apply.js";
 
 export const standby: readonly Mutant[] = [
@@ -30,6 +36,28 @@ export const standby: readonly Mutant[] = [
       "A standby leader that has stopped streaming checks its source no sooner than one that streams.",
       "src/agent/standby/tracker.js",
       { "stage.source !== null && !watch.isStreaming": "false" },
+    ),
+  ),
+  exposedBy(
+    handoverUsedOnce,
+    bug("standby-reuses-handover", "5f", "A handover can be used again after a promotion.", handover, {
+      "compareTokens(successorToken, beganAt(standby)) < 0": "false",
+    }),
+  ),
+  exposedBy(
+    handoverAfterForcedPromotion,
+    bug("standby-infers-used-handover", "5f", "Whether a handover was used is inferred from terms.", handover, {
+      "successorToken !== undefined": "false",
+    }),
+  ),
+  exposedBy(
+    handoverTakenBack,
+    bug(
+      "standby-vouches-alone",
+      "5f",
+      "A node confirms its cluster's handover without asking a majority.",
+      "src/agent/standby/role-report.js",
+      { "context.confirmState?.()": "true" },
     ),
   ),
   bug(
@@ -44,8 +72,8 @@ export const standby: readonly Mutant[] = [
     "standby-takes-any-handover",
     "5f",
     "A cluster takes a handover that names another.",
-    upstream,
-    { "cluster?.handedOver?.to === state.clusterId &&": "cluster?.handedOver &&" },
+    handover,
+    { "cluster?.handedOver?.to !== state.clusterId": "!cluster?.handedOver" },
     under({ swapEvery: 1 }),
   ),
   bug(

@@ -313,6 +313,7 @@ export class Agent implements Owner {
       view: () => this.view(),
       state: () => components.driver.state,
       isCatchingUp: () => components.peerStatus.isNew && !components.readBarrier.caughtUp,
+      confirmState: () => components.stateCheck.confirm(),
       primaryHealthy: () => isPrimaryHealthy(components),
       primaryStranded: () =>
         isPrimaryStranded(

@@ -34,6 +34,7 @@ import { Proposer } from "./consensus/proposer.js";
 import { RaftDriver } from "./consensus/raft-driver.js";
 import { raftSettings, reconnectDelays, tickIntervalMs } from "./consensus/raft-settings.js";
 import { ReadBarrier } from "./consensus/read-barrier.js";
+import { StateCheck } from "./consensus/state-check.js";
 import { controlMachine } from "./consensus/state-machine.js";
 import type { NodeContext } from "./context.js";
 import type { AgentHandle, Environment, Network, Postmaster, StateStore } from "./environment.js";
@@ -119,6 +120,7 @@ export class Components implements NodeContext {
   readonly peerStatus: GossipTable;
   readonly gossip: HeardGossip;
   readonly readBarrier: ReadBarrier;
+  readonly stateCheck: StateCheck;
   readonly latency: Latency;
   readonly proposer: Proposer;
   readonly readiness: ReadinessMonitor;
@@ -202,6 +204,7 @@ export class Components implements NodeContext {
       now,
       patienceMs: () => this.leaseMs() / 10,
     });
+    this.stateCheck = new StateCheck(this);
     this.latency = new Latency({ state: this.state, roundTripMs, log });
     this.proposer = new Proposer(env, this.selfName, this.driver, this.transport, () => this.latency.longestMs);
     this.router = new Router(this);
@@ -444,6 +447,7 @@ export class Components implements NodeContext {
       onApplied: () => this.#applied(),
       onReadState: (readState) => {
         this.leader.roundConfirmed(readState);
+        this.stateCheck.readConfirmed(readState);
         if (this.readBarrier.confirmed(readState)) this.reconciler.kick();
       },
       onFatal: (error) => this.#agent.fail(`the control plane of this node cannot continue: ${describeError(error)}`),

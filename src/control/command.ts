@@ -13,6 +13,7 @@ import { checkArchiveRecord, checkSlotRecord } from "./retention/record.js";
 import type {
   Command,
   ControlState,
+  Demotion,
   DrainOptions,
   Durability,
   FailoverReason,
@@ -57,7 +58,8 @@ export function decodeState(data: Uint8Array): ControlState {
 const counter = c.integer(0);
 const nodeId = c.integer(1);
 const drain = c.optional(c.object<DrainOptions>({ timeoutMs: c.nullable(c.integer(0)), force: c.boolean }));
-const token = c.object<Token>({ term: counter, index: counter });
+export const checkToken = c.object<Token>({ term: counter, index: counter });
+const token = checkToken;
 const lsn: c.Check<string> = (value, path) => {
   try {
     parseLsn(c.text(value, path));
@@ -86,7 +88,14 @@ export const checkUpstream = c.object<Upstream>({
   slot: c.name,
   restoreCommand: c.nullable(c.text),
 });
-export const checkHandedOver = c.object<HandedOver>({ to: c.name, slot: c.name, token, timeline: c.integer(1), lsn });
+export const checkHandedOver = c.object<HandedOver>({
+  to: c.name,
+  slot: c.name,
+  token,
+  timeline: c.integer(1),
+  lsn,
+  successorToken: c.optional(token),
+});
 const syncSet = c.object<SyncSet>({ members: c.list(nodeId), acks: counter });
 const maintenance = c.object<Maintenance>({ sinceMs: c.millis });
 const memberFields = {
@@ -172,8 +181,20 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     transactions: c.nullable(counter),
   }),
   handover: kind("handover", { from: token, target: c.nullable(nodeId), why: c.optional(c.text), drain }),
-  demoteCluster: kind("demoteCluster", { from: token, upstream: checkUpstream, successor: c.name, drain }),
-  setUpstream: kind("setUpstream", { from: token, upstream: checkUpstream, discardsHistory: c.boolean, text: c.text }),
+  demoteCluster: kind("demoteCluster", {
+    from: token,
+    upstream: checkUpstream,
+    successor: c.name,
+    successorToken: c.optional(token),
+    drain,
+  }),
+  setUpstream: kind("setUpstream", {
+    from: token,
+    upstream: checkUpstream,
+    discardsHistory: c.boolean,
+    began: c.optional(token),
+    text: c.text,
+  }),
   upstreamTimeline: kind("upstreamTimeline", { since: token, timeline: c.integer(1) }),
   standbyLeader: kind("standbyLeader", { from: token, node: nodeId, text: c.text }),
   promoteCluster: kind("promoteCluster", {
@@ -284,7 +305,7 @@ const checkState = c.object<ControlState>({
       atIndex: counter,
       drain,
       demotion: c.optional(
-        c.object<{ upstream: Upstream; successor: string }>({ upstream: checkUpstream, successor: c.name }),
+        c.object<Demotion>({ upstream: checkUpstream, successor: c.name, successorToken: c.optional(token) }),
       ),
     }),
   ),
@@ -292,6 +313,7 @@ const checkState = c.object<ControlState>({
     c.object<StandbyCluster>({
       upstream: checkUpstream,
       since: token,
+      began: c.optional(token),
       leader: c.nullable(nodeId),
       timeline: c.optional(c.integer(1)),
       handedOver: c.optional(checkHandedOver),

@@ -252,12 +252,22 @@ export interface HandedOver {
   readonly token: Token;
   readonly timeline: number;
   readonly lsn: Lsn;
+  /** The successor's token when the demotion was requested. The successor's next promotion spends the handover. */
+  readonly successorToken?: Token;
+}
+
+/** The role goes to the cluster with the ID `successor`, and this one then follows `upstream`. */
+export interface Demotion extends Pick<HandedOver, "successorToken"> {
+  readonly upstream: Upstream;
+  readonly successor: string;
 }
 
 export interface StandbyCluster {
   readonly upstream: Upstream;
   /** The token of the entry that set `upstream`. */
   readonly since: Token;
+  /** The token with which this became a standby cluster, if that is older than `since`. */
+  readonly began?: Token;
   /** The node that follows the upstream. The others follow it. */
   readonly leader: NodeId | null;
   /** The highest timeline on which this upstream has been followed. */
@@ -306,8 +316,7 @@ export interface ControlState {
     readonly target: NodeId | null;
     readonly atIndex: LogIndex;
     readonly drain?: DrainOptions;
-    /** Present if the role goes to the cluster with the ID `successor`, and this one then follows `upstream`. */
-    readonly demotion?: { readonly upstream: Upstream; readonly successor: string };
+    readonly demotion?: Demotion;
   } | null;
   /** Present in a standby cluster. The phase is then steady, and `current` names no promotion. */
   readonly standby?: StandbyCluster;
@@ -450,6 +459,7 @@ export type CommandBody =
       readonly from: Token;
       readonly upstream: Upstream;
       readonly successor: string;
+      readonly successorToken?: Token;
       readonly drain?: DrainOptions;
     }
   | {
@@ -457,6 +467,8 @@ export type CommandBody =
       readonly from: Token;
       readonly upstream: Upstream;
       readonly discardsHistory: boolean;
+      /** See `StandbyCluster.began`. */
+      readonly began?: Token;
       readonly text: string;
     }
   | { readonly type: "upstreamTimeline"; readonly since: Token; readonly timeline: number }

@@ -24,6 +24,8 @@ export interface CommandContext {
   readonly state: () => ControlState;
   /** True after the agent's start until its log is known to be current, for at most one lease. */
   readonly isCatchingUp: () => boolean;
+  /** See `StateCheck.confirm`. */
+  readonly confirmState?: () => Promise<boolean>;
   /**
    * True if the current holder is known to renew its lease. Waits up to one lease if it is alive but has not reported
    * that.

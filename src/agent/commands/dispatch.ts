@@ -7,14 +7,13 @@ import type { NodeView, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { historyRow } from "../api/history-row.js";
 import { CommandError } from "../errors.js";
-import { clusterRole } from "../standby/view.js";
+import { reportRole } from "../standby/role-report.js";
 import { privilegedCommands } from "./authority.js";
 import {
   type Args,
   accepted,
   type CommandContext,
   requireCandidate,
-  requireCaughtUp,
   requirePrimary,
   resolveTarget,
   targetName,
@@ -50,9 +49,7 @@ export async function handleCommand(context: CommandContext, command: string, ar
     case "view":
       return context.view();
     case "clusterRole":
-      // The stored log may end before this cluster's demotion.
-      requireCaughtUp(context);
-      return clusterRole(context.view());
+      return reportRole(context);
     case "history":
       return context.view().history.map(historyRow);
     case "readiness":

@@ -5,14 +5,10 @@
 import { describeError } from "../../control/errors.js";
 import { lsnDifference } from "../../control/lsn.js";
 import { currentHolder, memberById, nodeName, promotionOf } from "../../control/membership.js";
+import { beganAt, handoversTo } from "../../control/standby/handover.js";
 import { defaultCandidate, mostAdvanced, walEndOf } from "../../control/standby/leader.js";
-import {
-  chooseSource,
-  handoversTo,
-  judgePromotion,
-  type RemoteServer,
-  whyUnfit,
-} from "../../control/standby/upstream.js";
+import { chooseSource, judgePromotion, type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
+import { newerToken } from "../../control/token.js";
 import type { CommandBody, ControlState, Lsn, Member, Token, Upstream } from "../../control/types.js";
 import { upstreamProblem } from "../../postgres/standby/input.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
@@ -26,6 +22,7 @@ import {
   resolveTarget,
 } from "../commands/context.js";
 import { predictOutcome } from "../commands/dry-run.js";
+import { type NewerFields, submitWithNewerFields } from "../commands/newer-fields.js";
 import { requireSteady } from "../commands/node.js";
 import { preflight } from "../commands/preflight.js";
 import { drainOptions } from "../commands/switchover.js";
@@ -98,7 +95,10 @@ async function demoteCluster(node: StandbyNode, context: CommandContext, args: A
   const successor = successorAmong(servers, promotionOf(state, from)?.timeline ?? null);
   const holder = nodeName(state, currentHolder(state) ?? 0);
   await preflight(context, { restart: holder });
-  await submit(context, args, { type: "demoteCluster", from, upstream, successor, ...drainOptions(args) });
+  const successorToken = servers.map(({ cluster }) => cluster?.token ?? null).reduce(newerToken, null);
+  const command = { type: "demoteCluster", from, upstream, successor, ...drainOptions(args) } as const;
+  const why = await submit(context, args, command, successorToken === null ? {} : { successorToken });
+  if (why !== null) warnings.push(`the other cluster will have to infer whether it has used this handover (${why})`);
   return { ...nothingLost, from, node: holder, warnings };
 }
 
@@ -123,13 +123,18 @@ function successorAmong(servers: readonly RemoteServer[], timeline: number | nul
 async function setUpstream(node: StandbyNode, context: CommandContext, args: Args): Promise<RoleChange> {
   const state = context.state();
   const from = requireToken(state, args);
-  const before = requireStandby(state).upstream;
+  const standby = requireStandby(state);
+  const before = standby.upstream;
   const upstream = readUpstream(node, state, args);
   const names = (await inspectUpstream(node, state, upstream)).map(({ name }) => name);
   const text = `An operator changed the upstream to ${names.join(", ") || "an archive"}.`;
-  await submit(context, args, { type: "setUpstream", from, upstream, discardsHistory: false, text });
+  // A cluster that was never promoted has used no handover, and need not prove it.
+  const kept = state.termOffset === undefined ? {} : { began: beganAt(standby) };
+  const why = await submit(context, args, { type: "setUpstream", from, upstream, discardsHistory: false, text }, kept);
   const isSlotLeft = before.dsn !== null && (before.dsn !== upstream.dsn || before.slot !== upstream.slot);
-  return { ...nothingLost, from, warnings: isSlotLeft ? [leftSlot(before)] : [] };
+  const warnings = isSlotLeft ? [leftSlot(before)] : [];
+  if (why !== null) warnings.push(`a handover that the upstream has already made can no longer be used (${why})`);
+  return { ...nothingLost, from, warnings };
 }
 
 /** Runs on the node that becomes the primary, because the proof concerns that node's data. */
@@ -204,7 +209,7 @@ async function withSlot(
   access: UpstreamAccess,
   { id, name, dsn }: Member,
   slot: string,
-  promote: () => Promise<void>,
+  promote: () => Promise<unknown>,
 ): Promise<void> {
   await access.keepSlot(dsn, slot, null).catch((error: unknown) => {
     const message = `could not create replication slot "${slot}" on node "${name}": ${describeError(error)}`;
@@ -339,8 +344,18 @@ async function inspectUpstream(
   );
 }
 
-async function submit(context: CommandContext, args: Args, command: CommandBody): Promise<void> {
-  accepted(context, args.dry_run === true ? predictOutcome(context, command) : await context.submit(command));
+/** @returns why `newerFields` had to be left out, or null */
+async function submit<C extends CommandBody>(
+  context: CommandContext,
+  args: Args,
+  command: C,
+  newerFields: NewerFields<C> = {},
+): Promise<string | null> {
+  const send = async (body: CommandBody) =>
+    args.dry_run === true ? predictOutcome(context, body) : context.submit(body);
+  const { outcome, whyOmitted } = await submitWithNewerFields(send, command, newerFields);
+  accepted(context, outcome);
+  return whyOmitted;
 }
 
 function leftSlot({ slot }: Upstream): string {

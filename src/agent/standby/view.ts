@@ -1,8 +1,9 @@
 /** Describes a standby cluster to users and to other clusters. Neither form includes a connection string or a command. */
 import { nodeName } from "../../control/membership.js";
 import { standbyLeaderOf } from "../../control/progress.js";
+import type { HandoverReport } from "../../control/standby/handover.js";
 import type { ClusterRole } from "../../control/standby/upstream.js";
-import type { ControlState, NodeView } from "../../control/types.js";
+import type { ControlState, HandedOver, NodeView } from "../../control/types.js";
 import { expandHosts } from "../../postgres/client/conninfo.js";
 import { serverName } from "../../postgres/standby/remote.js";
 
@@ -21,13 +22,21 @@ export function standbyClusterView(state: ControlState): Partial<Pick<NodeView, 
   };
 }
 
-export function clusterRole(view: NodeView): ClusterRole {
+/** @param isConfirmed true if a majority has just confirmed that the handover, if there is one, awaits its successor */
+export function clusterRole(view: NodeView, isConfirmed: boolean): ClusterRole {
   const { name, state, timeline = null, lsn = null } = standbyLeaderOf(view) ?? {};
   const isRunning = name !== undefined && timeline !== null && lsn !== null;
   return {
     clusterId: view.clusterId ?? "",
     role: view.standbyCluster === undefined ? "primary" : "standby",
     standbyLeader: isRunning ? { name, timeline, lsn, streaming: state === "streaming" } : null,
-    handedOver: view.standbyCluster?.handedOver ?? null,
+    ...(view.token && { token: view.token }),
+    ...handoverFields(view.standbyCluster?.handedOver ?? null, isConfirmed),
   };
+}
+
+export function handoverFields(record: HandedOver | null, isConfirmed: boolean): Omit<HandoverReport, "clusterId"> {
+  if (record === null) return { handedOver: null };
+  const { successorToken, ...handedOver } = record;
+  return { handedOver, ...(successorToken && { successorToken }), isConfirmed };
 }

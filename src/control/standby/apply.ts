@@ -50,7 +50,7 @@ export function asStandbyCluster(
 
 /** Starts a planned demotion. The primary stops as for a switchover. */
 export function demoteCluster(state: ControlState, command: CommandOf<"demoteCluster">, place: Place): Applied {
-  const { from, upstream, successor, drain } = command;
+  const { from, upstream, successor, successorToken, drain } = command;
   if (!tokensEqual(from, state.current)) return refuseToken(state, command.type, from);
   if (state.phase.kind !== "steady") return refusePhase(state, command.type);
   if (state.handover !== null) return refuse(state, "handover-in-progress", "a switchover is in progress");
@@ -58,7 +58,7 @@ export function demoteCluster(state: ControlState, command: CommandOf<"demoteClu
     from,
     target: null,
     atIndex: place.index,
-    demotion: { upstream, successor },
+    demotion: { upstream, successor, ...(successorToken && { successorToken }) },
     ...(drain && { drain }),
   };
   const name = nodeName(state, currentHolder(state) ?? 0);
@@ -74,15 +74,16 @@ export function afterRelease(state: ControlState, command: Command, place: Place
   const demotion = state.handover?.demotion;
   const { token, timeline = null } = promotionOf(state, state.current) ?? {};
   if (demotion === undefined || lsn === null || token === undefined || timeline === null) return state;
-  const { upstream, successor } = demotion;
-  const next = asStandbyCluster(state, place, upstream, { to: successor, slot: upstream.slot, token, timeline, lsn });
+  const { upstream, successor, successorToken } = demotion;
+  const record = { to: successor, slot: upstream.slot, token, timeline, lsn };
+  const next = asStandbyCluster(state, place, upstream, { ...record, ...(successorToken && { successorToken }) });
   const text = `This is now a standby cluster. Cluster ${successor} may be promoted once it has replayed ${lsn}.`;
   return note(next, { ...command, type: "demoteCluster" } as Command, place, next.current, null, text);
 }
 
 /** Changes a standby cluster's upstream. With `discardsHistory`, demotes any other cluster at once. */
 export function setUpstream(state: ControlState, command: CommandOf<"setUpstream">, place: Place): Applied {
-  const { from, upstream, discardsHistory, text } = command;
+  const { from, upstream, discardsHistory, began, text } = command;
   if (!tokensEqual(from, state.current)) return refuseToken(state, command.type, from);
   if (state.standby === undefined && !discardsHistory) return refuseOutsideStandbyCluster(state);
   const changed = state.standby === undefined ? asStandbyCluster(state, place, upstream) : state;
@@ -90,7 +91,8 @@ export function setUpstream(state: ControlState, command: CommandOf<"setUpstream
   const { leader = null, timeline, handedOver } = changed.standby ?? {};
   // The successor needs the handover until it has a primary. After that, it would say nothing about the new upstream.
   const pending = timeline === undefined && handedOver && { handedOver };
-  const next = { ...changed, current: token, standby: { upstream, since: token, leader, ...pending } };
+  const standby = { upstream, since: token, ...(began && { began }), leader, ...pending };
+  const next = { ...changed, current: token, standby };
   return accept(note(next, command, place, token, null, text), { ok: true, token });
 }
 

@@ -4,17 +4,17 @@ import type { HeardGossip } from "../heard.js";
 import { compareLsn } from "../lsn.js";
 import { isElectable } from "../membership.js";
 import { tokensEqual } from "../token.js";
-import type { ControlState, HandedOver, Lsn, Member, Token } from "../types.js";
-import { termMargin } from "./apply.js";
+import type { ControlState, Lsn, Member, Token } from "../types.js";
+import { type HandoverReport, handoversTo, type Successor } from "./handover.js";
 import { comparePoints, isOnHistory, type WalHistory, type WalPoint } from "./history.js";
 
 /** The result of `pg_replica.cluster_role()`. Any role with pg_monitor can read it, so it holds no secret. */
-export interface ClusterRole {
-  readonly clusterId: string;
+export interface ClusterRole extends HandoverReport {
   readonly role: "primary" | "standby";
+  /** The cluster's current token. Absent before 0.4.0. */
+  readonly token?: Token;
   /** Null unless a standby leader is running. */
   readonly standbyLeader: (WalPoint & { readonly name: string; readonly streaming: boolean }) | null;
-  readonly handedOver: HandedOver | null;
 }
 
 /** The short form of `RemoteServer`, which costs fewer round trips. */
@@ -132,39 +132,23 @@ export type PromotionProof =
   | { readonly kind: "proven"; readonly from: string; readonly slot: string }
   | { readonly kind: "writable" | "replaying" | "upstream-silent" | "unproven"; readonly why: string };
 
-type Successor = Pick<ControlState, "clusterId" | "standby" | "termOffset">;
-
-/** The unused handovers to this cluster that these servers report, each with the cluster that made it. */
-export function handoversTo(state: Successor, servers: readonly RemoteRole[]): Array<HandedOver & { from: string }> {
-  return servers.flatMap(({ cluster }) =>
-    cluster?.handedOver?.to === state.clusterId && !mayBeUsed(state, cluster.handedOver)
-      ? [{ from: cluster.clusterId, ...cluster.handedOver }]
-      : [],
-  );
-}
-
-/**
- * A cluster keeps reporting its handover after the successor has been promoted. A node that missed that promotion still has
- * the handover's marker and position, so its own data cannot tell.
- */
-function mayBeUsed({ standby, termOffset }: Successor, { token, timeline }: HandedOver): boolean {
-  if (standby?.timeline !== undefined) return timeline < standby.timeline;
-  // Using a handover raises this cluster's terms by the margin, for good.
-  return termOffset !== undefined && token.term + termMargin.planned <= (standby?.since.term ?? 0);
-}
-
 export function judgePromotion(state: Successor, own: Replayed, servers: readonly RemoteRole[]): PromotionProof {
   const primary = servers.find(({ inRecovery }) => !inRecovery);
   if (primary !== undefined) return { kind: "writable", why: `the upstream still has a primary at ${primary.name}` };
   const offers = handoversTo(state, servers);
-  const met = offers.find(
+  const met = offers.filter(
     ({ token, timeline, lsn }) =>
       tokensEqual(own.marker, token) && own.timeline === timeline && compareLsn(own.lsn, lsn) >= 0,
   );
-  if (met !== undefined) return { kind: "proven", from: met.from, slot: met.slot };
+  const proof = met.find(({ isConfirmed }) => isConfirmed);
+  if (proof !== undefined) return { kind: "proven", from: proof.from, slot: proof.slot };
   const [open] = offers.filter((offer) => comparePoints(own, offer) < 0);
   if (open !== undefined) {
     return { kind: "replaying", why: `WAL is replayed up to ${own.lsn}, but the upstream stopped at ${open.lsn}` };
+  }
+  // The upstream may only be electing a Raft leader, because the demoted primary has just stopped.
+  if (met.length > 0) {
+    return { kind: "upstream-silent", why: "no majority of the upstream confirms that its handover still stands" };
   }
   // The demoted primary's agent is replaced when its server restarts, which is just when the promotion is due.
   const silent = servers.find(({ isAgentSilent }) => isAgentSilent);

@@ -1,7 +1,7 @@
 /** Queries a server outside the cluster, which may or may not run pg_replica. */
 import type pg from "pg";
 import * as c from "../../control/check.js";
-import { checkHandedOver } from "../../control/command.js";
+import { checkHandedOver, checkToken } from "../../control/command.js";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { TimelineHistory } from "../../control/standby/history.js";
 import type { ClusterRole, RemoteRole, RemoteServer } from "../../control/standby/upstream.js";
@@ -37,11 +37,14 @@ const checkRole = c.object<ClusterRole>({
   role: c.oneOf("primary", "standby"),
   standbyLeader: c.nullable(c.object({ name: c.name, timeline: c.integer(1), lsn: checkLsn, streaming: c.boolean })),
   handedOver: c.nullable(checkHandedOver),
+  token: c.optional(checkToken),
+  successorToken: c.optional(checkToken),
+  isConfirmed: c.optional(c.boolean),
 });
 
 /** Selects the known keys, so that a later release can add others. */
 const roleSql = `(SELECT jsonb_object_agg(key, value) FROM jsonb_each(pg_replica.cluster_role())
-  WHERE key IN ('clusterId', 'role', 'standbyLeader', 'handedOver'))`;
+  WHERE key IN ('clusterId', 'role', 'standbyLeader', 'handedOver', 'token', 'successorToken', 'isConfirmed'))`;
 
 const factsSql = `
 SELECT pg_is_in_recovery() AS recovery, current_user AS role,

@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Args } from "../../../../src/agent/commands/context.js";
 import { moveStandbyLeader, type RoleChange, standbyCommands } from "../../../../src/agent/standby/commands.js";
+import { versionNeeded } from "../../../../src/control/command-versions.js";
 import { restartBlocker } from "../../../../src/control/findings.js";
+import { refusal } from "../../../../src/control/outcome.js";
 import { noSlots } from "../../../../src/control/retention/record.js";
 import type { ClusterRole, RemoteServer } from "../../../../src/control/standby/upstream.js";
 import type { Gossip } from "../../../../src/control/types.js";
@@ -14,12 +16,13 @@ import {
   current,
   foreign,
   heard,
+  promoted,
   server,
   standbyCluster,
   tagNofailover,
   upstream,
 } from "../../control/standby/builders.js";
-import { type ContextFacts, demotedCluster, fakeContext, switchingOver } from "../commands/fake-context.js";
+import { type ContextFacts, demotedCluster, fakeContext, released, switchingOver } from "../commands/fake-context.js";
 
 interface Facts extends ContextFacts {
   readonly cluster?: () => Cluster;
@@ -424,4 +427,48 @@ describe("a switchover in a standby cluster", () => {
       assert.deepEqual(submitted, []);
     });
   }
+});
+
+describe("binding a handover to its successor's token", () => {
+  const standbyLeader = { name: "up", timeline: 2, lsn: "0/300", streaming: true };
+  const [older, newer] = [foreign, { ...foreign, index: 12 }];
+  const servers = [remote({ standbyLeader, token: older }), remote({ token: newer }, "up2")];
+  const args = { upstream: "host=up,up2" };
+  /** A cluster with a member that knows only protocol 2. */
+  const withOldMember = (cluster: Cluster): Facts => ({
+    cluster: () => cluster,
+    submit: async (command) =>
+      versionNeeded(command) > 2 ? refusal("old-member", "upgrade pg_replica on c") : cluster.try(command),
+  });
+  function demotedAgain(): Cluster {
+    const cluster = promoted(false);
+    cluster.apply({ type: "setUpstream", from: current(cluster), upstream, discardsHistory: true, text: "" });
+    return cluster;
+  }
+
+  test("demote-cluster records the newest token that the other cluster reports", async () => {
+    const { run, cluster } = agent({ cluster: steadyCluster, servers, args });
+    assert.deepEqual((await run("demoteCluster")).warnings, []);
+    assert.deepEqual(released(cluster).state.standby?.handedOver?.successorToken, newer);
+  });
+
+  test("demote-cluster goes ahead with a warning while a member is too old to record it", async () => {
+    const { run, cluster } = agent({ ...withOldMember(steadyCluster()), servers, args });
+    assert.match((await run("demoteCluster")).warnings.join(), /infer whether it has used .*upgrade pg_replica on c/);
+    assert.equal(released(cluster).state.standby?.handedOver?.to, "other");
+    assert.equal(cluster.state.protocol, 2);
+  });
+
+  test("set-upstream keeps the token with which the cluster was demoted, however often it runs", async () => {
+    const { run, cluster } = agent({ cluster: demotedAgain, servers, args });
+    const began = current(cluster);
+    for (const _ of [1, 2]) await run("setUpstream");
+    assert.deepEqual(cluster.state.standby?.began, began);
+  });
+
+  test("set-upstream goes ahead with a warning while a member is too old to keep that token", async () => {
+    const { run, cluster } = agent({ ...withOldMember(demotedAgain()), servers, args });
+    assert.match((await run("setUpstream")).warnings.join(), /can no longer be used .*upgrade pg_replica on c/);
+    assert.equal(cluster.state.standby?.upstream.dsn, args.upstream);
+  });
 });

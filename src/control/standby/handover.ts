@@ -1,0 +1,55 @@
+/**
+ * Decides whether a handover from another cluster can still be used (docs/internals/protocol.md section 5f). That cluster
+ * keeps reporting it after the promotion, and a node that missed the promotion still has its marker and position.
+ */
+import { compareTokens } from "../token.js";
+import type { ControlState, HandedOver, StandbyCluster, Token } from "../types.js";
+import { termMargin } from "./apply.js";
+
+/** What a node of another cluster says about that cluster's handover. The optional fields are absent before 0.4.0. */
+export interface HandoverReport {
+  readonly clusterId: string;
+  /** Release 0.3.0 rejects unknown fields here, so newer ones are reported next to it. */
+  readonly handedOver: Omit<HandedOver, "successorToken"> | null;
+  /** See `HandedOver.successorToken`. */
+  readonly successorToken?: Token;
+  /** False if the handover may have been taken back, or the cluster already follows a new primary. */
+  readonly isConfirmed?: boolean;
+}
+
+export interface Offer extends HandedOver {
+  /** The ID of the cluster that made it. */
+  readonly from: string;
+  readonly isConfirmed: boolean;
+}
+
+export type Successor = Pick<ControlState, "clusterId" | "standby" | "termOffset">;
+
+/** The unused handovers to this cluster that these servers report. */
+export function handoversTo(
+  state: Successor,
+  servers: ReadonlyArray<{ readonly cluster: HandoverReport | null }>,
+): Offer[] {
+  const offers = servers.flatMap(({ cluster }) => {
+    if (cluster?.handedOver?.to !== state.clusterId) return [];
+    const { clusterId: from, handedOver, successorToken, isConfirmed = true } = cluster;
+    return [{ from, ...handedOver, ...(successorToken && { successorToken }), isConfirmed }];
+  });
+  return offers.filter((offer) => !isSpent(state, offer));
+}
+
+/** Every token from this one on was created while the cluster has been a standby cluster without interruption. */
+export function beganAt({ began, since }: StandbyCluster): Token {
+  return began ?? since;
+}
+
+function isSpent({ standby, termOffset }: Successor, { token, timeline, successorToken }: HandedOver): boolean {
+  if (standby === undefined) return false;
+  if (timeline < (standby.timeline ?? 0)) return true;
+  const wasPromoted = termOffset !== undefined;
+  if (!wasPromoted) return false;
+  // Any promotion since the handover spends it, even a forced one that knew nothing of it.
+  if (successorToken !== undefined) return compareTokens(successorToken, beganAt(standby)) < 0;
+  // A handover that involved release 0.3.0 names no token. Using it has raised this cluster's terms by the margin.
+  return standby.timeline === undefined && token.term + termMargin.planned <= standby.since.term;
+}
