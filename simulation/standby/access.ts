@@ -52,9 +52,11 @@ export function modelUpstreamAccess(
       const state = cluster.processes[host.id]?.state ?? cluster.truth;
       return ask(dsn, "keep the slot", (server) => {
         const { remote } = cluster.swaps;
-        if (server === host) return;
+        if (server === host) return true;
         if (lsn !== null) checkSlot(cluster, state, server, fromLsn(lsn));
+        const isNew = remote.slotAt === null;
         remote.slotAt = Math.max(remote.slotAt ?? 0, lsn === null ? 0 : fromLsn(lsn));
+        return isNew;
       });
     },
     dropSlot: (dsn) => ask(dsn, "drop the slot", () => undefined),

@@ -2,7 +2,6 @@
  * The commands that change a cluster's role or upstream. They make every node connect to a server or run a program of the
  * caller's choice, so they need the same authority as a change of the configuration.
  */
-import { describeError } from "../../control/errors.js";
 import { lsnDifference } from "../../control/lsn.js";
 import { currentHolder, memberById, nodeName, promotionOf } from "../../control/membership.js";
 import { beganAt, handoversTo } from "../../control/standby/handover.js";
@@ -30,6 +29,7 @@ import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
 import { CommandError } from "../errors.js";
 import { survey } from "./compare.js";
+import { withSlot } from "./promotion-slot.js";
 
 interface StandbyNode extends Pick<NodeContext, "gossip"> {
   readonly server: Pick<LocalServer, "observe" | "upstreamAccess">;
@@ -201,29 +201,6 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
         "nothing prevents the upstream from accepting writes again; keep clients away from it until it is demoted",
       ];
   return { from, lossless: planned, lostBytes, node: candidate.name, lsn: planned ? lsn : end, warnings };
-}
-
-/** A promotion's checkpoint could remove the WAL that the demoted cluster needs before that cluster has connected. */
-async function withSlot(
-  context: CommandContext,
-  access: UpstreamAccess,
-  { id, name, dsn }: Member,
-  slot: string,
-  promote: () => Promise<unknown>,
-): Promise<void> {
-  await access.keepSlot(dsn, slot, null).catch((error: unknown) => {
-    const message = `could not create replication slot "${slot}" on node "${name}": ${describeError(error)}`;
-    throw new CommandError("not-ready", message, "Correct this, or name another node with --candidate.");
-  });
-  try {
-    await promote();
-  } catch (error) {
-    // After a timeout, the promotion may still take place.
-    const isRefused = error instanceof CommandError && error.code !== "timeout" && error.code !== "lost";
-    // A duplicate of this request may have promoted the node.
-    if (isRefused && currentHolder(context.state()) !== id) await access.dropSlot(dsn, slot).catch(() => undefined);
-    throw error;
-  }
 }
 
 async function chooseCandidate(

@@ -25,7 +25,7 @@ export function createUpstreamAccess(
     inspect: inspectServer,
     askRole,
     dropSlot,
-    keepSlot: async (dsn, name, lsn) => void (await keepSlot(dsn, name, lsn)),
+    keepSlot,
     localHistory: async (wanted) => {
       const timeline = wanted ?? newestTimeline(await readdir(join(pgdata, "pg_wal")));
       return parseHistory(timeline, readHistory(pgdata, timeline));

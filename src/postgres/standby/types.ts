@@ -21,8 +21,8 @@ export interface WalSource {
 export interface UpstreamAccess {
   inspect(dsn: string): Promise<RemoteServer>;
   askRole(dsn: string): Promise<RemoteRole>;
-  /** Creates the slot if it is missing or invalid, and advances it to `lsn` unless that is null. */
-  keepSlot(dsn: string, name: string, lsn: Lsn | null): Promise<void>;
+  /** Advances the slot to `lsn` unless that is null. Creates it, and returns true, if it is missing or invalid. */
+  keepSlot(dsn: string, name: string, lsn: Lsn | null): Promise<boolean>;
   dropSlot(dsn: string, name: string): Promise<void>;
   /** Reads the history of a timeline from the local pg_wal; by default, that of the newest. */
   localHistory(timeline?: number): Promise<TimelineHistory>;

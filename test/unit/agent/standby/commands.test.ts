@@ -7,7 +7,7 @@ import { restartBlocker } from "../../../../src/control/findings.js";
 import { refusal } from "../../../../src/control/outcome.js";
 import { noSlots } from "../../../../src/control/retention/record.js";
 import type { ClusterRole, RemoteServer } from "../../../../src/control/standby/upstream.js";
-import type { Gossip } from "../../../../src/control/types.js";
+import type { Gossip, Outcome } from "../../../../src/control/types.js";
 import { serverName } from "../../../../src/postgres/standby/remote.js";
 import type { UpstreamAccess } from "../../../../src/postgres/standby/types.js";
 import type { ServerObservation } from "../../../../src/postgres/types.js";
@@ -53,7 +53,7 @@ function agent(facts: Facts) {
   const upstreamAccess = {
     inspect: ask,
     askRole: ask,
-    keepSlot: async (dsn, name) => void slots.add(`${name} on ${dsn}`),
+    keepSlot: async (dsn, name) => slots.size < slots.add(`${name} on ${dsn}`).size,
     dropSlot: async (dsn, name) => void slots.delete(`${name} on ${dsn}`),
     ...access,
   } as UpstreamAccess;
@@ -270,6 +270,23 @@ describe("promote-cluster", () => {
     assert.deepEqual(cluster.state.phase, { kind: "promoted", holder: 1 });
     assert.deepEqual([...slots], [slot]);
   });
+
+  const twoRequests: ReadonlyArray<readonly [string, Outcome, Outcome]> = [
+    ["a duplicate is refused before this node has applied the promotion", { ok: true }, refusal("stale-token", "")],
+    [
+      "a duplicate is refused while the first request may still commit",
+      refusal("timeout", ""),
+      refusal("no-leader", ""),
+    ],
+    ["the request that created it is refused, and a concurrent one is not", refusal("no-leader", ""), { ok: true }],
+  ];
+  for (const [when, ...outcomes] of twoRequests) {
+    test(`keeps the slot if ${when}`, async () => {
+      const { run, slots, submitted } = promoting({ submit: async () => outcomes.shift() as Outcome });
+      await Promise.allSettled([run("promoteCluster"), run("promoteCluster")]);
+      assert.deepEqual([submitted.length, [...slots]], [2, [slot]]);
+    });
+  }
 
   test("a dry run creates no slot and submits nothing", async () => {
     const { run, slots, submitted } = promoting({ args: { dry_run: true } });

@@ -76,8 +76,8 @@ export class FakeUpstream implements UpstreamAccess {
 
   readonly askRole = this.inspect;
 
-  async keepSlot(dsn: string, name: string, lsn: Lsn | null): Promise<void> {
-    this.slots.push([dsn, name, lsn]);
+  async keepSlot(dsn: string, name: string, lsn: Lsn | null): Promise<boolean> {
+    return this.slots.push([dsn, name, lsn]) === 1;
   }
 
   async dropSlot(): Promise<void> {
