@@ -1,5 +1,6 @@
 /** Works out the next step for a standby that receives no WAL, by comparing it with the server that it should follow. */
 import type { NodeAction } from "../../control/decisions.js";
+import { describeError } from "../../control/errors.js";
 import { promotionOf } from "../../control/membership.js";
 import type { WalPoint } from "../../control/standby/history.js";
 import { chooseSource, type RemoteServer, whyLeaderNotCopyable, whyNoSource } from "../../control/standby/upstream.js";
@@ -15,7 +16,8 @@ type RejoinAction = Extract<NodeAction, { type: "rejoin" }>;
 
 export type Plan =
   | { readonly kind: "follow"; readonly source: RemoteServer }
-  | { readonly kind: "wait"; readonly why: string; readonly hasDiverged: boolean }
+  /** `hasDiverged` is null if no comparison was made. */
+  | { readonly kind: "wait"; readonly why: string; readonly hasDiverged: boolean | null }
   | { readonly kind: "lead"; readonly why: string }
   | { readonly kind: "rejoin"; readonly action: RejoinAction };
 
@@ -62,7 +64,7 @@ export async function planFromLeader(situation: Situation, leader: Member, upstr
   const source = { ...(await situation.access.inspect(leader.dsn)), name: leader.name };
   // The command has checked this too, but the leader may have changed since.
   const refusal = situation.wantsCopy ? whyLeaderNotCopyable(situation.state, leader.name, source.history) : null;
-  if (refusal !== null) return waiting(refusal);
+  if (refusal !== null) return waiting(refusal, null);
   const judged = await judge(situation, source);
   const { verdict } = judged;
   if (verdict.kind !== "rewind") return planOf(situation, judged, source, hostsOf(upstream));
@@ -71,7 +73,7 @@ export async function planFromLeader(situation: Situation, leader: Member, upstr
     return planOf(situation, { verdict: { ...verdict, kind: "rebuild" } }, source, []);
   }
   // Either of the two may have diverged. If both have, this node keeps its data until the leader is rewound.
-  const plan = await planFromUpstream(situation, upstream);
+  const plan = await planFromUpstream(situation, upstream).catch((error: unknown) => notCompared(null, error));
   if (plan.kind === "rejoin") return plan;
   if (plan.kind !== "follow") return waiting(`${verdict.why}; ${plan.why}`, true);
   const why = `${leader.name} has diverged from the upstream`;
@@ -146,6 +148,11 @@ function hostsOf({ dsn }: Upstream): Array<Pick<Member, "name" | "dsn">> {
   return dsn === null ? [] : expandHosts(dsn).map((one) => ({ name: serverName(one), dsn: one }));
 }
 
-export function waiting(why: string, hasDiverged = false): Plan {
+/** @param source null for the upstream */
+export function notCompared(source: Member | null, error: unknown): Plan {
+  return waiting(`could not compare WAL with ${source?.name ?? "the upstream"}: ${describeError(error)}`, null);
+}
+
+export function waiting(why: string, hasDiverged: boolean | null = false): Plan {
   return { kind: "wait", why, hasDiverged };
 }

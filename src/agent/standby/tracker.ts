@@ -22,7 +22,15 @@ import type { Rejoiner } from "../failover/rejoin.js";
 import { Problems } from "../runtime/logger.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import { forksAfter } from "./compare.js";
-import { findSource, type Plan, planFromLeader, planFromPrimary, planFromUpstream, waiting } from "./plan.js";
+import {
+  findSource,
+  notCompared,
+  type Plan,
+  planFromLeader,
+  planFromPrimary,
+  planFromUpstream,
+  waiting,
+} from "./plan.js";
 
 export interface TrackerOptions extends NodeContext {
   readonly server: Pick<LocalServer, "pledge" | "followUnasked" | "upstreamAccess">;
@@ -205,7 +213,7 @@ export class Tracker {
         const { rejoiner } = this.#parts;
         const wantsCopy = rejoiner.rebuildAsked;
         stage.plan = await this.#plan(access, action, stage.end).catch((error: unknown) =>
-          waiting(`could not compare WAL with ${action.source?.name ?? "the upstream"}: ${describeError(error)}`),
+          notCompared(action.source, error),
         );
         if (wantsCopy && stage.plan.kind === "wait") rejoiner.cancelRebuild(stage.plan.why);
         stage.askAtMs = this.#options.clock.now() + retryMs;
@@ -213,7 +221,8 @@ export class Tracker {
     }
     if (plan.kind === "follow") return this.#attach(access, action, plan.source, stage.end);
     if (plan.kind === "lead") return this.#takeOver(action, plan.why);
-    this.#hasDiverged = plan.kind === "rejoin" ? plan.action.unpromotedOn === undefined : plan.hasDiverged;
+    this.#hasDiverged =
+      plan.kind === "rejoin" ? plan.action.unpromotedOn === undefined : (plan.hasDiverged ?? this.#hasDiverged);
     if (plan.kind === "rejoin") {
       this.#announce(plan.action.text);
       return this.#parts.rejoiner.rejoin(plan.action);

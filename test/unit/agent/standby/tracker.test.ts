@@ -199,6 +199,25 @@ describe("a node that cannot follow", () => {
     assert.equal(node.tracker.status?.diverged, false);
   });
 
+  test("still counts as diverged when a later comparison fails", async () => {
+    const node = follower({ a: standby(forkedEarlier) });
+    await node.compare();
+    node.upstream.servers = {};
+    await node.run(1250);
+    assert.match(node.problem, /could not compare WAL with a/);
+    assert.equal(node.tracker.status?.diverged, true);
+  });
+
+  test("counts as diverged from the leader even if the comparison with the upstream fails", async (t) => {
+    const node = follower({ a: standby(forkedEarlier), e1: primary(longer) });
+    t.mock.method(node.upstream, "hasSameWal", async (_: unknown, { name }: { name: string }) =>
+      name === "a" ? true : Promise.reject(new Error("timed out")),
+    );
+    await node.compare();
+    assert.match(node.problem, /could not compare WAL with the upstream: timed out/);
+    assert.equal(node.tracker.status?.diverged, true);
+  });
+
   test("is rewound if it has diverged from the upstream", async () => {
     const node = leader({ e1: primary(forkedEarlier) }, withArchive);
     await node.compare();
