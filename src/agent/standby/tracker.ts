@@ -79,6 +79,8 @@ export class Tracker {
   #hasDiverged = false;
   /** `Situation.isStranded`. */
   #isStranded = false;
+  /** The token that was current when this agent first found the data of a rejoin consistent. */
+  #rejoinedUnder: Token | null = null;
   #announced = "";
   #upstreamLsn: Lsn | undefined;
 
@@ -190,9 +192,10 @@ export class Tracker {
     const { state, selfId: node, selfName, submit } = this.#options;
     const { record } = this.#parts;
     const { standby } = state();
-    const rejoin = record.rejoinUnder(null);
-    if (standby === undefined || rejoin === null) return true;
-    if (standby.leader === node && tokensEqual(rejoin, token)) {
+    if (standby === undefined || record.rejoinUnder(null) === null) return true;
+    // A token that is newer than the rejoin may still be older than its end, for example that of a `setUpstream`.
+    this.#rejoinedUnder ??= token;
+    if (standby.leader === node && tokensEqual(this.#rejoinedUnder, token)) {
       await submit({
         type: "standbyLeader",
         from: token,
@@ -202,6 +205,7 @@ export class Tracker {
       return false;
     }
     await record.saveRejoin(ZERO_TOKEN);
+    this.#rejoinedUnder = null;
     return true;
   }
 

@@ -450,6 +450,22 @@ describe("finishing a rejoin", () => {
     assert.deepEqual(node.record.pointedAt, current(node.cluster));
   });
 
+  test("the leader takes a new token even if set-upstream has changed the token during its rejoin", async () => {
+    const node = await rejoined(leader());
+    const { cluster } = node;
+    cluster.apply({
+      type: "setUpstream",
+      from: current(cluster),
+      upstream: streamOnly,
+      discardsHistory: false,
+      text: "",
+    });
+    await node.pass();
+    await node.compare();
+    assert.deepEqual(node.steps.slice(0, 4), ["pledge", "standbyLeader", "pledge", "record"]);
+    assert.equal(node.record.rejoinUnder(null), null);
+  });
+
   test("the leader neither finishes nor follows while it cannot get a new token", async () => {
     const node = await rejoined(leader());
     node.during.standbyLeader = undefined;
