@@ -8,7 +8,7 @@ import { describeError } from "../../control/errors.js";
 import { type Finding, warning } from "../../control/findings.js";
 import { isElectable, memberById } from "../../control/membership.js";
 import type { WalPoint } from "../../control/standby/history.js";
-import { type RemoteServer, slotPosition, whyNoSource } from "../../control/standby/upstream.js";
+import { isAsCompared, type RemoteServer, slotPosition, whyNoSource } from "../../control/standby/upstream.js";
 import { tokensEqual, ZERO_TOKEN } from "../../control/token.js";
 import type { Lsn, StandbyCluster, Token } from "../../control/types.js";
 import { memberName, memberSlotName } from "../../postgres/replication/slots.js";
@@ -305,6 +305,11 @@ export class Tracker {
     const { dsn, slot } = upstream;
     const { state, gossip, clock, submit } = this.#options;
     const present = stage.source && (await access.inspect(stage.source.dsn).catch(() => null));
+    // Do not wait for a new primary. It may be out of reach, and the next one may be this source again.
+    if (stage.source !== null && !this.#parts.watch.isStreaming && !isAsCompared(stage.source, present)) {
+      stage.isOutdated = true;
+      return;
+    }
     const isStillRight = present?.isWritable === true && whyNoSource(state(), present) === null;
     const best = isStillRight ? present : await findSource(access, state(), dsn);
     stage.askAtMs = clock.now() + (isStillRight || stage.source === null ? surveyEveryMs : retryMs);

@@ -80,6 +80,16 @@ export function chooseSource(state: ControlState, servers: readonly RemoteServer
     .sort((a, b) => rank(a) - rank(b) || comparePoints(b.history, a.history))[0];
 }
 
+/**
+ * True if a receiver may reconnect to its source without a new comparison. A server that has been down, or has changed its
+ * role or timeline, may have been rewound.
+ *
+ * @param now null if the server does not answer
+ */
+export function isAsCompared(compared: RemoteServer, now: RemoteServer | null): boolean {
+  return now?.inRecovery === compared.inRecovery && now.history.timeline === compared.history.timeline;
+}
+
 /** Returns why no node may be replaced by a copy of the standby leader, or null. It may hold the only copy of a commit. */
 export function whyLeaderNotCopyable({ standby }: ControlState, name: string, point: WalPoint): string | null {
   const lacksWal = standby?.handedOver !== undefined && comparePoints(point, standby.handedOver) < 0;

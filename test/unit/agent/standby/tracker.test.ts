@@ -387,6 +387,26 @@ describe("the leader's checks of the upstream", () => {
     await node.run(1250, replaying);
     assert.ok(node.steps.includes("pledge"));
   });
+
+  const changedSources: Array<[string, Servers]> = [
+    ["does not answer", {}],
+    ["is in recovery", { e1: standby(longer) }],
+    ["has been promoted again", { e1: primary(forkedLater) }],
+  ];
+  for (const [what, servers] of changedSources) {
+    test(`a leader that is not streaming disconnects within a second from a source that ${what}`, async () => {
+      const node = await leader().attached();
+      node.upstream.servers = servers;
+      await node.run(1250, replaying);
+      assert.equal(node.steps[0], "pledge");
+    });
+  }
+
+  test("a leader that is not streaming stays connected to an unchanged source while it replays", async () => {
+    const node = await leader().attached();
+    await node.run(5000, replaying);
+    assert.deepEqual(node.steps, []);
+  });
 });
 
 describe("the upstream's archive", () => {
