@@ -3,7 +3,7 @@
  * a voter when it has caught up.
  */
 
-import type { ConfOp } from "../raft/types.js";
+import type { ConfOp, NodeId } from "../raft/types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { isReplaced } from "./durability.js";
 import { currentHolder, memberById, nodeName, successorOf } from "./membership.js";
@@ -18,7 +18,9 @@ const logSlack = 64;
 export function membershipChange(input: LeaderInput): LeaderAction | null {
   const registered = removeReplaced(input) ?? removeLeaving(input);
   if (registered !== null || isJoint(input)) return registered;
-  return removeStrangers(input) ?? addMissing(input) ?? withdrawVote(input) ?? addVoter(input);
+  return (
+    removeStrangers(input) ?? addMissing(input) ?? withdrawVote(input) ?? addVoter(input) ?? passOnLeadership(input)
+  );
 }
 
 function isJoint(input: LeaderInput): boolean {
@@ -43,11 +45,15 @@ function removeLeaving({ state }: LeaderInput): LeaderAction | null {
   return id === undefined ? null : { type: "propose", command: { type: "removeMember", id } };
 }
 
+/** A stranger that cannot be removed yet must not hold up the others, whose removal may be what it waits for. */
 function removeStrangers(input: LeaderInput): LeaderAction | null {
   const { voters, learners } = input.raft;
-  const id = [...voters, ...learners].find((one) => memberById(input.state, one) === undefined);
-  if (id === undefined) return null;
-  if (voters.includes(id)) {
+  const strangers = [...voters, ...learners].filter((id) => memberById(input.state, id) === undefined);
+  return strangers.map((id) => removeStranger(input, id)).find((action) => action !== null) ?? null;
+}
+
+function removeStranger(input: LeaderInput, id: NodeId): LeaderAction | null {
+  if (input.raft.voters.includes(id)) {
     // Without an active majority of the remaining voters, nothing could be committed after this change.
     if (!leavesMajority(input, id)) return null;
     if (id === input.selfId) return leaveOffice(input);
@@ -80,6 +86,21 @@ function withdrawVote(input: LeaderInput): LeaderAction | null {
   );
   if (member === undefined || state.phase.kind !== "steady") return null;
   return change({ type: "addLearner", id: member.id }, `node "${member.name}" is tagged novote and stops voting`);
+}
+
+/** A standby cluster has no primary to which leadership would move, so a tagged leader passes it on to lose its vote. */
+function passOnLeadership(input: LeaderInput): LeaderAction | null {
+  const { state, raft, selfId } = input;
+  const isTagged = (id: NodeId) => memberById(state, id)?.tags.novote;
+  if (state.standby === undefined || !isTagged(selfId) || !leavesMajority(input, selfId)) return null;
+  const untagged = state.members.map(({ id }) => id).filter((id) => raft.voters.includes(id) && !isTagged(id));
+  const to = successorOf(raft.progress, untagged, state.standby.leader);
+  if (to === null) return null;
+  return {
+    type: "transfer",
+    to,
+    text: `this node is tagged novote: handing Raft leadership to ${nodeName(state, to)}`,
+  };
 }
 
 function addVoter(input: LeaderInput): LeaderAction | null {

@@ -49,6 +49,12 @@ test("a removed voter stays in the configuration until the others have a live ma
   assert.equal(next(cluster, { raft: { ...withLearner, ...responding(1, 3) } }), "remove 3");
 });
 
+test("a removed voter that is needed for a majority does not delay the removal of one that is down", () => {
+  const cluster = steadyCluster(["a", "b", "c", "d", "e"]);
+  for (const id of [2, 3]) cluster.apply({ type: "removeMember", id });
+  assert.equal(next(cluster, { raft: { voters: [1, 2, 3, 4, 5], ...responding(1, 2, 4) } }), "remove 3");
+});
+
 test("the only voter stays in the configuration after its removal, until another node votes", () => {
   const cluster = standbyCluster();
   cluster.apply({ type: "removeMember", id: 3 });
@@ -88,6 +94,17 @@ test("the Raft leader and the primary keep their votes although they are tagged 
     retag(cluster, id, { novote: true });
     assert.equal(next(cluster, { selfId: 2 }), null);
   }
+});
+
+test("in a standby cluster, a Raft leader that is tagged novote passes leadership to an untagged voter", () => {
+  const cluster = standbyCluster();
+  retag(cluster, 2, { novote: true });
+  assert.equal(next(cluster, { selfId: 2 }), "transfer to 1");
+  assert.equal(next(cluster, { selfId: 1 }), "addLearner 2");
+  assert.equal(next(cluster, { selfId: 2, raft: responding(1, 2) }), null, "the others have no live majority");
+  retag(cluster, 1, { novote: true });
+  assert.equal(next(cluster, { selfId: 2, raft: { voters: [1, 2], ...responding(1, 2) } }), "addLearner 1");
+  assert.equal(next(cluster, { selfId: 2, raft: { voters: [2], learners: [1, 3], ...responding(2) } }), null);
 });
 
 test("a node that is tagged novote keeps its vote until it has left the synchronous set", () => {
