@@ -214,7 +214,8 @@ function choose(input: LeaderInput, recruit: Recruit, found: readonly Candidate[
   }
   const waiting = shutdownNotReplayed(input, recruit, electable);
   if (waiting !== null) return notYet(waiting);
-  const complete = electable.filter(({ report }) => isComplete(recruit, report));
+  const isForced = ({ id }: Member) => recruit.allowDataLoss && id === recruit.target;
+  const complete = electable.filter(({ member, report }) => isComplete(recruit, report) || isForced(member));
   const eligible = complete.length > 0 ? complete : electable;
   const first = preferred(input, recruit, eligible);
   const untried = insteadOf(input, recruit, first, eligible);

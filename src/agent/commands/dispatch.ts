@@ -243,5 +243,7 @@ async function amendRecruit(
 
 async function pause(context: CommandContext, paused: boolean): Promise<string> {
   accepted(context, await context.submit({ type: "pause", paused }));
+  // The leader can answer before this node has applied the entry, and the caller's next command depends on it.
+  await context.confirmState?.();
   return paused ? "automatic failover is paused" : "automatic failover is on";
 }

@@ -54,6 +54,17 @@ test("no loss is recorded if no node has ever held the lease", () => {
   assert.ok(!("loss" in promotion(cluster, { 2: position(), 3: position() })));
 });
 
+test("accepting data loss during an asynchronous switchover forces a target that lacks the shutdown checkpoint", () => {
+  const cluster = steadyCluster();
+  release(cluster, "0/300");
+  const token = cluster.begin({ reason: "switchover", target: 3, waitLsn: "0/300" });
+  const given = { 2: at(cluster.first, "0/300"), 3: at(cluster.first) };
+  assert.equal(elect(cluster, given), "promote 2");
+  cluster.apply({ type: "amendRecruit", token, target: 3, allowDataLoss: true, text: "" });
+  const { node, loss } = promotion(cluster, given);
+  assert.deepEqual([node, loss?.bytes], [3, 256]);
+});
+
 test("in asynchronous mode, accepting data loss does not lower the number of answers needed", () => {
   const cluster = steadyCluster();
   cluster.begin({ reason: "operator", allowDataLoss: true });

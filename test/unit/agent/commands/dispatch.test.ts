@@ -105,6 +105,20 @@ test("a node reports its cluster's role only once its log is current", async () 
   });
 });
 
+test("pause and resume answer only after this node has caught up with their entry", async () => {
+  for (const command of ["pause", "resume"]) {
+    const { context: follower, submitted } = context({});
+    let applied = 0;
+    const confirmState = async () => {
+      await new Promise(setImmediate);
+      applied = submitted.length;
+      return true;
+    };
+    await handleCommand({ ...follower, confirmState }, command, {});
+    assert.equal(applied, 1);
+  }
+});
+
 test("a dry run gives the real command's refusal and has no effect", async () => {
   const attempt = async (args: Record<string, unknown>, changes: Partial<CommandContext> = {}) => {
     const rebuilds: string[] = [];
