@@ -31,7 +31,7 @@ export const commandVersions: CommandVersions = {
   addMember: { command: 1, serverMajor: 1, ...memberVersions },
   updateMember: { command: 1, ...memberVersions },
   removeMember: 1,
-  createJoinToken: 2,
+  createJoinToken: { command: 2, seal: 3 },
   claimJoinToken: 2,
   revokeJoinToken: 2,
   begin: 1,

@@ -146,7 +146,12 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   }),
   updateMember: kind("updateMember", { member }),
   removeMember: kind("removeMember", { id: nodeId }),
-  createJoinToken: kind("createJoinToken", { hash: c.name, expiresMs: c.millis, uses: c.integer(1) }),
+  createJoinToken: kind("createJoinToken", {
+    hash: c.name,
+    expiresMs: c.millis,
+    uses: c.integer(1),
+    seal: c.optional(c.name),
+  }),
   claimJoinToken: kind("claimJoinToken", { hash: c.name, machine: c.name, node: c.name }),
   revokeJoinToken: kind("revokeJoinToken", { hash: c.name }),
   begin: kind("begin", {
@@ -265,6 +270,7 @@ const joinToken = c.object<JoinToken>({
   hash: c.name,
   expiresMs: c.millis,
   uses: c.integer(1),
+  seal: c.optional(c.name),
   revoked: c.boolean,
   claims: c.list(c.object<JoinToken["claims"][number]>({ machine: c.name, node: c.name })),
 });

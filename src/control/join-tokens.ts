@@ -39,7 +39,7 @@ export function whyNotClaimable(state: ControlState, hash: string, machine: stri
 const unknownToken = refusal("join-token-unknown", "the join token is not known to this cluster");
 
 export function createJoinToken(state: ControlState, command: CommandOf<"createJoinToken">, place: Place): Applied {
-  const { hash, expiresMs, uses, atMs, by } = command;
+  const { hash, expiresMs, uses, seal, atMs, by } = command;
   if (findToken(state, hash) !== undefined) return accept(state);
   let kept = state.joinTokens ?? [];
   // Spent tokens are kept while there is room, so that their holders get a specific error.
@@ -49,7 +49,8 @@ export function createJoinToken(state: ControlState, command: CommandOf<"createJ
       return refuse(state, "too-many-tokens", `there are already ${maxTokens} valid join tokens`);
     kept = kept.filter((token) => token !== spent);
   }
-  const next = { ...state, joinTokens: [...kept, { hash, expiresMs, uses, revoked: false, claims: [] }] };
+  const created = { hash, expiresMs, uses, ...(seal !== undefined && { seal }), revoked: false, claims: [] };
+  const next = { ...state, joinTokens: [...kept, created] };
   return accept(note(next, command, place, null, null, `Join token ${joinTokenId(hash)} was created on node ${by}.`));
 }
 

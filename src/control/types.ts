@@ -203,6 +203,8 @@ export interface JoinToken {
   readonly expiresMs: Millis;
   /** How many machines may claim the token. */
   readonly uses: number;
+  /** Identifies the cluster secret and CA under which the token was created. */
+  readonly seal?: string;
   readonly revoked: boolean;
   /** `machine` is the hash of a secret that only the claimant has. */
   readonly claims: ReadonlyArray<{ readonly machine: string; readonly node: string }>;
@@ -393,7 +395,13 @@ export type CommandBody =
     }
   | { readonly type: "updateMember"; readonly member: Member }
   | { readonly type: "removeMember"; readonly id: NodeId }
-  | { readonly type: "createJoinToken"; readonly hash: string; readonly expiresMs: Millis; readonly uses: number }
+  | {
+      readonly type: "createJoinToken";
+      readonly hash: string;
+      readonly expiresMs: Millis;
+      readonly uses: number;
+      readonly seal?: string;
+    }
   | { readonly type: "claimJoinToken"; readonly hash: string; readonly machine: string; readonly node: string }
   | { readonly type: "revokeJoinToken"; readonly hash: string }
   | {

@@ -1,13 +1,7 @@
 /** Creates join tokens, and exchanges them for the cluster's credentials. */
 
 import * as v from "valibot";
-import {
-  joinTokenId,
-  joinTokenStatus,
-  maxTokenLifetimeSeconds,
-  maxTokenUses,
-  whyNotClaimable,
-} from "../../../control/join-tokens.js";
+import { joinTokenId, maxTokenLifetimeSeconds, maxTokenUses, whyNotClaimable } from "../../../control/join-tokens.js";
 import { isAgentAlive } from "../../../control/outlook.js";
 import type { AgentConfig } from "../../../control/types.js";
 import { readBytes, readText } from "../../../storage/limited-read.js";
@@ -21,8 +15,10 @@ import {
 import { isCertifiableHost, isCertifiableName, issueCertificate } from "../../../transport/pki.js";
 import { parseSecretFile } from "../../../transport/secret-text.js";
 import { type Args, accepted, type CommandContext } from "../../commands/context.js";
+import { submitWithNewerFields } from "../../commands/newer-fields.js";
 import { CommandError } from "../../errors.js";
 import { clusterFactsSchema, credentialFiles, readClusterFacts } from "./files.js";
+import { recordSeal, statusUnder } from "./token-status.js";
 
 const applicantSchema = v.object({
   secret: v.string(),
@@ -56,7 +52,9 @@ export async function createToken(context: CommandContext, args: Args): Promise<
   const issuer = await readIssuer();
   const secret = generateTokenSecret(issuer);
   const expiresMs = context.clock.wallMs() + ttl * 1000;
-  accepted(context, await context.submit({ type: "createJoinToken", hash: sha256(secret), expiresMs, uses }));
+  const command = { type: "createJoinToken", hash: sha256(secret), expiresMs, uses } as const;
+  const { outcome } = await submitWithNewerFields(context.submit, command, { seal: recordSeal(command.hash, issuer) });
+  accepted(context, outcome);
   const addresses = context
     .state()
     .members.filter(({ kind }) => kind === "data")
@@ -71,9 +69,10 @@ async function readIssuer(): Promise<TokenIssuer> {
 }
 
 export async function listTokens({ state, clock }: CommandContext) {
+  const issuer = await readIssuer();
   return (state().joinTokens ?? []).map((token) => ({
     id: joinTokenId(token.hash),
-    status: joinTokenStatus(token, clock.wallMs()),
+    status: statusUnder(issuer, token, clock.wallMs()),
     expires: new Date(token.expiresMs).toISOString(),
     uses: token.uses,
     used_by: token.claims.map(({ node }) => node),
