@@ -103,7 +103,7 @@ test("in a standby cluster, a Raft leader that is tagged novote passes leadershi
   assert.equal(next(cluster, { selfId: 1 }), "addLearner 2");
   assert.equal(next(cluster, { selfId: 2, raft: responding(1, 2) }), null, "the others have no live majority");
   retag(cluster, 1, { novote: true });
-  assert.equal(next(cluster, { selfId: 2, raft: { voters: [1, 2], ...responding(1, 2) } }), "addLearner 1");
+  assert.equal(next(cluster, { selfId: 2, raft: withLearner }), "addLearner 1");
   assert.equal(next(cluster, { selfId: 2, raft: { voters: [2], learners: [1, 3], ...responding(2) } }), null);
 });
 
