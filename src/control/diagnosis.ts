@@ -5,6 +5,7 @@ import { failoverOutlook, isAgentAlive } from "./outlook.js";
 import { leadingMember } from "./progress.js";
 import { policyProblems } from "./sites/refusal.js";
 import type { MemberView, NodeView } from "./types.js";
+import { wayOutOfCommitWait, wayOutOfOutage, wayOutOfStoppedServer } from "./way-out.js";
 
 /** The public form of a finding, as `doctor`, `pg_replica.readiness()` and the page show it. */
 export interface Diagnosis extends Omit<Finding, "peer"> {
@@ -39,6 +40,8 @@ export function diagnose(view: NodeView): Diagnosis[] {
 
 function clusterFindings(view: NodeView): Finding[] {
   const outlook = failoverOutlook(view);
+  const remedy = wayOutOfCommitWait(view);
+  const waiting = warning("waiting", "cluster", view.waitingFor ?? "", remedy ?? 'Run "pg_replica explain".');
   if (!outlook.ready)
     return [
       {
@@ -47,10 +50,11 @@ function clusterFindings(view: NodeView): Finding[] {
         subject: "cluster",
         blocks: ["failover"],
         problem: outlook.problem,
-        fix: outlook.fix,
+        fix: wayOutOfOutage(view) ?? outlook.fix,
       },
+      ...(remedy === null ? [] : [waiting]),
     ];
-  return view.waitingFor ? [warning("waiting", "cluster", view.waitingFor, 'Run "pg_replica explain".')] : [];
+  return view.waitingFor ? [waiting] : [];
 }
 
 /** A policy is checked when it is set, but the members and their tags can change afterwards. */
@@ -92,7 +96,7 @@ function memberFindings(member: MemberView, view: NodeView): readonly Finding[] 
   const findings = [...(member.findings ?? [noResults]), ...(member.mismatches ?? [])];
   if (member.role === "stopped") {
     return [
-      down(`the server is ${state === "running" ? "fenced" : state}`, "See the server log on this node."),
+      down(`the server is ${state === "running" ? "fenced" : state}`, wayOutOfStoppedServer(member, view)),
       ...findings,
     ];
   }

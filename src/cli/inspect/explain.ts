@@ -3,6 +3,7 @@ import { describeFinding, isProblem } from "../../control/findings.js";
 import { exceedsLagLimit, failoverOutlook } from "../../control/outlook.js";
 import { describeUpstream, healthyPrimary, standbyLeaderOf } from "../../control/progress.js";
 import type { HistoryEntry, MemberView, NodeView } from "../../control/types.js";
+import { wayOutOfCommitWait, wayOutOfOutage } from "../../control/way-out.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { slotsLeftBehind } from "../manage/failover.js";
 import { tokenText } from "../output/cluster-output.js";
@@ -46,10 +47,12 @@ function lines(text: string): string {
 
 export function explain(view: NodeView): Finding[] {
   if (view.self.state === "removed") return [{ about: "Now", text: removed(view.self.name) }];
+  const wayOut = wayOutOfOutage(view) ?? wayOutOfCommitWait(view);
   return [
     { about: "Now", text: now(view) },
     { about: "Failover", text: why(view) },
     ...(view.waitingFor === null ? [] : [{ about: "Waiting", text: view.waitingFor }]),
+    ...(wayOut === null ? [] : [{ about: "What to do", text: wayOut }]),
     ...lastFailover(view),
     { about: "If the primary fails now", text: ifItFails(view) },
     ...view.members.flatMap((member) => memberTrouble(member, view)),

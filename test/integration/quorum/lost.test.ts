@@ -42,6 +42,8 @@ underLoad(
         60_000,
       );
       assert.match((await pgReplica(cluster, left, "list")).out, why);
+      const { out } = await pgReplica(cluster, left, "doctor");
+      assert.match(out, new RegExp(`bring back ${before.primary}\\b.*"pg_replica failover --allow-data-loss"`));
       // A target alone is not the operator's acceptance of a loss.
       await ask(cluster, left, `SELECT pg_replica.failover('${left}')`);
       assert.deepEqual(await ask(cluster, left, "SELECT pg_is_in_recovery() AS standby"), [{ standby: true }]);
