@@ -69,6 +69,7 @@ import { ConnectionHold } from "./server/connection-hold.js";
 import { HealthMonitor } from "./server/health.js";
 import type { HistoryNotes } from "./server/history-notes.js";
 import { Hooks } from "./server/hooks.js";
+import { LastingHang } from "./server/lasting-hang.js";
 import { ReadinessMonitor } from "./server/readiness.js";
 import { readinessInputs } from "./server/readiness-inputs.js";
 import { RestartInPlace } from "./server/restart-in-place.js";
@@ -142,6 +143,8 @@ export class Components implements NodeContext {
   readonly health: HealthMonitor;
   readonly volumeProbes: Environment["volumeProbes"];
   readonly volumes: VolumeMonitor;
+  readonly lastingHang: LastingHang;
+  readonly smartStop: SmartStop;
   readonly slots: SlotKeeper;
   readonly successors: SuccessorKeeper;
   readonly retention: Retention;
@@ -227,6 +230,13 @@ export class Components implements NodeContext {
     this.health = new HealthMonitor(this);
     this.volumeProbes = env.volumeProbes;
     this.volumes = new VolumeMonitor(this);
+    this.lastingHang = new LastingHang(this);
+    this.smartStop = new SmartStop({
+      log,
+      isStopping: () => !this.reconciler.leaving && this.postmaster.isStopping(),
+      countClients: () => this.server.countClients(),
+      stopFast: () => this.postmaster.stop("fast"),
+    });
     this.slots = new SlotKeeper(this);
     this.successors = new SuccessorKeeper(this);
     this.retention = new Retention(this);
@@ -384,12 +394,6 @@ export class Components implements NodeContext {
         (await askMember(this.network, { name, address: `${bracketed(host)}:${port}` }, "view", {})) as Claim,
       stepDown: (why) => agent.superseded(why),
     });
-    const smartStop = new SmartStop({
-      log,
-      isStopping: () => !this.reconciler.leaving && this.postmaster.isStopping(),
-      countClients: () => this.server.countClients(),
-      stopFast: () => this.postmaster.stop("fast"),
-    });
     const onServer = (everyMs: number, job: () => void) => periodic.every(everyMs, this.#withServer(job));
     onServer(1000, () => this.health.regularMeasure());
     onServer(1000, () => this.volumes.tick());
@@ -398,7 +402,7 @@ export class Components implements NodeContext {
     onServer(500, () => this.nodeSaver.tick());
     onServer(1000, () => this.files.poll());
     onServer(1000, () => void this.database.poll());
-    onServer(2000, () => smartStop.look());
+    onServer(2000, () => this.smartStop.look());
     onServer(3000, () => this.slots.regularRound());
     onServer(1000, () => this.successors.tick());
     onServer(2000, () => this.retention.tick());

@@ -29,6 +29,8 @@ export function readinessInputs(
     driver,
     peerStatus,
     reconciler,
+    lastingHang,
+    smartStop,
     applier,
     drift,
     database,
@@ -45,6 +47,8 @@ export function readinessInputs(
     driver: RaftDriver;
     peerStatus: GossipTable;
     reconciler: Reconciler;
+    lastingHang: Reporter;
+    smartStop: Reporter;
     applier: Reporter;
     drift: Reporter;
     database: Reporter;
@@ -65,6 +69,8 @@ export function readinessInputs(
       ...applier.findings,
       ...drift.findings,
       ...database.findings,
+      ...lastingHang.findings,
+      ...(reconciler.serverGone ? [] : smartStop.findings),
       ...successors.findings,
       ...retention.findings,
       ...poolers.findings,

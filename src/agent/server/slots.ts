@@ -143,8 +143,9 @@ export class SlotKeeper {
         ...(this.#hasNoClaim(id) && { hasNoClaim: true }),
       };
     });
+    const removed = this.#removed();
     await server
-      .maintainSlots({ token, members, isChosen: this.#isChosen(token) })
+      .maintainSlots({ token, members, isChosen: this.#isChosen(token), ...(removed.length > 0 && { removed }) })
       .then(() => this.#keepLogical(token))
       .then(
         () => {
@@ -163,6 +164,13 @@ export class SlotKeeper {
   #others(): NodeId[] {
     const { state, selfId } = this.#options;
     return state().members.flatMap(({ id, kind }) => (kind === "data" && id !== selfId ? [id] : []));
+  }
+
+  /** Commits may still wait for a replaced member until it has left the synchronous set. */
+  #removed(): NodeId[] {
+    const state = this.#options.state();
+    const ids = Array.from({ length: state.nextNodeId - 1 }, (_, index) => index + 1);
+    return ids.filter((id) => memberById(state, id) === undefined && !state.durability.members.includes(id));
   }
 
   /** `MemberSlots.isChosen`. */

@@ -4,6 +4,7 @@
  * have left.
  */
 import { describeError } from "../../control/errors.js";
+import { type Finding, warning } from "../../control/findings.js";
 import type { Logger } from "../runtime/logger.js";
 
 export interface SmartStopOptions {
@@ -15,13 +16,25 @@ export interface SmartStopOptions {
   readonly stopFast: () => void;
 }
 
+const waitsForClients = warning(
+  "shutdown",
+  "server",
+  "a smart shutdown rejects new connections, and no node takes over until the last client has left",
+  'Disconnect the clients, or run "pg_ctl stop --mode fast" on this node.',
+);
+
 export class SmartStop {
   readonly #options: SmartStopOptions;
   #isNoticed = false;
   #isLooking = false;
+  #hasClients = false;
 
   constructor(options: SmartStopOptions) {
     this.#options = options;
+  }
+
+  get findings(): readonly Finding[] {
+    return this.#hasClients ? [waitsForClients] : [];
   }
 
   look(): void {
@@ -30,9 +43,10 @@ export class SmartStop {
     this.#isLooking = true;
     this.#endWhenAlone()
       // A fast shutdown is already in progress, and will also end these sessions.
-      .catch((error: unknown) =>
-        log.debug(`could not count the clients of the stopping server: ${describeError(error)}`),
-      )
+      .catch((error: unknown) => {
+        this.#hasClients = false;
+        log.debug(`could not count the clients of the stopping server: ${describeError(error)}`);
+      })
       .finally(() => {
         this.#isLooking = false;
       });
@@ -43,6 +57,7 @@ export class SmartStop {
     if (!(await isStopping())) return;
     if (!this.#isNoticed) log.info("smart shutdown requested; waiting for all clients to disconnect");
     this.#isNoticed = true;
-    if ((await this.#options.countClients()) === 0) this.#options.stopFast();
+    this.#hasClients = (await this.#options.countClients()) > 0;
+    if (!this.#hasClients) this.#options.stopFast();
   }
 }

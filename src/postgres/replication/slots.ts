@@ -20,6 +20,8 @@ export interface MemberSlots {
   readonly token: Token;
   /** True if this standby is about to be promoted. Members that stream through older slots are disconnected. */
   readonly isChosen?: boolean;
+  /** Former members, which are disconnected. One whose agent is down or cut off would otherwise keep streaming. */
+  readonly removed?: readonly NodeId[];
   readonly members: ReadonlyArray<{
     readonly id: NodeId;
     readonly confirmedLsn: Lsn | null;
@@ -81,7 +83,7 @@ export async function maintainSlots(
   wish: MemberSlots,
   log: Log,
 ): Promise<boolean> {
-  const { token, members, isChosen } = wish;
+  const { token, members, isChosen, removed = [] } = wish;
   return sql.run(async (statements) => {
     const keeper = new Keeper(statements, askWorker, log);
     let present = await keeper.present();
@@ -93,6 +95,8 @@ export async function maintainSlots(
       const member = members.find(({ id }) => isOf(id)(slot));
       const isLetGo = member?.letGo === true && slot.hoards;
       if (member !== undefined && !slot.useless && !isLetGo) continue;
+      const former = removed.find((id) => isOf(id)(slot));
+      if (slot.active && former !== undefined) await keeper.dismiss(slot, former, true);
       if (!(await keeper.drop(slot))) continue;
       present = present.filter((other) => other !== slot);
       hasLetGo ||= isLetGo;
@@ -182,12 +186,12 @@ class Keeper {
   }
 
   /**
-   * Disconnects a member and drops its slot before it reconnects. This happens only in recovery: afterwards the member may
-   * have the new timeline, and needs the marker that follows.
+   * Disconnects a member and drops its slot before it reconnects. Unless it was removed, this happens only in recovery:
+   * afterwards the member may have the new timeline, and needs the marker that follows.
    */
-  async dismiss(slot: SlotRow, id: NodeId): Promise<void> {
+  async dismiss(slot: SlotRow, id: NodeId, isRemoved = false): Promise<void> {
     const end = `SELECT pg_terminate_backend(a.pid) FROM pg_replication_slots s JOIN pg_stat_activity a ON a.pid = s.active_pid
-      WHERE s.slot_name = $1 AND a.application_name = $2 AND pg_is_in_recovery()`;
+      WHERE s.slot_name = $1 AND a.application_name = $2 ${isRemoved ? "" : "AND pg_is_in_recovery()"}`;
     const deadline = new Deadline(dismissMs);
     while (!deadline.passed) {
       const ended = await this.#statements.query(end, [slot.slot_name, memberName(id)]);

@@ -32,6 +32,10 @@ scenario("a smart shutdown of the primary waits only for clients, and leads to a
   assert(postmaster !== null);
   signal(postmaster, "SIGTERM");
   await waitFor("the agent to notice", async () => /waiting for all clients to disconnect/.test(await log()), 30_000);
+  await waitFor("the wait to be reported", async () => {
+    const { problem } = (await old.view()).members.find(({ name }) => name === old.name) ?? {};
+    return /a smart shutdown rejects new connections/.test(problem ?? "") || `the problem is ${problem}`;
+  });
   await client.query("CREATE TABLE late AS SELECT 1 AS id");
   // Nobody can connect any more: what the agent has left has to do.
   await client.query(

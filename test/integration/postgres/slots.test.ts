@@ -177,6 +177,17 @@ describe("member slots", () => {
     assert.equal(await slot(`restart_lsn <= '${held}'`), "true");
     assert.deepEqual(await slotsOf(primary), [name]);
   });
+
+  it("are taken from a removed member that still streams", async () => {
+    const slotName = memberSlotName(7, token);
+    await onPrimary.maintainSlots(wish({ 7: null }));
+    await onStandby.follow({ token, dsn: primary.dsn, applicationName: "pg_replica_7", slotName });
+    await primary.waitForTrue(`EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '${slotName}' AND active)`);
+    await onPrimary.maintainSlots(wish({}));
+    assert.ok((await slotsOf(primary)).includes(slotName), "a member that is merely unknown keeps streaming");
+    await onPrimary.maintainSlots({ ...wish({}), removed: [7] });
+    assert.ok(!(await slotsOf(primary)).includes(slotName));
+  });
 });
 
 describe("a standby without an agent, whose upstream was rebuilt on another branch with the same timeline ID", () => {

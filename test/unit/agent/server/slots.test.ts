@@ -527,3 +527,15 @@ test("in a standby cluster, no round is skipped", async () => {
   for (const id of [1, 3]) node.says(id, {});
   assert.equal(await roundsMade(node, 6), 6);
 });
+
+test("a removed member is disconnected, but not while commits may wait for it", () => {
+  const removedIn = (cluster: ReturnType<typeof steadyCluster>) => {
+    cluster.add(newMember("c", { incarnation: "new" }));
+    cluster.apply({ type: "removeMember", id: 3 });
+    const node = new Keeper(cluster, cluster.first);
+    node.keeper.maintain();
+    return node.slots.map(({ removed }) => removed);
+  };
+  assert.deepEqual(removedIn(steadyCluster()), [[3]]);
+  assert.deepEqual(removedIn(quorumCluster()), [undefined]);
+});

@@ -32,6 +32,7 @@ test("a smart shutdown becomes a fast one only after the last client has left", 
     clients = next;
     await look();
     assert.equal(stops, 0);
+    assert.equal(smartStop.findings.length, next === 2 ? 1 : 0, "doctor reports the wait for clients");
   }
   clients = 0;
   await look();

@@ -1,0 +1,35 @@
+/** Reports a primary that stays unresponsive past its timeout, which happens when no other node may replace it. */
+import type { Finding } from "../../control/findings.js";
+import { defaultUnresponsiveTimeoutMs } from "../../control/health.js";
+import type { AgentConfig } from "../../control/types.js";
+
+export interface LastingHangOptions {
+  readonly health: { unresponsive(): string | null };
+  /** Stands still while the agent is starved, as the probes' ages do. */
+  readonly loop: { readonly activeMs: number };
+  readonly config: () => Pick<AgentConfig, "unresponsiveTimeoutMs">;
+}
+
+/** A busy server can be slow at several looks in a row, however short the timeout is set. */
+const shortestMs = 10_000;
+
+export class LastingHang {
+  readonly #options: LastingHangOptions;
+  #sinceMs: number | null = null;
+
+  constructor(options: LastingHangOptions) {
+    this.#options = options;
+  }
+
+  /** The readiness monitor reads this every second, which is what times the hang. */
+  get findings(): readonly Finding[] {
+    const { health, loop, config } = this.#options;
+    const why = health.unresponsive();
+    this.#sinceMs = why === null ? null : (this.#sinceMs ?? loop.activeMs);
+    const limitMs = Math.max(shortestMs, config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs);
+    if (this.#sinceMs === null || loop.activeMs - this.#sinceMs <= limitMs) return [];
+    const problem = `the primary is unresponsive and has not been replaced: ${why}`;
+    const fix = 'Check its storage and processes. To replace it regardless, run "pg_replica failover".';
+    return [{ check: "unresponsive", level: "error", subject: "server", blocks: [], problem, fix }];
+  }
+}
