@@ -181,7 +181,8 @@ describe("member slots", () => {
   it("are taken from a removed member that still streams", async () => {
     const slotName = memberSlotName(7, token);
     await onPrimary.maintainSlots(wish({ 7: null }));
-    await onStandby.follow({ token, dsn: primary.dsn, applicationName: "pg_replica_7", slotName });
+    const former = await cluster.standby("former", primary);
+    await former.local().follow({ token, dsn: primary.dsn, applicationName: "pg_replica_7", slotName });
     await primary.waitForTrue(`EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '${slotName}' AND active)`);
     await onPrimary.maintainSlots(wish({}));
     assert.ok((await slotsOf(primary)).includes(slotName), "a member that is merely unknown keeps streaming");
