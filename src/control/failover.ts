@@ -425,7 +425,8 @@ function transfer(input: LeaderInput): LeaderAction | null {
   if (input.now - input.phaseSinceMs < input.state.leaseMs / 4) return null;
   if (!input.raft.voters.includes(holder) || input.raft.votersOutgoing.length > 0) return null;
   const progress = input.raft.progress.find(({ id }) => id === holder);
-  if (progress === undefined || !progress.recentActive) return null;
+  // A new leader presumes every peer active until it has had time to answer.
+  if (progress === undefined || !progress.recentActive || progress.match === 0) return null;
   if (input.raft.lastIndex - progress.match > transferSlack || isReleased(input.state)) return null;
   // An election that the holder cannot win leaves the cluster without a leader, which can cost the lease.
   const { unheard = [], unresponsive } = input.gossip.get(holder)?.gossip ?? {};

@@ -145,7 +145,9 @@ function hasWorkingMajority(input: LeaderInput): boolean {
  */
 function livingOf(input: LeaderInput, standbys: readonly NodeId[], needsAll: boolean): readonly NodeId[] {
   const isStrict = needsAll || input.state.durability.inForce === null;
-  const isDispensable = (id: NodeId) => isLate(input, id, longStall) && hasStreamingMajority(input, standbys);
+  // A primary that has not opened would be replaced before the longer time is over.
+  const leases = input.state.phase.kind === "steady" ? longStall : 2;
+  const isDispensable = (id: NodeId) => isLate(input, id, leases) && hasStreamingMajority(input, standbys);
   return standbys.filter((id) => !(isLate(input, id) && (isStrict || isSilent(input, id) || isDispensable(id))));
 }
 

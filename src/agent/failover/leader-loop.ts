@@ -72,7 +72,8 @@ export class LeaderLoop {
   #reports = new Map<NodeId, Report>();
   #reportsFor: Token | null = null;
   #firstReportMs: number | null = null;
-  #openAttempts = 0;
+  /** The tokens of the elections that a promotion's timeout has caused since a primary was open. */
+  readonly #openAttempts = new Set<string>();
   #handoverSinceMs: number | null = null;
   #waitingFor = "";
   /** Causes of waiting that have been logged since the phase began or the last wait ended. */
@@ -94,6 +95,7 @@ export class LeaderLoop {
     this.#follow(status);
     const state = this.#options.driver.state;
     this.#outage.note(state, this.#options.clock.now());
+    this.#countOpenAttempts(state);
     if (!this.#leading) return;
     this.#notePhase(state);
     this.#promoteAhead();
@@ -205,7 +207,6 @@ export class LeaderLoop {
       });
       this.#phase = { key: "", sinceMs: 0 };
       this.#forgetReports(null);
-      this.#openAttempts = 0;
       // Only a leader maintains these timestamps, so those of an earlier term are stale.
       this.#handoverSinceMs = null;
       this.#unsynced = noneUnsynced;
@@ -231,13 +232,18 @@ export class LeaderLoop {
     if (key === this.#phase.key) return;
     this.#phase = { key, sinceMs: this.#options.clock.now() };
     this.#loggedWaits.clear();
-    if (state.phase.kind === "steady") this.#openAttempts = 0;
     if (state.phase.kind === "recruit") {
-      if (state.phase.reason === "open-timeout") this.#openAttempts += 1;
       if (this.#reportsFor === null || state.current === null || compareTokens(state.current, this.#reportsFor) !== 0) {
         this.#forgetReports(state.current);
       }
     }
+  }
+
+  /** Runs on every node, because the leader is often the node that has failed to open, and restarts. */
+  #countOpenAttempts({ phase, current }: ControlState): void {
+    if (phase.kind === "steady") this.#openAttempts.clear();
+    else if (phase.kind === "recruit" && phase.reason === "open-timeout" && current !== null)
+      this.#openAttempts.add(formatToken(current));
   }
 
   #forgetReports(token: Token | null): void {
@@ -334,7 +340,7 @@ export class LeaderLoop {
       outageSinceMs: this.#outage.sinceMs ?? now,
       firstReportMs: this.#firstReportMs,
       handoverSinceMs: this.#handoverSinceMs,
-      openAttempts: this.#openAttempts,
+      openAttempts: this.#openAttempts.size,
       maximumLagOnFailover: this.#options.config().maximumLagOnFailover,
       roundTripMs: this.#options.latency.longestMs,
       isUnderstood: (command) => this.#options.driver.refusalOf(this.#stamped(command)) === null,
