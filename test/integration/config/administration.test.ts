@@ -1,5 +1,4 @@
 // Restores of dumps, statements that need the agents' database to themselves, and files that are rewritten from a template.
-// @postgres 13 18
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
