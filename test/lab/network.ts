@@ -2,18 +2,26 @@
  * Hosts on one bridge, each in a network namespace of its own, inside the lab (enter.ts); this process is `outside`, a
  * machine of its own on the same bridge. A cut sends the packets of one host to another to a hardware address that nobody
  * has: they vanish silently, in one direction, for connections that stand and for new ones, as behind a dead switch. A bad
- * way sends them to a program that loses some of them and passes the others on late (bad-links.ts).
+ * way sends them to a program that loses some of them and passes the others on late (bad-links.ts). A blocked
+ * port is a routing rule on the dialling host that sends only the packets for that port to nobody (firewall.ts).
  */
 import type { ChildProcess } from "node:child_process";
+import { readFileSync } from "node:fs";
 import type { Account, DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { BadLinks, type Quality } from "./bad-links.js";
 import type { Way } from "./cuts.js";
 import { isInLab } from "./enter.js";
+import { dropRules, dropTable, establishedIn } from "./firewall.js";
 import { holdNamespace, intoNamespace, ip } from "./namespaces.js";
 
 export const outside = "outside";
 
 const nobody = "02:00:00:00:ff:ff";
+/** A gateway with that hardware address. */
+const nowhere = "10.77.0.254";
+
+/** The connections that one host opens to a TCP port of another. */
+export type Dial = readonly [from: string, to: string, port: number];
 
 interface Place {
   readonly name: string;
@@ -25,12 +33,19 @@ interface Place {
   readonly holder: ChildProcess | null;
 }
 
+interface HostRule {
+  readonly place: Place;
+  readonly rule: string;
+}
+
 export class Network {
   readonly #places: readonly Place[];
   /** How many cuts are in force on a way. */
   readonly #cuts = new Map<string, number>();
   /** How bad a way is, by all who want it bad. */
   readonly #bad = new Map<string, readonly Quality[]>();
+  /** A rule appears once for every block that needs it. */
+  #rules: readonly HostRule[] = [];
   #badLinks: Promise<BadLinks> | null = null;
   /** Changes reach the kernel one after the other. */
   #last: Promise<unknown> = Promise.resolve();
@@ -80,6 +95,23 @@ export class Network {
     return this.#changeFor(ways, begin, end);
   }
 
+  /**
+   * These connections hang, until the function that this resolves with has been called. Connections that the other host
+   * opens still work. Blocks add up.
+   * @param sparesEstablished block only new connections, as a stateful firewall does
+   */
+  async block(dials: readonly Dial[], sparesEstablished = false): Promise<() => Promise<void>> {
+    const own = dials.flatMap(([from, to, port]) => {
+      const place = this.#place(from);
+      const spared = sparesEstablished
+        ? establishedIn(readFileSync(`/proc/${place.holder?.pid ?? "self"}/net/tcp`, "utf8"))
+        : null;
+      return dropRules({ address: this.#place(to).address, port }, spared).map((rule) => ({ place, rule }));
+    });
+    await this.#changeRules((rules) => [...rules, ...own]);
+    return () => this.#changeRules((rules) => rules.filter((rule) => !own.includes(rule)));
+  }
+
   /** Takes the namespaces away from hosts on which nothing runs any more. */
   close(): void {
     for (const { holder } of this.#places) holder?.stdin?.end();
@@ -120,11 +152,29 @@ export class Network {
       ]);
     }
     for (const from of this.#places) {
-      await ip(
-        from.holder,
-        this.#places.filter((to) => to !== from).map((to) => this.#neighbour(from, to)),
-      );
+      await ip(from.holder, [
+        ...this.#places.filter((to) => to !== from).map((to) => this.#neighbour(from, to)),
+        `neigh replace ${nowhere} lladdr ${nobody} dev ${from.device} nud permanent`,
+        `route add default via ${nowhere} dev ${from.device} table ${dropTable}`,
+      ]);
     }
+  }
+
+  #changeRules(change: (rules: readonly HostRule[]) => readonly HostRule[]): Promise<void> {
+    return this.#inTurn(async () => {
+      const before = this.#rules;
+      this.#rules = change(before);
+      for (const place of this.#places) {
+        const distinct = (rules: readonly HostRule[]) => [
+          ...new Set(rules.filter((one) => one.place === place).map(({ rule }) => rule)),
+        ];
+        const [old, next] = [distinct(before), distinct(this.#rules)];
+        await ip(place.holder, [
+          ...next.filter((rule) => !old.includes(rule)).map((rule) => `rule add ${rule}`),
+          ...old.filter((rule) => !next.includes(rule)).map((rule) => `rule delete ${rule}`),
+        ]);
+      }
+    });
   }
 
   async #changeFor(ways: readonly Way[], begin: () => void, end: () => void): Promise<() => Promise<void>> {
@@ -138,7 +188,7 @@ export class Network {
   }
 
   #change(ways: readonly Way[], note: () => void): Promise<void> {
-    const changed = this.#last.then(async () => {
+    return this.#inTurn(async () => {
       note();
       const commands = new Map<Place, string[]>();
       for (const [from, to] of ways) {
@@ -147,6 +197,10 @@ export class Network {
       }
       await Promise.all([...commands].map(([from, lines]) => ip(from.holder, lines)));
     });
+  }
+
+  #inTurn(change: () => Promise<void>): Promise<void> {
+    const changed = this.#last.then(change);
     this.#last = changed.catch(() => {});
     return changed;
   }
