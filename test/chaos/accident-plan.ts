@@ -5,19 +5,24 @@ import type { Random } from "../../simulation/engine/random.js";
 export const accidentNames = [
   "strayFiles",
   "hostileSettings",
+  "tlsOnly",
+  "promotionVetoed",
   "fullConnections",
   "localLockout",
   "hbaLockout",
   "unknownSetting",
   "syntaxError",
+  "typoSwitchover",
   "catalogLock",
   "backendsTerminated",
+  "wanLatency",
+  "unsentWal",
   "storageStall",
 ] as const;
 export type AccidentName = (typeof accidentNames)[number];
 
-/** The query that terminates backends would itself wait for the lock. */
-const exclusive: readonly AccidentName[] = ["catalogLock", "backendsTerminated"];
+/** The query that terminates backends would itself wait for the lock, and a switchover would end the session for either. */
+const exclusive: readonly AccidentName[] = ["typoSwitchover", "catalogLock", "backendsTerminated"];
 
 export interface AccidentPlan {
   readonly accidents: readonly AccidentName[];

@@ -29,7 +29,8 @@ export async function inflictAccidents(
   try {
     await Promise.all(cluster.nodes.map((node) => operator.open(node)));
     const primary = await cluster.waitForPrimary(names(cluster));
-    const scene = { cluster, lab, primary, operator, random: new Random(plan.seed, 0) };
+    const { leaseMs, streams: hasStreams } = options;
+    const scene = { cluster, lab, primary, operator, random: new Random(plan.seed, 0), leaseMs, hasStreams };
     for (const name of plan.accidents) {
       const accident = await accidents[name](scene);
       console.error(`  ${accident.description}`);
@@ -95,18 +96,19 @@ async function waitForOpenPrimary(
 }
 
 /** A rejoin in progress restores the configuration files it saved, so a correction may have to be repeated. */
-async function undoAll(cluster: DemoCluster, caused: readonly Accident[], healMs: number): Promise<void> {
+export async function undoAll(cluster: DemoCluster, caused: readonly Accident[], healMs: number): Promise<void> {
   const undo = async () => {
     for (const accident of caused.toReversed()) await accident.undo?.();
   };
   await waitFor(
-    "the cluster to heal after the accidents were undone",
+    "the cluster to heal after the faults were undone",
     async () => {
       await undo();
-      await cluster.waitForHealthy(1000);
+      await cluster.waitForHealthy(0);
       await undo();
       return true;
     },
     healMs,
+    250,
   );
 }

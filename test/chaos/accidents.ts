@@ -1,18 +1,18 @@
 // Mistakes of operators and their tools. Each affects every node, as a rollout or a replicated change does.
 
 import assert from "node:assert/strict";
-import { chownSync, mkdirSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import pg from "pg";
 import type { Random } from "../../simulation/engine/random.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
-import { readFileIfThere } from "../../src/storage/durable-file.js";
 import { waitFor } from "../harness/wait.js";
-import { signal } from "../signal.js";
 import { ask, names } from "../support/checks.js";
+import { pgReplica } from "../support/commands.js";
 import type { AccidentName } from "./accident-plan.js";
-import { Sessions } from "./sessions.js";
+import { promotionVetoed, tlsOnly, unsentWal, wanLatency } from "./failover-accidents.js";
+import { rollOut } from "./file-edits.js";
+import { hasCode, Sessions, tooManyConnections } from "./sessions.js";
 import type { Lab } from "./stage.js";
 
 export interface Scene {
@@ -22,6 +22,9 @@ export interface Scene {
   /** Has a session on every node, opened before the first accident. */
   readonly operator: Sessions;
   readonly random: Random;
+  readonly leaseMs: number;
+  /** True if a pooler, consumers and subscriptions keep sessions of their own. */
+  readonly hasStreams: boolean;
 }
 
 export interface Accident {
@@ -37,12 +40,14 @@ export interface Accident {
 }
 
 const deadlineMs = 60_000;
-const tooManyConnections = "53300";
+const deadlockDetected = "40P01";
 const invalidAuthorization = "28000";
 
 export const accidents: Record<AccidentName, (scene: Scene) => Promise<Accident>> = {
   strayFiles,
   hostileSettings,
+  tlsOnly,
+  promotionVetoed,
   fullConnections,
   localLockout: (scene) => lockOut(scene, ["local all all reject"]),
   // "all" does not match physical replication, without which no quorum commit could succeed.
@@ -53,8 +58,11 @@ export const accidents: Record<AccidentName, (scene: Scene) => Promise<Accident>
   }),
   unknownSetting: (scene) => typo(scene, ["wal_keep_segments = 64", "shared_bufers = 1GB"]),
   syntaxError: (scene) => typo(scene, ["work_mem = 64 MB", "log_line_prefix = '%m", "<<<<<<< HEAD"]),
+  typoSwitchover,
   catalogLock,
   backendsTerminated,
+  wanLatency,
+  unsentWal,
   storageStall,
 };
 
@@ -91,11 +99,19 @@ const settings = [
   ["session_preload_libraries", "missing", ""],
 ] as const;
 
+/** A session keeps the settings that it started with, so the operator makes the pooler and the streams reconnect. */
+const endSessions = `
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+ WHERE pid <> pg_backend_pid() AND datname IS NOT NULL AND backend_type ~ '^(client backend|walsender|logical replication)'`;
+
 async function hostileSettings(scene: Scene): Promise<Accident> {
-  const { cluster, primary, operator, random } = scene;
+  const { cluster, primary, operator, random, hasStreams } = scene;
   const target = random.pick(["DATABASE postgres", `ROLE ${cluster.user}`, "ROLE ALL"]);
-  const first = random.pick(settings);
-  const chosen = settings.filter((setting) => setting === first || random.chance(0.4));
+  // A pooler's sessions cannot override it, and their commits would lose the guarantee that the run checks.
+  const possible = settings.filter(([name]) => !(hasStreams && name === "synchronous_commit"));
+  const first = random.pick(possible);
+  let keptInSessions = hasStreams;
+  const chosen = possible.filter((setting) => setting === first || random.chance(0.4));
   const { PGOPTIONS = "" } = process.env;
   // The nodes do not inherit this environment.
   process.env.PGOPTIONS = chosen.map(([name, , harmless]) => `-c ${name}=${harmless}`).join(" ");
@@ -107,6 +123,8 @@ async function hostileSettings(scene: Scene): Promise<Accident> {
       const { name } = await cluster.waitForPrimary(names(cluster));
       await ask(cluster, name, chosen.map(([setting]) => `ALTER ${target} RESET ${setting}`).join(";"));
       process.env.PGOPTIONS = PGOPTIONS;
+      if (keptInSessions) await ask(cluster, name, endSessions);
+      keptInSessions = false;
     },
   };
 }
@@ -133,7 +151,7 @@ async function fullConnections({ cluster }: Scene): Promise<Accident> {
 }
 
 async function lockOut({ cluster, operator }: Scene, lines: readonly string[]): Promise<Accident> {
-  const undo = rollOut(cluster, "pg_hba.conf", lines);
+  const undo = rollOut(cluster.nodes, "pg_hba.conf", lines);
   for (const node of cluster.nodes) {
     const isRejected = () =>
       operator.open(node).then(
@@ -151,8 +169,17 @@ async function typo({ cluster, random }: Scene, choices: readonly string[]): Pro
   return {
     description: `postgresql.conf: ${line}`,
     blocksRejoin: true,
-    undo: rollOut(cluster, "postgresql.conf", [line]),
+    undo: rollOut(cluster.nodes, "postgresql.conf", [line]),
   };
+}
+
+/** The switchover may be refused. Either way, a primary must be open afterwards. */
+async function typoSwitchover(scene: Scene): Promise<Accident> {
+  const { cluster, primary, random } = scene;
+  const accident = await typo(scene, ["work_men = 8MB"]);
+  const { name } = random.pick(cluster.nodes.filter((node) => node !== primary));
+  const { code } = await pgReplica(cluster, name, "switchover", "--candidate", name, "--yes");
+  return { ...accident, description: `${accident.description}; a switchover to ${name} exits with ${code}` };
 }
 
 const catalogs = [
@@ -173,7 +200,13 @@ async function catalogLock(scene: Scene): Promise<Accident> {
   const { primary, operator, random } = scene;
   const lock = `LOCK TABLE ${random.pick(catalogs)}`;
   // The checkpoint flushes the lock's WAL record even if every other session is blocked.
-  await operator.query(primary, `BEGIN; ${lock}; CHECKPOINT`);
+  const take = () => operator.query(primary, `BEGIN; ${lock}; CHECKPOINT`);
+  await take().catch(async (error: unknown) => {
+    // The streams' schema changes and vacuums lock catalogs too.
+    if (!hasCode(error, deadlockDetected)) throw error;
+    await operator.query(primary, "ROLLBACK");
+    await take();
+  });
   await waitForReplay(scene);
   return { description: lock };
 }
@@ -213,40 +246,11 @@ async function storageStall({ lab, random }: Scene): Promise<Accident> {
 
 async function waitForReplay({ cluster, primary, operator }: Scene): Promise<void> {
   const [end] = await operator.query<{ lsn: string }>(primary, "SELECT pg_current_wal_flush_lsn() AS lsn");
-  const replayed = `SELECT FROM pg_stat_get_wal_senders() WHERE replay_lsn >= '${end?.lsn}'`;
+  const replayed = `SELECT FROM pg_stat_get_wal_senders() JOIN pg_get_replication_slots() ON active_pid = pid
+                     WHERE slot_type = 'physical' AND replay_lsn >= '${end?.lsn}'`;
   await waitFor(
     "every standby to replay the accident",
     async () => (await operator.query(primary, replayed)).length >= cluster.nodes.length - 1,
     deadlineMs,
   );
-}
-
-/** Prepends lines to a file on every node. @returns a function that removes them, even if they were commented out */
-function rollOut(cluster: DemoCluster, file: string, lines: readonly string[]): () => void {
-  const marked = lines.map((line) => `${line} # accident`);
-  for (const node of cluster.nodes) editAndReload(node, file, (old) => [...marked, ...old]);
-  return () => {
-    for (const node of cluster.nodes) {
-      editAndReload(node, file, (old) => old.filter((line) => !marked.some((added) => line.includes(added))));
-    }
-  };
-}
-
-function editAndReload(node: DemoNode, file: string, edit: (lines: string[]) => string[]): void {
-  const path = join(node.pgdata, file);
-  const before = readFileIfThere(path) ?? "";
-  const after = edit(before.split("\n")).join("\n");
-  if (after === before) return;
-  const { uid, gid } = statSync(path);
-  // Outside the data directory, where a concurrent rewind or copy cannot see it.
-  const temporary = `${node.pgdata}.edit`;
-  writeFileSync(temporary, after, { mode: 0o600 });
-  chownSync(temporary, uid, gid);
-  renameSync(temporary, path);
-  const pid = node.postmasterPid();
-  if (pid !== null) signal(pid, "SIGHUP");
-}
-
-function hasCode(error: unknown, sqlstate: string): boolean {
-  return error instanceof pg.DatabaseError && error.code === sqlstate;
 }

@@ -19,6 +19,8 @@ const labFaults = [
   "clockJumps",
 ] as const;
 
+const labAccidents: readonly AccidentName[] = ["tlsOnly", "wanLatency", "storageStall"];
+
 export const faultNames = [
   "hostDies",
   "siteDies",
@@ -69,7 +71,7 @@ export function familyOf(round: number, selected: Readonly<Record<Family, boolea
 }
 
 export function needsLab(fault: FaultName | AccidentName): boolean {
-  return fault === "storageStall" || labFaults.some((name) => name === fault);
+  return [...labFaults, ...labAccidents].some((name) => name === fault);
 }
 
 /** Faults of different nodes that overlap; the primary is among them more often than by chance. */

@@ -2,6 +2,12 @@
 import pg from "pg";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 
+export const tooManyConnections = "53300";
+
+export function hasCode(error: unknown, sqlstate: string): boolean {
+  return error instanceof pg.DatabaseError && error.code === sqlstate;
+}
+
 export class Sessions {
   readonly #cluster: DemoCluster;
   readonly #applicationName: string;
@@ -18,7 +24,7 @@ export class Sessions {
     return this.#isClosed;
   }
 
-  async open(node: DemoNode): Promise<void> {
+  async open(node: DemoNode, more: { readonly replication?: "true" } = {}): Promise<void> {
     const { socketDirectory, user, password } = this.#cluster;
     const client = new pg.Client({
       host: socketDirectory,
@@ -29,6 +35,7 @@ export class Sessions {
       application_name: this.#applicationName,
       connectionTimeoutMillis: 10_000,
       query_timeout: 60_000,
+      ...more,
     });
     // A crash breaks idle sessions too.
     client.on("error", () => {});

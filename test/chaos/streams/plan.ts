@@ -23,10 +23,10 @@ export const amountsTo: Record<StreamFaultName, readonly FaultName[]> = {
 };
 
 /**
- * These take away what the streams are compared against. A mode change suspends the guarantee, a node with a full disk
- * gives up retained WAL by design, and hostile settings stay in a pooler's sessions after they are undone.
+ * These take away what the streams are compared against. A mode change suspends the guarantee, and a node with a full
+ * disk gives up retained WAL by design.
  */
-export const notWithStreams: readonly string[] = ["modeChanges", "fullDisk", "hostileSettings"];
+export const notWithStreams: readonly string[] = ["modeChanges", "fullDisk"];
 
 /** Prefers the faults used least, so that a short run covers as many as possible. */
 export function planStreamFault(

@@ -9,11 +9,11 @@ import { FullCopies } from "../../chaos/full-copies.js";
 import { readOptions } from "../../chaos/options.js";
 import { Totals } from "../../chaos/totals.js";
 
-test("six rounds cover every accident, and none combines a catalog lock with terminating backends", () => {
+test("eight rounds cover every accident, and none combines a catalog lock with terminating backends", () => {
   for (let seed = 0; seed < 100; seed++) {
     const random = new Random(seed, 0);
     const totals = new Totals();
-    for (let round = 0; round < 6; round++) {
+    for (let round = 0; round < 8; round++) {
       const { accidents } = planAccidents(random, accidentNames, 2, totals.faults);
       assert.equal(accidents.length, 2);
       assert.notDeepEqual(accidents, ["catalogLock", "backendsTerminated"]);
