@@ -2,7 +2,7 @@
  * Random overlapping faults on a real cluster under load, round after round:
  *   npm run chaos -- --rounds 200 --seed 1 --nodes 5 --json
  * After each round the cluster must recover unaided and pass the checks in docs/contributing/testing.md. The first failure ends
- * the run and keeps the data directories.
+ * the run and keeps the data directories. With --doctor, the rounds are those of doctor/round.ts.
  */
 
 import assert from "node:assert/strict";
@@ -16,6 +16,7 @@ import { Load } from "../support/load.js";
 import { describeAccidents, planAccidents } from "./accident-plan.js";
 import { inflictAccidents } from "./accident-round.js";
 import { ConfigChanges } from "./config-changes.js";
+import { playDoctorRounds } from "./doctor/round.js";
 import { inflict } from "./faults.js";
 import { type ChaosOptions, readOptions, usage } from "./options.js";
 import { describePlan, type FaultName, familyOf, needsLab, planRound } from "./plan.js";
@@ -96,7 +97,8 @@ async function disturb(
     const plan = planAccidents(random, accidents, options.faults, totals.faults);
     for (const name of [...plan.accidents, plan.crash]) totals.addFault(name);
     console.error(`round ${round}: ${describeAccidents(plan)}`);
-    if (plan.crash === "serverDies") totals.crashes.expect("kill", names(cluster));
+    const kills = plan.crash === "serverDies" || plan.accidents.includes("unsentWal");
+    if (kills) totals.crashes.expect("kill", names(cluster));
     return { overMs: await inflictAccidents(stage, plan, load, options), modeChanged: false };
   }
   const plans = planRound(random, {
@@ -153,10 +155,11 @@ async function judge(
 }
 
 /** Re-executes this program inside namespaces if they are available. */
-function chooseNetwork({ network }: ChaosOptions): void {
+function chooseNetwork({ network, doctor }: ChaosOptions): void {
   if (network === "loopback" || isInLab()) return;
   const problem = labProblem();
   if (problem === null) enterLab();
+  else if (doctor !== null) throw new Error(`--doctor: ${problem}`);
   else if (network === "namespaces") throw new Error(`--network namespaces: ${problem}`);
   else console.error(`without the faults that need namespaces: ${problem}`);
 }
@@ -176,11 +179,14 @@ async function main(): Promise<number> {
   );
   await totals.crashes.collect(stage.cluster.nodes);
   // A crash comes first, because it is the likely cause of the rest.
-  const failure = [...totals.crashes.found, ...totals.streams.errors, ...thrown].join("; ") || null;
+  const stoppedBy = [...totals.crashes.found, ...totals.streams.errors, ...thrown].join("; ");
+  const failure = [stoppedBy, ...totals.verdicts.errors].filter((text) => text !== "").join("; ") || null;
   if (failure === null) await stage.destroy();
   else {
-    console.error(lastLogLines());
-    console.error(`round ${totals.rounds + 1} of seed ${options.seed} failed: ${failure}`);
+    if (stoppedBy !== "") console.error(lastLogLines());
+    console.error(
+      `${stoppedBy === "" ? "the run" : `round ${totals.rounds + 1}`} of seed ${options.seed} failed: ${failure}`,
+    );
     console.error(`the servers' folder is ${stage.directory}`);
     await stage.keep().catch((error: unknown) => console.error(`could not save all files: ${describeError(error)}`));
   }
@@ -196,7 +202,9 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
   await stage.mode.settle();
   if (options.sites && options.mode === "quorum") await preferSecondSite(stage.cluster);
   await stage.streams?.start();
-  while (totals.rounds < options.rounds && performance.now() < untilMs) {
+  const hasRoundsLeft = () => totals.rounds < options.rounds && performance.now() < untilMs;
+  if (options.doctor !== null) return playDoctorRounds(stage, options, options.doctor, totals, hasRoundsLeft);
+  while (hasRoundsLeft()) {
     const held = await runRound(stage, options, random, totals);
     await totals.crashes.collect(stage.cluster.nodes);
     if (totals.crashes.found.length + totals.streams.errors.length > 0) break;
@@ -207,20 +215,18 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
 }
 
 function report(
-  { seed, names: nodes, mode, leaseMs, streams, json }: ChaosOptions,
+  { seed, names: nodes, mode, leaseMs, streams, doctor, json }: ChaosOptions,
   totals: Totals,
   failure: string | null,
 ): void {
-  const result = {
-    ...totals.result,
-    ...(streams && totals.streams.result),
-    seed,
-    nodes: nodes.length,
-    mode,
-    leaseMs,
-    namespaces: isInLab(),
-    failure,
-  };
+  const run = { seed, nodes: nodes.length, mode, leaseMs, namespaces: isInLab(), failure };
+  if (doctor !== null) {
+    const { rounds, acknowledged, crashes, fullCopies } = totals.result;
+    const result = { rounds, ...totals.verdicts.result, acknowledged, crashes, fullCopies, ...run };
+    console.log(json ? JSON.stringify(result) : totals.verdicts.describe());
+    return;
+  }
+  const result = { ...totals.result, ...(streams && totals.streams.result), ...run };
   if (json) console.log(JSON.stringify(result));
   else {
     console.log(

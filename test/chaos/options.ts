@@ -1,5 +1,6 @@
 import { parseArgs } from "node:util";
 import { type AccidentName, accidentNames } from "./accident-plan.js";
+import { type LastingName, lastingNames } from "./doctor/plan.js";
 import type { ModeName } from "./mode.js";
 import { type FaultName, faultNames, needsLab } from "./plan.js";
 import { notWithStreams, type StreamFaultName, streamFaultNames } from "./streams/plan.js";
@@ -24,7 +25,26 @@ export const usage = `usage: npm run chaos -- [options]
   --resume MS     a round fails when nothing is acknowledged for so long after its last fault (default 60000)
   --heal MS       or when the cluster takes longer than that to full health (default 120000)
   --bindir DIR    PostgreSQL's programs
-  --json          the last line is one JSON object`;
+  --json          the last line is one JSON object
+
+  --doctor        leave the faults in place, ask doctor whether a failover would work, and kill the primary's host;
+                  needs namespaces, and changes these options:
+  --faults N      the most faults in a round (default 2)
+  --only LIST     ${lastingNames.join(", ")}
+  --lease MS      (default 1000)
+  --resume MS     the time that a failover has after "would work" (default 30000)
+  --confirm MS    the time that it has after "would not work" (default 3000 and three leases)
+  --settle MS     doctor is asked when no node's view has changed for so long (default three leases)
+  --notice MS     the longest wait for the cluster to notice a frozen process (default 60000)
+  --keep-going    after a false "would work", play the remaining rounds before failing`;
+
+export interface DoctorOptions {
+  readonly only: readonly LastingName[];
+  readonly confirmMs: number;
+  readonly settleMs: number;
+  readonly noticeMs: number;
+  readonly keepsGoing: boolean;
+}
 
 export interface ChaosOptions {
   readonly rounds: number;
@@ -45,6 +65,8 @@ export interface ChaosOptions {
   readonly healMs: number;
   readonly bindir: string | undefined;
   readonly json: boolean;
+  /** Null without --doctor. */
+  readonly doctor: DoctorOptions | null;
 }
 
 /** @returns null when only the usage was asked for @throws Error that says which option is wrong */
@@ -62,21 +84,30 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       sites: { type: "boolean", default: false },
       mode: { type: "string", default: "quorum" },
       network: { type: "string" },
-      lease: { type: "string", default: "2000" },
-      resume: { type: "string", default: "60000" },
+      lease: { type: "string" },
+      resume: { type: "string" },
       heal: { type: "string", default: "120000" },
       bindir: { type: "string" },
       json: { type: "boolean", default: false },
+      doctor: { type: "boolean", default: false },
+      confirm: { type: "string" },
+      settle: { type: "string" },
+      notice: { type: "string" },
+      "keep-going": { type: "boolean" },
       help: { type: "boolean", default: false },
     },
   });
   if (values.help) return null;
   const minutes = values.minutes === undefined ? null : whole("minutes", values.minutes, 1, 10_000);
-  const { streams } = values;
+  const { streams, doctor } = values;
+  const leaseMs = whole("lease", values.lease ?? (doctor ? "1000" : "2000"), 500, 600_000);
+  const misplaced = (["confirm", "settle", "notice", "keep-going"] as const).find((name) => name in values);
+  if (!doctor && misplaced !== undefined) throw new Error(`--${misplaced} needs --doctor`);
+  if (doctor && streams) throw new Error("--doctor cannot be used with --streams");
+  if (doctor && values.network === "loopback") throw new Error("--doctor cannot be used with --network loopback");
   const known = [...faultNames, ...accidentNames, ...streamFaultNames, "failures", "accidents", "streams"] as const;
-  const selected = (values.only ?? `failures,accidents${streams ? ",streams" : ""}`)
-    .split(",")
-    .map((name) => oneOf("only", name, known));
+  const listed = values.only ?? `failures,accidents${streams ? ",streams" : ""}`;
+  const selected = doctor ? [] : listed.split(",").map((name) => oneOf("only", name, known));
   const fits = (name: string) => !(streams && notWithStreams.includes(name));
   const unfit = selected.find((name) => !fits(name));
   if (unfit !== undefined) throw new Error(`--only ${unfit} cannot be used with --streams`);
@@ -102,11 +133,25 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
     mode: oneOf("mode", values.mode, ["quorum", "async"] as const),
     network:
       values.network === undefined ? null : oneOf("network", values.network, ["namespaces", "loopback"] as const),
-    leaseMs: whole("lease", values.lease, 500, 600_000),
-    resumeMs: whole("resume", values.resume, 1, 3_600_000),
+    leaseMs,
+    resumeMs: whole("resume", values.resume ?? (doctor ? "30000" : "60000"), 1, 3_600_000),
     healMs: whole("heal", values.heal, 1, 3_600_000),
     bindir: values.bindir,
     json: values.json,
+    doctor: doctor ? doctorOptions(values, leaseMs) : null,
+  };
+}
+
+function doctorOptions(
+  values: Partial<Record<"only" | "confirm" | "settle" | "notice", string>> & { "keep-going"?: boolean },
+  leaseMs: number,
+): DoctorOptions {
+  return {
+    only: values.only?.split(",").map((name) => oneOf("only", name, lastingNames)) ?? lastingNames,
+    confirmMs: whole("confirm", values.confirm ?? String(3000 + 3 * leaseMs), 1, 3_600_000),
+    settleMs: whole("settle", values.settle ?? String(3 * leaseMs), 0, 3_600_000),
+    noticeMs: whole("notice", values.notice ?? "60000", 0, 3_600_000),
+    keepsGoing: values["keep-going"] ?? false,
   };
 }
 

@@ -13,6 +13,8 @@ import { isInLab } from "../lab/enter.js";
 import { Network, outside } from "../lab/network.js";
 import { siteArguments } from "../lab/sites.js";
 import { SlowDisk } from "../lab/slow-disk.js";
+import { Volume } from "../lab/volume.js";
+import { archiveSettings } from "./doctor/server-faults.js";
 import { Mode } from "./mode.js";
 import type { ChaosOptions } from "./options.js";
 import { Archive } from "./streams/archive.js";
@@ -21,6 +23,8 @@ import { Streams, streamSettings } from "./streams/streams.js";
 export interface Lab {
   readonly network: Network;
   readonly disks: ReadonlyMap<string, SmallDisk>;
+  /** For a tablespace; empty without --doctor. */
+  readonly volumes: ReadonlyMap<string, Volume>;
   readonly slowDisks: ReadonlyMap<string, SlowDisk>;
   readonly clocks: ReadonlyMap<string, ShiftedClocks>;
 }
@@ -45,7 +49,7 @@ const smallDiskMb = 1500;
 export async function setStage(options: ChaosOptions): Promise<Stage> {
   const directory = temporaryDirectory();
   chmodSync(directory, 0o711);
-  const lab = isInLab() ? await makeLab(directory, options.names) : null;
+  const lab = isInLab() ? await makeLab(directory, options) : null;
   const archive = options.streams ? new Archive(directory) : null;
   const cluster = await createCluster({
     directory: join(directory, "c"),
@@ -60,7 +64,8 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
       // With the default, no freeze of a server would last long enough to cause a failover.
       "pg_replica.unresponsive_timeout": `${options.leaseMs}ms`,
       // Keeps it cheap to fill every slot of every server.
-      ...(options.accidents.includes("fullConnections") ? { max_connections: "60" } : {}),
+      ...(options.accidents.includes("fullConnections") || options.doctor !== null ? { max_connections: "60" } : {}),
+      ...(options.doctor !== null && archiveSettings(join(directory, "c"))),
       ...(archive !== null && { ...streamSettings, ...archive.settings }),
     },
   });
@@ -76,6 +81,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
       await streams?.stop();
       await cluster.destroy();
       lab?.network.close();
+      for (const volume of lab?.volumes.values() ?? []) volume.unmount();
       for (const { path } of lab?.disks.values() ?? []) execFileSync("umount", [path]);
       await rm(directory, { recursive: true, force: true });
     },
@@ -88,10 +94,10 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
   };
 }
 
-async function makeLab(directory: string, names: readonly string[]): Promise<Lab> {
+async function makeLab(directory: string, { names, doctor }: ChaosOptions): Promise<Lab> {
   const network = await Network.create(names);
-  // Every second node: the others write to a disk that takes its time.
-  const small = names.filter((_, index) => index % 2 === 1);
+  // Every second node: the others write to a disk that takes its time. With --doctor, any standby's disk may be full.
+  const small = names.filter((_, index) => index % 2 === 1 || doctor !== null);
   const disks = new Map(
     small.map((name) => [name, new SmallDisk(join(directory, "disks", name), smallDiskMb, account)] as const),
   );
@@ -99,7 +105,12 @@ async function makeLab(directory: string, names: readonly string[]): Promise<Lab
   for (const folder of shims.values()) mkdirSync(folder, { recursive: true });
   const slowDisks = new Map([...shims].map(([name, folder]) => [name, new SlowDisk(folder)] as const));
   const clocks = new Map([...shims].map(([name, folder]) => [name, new ShiftedClocks(folder, unshiftedNs)] as const));
-  return { network, disks, slowDisks, clocks };
+  const volumes = new Map(
+    [...(doctor === null ? [] : disks)].map(
+      ([name, { path }]) => [name, new Volume(join(directory, "volumes", name), join(path, "volume"))] as const,
+    ),
+  );
+  return { network, disks, volumes, slowDisks, clocks };
 }
 
 function hostOf({ network, disks, slowDisks, clocks }: Lab, name: string): DemoHost {

@@ -1,6 +1,7 @@
 // What a run has seen, added up.
 import type { AccidentName } from "./accident-plan.js";
 import { Crashes } from "./crashes.js";
+import { Verdicts } from "./doctor/verdicts.js";
 import { FullCopies } from "./full-copies.js";
 import type { FaultName } from "./plan.js";
 import type { StreamFaultName } from "./streams/plan.js";
@@ -53,6 +54,7 @@ export class Totals {
   readonly fullCopies = new FullCopies();
   readonly crashes = new Crashes();
   readonly streams = new StreamTotals();
+  readonly verdicts = new Verdicts();
   readonly #times: Times[] = [];
 
   count(what: "lost" | "overlaps" | "anomalies", error: unknown): never {
