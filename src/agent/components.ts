@@ -76,8 +76,8 @@ import { RestartInPlace } from "./server/restart-in-place.js";
 import { RestartSchedule } from "./server/restart-schedule.js";
 import { SlotKeeper } from "./server/slots.js";
 import { SmartStop } from "./server/smart-stop.js";
-import { StorageWatch } from "./server/storage-watch.js";
 import { StallMonitor } from "./server/stall-monitor.js";
+import { StorageWatch } from "./server/storage-watch.js";
 import { SuccessorKeeper } from "./server/successors.js";
 import { VolumeMonitor } from "./server/volumes.js";
 
