@@ -39,6 +39,7 @@ class TcpTransport implements Transport {
   readonly #strangers = new Set<IncomingLink>();
   /** Peers not yet reported as disconnected. A killed process closes both links, which must count once. */
   readonly #present = new Set<NodeId>();
+  readonly #announced = new WeakSet<IncomingLink>();
   readonly #spoken = new Map<NodeId, number>();
   #beats = 0;
   #stopBeat: (() => void) | null = null;
@@ -75,8 +76,17 @@ class TcpTransport implements Transport {
       if (!isHeard || this.#beats % pingHeardEvery === 0) link.ping();
       // A peer that has lost only one of its links is still there.
       if (isHeard || link.established) this.#present.add(id);
+      if (!link.established) this.#announceReturnLink(id);
     }
     for (const link of this.#incoming.values()) link.watchSilence();
+  }
+
+  /** The outgoing link normally follows the incoming one at once, and is then the one that is announced. */
+  #announceReturnLink(id: NodeId): void {
+    const link = this.#returnLink(id);
+    if (link === undefined || this.#announced.has(link)) return;
+    this.#announced.add(link);
+    this.#options.events.onConnect?.(id);
   }
 
   #makeEntrance(): Entrance {
@@ -229,7 +239,6 @@ class TcpTransport implements Transport {
     // Lets a node that starts during a DNS outage learn the addresses of its peers.
     if (isIP(link.remote) !== 0) suggest(splitAddress(outgoing.address).host, link.remote.replace(/^::ffff:/, ""));
     outgoing.hurry();
-    if (!outgoing.established && link.isTwoWay) this.#options.events.onConnect?.(peer.id);
   }
 
   #onIncomingEnd(link: IncomingLink): void {

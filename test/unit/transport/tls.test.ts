@@ -190,7 +190,7 @@ it("certificates and the CA are replaced while the nodes talk, and the old CA co
       set(id, from, ca);
       node.transport.credentialsChanged();
       await waitForTransport("both links", () => {
-        return a.transport.connected().includes(2) && b.transport.connected().includes(1);
+        return a.transport.roundTripMs(2) !== null && b.transport.roundTripMs(1) !== null;
       });
     }
   }

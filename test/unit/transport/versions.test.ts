@@ -177,5 +177,5 @@ it("a node that has moved receives messages over its own connection until it can
     a.transport.sendRaft(message);
     return b.raft.length > 0;
   });
-  assert.deepEqual(a.transport.connected(), []);
+  assert.deepEqual([a.transport.connected(), a.transport.roundTripMs(2)], [[2], null]);
 });
