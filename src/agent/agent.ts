@@ -347,14 +347,17 @@ export class Agent implements Owner {
         this.log.info("an operator asked for a new copy of this server");
         components.reconciler.rebuildServer(source);
       },
-      checkReadiness: (loginsTo) =>
-        Promise.all([
+      checkReadiness: async (loginsTo) => {
+        const startedAtMs = components.clock.now();
+        await Promise.all([
           components.files.check(),
           components.drift.check(),
           components.retention.refresh(),
           components.reachability.check(loginsTo),
           components.storageWatch.check(),
-        ]).then(() => components.readiness.check(loginsTo)),
+        ]);
+        return components.readiness.check(loginsTo, startedAtMs);
+      },
       askMember: (member, name, memberArgs) => askMember(components.network, member, name, memberArgs),
     };
     if (command === "admitPooler") return admitPooler(context, components.server, args);

@@ -137,9 +137,7 @@ function whyUnconfirmed(primary: MemberView, group: readonly MemberView[], view:
   // A rule takes in any standby that it needs.
   const mayConfirm = (other: MemberView) =>
     inSet(other) || (other !== primary && policy !== undefined && canEnter(other));
-  const followers = group.filter(
-    (other) => other.role === "standby" && mayConfirm(other) && !blockerOf(other.findings, "replication", id),
-  );
+  const followers = group.filter((other) => other.role === "standby" && mayConfirm(other) && canFollow(other, id));
   if (policy?.second_site === "required" && !followers.some((other) => inOtherSites(other, primary))) {
     return `quorum.second_site requires a standby of ${name} in another site`;
   }
@@ -150,6 +148,12 @@ function whyUnconfirmed(primary: MemberView, group: readonly MemberView[], view:
   const isReduced = policy !== undefined || helping.length >= majorityOf(members.filter(votes).length);
   const needed = Math.min(isReduced ? 1 : (syncSet?.acks ?? 0), awaited.length);
   return followers.length < needed ? `too few standbys could replicate from ${name} to confirm its commits` : null;
+}
+
+/** A hung process is not reported as blocking replication, because that would refuse the restart which cures it. */
+function canFollow({ findings = [] }: MemberView, primary: MemberView["id"]): boolean {
+  const isHung = findings.some(({ check, level }) => level === "error" && ["streaming", "replay"].includes(check));
+  return !isHung && blockerOf(findings, "replication", primary) === undefined;
 }
 
 function canEnter(member: MemberView): boolean {

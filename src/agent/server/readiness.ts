@@ -50,8 +50,9 @@ const retryEveryMs = 60_000;
 const settleMs = 3000;
 /** A failover that has lasted this long is stuck, and the checks may show why. */
 const stuckMs = 30_000;
-/** Shorter than the timeout of a request between agents. */
 const freshTimeoutMs = 6000;
+/** Shorter than the timeout of a request between agents. */
+const requestTimeoutMs = 8000;
 /** Findings travel with every gossip message. */
 const maxGossipFindings = 12;
 const maxTextLength = 1000;
@@ -151,8 +152,9 @@ export class ReadinessMonitor {
   /**
    * Runs the checks now. One that cannot run or finish in time is reported with level "unknown".
    * @param loginsTo limits the run to the local checks and the logins to these members
+   * @param startedAtMs when the request arrived, if other checks have come first
    */
-  async check(loginsTo?: readonly NodeId[]): Promise<Finding[]> {
+  async check(loginsTo?: readonly NodeId[], startedAtMs: Millis = this.#options.now()): Promise<Finding[]> {
     const { now, observed } = this.#options;
     const cause = this.#busy();
     if (cause !== null) return [skipped("node", cause)];
@@ -169,7 +171,7 @@ export class ReadinessMonitor {
         this.#waiting.delete(done);
         resolve();
       };
-      this.#waiting.set(done, now() + freshTimeoutMs);
+      this.#waiting.set(done, Math.min(now() + freshTimeoutMs, startedAtMs + requestTimeoutMs));
       void Promise.all([files, ...logins.map((task) => [task])].map(runInTurn)).then(done);
     });
     this.#publish();

@@ -123,6 +123,12 @@ describe("an asynchronous election", () => {
     assert.equal(winner({ 1: libc("2.36"), 2: libc("2.41"), 3: unfit }, {}, "0/400"), "promote 2");
   });
 
+  test("does not blame a node that the last primary could reach", () => {
+    const primary = (...findings: Finding[]) => ({ role: "stopped", unheard: [], ...reporting(...findings) }) as const;
+    assert.equal(winner({ 1: primary(), 2: {}, 3: reporting(closed(2)) }), "promote 2");
+    assert.equal(winner({ 1: primary(closed(2)), 2: {}, 3: reporting(closed(2)) }), "promote 3");
+  });
+
   test("does so only within the lag limit", () => {
     assert.equal(winner({ 2: unfit }, { maximumLagOnFailover: 0x100 }), "promote 3");
     assert.equal(winner({ 2: unfit }, { maximumLagOnFailover: 0xff }), "promote 2");
@@ -210,6 +216,8 @@ describe("doctor's verdict", () => {
     const west = { tags: { ...tags, site: "west" } };
     const required = { ...quorum(1, 1, 2, 3), policies: { quorum: { second_site: "required" } } } as const;
     assert.match(verdict([west, west], required), /quorum.second_site requires a standby of b in another site/);
+    const hung = { tags: { ...tags, site: "east" }, findings: [{ ...blocking(["promotion"]), check: "replay" }] };
+    assert.match(verdict([west, hung], { ...required, ...quorum(1, 1, 2) }), /requires a standby of b in another site/);
     const strict = { ...quorum(1, 1, 2), policies: { quorum: { strict: true } } };
     assert.match(verdict([{}, { role: "witness" }], strict), /quorum.strict requires a standby of b/);
   });
