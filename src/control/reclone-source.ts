@@ -29,7 +29,7 @@ export function judgeReclone(
   }
   if (!view.members.some(({ name }) => name === node.name)) return { kind: "removed" };
   // The copy would replace this node's tablespaces, which may be the last to have that data.
-  if (source.findings?.some(({ check, blocks }) => check === volumeCheck && blocks.includes("promotion"))) {
+  if (source.findings?.some(({ check, level }) => check === volumeCheck && level === "error")) {
     return wait(`node "${source.name}" lacks a volume, so its copy would be incomplete`);
   }
   return { kind: "copy", view, source, token: view.token, systemIdentifier };

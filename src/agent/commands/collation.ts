@@ -9,6 +9,6 @@ export function requireSameCollation(candidate: MemberView | undefined): void {
   throw new CommandError(
     "not-ready",
     mismatch.problem,
-    "Name another candidate, or force the switchover (--force) and then rebuild those indexes.",
+    'Name another candidate, or run "pg_replica switchover --force" and then rebuild those indexes.',
   );
 }

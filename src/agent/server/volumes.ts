@@ -13,10 +13,10 @@ import {
   disqualifying,
   endangeredBy,
   isLossAccepted,
-  lacks,
   type VolumesInput,
 } from "../../control/volumes/cluster.js";
 import {
+  isLost,
   isTablespace,
   judgeVolumes,
   type VolumeObservation,
@@ -143,8 +143,11 @@ export class VolumeMonitor {
     const input = this.#input();
     const source = state().standby?.leader ?? currentHolder(state()) ?? 0;
     const override = `To continue regardless, run "pg_replica reinit ${selfName}"`;
-    const absent = disqualifying(input).find(({ id, condition }) => condition !== "stale" && !lacks(input, source, id));
+    // Even if the source lacks it too: a rewind would skip its files, and it would later count as intact.
+    const absent = this.#records.find((record) => isLost(record) && record.condition !== "stale");
     if (absent !== undefined) return `${describeLoss(absent)}, and a copy would fill its mount point. ${override}`;
+    const holdsTablespace = this.#records.some(({ id, holdsData }) => isTablespace(id) && holdsData);
+    if (holdsTablespace && !input.gossip.has(source)) return `that node has not reported its volumes yet. ${override}`;
     const endangered = source === input.selfId ? undefined : endangeredBy(input, source);
     if (endangered === undefined) return null;
     return `that node lacks ${volumeName(endangered)}, and this one may have the last copy. ${override}`;

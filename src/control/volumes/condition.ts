@@ -102,6 +102,7 @@ function wasMoved(before: VolumeRecord, seen: VolumeObservation, server: ServerF
   const isUnused = before.condition === "missing" && !server.isReplaying;
   const untilMs = isUnused ? Number.POSITIVE_INFINITY : server.stoppedUntilMs;
   if (untilMs === null || !seen.holdsData) return false;
+  if (before.condition === "present" && seen.path !== before.path) return true;
   const bornMs = seen.directory?.bornMs ?? null;
   return bornMs === null || (bornMs > (before.directory?.bornMs ?? 0) && bornMs < untilMs);
 }

@@ -108,7 +108,7 @@ test("a tablespace that every node lacks is an error, but disqualifies no node u
   node.hear(3, lacking);
   const { monitor } = node;
   assert.deepEqual([monitor.isIncomplete, monitor.needsTags, monitor.reasonToLeave()], [false, false, null]);
-  assert.equal(monitor.whyNoRejoin(), null);
+  assert.match(monitor.whyNoRejoin() ?? "", /would fill its mount point/);
   assert.deepEqual([monitor.findings[0]?.level, monitor.findings[0]?.blocks], ["error", []]);
   node.hear(3, {});
   assert.deepEqual(monitor.reasonToLeave()?.successors, [3]);
@@ -143,6 +143,7 @@ test("a standby is cloned again only when its volume is back, also after a resta
   assert.match(node.monitor.whyNoRejoin() ?? "", /would fill its mount point/);
   node.observe = async () => [mounted];
   await node.start();
+  node.hear(1, {});
   assert.match(node.monitor.whyRebuild() ?? "", /may lack changes/);
   assert.equal(node.monitor.needsTags, true);
   node.hear(1, lacking);
@@ -151,6 +152,8 @@ test("a standby is cloned again only when its volume is back, also after a resta
 
 test("a standby does not rejoin from a primary that lacks a tablespace which it has", async () => {
   const node = await new Node().start();
+  assert.match(node.monitor.whyNoRejoin() ?? "", /has not reported its volumes/);
+  node.hear(1, {});
   assert.equal(node.monitor.whyNoRejoin(), null);
   node.hear(1, lacking);
   assert.match(node.monitor.whyNoRejoin() ?? "", /may have the last copy/);
