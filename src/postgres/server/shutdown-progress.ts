@@ -50,8 +50,9 @@ function workOf(
 ): Activity & Pick<ServerProcess, "step"> {
   switch (kind) {
     case "other":
-      // There can be thousands, and all that they have left to do is to exit.
-      return { step: title, bytes: 0, storageWaits: null };
+      // There can be thousands, nearly all asleep. One that is removing many files cannot be interrupted.
+      if (entry.state === "S") return { step: title, bytes: 0, storageWaits: null };
+      return { step: title, bytes: ownBytesOf(entry.pid), storageWaits: storageWaitsOf([entry]) };
     case "walsender":
       return { step: title, bytes: ownBytesOf(entry.pid), storageWaits: storageWaitsOf([entry]) };
     case "checkpointer": {
@@ -63,9 +64,21 @@ function workOf(
       // An archive_library runs in the archiver itself.
       const command = descendantsOf(table, entry.pid);
       const workers = command.length > 0 ? command : [entry];
-      // Not the sum: a script that polls or retries moves bytes forever, but no attempt gets further than the last.
-      const bytes = Math.max(...workers.map(({ pid }) => ownBytesOf(pid)));
-      return { step: `${title} ${command[0]?.pid ?? ""}`, bytes, storageWaits: storageWaitsOf(workers) };
+      const step = `${title} ${command[0]?.pid ?? ""}`;
+      return { step, bytes: archivedBytes(step, workers), storageWaits: storageWaitsOf(workers) };
     }
   }
+}
+
+/** The most that each program of the running archive command has moved. */
+let peaks = { step: "", bytes: new Map<string, number>() };
+
+/** Each stage of a command counts. A script that polls or retries moves bytes forever, but no attempt gets further. */
+function archivedBytes(step: string, workers: readonly ProcessEntry[]): number {
+  if (peaks.step !== step) peaks = { step, bytes: new Map() };
+  for (const { pid } of workers) {
+    const program = titleOf(pid).split(/[ \0]/)[0] ?? "";
+    peaks.bytes.set(program, Math.max(peaks.bytes.get(program) ?? 0, ownBytesOf(pid)));
+  }
+  return [...peaks.bytes.values()].reduce((sum, bytes) => sum + bytes, 0);
 }
