@@ -275,7 +275,8 @@ export class Retention {
     const primary = memberById(state, currentHolder(state) ?? 0);
     if (this.#isFetching || primary === undefined) return;
     this.#isFetching = true;
-    const isWanted = () => tokensEqual(this.#currentToken(), state.current) && !room.isLow;
+    const isWanted = () =>
+      tokensEqual(this.#currentToken(), state.current) && !room.isLow && compareLsn(fromLsn, room.floorLsn) >= 0;
     await local.access.fetchWal(listing, fromLsn, primary.dsn, isWanted).catch((error: unknown) => {
       this.#problems.tell(`could not fetch WAL from node "${primary.name}": ${describeError(error)}`);
     });

@@ -21,7 +21,8 @@ import {
   slotNamed,
   walGuard,
 } from "../../control/retention/slot-rules.js";
-import type { Lsn } from "../../control/types.js";
+import { compareTokens } from "../../control/token.js";
+import type { Lsn, Token } from "../../control/types.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";
 import type { Millis, NodeId } from "../../raft/types.js";
@@ -33,7 +34,11 @@ import { type LocalSlots, report } from "./local-slots.js";
 export interface RoomKeeperOptions extends Pick<NodeContext, "gossip"> {
   readonly health: { readonly walSpace: WalSpace | null };
   readonly reconciler: {
-    readonly observation: { readonly reachable: boolean; readonly inRecovery: boolean | null } | null;
+    readonly observation: {
+      readonly reachable: boolean;
+      readonly inRecovery: boolean | null;
+      readonly markerToken?: Token | null;
+    } | null;
   };
 }
 
@@ -148,7 +153,11 @@ export class RoomKeeper {
     const usage = await access.standbyWal.usage(segmentBytes);
     const held = await this.#heldForOthers(listing);
     const claims = [...needs, ...[...held, ...usage.pendingCopies].flatMap(({ restartLsn }) => restartLsn ?? [])];
-    const floorLsn = laterLsn(floorFor(usage, missingBytes(space), claims), this.#floorLsn);
+    // Giving up a claim frees nothing beyond a slot that stays, or beyond the start of WAL that may have diverged.
+    const yielding = [...held, ...usage.pendingCopies].map(({ name }) => name);
+    const staying = (usage.slots ?? []).flatMap(({ name, restartLsn }) => (yielding.includes(name) ? [] : restartLsn));
+    const ownLsn = [...staying, ...this.#forksAhead()].reduce(earlierLsn, usage.ownLsn);
+    const floorLsn = laterLsn(floorFor({ ...usage, ownLsn }, missingBytes(space), claims), this.#floorLsn);
     const isOlder = ({ restartLsn }: Pick<SlotState, "restartLsn">) => compareLsn(restartLsn ?? floorLsn, floorLsn) < 0;
     this.#floorLsn = floorLsn;
     for (const slot of held.filter(isOlder)) await this.#giveUp(slot, listing, needs);
@@ -163,6 +172,14 @@ export class RoomKeeper {
     const freedBytes = removed * segmentBytes;
     // A restartpoint that cannot write its own files crashes the server.
     if (freedBytes < missingBytes(space) && space.freeBytes + freedBytes >= segmentBytes) this.#requestRestartpoint();
+  }
+
+  /** The switch points of the promotions whose markers this node has not replayed. */
+  #forksAhead(): Lsn[] {
+    const marker = this.#options.reconciler.observation?.markerToken ?? null;
+    const { promotions } = this.#local.context.state();
+    if (marker === null) return [];
+    return promotions.flatMap(({ token, forkLsn }) => (compareTokens(token, marker) > 0 ? (forkLsn ?? []) : []));
   }
 
   readonly #requestRestartpoint = singleFlight(() =>

@@ -1,5 +1,5 @@
 /** Finds and fetches WAL from before a standby was cloned or rewound, which a slot or the archive may still need. */
-import { readdir } from "node:fs/promises";
+import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
@@ -39,6 +39,8 @@ export async function fetchOlderWal(
   for (const name of (await missingSegments(pgdata, position, fromLsn)).reverse()) {
     if (!isWanted()) return;
     const bytes = await fetchSegment({ dsn }, directory, name, position.segmentBytes);
+    // The segments after this one may have been removed meanwhile.
+    if (!isWanted()) return rm(join(directory, name), { force: true });
     if (bytes < position.segmentBytes) throw new Error(`WAL segment ${name} has already been removed`);
     await markMeanwhile(join(directory, "archive_status", `${name}.done`));
   }

@@ -2,13 +2,14 @@
  * Frees space on a stopped standby whose WAL volume is full. Its server may be unable to start or to finish replay, and the
  * agent can give up WAL only on a running one (src/agent/retention/room-keeper.ts).
  */
-import { existsSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { compareLsn } from "../../control/lsn.js";
+import { compareLsn, formatLsn } from "../../control/lsn.js";
 import { originsFile, parseOrigins } from "../../control/retention/origins.js";
 import { cutFor } from "../../control/retention/room.js";
 import { earlierLsn, isMemberSlot, walGuard } from "../../control/retention/slot-rules.js";
+import type { Lsn } from "../../control/types.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { type ControlFileDetails, readControlFile } from "../server/control-file.js";
 import { isServerRunning } from "../server/postmaster.js";
@@ -57,7 +58,8 @@ async function giveUpOldestWal({ pgdata, stateDir, log }: Place, control: Contro
   // The agent's own slots stay, and go on retaining the WAL that is left.
   const slots = storedSlots(pgdata).filter(({ name }) => name !== walGuard && !isMemberSlot(name));
   const copies = slots.filter(({ name, isSynced }) => isSynced || origins.get(name) === "copy");
-  const ownLsn = slots.flatMap((slot) => (copies.includes(slot) ? [] : [slot.restartLsn])).reduce(earlierLsn, redoLsn);
+  const kept = slots.flatMap((slot) => (copies.includes(slot) ? [] : [slot.restartLsn]));
+  const ownLsn = kept.reduce(earlierLsn, earlierLsn(redoLsn, summarizedLsn(pgdata) ?? redoLsn));
   const segments = (await segmentFiles(pgdata, segmentBytes)).map(({ startLsn }) => startLsn);
   const beforeLsn = cutFor({ segments, segmentBytes, ownLsn }, Math.max(wantedBytes, 2 * segmentBytes));
   for (const { name } of copies.filter(({ restartLsn }) => compareLsn(restartLsn, beforeLsn) < 0)) {
@@ -66,4 +68,12 @@ async function giveUpOldestWal({ pgdata, stateDir, log }: Place, control: Contro
   }
   const removed = await removeWal(pgdata, { segmentBytes, beforeLsn, keepsUnarchived: true });
   if (removed > 0) log("warning", `removed the oldest ${removed} WAL segments, because the WAL volume is full`);
+}
+
+/** Where the WAL summarizer of PostgreSQL 17 and later would continue, or null if it has written nothing. */
+function summarizedLsn(pgdata: string): Lsn | null {
+  const directory = join(pgdata, "pg_wal", "summaries");
+  const names = existsSync(directory) ? readdirSync(directory) : [];
+  const ends = names.flatMap((name) => /^[0-9A-F]{24}([0-9A-F]{16})\.summary$/.exec(name)?.[1] ?? []).sort();
+  return ends.length === 0 ? null : formatLsn(BigInt(`0x${ends.at(-1)}`));
 }

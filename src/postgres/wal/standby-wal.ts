@@ -36,7 +36,13 @@ export function createStandbyWal(access: Pick<ServerAccess, "sql" | "checkpoint"
     usage: async (segmentBytes) => {
       const { ownLsn, slots } = await needsOf(access.sql);
       const segments = (await segmentFiles(pgdata, segmentBytes)).map(({ startLsn }) => startLsn);
-      return { segments, segmentBytes, ownLsn, pendingCopies: slots.filter(({ isPendingCopy }) => isPendingCopy) };
+      return {
+        segments,
+        segmentBytes,
+        ownLsn,
+        slots,
+        pendingCopies: slots.filter(({ isPendingCopy }) => isPendingCopy),
+      };
     },
     remove: async (removal) => {
       const { ownLsn, slots, archives_always: archivesAlways } = await needsOf(access.sql);
