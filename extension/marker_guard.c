@@ -188,8 +188,12 @@ turns_off(const List *options, const char *name)
 static void
 check_alter_database(const AlterDatabaseStmt *alter)
 {
-	if (turns_off(alter->options, "allow_connections") &&
-		is_used(get_database_oid(alter->dbname, true), pg_replica_marker_database()))
+	DatabaseUse use;
+
+	if (!turns_off(alter->options, "allow_connections"))
+		return;
+	use = use_of(get_database_oid(alter->dbname, true));
+	if (use == DATABASE_NEEDED || use == DATABASE_REPLACEABLE)
 		refuse_database("close");
 }
 

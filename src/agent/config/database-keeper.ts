@@ -13,7 +13,8 @@ import type { NodeContext } from "../context.js";
 import type { LeaseKeeper } from "../failover/lease.js";
 import { Problems } from "../runtime/logger.js";
 
-export interface DatabaseKeeperOptions extends Pick<NodeContext, "selfName" | "log" | "clock" | "config" | "state"> {
+export interface DatabaseKeeperOptions
+  extends Pick<NodeContext, "selfName" | "log" | "clock" | "config" | "state" | "gossip"> {
   readonly server: Pick<LocalServer, "writeMarker"> & {
     readonly markerDatabase?: Pick<MarkerDatabase, "name" | "state" | "allowReplacement">;
   };
@@ -86,12 +87,14 @@ export class DatabaseKeeper {
       : null;
   }
 
-  /** A member that is down does not count: the marker is back in its usual place within seconds. */
+  /** An agent that is older or has no workers would stay in a renamed database, and read an outdated marker there. */
   #hasOldMember(): boolean {
-    const { state, transport } = this.#options;
+    const { state, transport, gossip, selfName } = this.#options;
     const spoken = transport.spoken();
-    return state().members.some(
-      ({ id, kind }) => kind === "data" && (spoken.get(id) ?? parkingProtocol) < parkingProtocol,
-    );
+    return state().members.some(({ id, name, kind }) => {
+      const protocol = name === selfName ? parkingProtocol : (spoken.get(id) ?? state().protocol ?? 1);
+      const usesLogins = gossip.get(id)?.gossip.readiness?.findings.some(({ check }) => check === "workers");
+      return kind === "data" && (protocol < parkingProtocol || usesLogins === true);
+    });
   }
 }

@@ -23,6 +23,7 @@ function primary() {
   };
   const keeper = new DatabaseKeeper({
     ...nodeContext,
+    selfName: "a",
     clock,
     lease,
     config: () => ({ markerKey: "key" }) as AgentConfig,
@@ -47,6 +48,9 @@ function primary() {
 
 test("the database may be replaced unless a member runs a release before 0.4.0", async () => {
   const { database, spoken, run } = primary();
+  spoken.set(3, 3);
+  await run(1);
+  assert.equal(database.mayPark, false, "b has not been seen");
   for (const [protocol, mayPark] of [
     [2, false],
     [3, true],
