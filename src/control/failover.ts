@@ -9,7 +9,7 @@ import { membershipChange } from "./configuration.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { describeSet, hasSet, neededPositions } from "./durability.js";
 import { elect, plannedLimitMs } from "./election.js";
-import { giveWay } from "./give-way.js";
+import { giveWay, isWorseConnected } from "./give-way.js";
 import type { Heard } from "./heard.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
 import {
@@ -17,7 +17,6 @@ import {
   describeUnelectable,
   isElectable,
   isReleased,
-  majorityOf,
   memberById,
   nodeName,
   promotionOf,
@@ -219,7 +218,7 @@ export const failoverTable: readonly FailoverRow[] = [
   {
     name: "give way",
     phases: ["steady", "recruit"],
-    when: "there has been no primary for max(4 D, 12 s), and another voter hears a member that the leader does not",
+    when: "commits have been impossible for max(4 D, 12 s), and another voter hears a member that the leader does not",
     act: giveWay,
   },
   {
@@ -429,9 +428,7 @@ function transfer(input: LeaderInput): LeaderAction | null {
   if (progress === undefined || !progress.recentActive || progress.match === 0) return null;
   if (input.raft.lastIndex - progress.match > transferSlack || isReleased(input.state)) return null;
   // An election that the holder cannot win leaves the cluster without a leader, which can cost the lease.
-  const { unheard = [], unresponsive } = input.gossip.get(holder)?.gossip ?? {};
-  const reached = input.raft.voters.filter((id) => !unheard.includes(id));
-  if (unresponsive === true || reached.length < majorityOf(input.raft.voters.length)) return null;
+  if (input.gossip.get(holder)?.gossip.unresponsive === true || isWorseConnected(input, holder)) return null;
   return { type: "transfer", to: holder, text: `handing Raft leadership to ${holderName(input)}, the primary` };
 }
 

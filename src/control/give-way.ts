@@ -6,6 +6,7 @@ import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { majorityOf, nodeName } from "./membership.js";
 import { heardWithin, isActive } from "./positions.js";
+import { whyCommitsWait } from "./set-change.js";
 import { holderWaitMs } from "./sufficiency.js";
 
 type Transfer = Extract<LeaderAction, { type: "transfer" }>;
@@ -15,23 +16,45 @@ export function giveWayAfterMs(leaseMs: Millis): Millis {
   return holderWaitMs(leaseMs) + Math.max(leaseMs, 2000);
 }
 
-/** Applies when the cluster has been without a primary for too long. */
+/** Applies when the cluster has been without a primary, or the primary without its standbys, for too long. */
 export function giveWay(input: LeaderInput): Transfer | null {
   const { state, raft, now } = input;
-  const sinceMs = state.phase.kind === "steady" ? Math.max(input.suspectAtMs, raft.electedAtMs) : input.phaseSinceMs;
+  const lateSinceMs = whyCommitsWait(input) === null ? [] : [Math.max(...input.unsyncedSinceMs.values())];
+  const steadySinceMs = Math.max(Math.min(input.suspectAtMs, ...lateSinceMs), raft.electedAtMs);
+  const sinceMs = state.phase.kind === "steady" ? steadySinceMs : input.phaseSinceMs;
   return now - sinceMs > giveWayAfterMs(state.leaseMs) ? toBetterConnected(input) : null;
 }
 
-/** Returns a transfer to a voter that hears a member which this leader does not, or null if there is none. */
+/** Whether the gossip of either node says that it does not hear the other. */
+function areApart({ gossip }: LeaderInput, a: NodeId, b: NodeId): boolean {
+  const misses = (one: NodeId, other: NodeId) => gossip.get(one)?.gossip.unheard?.includes(other) === true;
+  return misses(a, b) || misses(b, a);
+}
+
+/** True if, as the leader, this node would lack a majority or a member that the present leader has. */
+export function isWorseConnected(input: LeaderInput, id: NodeId): boolean {
+  const { state, raft, selfId } = input;
+  const isLinked = (other: NodeId) => heardWithin(input, other, state.leaseMs) && !areApart(input, selfId, other);
+  return !hasMajority(input, id) || raft.voters.some((other) => isLinked(other) && areApart(input, id, other));
+}
+
+function hasMajority({ raft: { voters }, gossip }: LeaderInput, id: NodeId): boolean {
+  const unheard = gossip.get(id)?.gossip.unheard ?? [];
+  return voters.filter((voter) => !unheard.includes(voter)).length >= majorityOf(voters.length);
+}
+
+/** Returns a transfer to a voter that is in contact with a member which this leader is not, or null if there is none. */
 export function toBetterConnected(input: LeaderInput): Transfer | null {
   const { state, raft, selfId } = input;
-  const unheard = state.members.flatMap(({ id }) => (id === selfId || heardWithin(input, id, state.leaseMs) ? [] : id));
+  const isSilent = (id: NodeId) => !heardWithin(input, id, state.leaseMs);
+  const unheard = state.members.flatMap(({ id }) =>
+    id !== selfId && (isSilent(id) || areApart(input, selfId, id)) ? id : [],
+  );
   const mayDoBetter = (id: NodeId) => {
     // Before 0.4.0, a leader that cannot be dialed gets a voter's Raft messages but not its reports.
-    if (unheard.includes(id)) return input.gossip.has(id) && !input.reports.has(id);
+    if (isSilent(id)) return input.gossip.has(id) && !input.reports.has(id);
     const own = input.gossip.get(id)?.gossip.unheard;
-    if (own === undefined || unheard.every((other) => own.includes(other))) return false;
-    return raft.voters.filter((voter) => !own.includes(voter)).length >= majorityOf(raft.voters.length);
+    return own !== undefined && unheard.some((other) => !own.includes(other)) && hasMajority(input, id);
   };
   // Going round in the order of IDs gives every such voter its turn.
   const inTurn = [...raft.voters.filter((id) => id > selfId), ...raft.voters.filter((id) => id < selfId)];

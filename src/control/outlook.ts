@@ -27,9 +27,9 @@ export function failoverOutlook(view: NodeView): Outlook {
   }
   const voters = view.members.filter(votes).length;
   const needed = majorityOf(voters);
-  const left = view.members.filter(
-    (member) => member.role !== "primary" && member !== leader && isAgentAlive(member, view),
-  );
+  // A member that does not hear this node cannot be asked to run its checks.
+  const isThere = (member: MemberView) => isAgentAlive(member, view) && !member.unheard?.includes(view.self.id);
+  const left = view.members.filter((member) => member.role !== "primary" && member !== leader && isThere(member));
   const working = left.filter(({ findings }) => blockerOf(findings, "voting") === undefined);
   const hasMajority = (group: readonly MemberView[]) => group.filter(votes).length >= needed;
   if (!hasMajority(working)) {
@@ -143,7 +143,7 @@ function whyUnconfirmed(primary: MemberView, group: readonly MemberView[], view:
   }
   if (policy?.strict === true && followers.length === 0) return `quorum.strict requires a standby of ${name}`;
   // The set is reduced to the standbys that stream, if a majority remains without the others.
-  const awaited = members.filter((other) => inSet(other) && other.role !== "primary" && isAgentAlive(other, view));
+  const awaited = members.filter((other) => mayConfirm(other) && other.role !== "primary" && isAgentAlive(other, view));
   const helping = group.filter((other) => votes(other) && (!awaited.includes(other) || followers.includes(other)));
   const isReduced = policy !== undefined || helping.length >= majorityOf(members.filter(votes).length);
   const needed = Math.min(isReduced ? 1 : (syncSet?.acks ?? 0), awaited.length);

@@ -69,7 +69,10 @@ function wantedSet(input: LeaderInput, holder: NodeId): SyncSet {
   const withAll = setOf(input, holder, standbys);
   const living = livingOf(input, standbys, withAll.acks === able.length);
   if (living.length >= withAll.acks) return withoutCopied(input, holder, standbys, withAll);
-  return hasWorkingMajority(input) ? setOf(input, holder, living) : withAll;
+  const smaller = setOf(input, holder, living);
+  // A change that the primary cannot prove would only add to the positions that an election needs.
+  const isProvable = living.filter((id) => !isLate(input, id)).length >= smaller.acks;
+  return hasWorkingMajority(input) && isProvable ? smaller : withAll;
 }
 
 /**

@@ -159,8 +159,8 @@ describe("Raft leadership", () => {
     assert.equal(stuck({ ...both, 4: { unheard: [1, 5] } }), "transfer to 2");
   });
 
-  test("stays if the missing nodes are silent to all, or the other voter lacks a majority", () => {
-    assert.match(stuck({ 2: { unheard: [1, 5] }, 4: { unheard: [1, 2, 3] } }), /^no new primary yet/);
+  test("stays if no voter is known to hear the missing nodes", () => {
+    assert.match(stuck({ 2: { unheard: [1, 5] }, 4: { unheard: [1, 5] } }), /^no new primary yet/);
     assert.match(stuck({ 2: {}, 4: {} }), /^no new primary yet/);
   });
 
@@ -177,6 +177,8 @@ describe("Raft leadership", () => {
     assert.equal(offer({ unheard: [4, 5] }), "transfer to 1");
     assert.equal(offer({ unheard: [3, 4, 5] }), "");
     assert.equal(offer({ unresponsive: true }), "");
+    const gossip = heard({ 1: { unheard: [3] }, 3: {} });
+    assert.equal(decide(steadyCluster(five), { selfId: 2, phaseSinceMs: 0, gossip }), "");
   });
 });
 
