@@ -21,11 +21,11 @@ test("an emptied node that was removed does not join again", () => {
   assert.equal(kind({}, "gone"), "removed");
 });
 
-test("an emptied node does not copy a primary that lacks a tablespace, unless every node does", () => {
+test("an emptied node does not copy a primary that lacks a tablespace, even if every node does", () => {
   const record = { id: "7", path: "/cold", directory: null, holdsData: true, condition: "missing" } as const;
   const lacking = (isDisqualifying: boolean) => ({
     members: view.members.map((member) => ({ ...member, findings: [lossFinding(record, "a", isDisqualifying)] })),
   });
   assert.equal(kind(lacking(true)), "wait");
-  assert.equal(kind(lacking(false)), "copy");
+  assert.equal(kind(lacking(false)), "wait");
 });
