@@ -6,7 +6,7 @@ import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { majorityOf, nodeName } from "./membership.js";
 import { heardWithin, isActive } from "./positions.js";
-import { whyCommitsWait } from "./set-change.js";
+import { longStall, whyCommitsWait } from "./set-change.js";
 import { holderWaitMs } from "./sufficiency.js";
 
 type Transfer = Extract<LeaderAction, { type: "transfer" }>;
@@ -19,8 +19,10 @@ export function giveWayAfterMs(leaseMs: Millis): Millis {
 /** Applies when the cluster has been without a primary, or the primary without its standbys, for too long. */
 export function giveWay(input: LeaderInput): Transfer | null {
   const { state, raft, now } = input;
-  const lateSinceMs = whyCommitsWait(input) === null ? [] : [Math.max(...input.unsyncedSinceMs.values())];
-  const steadySinceMs = Math.max(Math.min(input.suspectAtMs, ...lateSinceMs), raft.electedAtMs);
+  // A new leader times the standbys afresh, so this one must first have had the time to reduce the set.
+  const reducedAtMs = Math.max(...input.unsyncedSinceMs.values()) + longStall * state.leaseMs;
+  const stuckSinceMs = Math.min(input.suspectAtMs, ...(whyCommitsWait(input) === null ? [] : [reducedAtMs]));
+  const steadySinceMs = Math.max(stuckSinceMs, raft.electedAtMs);
   const sinceMs = state.phase.kind === "steady" ? steadySinceMs : input.phaseSinceMs;
   return now - sinceMs > giveWayAfterMs(state.leaseMs) ? toBetterConnected(input) : null;
 }

@@ -26,7 +26,11 @@ export function whyNoReplacement(input: ReplacementInput): string | null {
   const { state, selfId, voters, gossip, nowMs } = input;
   const heard = [...gossip.values()].flatMap((one) => (nowMs - one.receivedAtMs <= state.leaseMs ? [one.gossip] : []));
   if (isPaused(input, heard)) return "automatic failover is paused";
-  const alive: readonly Node[] = [...heard, ...heardByOthers(input, heard)];
+  // A node that does not hear this one has not been asked to check its storage.
+  const asked = heard.map(({ storageVerified, ...node }) =>
+    storageVerified === undefined || node.unheard?.includes(selfId) ? node : { ...node, storageVerified },
+  );
+  const alive: readonly Node[] = [...asked, ...heardByOthers(input, heard)];
 
   const isQuorumMode = hasSet(state.durability);
   const electors = isQuorumMode ? state.durability.members : voters;

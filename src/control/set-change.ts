@@ -155,7 +155,7 @@ function livingOf(input: LeaderInput, standbys: readonly NodeId[], needsAll: boo
 }
 
 /** Measured in leases. A live standby that has not reconnected by then is unlikely to. */
-const longStall = 5;
+export const longStall = 5;
 
 /** Whether some of these standbys stream, and the others could be down without the loss of the majority. */
 function hasStreamingMajority(input: LeaderInput, standbys: readonly NodeId[]): boolean {

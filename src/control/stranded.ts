@@ -39,8 +39,15 @@ export function replacementOfStranded(input: LeaderInput): Member | undefined {
   const isElected = (candidate: Member) =>
     standbys.filter((other) => compareLsn(received(other), received(candidate)) <= 0).length >=
     neededPositions(durability);
+  // A standby that still streams tests the other ports too, but less often, and reports only failures.
+  const passedLastTest = (from: NodeId, to: NodeId) => {
+    const { readiness, unheard } = saidBy(from) ?? {};
+    const hasTested = isStreaming(from) && readiness !== undefined && unheard?.includes(to) === false;
+    return hasTested && blockerOf(readiness.findings, "replication", to) === undefined;
+  };
   const canCommit = (candidate: Member) => {
-    const followers = state.members.filter((other) => other !== candidate && reaches(other.id, candidate.id) === true);
+    const canFollow = ({ id }: Member) => reaches(id, candidate.id) ?? passedLastTest(id, candidate.id);
+    const followers = state.members.filter((other) => other !== candidate && canFollow(other));
     return confirmsWith(input, candidate, followers.filter(isUp), standbys.length - 1);
   };
   return standbys

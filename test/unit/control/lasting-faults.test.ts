@@ -61,6 +61,22 @@ describe("a primary that too few standbys can connect to", () => {
     const both = { 2: { ...reaching(1, 3), ...refused }, 3: { ...reaching(1, 2), ...refused } };
     assert.equal(stranded(both), "begin not-renewed for 3");
   });
+
+  test("counts a standby that still streams as a follower, if its last test of the successor passed", () => {
+    const cluster = quorumCluster(five, 2);
+    const token = cluster.first;
+    const cutOff = (reaches: number[], receiveLsn = "0/200") =>
+      ({ state: "in recovery", token, stalled: { token, reaches }, receiveLsn }) as const;
+    const withStreaming = (said: Partial<Gossip>) => {
+      const streaming = { state: "streaming", token, receiveLsn: "0/200", unheard: [], ...said } as const;
+      const primary = { role: "primary", lease: { token, remainingMs: 900 } } as const;
+      const gossip = heard({ 1: primary, 2: streaming, 3: cutOff([], "0/300"), 4: cutOff([3]), 5: cutOff([]) });
+      return decide(cluster, { gossip });
+    };
+    assert.equal(withStreaming(reporting()), "begin not-renewed for 3");
+    assert.doesNotMatch(withStreaming(reporting(closed(3))), /^begin/);
+    assert.doesNotMatch(withStreaming({}), /^begin/);
+  });
 });
 
 describe("a quorum election", () => {

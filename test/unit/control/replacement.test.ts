@@ -88,3 +88,8 @@ test("a standby that only the other nodes hear is presumed healthy", () => {
   assert.match(obstacle([stalled, { ...healthy, unheard: [3] }, null], quorumCluster()), /no majority/);
   assert.match(obstacle([stalled, { ...stalled, unheard: [] }, null], quorumCluster()), /no majority/);
 });
+
+test("a standby that cannot hear the primary is presumed healthy, because it was never asked to check its storage", () => {
+  assert.equal(obstacle([stalled, { ...stalled, unheard: [1] }, healthy], quorumCluster()), "");
+  assert.match(obstacle([stalled, { ...stalled, unheard: [3] }, healthy], quorumCluster()), /no majority/);
+});
