@@ -61,6 +61,8 @@ export function applyLastingFaults(script: Script, random: Random, core: readonl
     world.note(`fault ${name}`);
     faults[name]?.();
   }
+  // This leaves the primary healthy but unable to commit, and is otherwise rare.
+  if (random.chance(0.1)) for (const from of all) block("postgres", from, primaryOf(script));
 }
 
 function primaryOf({ state }: Script): NodeId {

@@ -1,18 +1,18 @@
 /** Bugs that show only while a fault lasts. */
-import { noStreamingAnywhere } from "../scenarios/firewalls.js";
+import { noStreamingAnywhere, strandedPrimary } from "../scenarios/firewalls.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 
 const lasting = (mutant: Mutant): Mutant => ({ ...mutant, stack: "liveness" });
 
 export const liveness: readonly Mutant[] = [
-  lasting(
+  exposedBy(
+    strandedPrimary,
     bug(
       "stranded-primary-stays",
       "I46",
       "The primary stays although no standby can connect to it, and another node could commit.",
       "src/control/failover.js",
       { "input.state.paused ? undefined : replacementOfStranded(input)": "undefined" },
-      { quorum: true, witnesses: 0, sites: null },
     ),
   ),
   lasting(
