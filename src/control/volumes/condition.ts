@@ -17,7 +17,8 @@ export function isTablespace(id: VolumeId): boolean {
 }
 
 export interface DirectoryIdentity {
-  readonly inode: string;
+  /** Null on an overlay file system, where the first write to a directory changes its birth time and may change its inode. */
+  readonly inode: string | null;
   /** Null if the file system does not record it. */
   readonly bornMs: number | null;
 }
@@ -91,6 +92,7 @@ function conditionOf(before: VolumeRecord, seen: VolumeObservation, server: Serv
 
 /** The birth time decides if it is known, because some file systems do not keep inode numbers. */
 function isSame(a: DirectoryIdentity, b: DirectoryIdentity): boolean {
+  if (a.inode === null || b.inode === null) return a.inode === b.inode;
   return a.bornMs !== null && b.bornMs !== null ? a.bornMs === b.bornMs : a.inode === b.inode;
 }
 

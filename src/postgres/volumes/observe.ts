@@ -14,6 +14,9 @@ import { usableBytes } from "../wal/wal-volume.js";
 /** Errors that come from this process's limits, and say nothing about the volume. */
 const ownErrors: ReadonlySet<string> = new Set(["EMFILE", "ENFILE", "ENOMEM"]);
 
+/** OVERLAYFS_SUPER_MAGIC in statfs(2). */
+const overlayMagic = 0x794c7630;
+
 function asAbsent(error: unknown): null {
   if (ownErrors.has(errorCode(error) ?? "")) throw error;
   return null;
@@ -60,7 +63,8 @@ async function inspect(path: string): Promise<{ identity: DirectoryIdentity; dev
   if (found === null || !found.isDirectory()) return null;
   const isKept = found.birthtimeNs > 0n && (found.birthtimeNs !== found.ctimeNs || (await hasBirthTimes()));
   const bornMs = isKept ? Number(found.birthtimeNs / 1000n) / 1000 : null;
-  return { identity: { inode: String(found.ino), bornMs }, device: found.dev };
+  const isOverlay = (await statfs(path).catch(asAbsent))?.type === overlayMagic;
+  return { identity: { inode: isOverlay ? null : String(found.ino), bornMs }, device: found.dev };
 }
 
 /** Without statx(2), Node.js reports the change time as the birth time, even for /proc, which has none. */

@@ -14,7 +14,7 @@ const recordsSchema = v.array(
   v.object({
     id: v.string(),
     path: v.string(),
-    directory: v.nullable(v.object({ inode: v.string(), bornMs: v.nullable(v.number()) })),
+    directory: v.nullable(v.object({ inode: v.nullable(v.string()), bornMs: v.nullable(v.number()) })),
     holdsData: v.boolean(),
     condition: v.picklist(volumeConditions),
   }),

@@ -19,6 +19,7 @@ const bornAt = (bornMs: number, holdsData = true): VolumeObservation => ({
   holdsData,
 });
 const original = bornAt(1000);
+const onOverlay = (bornMs: number): VolumeObservation => ({ ...original, directory: { inode: null, bornMs } });
 const unwritable: VolumeObservation = { ...about, directory: null, holdsData: false };
 const writable = { ...unwritable, isCreatable: true };
 
@@ -47,6 +48,8 @@ const cases: ReadonlyArray<readonly [what: string, condition: VolumeRecord["cond
   ["that replay has created again since the start", "replaced", original, [bornAt(3000), startedAt(2000)]],
   ["that replay created before a restart", "replaced", original, writable, [bornAt(3000), startedAt(4000)]],
   ["that is stale and is restarted", "stale", original, writable, original, [original, startedAt(4000)]],
+  ["that an overlay file system has copied to its upper layer", "present", onOverlay(1000), onOverlay(3000)],
+  ["that replay has created again on the overlay below its volume", "replaced", original, onOverlay(3000)],
   ["that returns to a primary", "present", original, [writable, primary], [original, primary]],
   ["that recovery ended without creating", "present", original, writable, [writable, primary], [original, primary]],
   ["that was copied while the server was down", "present", original, [bornAt(1500), startedAt(2000)]],
