@@ -19,9 +19,11 @@ export function handicapOf(input: Input, member: Member): number {
 /** True if no other server reaches this node's port, or too few could replicate from it to confirm its commits. */
 function isOutOfReach(input: Input, { id }: Member): boolean {
   const { state, gossip } = input;
-  // The fault may be the other standby's own, and passing over this node would lose commits.
   const primary = gossip.get(state.lastGranted?.holder ?? 0)?.gossip;
-  const hasTested = primary?.readiness !== undefined && primary.unheard !== undefined && primary.id !== id;
+  // The last primary's port was closed while it was down, and the others may not have tested it since.
+  if (!hasSet(state.durability) && primary?.id === id) return false;
+  // The fault may be the other standby's own, and passing over this node would lose commits.
+  const hasTested = primary?.readiness !== undefined && primary.unheard !== undefined;
   if (!hasSet(state.durability) && hasTested && !blockerOf(primary.readiness.findings, "connection", id)) return false;
   const others = state.members.flatMap((other): Gossip[] => {
     const said = gossip.get(other.id)?.gossip;

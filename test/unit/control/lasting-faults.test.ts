@@ -159,6 +159,14 @@ describe("an asynchronous election", () => {
       "promote 1",
     );
   });
+
+  test("does not blame a primary that has come back for a port test from the time when it was down", () => {
+    const cluster = steadyCluster();
+    cluster.begin();
+    const at = (wasHolder: boolean) => position({ token: cluster.first, lsn: "0/300", wasHolder });
+    const gossip = heard({ 1: {}, 2: reporting(closed(1)), 3: reporting(closed(1)) });
+    assert.equal(elect(cluster, { 1: at(true), 2: at(false), 3: at(false) }, { gossip }), "promote 1");
+  });
 });
 
 describe("Raft leadership", () => {
