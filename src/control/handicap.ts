@@ -1,4 +1,5 @@
 /** Judges from gossip which nodes would make a poor primary. An election chooses them last. */
+import { differingLibraries } from "./collations.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability.js";
 import { blockerOf } from "./findings.js";
@@ -13,7 +14,7 @@ export function handicapOf(input: Input, member: Member): number {
   if (blockerOf(said?.readiness?.findings, "promotion") !== undefined || isOutOfReach(input, member)) return 2;
   const own = said?.collations ?? {};
   const primary = input.gossip.get(input.state.lastGranted?.holder ?? 0)?.gossip.collations ?? {};
-  return Number(Object.keys(own).some((library) => library in primary && own[library] !== primary[library]));
+  return Number(differingLibraries(own, primary).length > 0);
 }
 
 /** True if no other server reaches this node's port, or too few could replicate from it to confirm its commits. */

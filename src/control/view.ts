@@ -1,6 +1,7 @@
 /** Builds the member views from the committed members, the Raft status and the latest gossip. */
 
 import type { Millis, NodeId, Status } from "../raft/types.js";
+import { differingLibraries } from "./collations.js";
 import { describeFinding, type Finding, isProblem, warning } from "./findings.js";
 import { type Heard, type HeardGossip, writtenUnder } from "./heard.js";
 import { lastingLagBytes } from "./lasting-lag.js";
@@ -128,7 +129,7 @@ function acknowledges({ durability }: ControlState, id: NodeId): boolean {
  */
 function collationProblem(own: CollationVersions | undefined, primary: CollationVersions | undefined): string | null {
   if (own === undefined || primary === undefined) return null;
-  const other = Object.keys(own).filter((library) => library in primary && own[library] !== primary[library]);
+  const other = differingLibraries(own, primary);
   if (other.length === 0) return null;
   const differences = other.map((library) => `${library} ${own[library]} and not ${primary[library]}`).join(", ");
   return `sorts text by ${differences} as the primary does: as primary it would need a REINDEX of indexes over text`;
