@@ -1,12 +1,14 @@
 // A file system that is really full: a tmpfs of a few megabytes.
 import { execFileSync } from "node:child_process";
-import { closeSync, mkdirSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
+import { closeSync, mkdirSync, openSync, renameSync, rmSync, statfsSync, writeSync } from "node:fs";
 import { dirname } from "node:path";
 import { account } from "../../harness/installation.js";
 
 export interface SmallDisk {
   readonly path: string;
   resize(megabytes: number): void;
+  /** Takes all free space away at one instant, so that space which a running server frees afterwards stays free. */
+  shrinkToContent(): void;
   remove(): void;
 }
 
@@ -22,15 +24,19 @@ export function smallDisk(path: string, megabytes: number): SmallDisk {
   return {
     path,
     resize: (size) => asRoot("mount", "-o", `remount,size=${size}m`, path),
+    shrinkToContent: () => {
+      const { blocks, bfree, bsize } = statfsSync(path);
+      asRoot("mount", "-o", `remount,size=${(blocks - bfree) * bsize}`, path);
+    },
     remove: () => asRoot("umount", path),
   };
 }
 
 /** A volume of its own where a directory is, with the same content. */
-export function mountOver(path: string): SmallDisk {
+export function mountOver(path: string, megabytes = 400): SmallDisk {
   const before = `${path}.before`;
   renameSync(path, before);
-  const disk = smallDisk(path, 400);
+  const disk = smallDisk(path, megabytes);
   execFileSync("cp", ["-a", `${before}/.`, path], { ...account });
   rmSync(before, { recursive: true });
   return disk;

@@ -2,7 +2,6 @@
 // @postgres 18
 
 import assert from "node:assert/strict";
-import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -11,7 +10,7 @@ import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { consume, deadlineMs, insert, roles, succeed, waitUntilTrue } from "../../support/slots.js";
-import { fillDisk, mountOver, type SmallDisk } from "../prepare/small-disk.js";
+import { mountOver, type SmallDisk } from "../prepare/small-disk.js";
 
 let disk: SmallDisk | undefined;
 // Registered first, because the cluster's directory cannot be deleted while a volume is mounted in it.
@@ -25,7 +24,8 @@ const { scenario, cluster: running } = useCluster({
 });
 
 const hasSlot = (name: string) => `EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '${name}')`;
-const fillerOf = (cluster: DemoCluster, node: string) => join(cluster.node(node).pgdata, "pg_wal", "filler");
+/** On a small volume, the rate at which these tests switch segments would make the standby give up WAL before it is full. */
+const roomyMegabytes = 100_000;
 
 async function waitForDoctor(cluster: DemoCluster, node: string, pattern: RegExp): Promise<void> {
   const reports = async () => {
@@ -55,7 +55,7 @@ scenario(
   async (cluster) => {
     const { primary, next } = await roles(cluster);
     await cluster.node(next).stopHost();
-    disk = mountOver(join(cluster.node(next).pgdata, "pg_wal"));
+    disk = mountOver(join(cluster.node(next).pgdata, "pg_wal"), roomyMegabytes);
     cluster.node(next).startHost();
     await ask(cluster, primary, "CREATE TABLE changes (n int)");
     await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')");
@@ -68,14 +68,14 @@ scenario(
     await waitUntilTrue(cluster, next, `${hasSlot("cdc")} AND ${hasSlot("native")}`);
     await leaveSlotsBehind(cluster, primary, next, 1);
 
-    fillDisk(fillerOf(cluster, next));
+    disk.shrinkToContent();
     await replicate(cluster, primary, next, 5);
     await waitForDoctor(cluster, next, /has less free space than pg_replica.wal_space_reserve/);
     await waitForDoctor(cluster, next, /"cdc": this node has given up the slot's WAL/);
     assert.deepEqual(await ask(cluster, next, `SELECT WHERE ${hasSlot("cdc")}`), []);
     assert.match(await succeed(cluster, primary, "history"), /gave up its copy of replication slot "cdc"/);
 
-    rmSync(fillerOf(cluster, next));
+    disk.resize(roomyMegabytes);
     await ask(cluster, primary, "SELECT pg_drop_replication_slot('native')");
     assert.deepEqual(await consume(cluster, primary, "cdc"), ["1", "2", "3", "4", "5"]);
     const isCopiedAgain = async () => {
@@ -91,13 +91,13 @@ scenario("a standby that is started on a full volume gives up its copy first", a
   const { primary, next } = await roles(cluster);
   await leaveSlotsBehind(cluster, primary, next, 11);
   await cluster.node(next).stopHost();
-  fillDisk(fillerOf(cluster, next));
+  disk?.shrinkToContent();
   const log = await watchLog(cluster, next);
   cluster.node(next).startHost();
   await cluster.waitForHealthy(deadlineMs);
   await replicate(cluster, primary, next, 15);
   assert.match(await log(), /gave up the copy of replication slot "cdc", because the WAL volume is full/);
-  rmSync(fillerOf(cluster, next));
+  disk?.resize(roomyMegabytes);
 });
 
 scenario(
