@@ -431,7 +431,7 @@ extern void pg_replica_install_stream_wait(void);
 
 /* ---- logical replication (successors.c, stream_wait.c, resume_check.c, feedback.c) ---- */
 
-/* maxSuccessors and Successors in src/control/successors.ts */
+/* maxSuccessors and Successors in src/control/server/successors.ts */
 #define MAX_SUCCESSORS 32
 
 typedef struct PgReplicaSuccessors

@@ -3,7 +3,7 @@
  *		Tells how much of a primary's WAL would survive a failover.
  *
  * In quorum mode, that is the position that the synchronous standbys have confirmed. In asynchronous mode, the agent names the
- * standbys that could be promoted, and says how many of them must have a position (src/control/successors.ts). A standby's
+ * standbys that could be promoted, and says how many of them must have a position (src/control/server/successors.ts). A standby's
  * position is that of its slot, so it stays known while the standby reconnects.
  */
 #include "pg_replica.h"

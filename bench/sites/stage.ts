@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { compareTokens, parseToken } from "../../src/control/token.js";
+import { compareTokens, parseToken } from "../../src/control/values/token.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import type { Way } from "../../test/lab/cuts.js";
 import type { Network } from "../../test/lab/network.js";

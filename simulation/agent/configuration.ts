@@ -4,8 +4,8 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { CommandError } from "../../src/agent/errors.js";
-import { type NodeConfig, nodeConfig } from "../../src/control/cluster-config/document.js";
-import { declaredSettings } from "../../src/control/cluster-config/parameters.js";
+import { type NodeConfig, nodeConfig } from "../../src/control/config/document.js";
+import { declaredSettings } from "../../src/control/config/parameters.js";
 import type { ServerConfiguration } from "../../src/postgres/cluster-config/types.js";
 import type { Cluster } from "../cluster/cluster.js";
 import { Violation } from "../engine/violation.js";

@@ -1,6 +1,6 @@
 /** The supervisor, the postmaster and the state directory of a simulated agent. */
 import type { Environment, Postmaster, StateStore } from "../../src/agent/environment.js";
-import { tokensEqual, ZERO_TOKEN } from "../../src/control/token.js";
+import { tokensEqual, ZERO_TOKEN } from "../../src/control/values/token.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
 import { Queue } from "../../src/storage/queue.js";
 import type { DiskWrite } from "../disk/disk.js";

@@ -1,8 +1,8 @@
 /** A modelled server, together with the files and faults of its machine that outlive an agent process. */
 
-import { unfitSource } from "../../src/control/lineage.js";
-import { formatToken, newerToken, parseToken } from "../../src/control/token.js";
+import { unfitSource } from "../../src/control/failover/lineage/lineage.js";
 import type { AgentConfig, ControlState, Member, Token } from "../../src/control/types.js";
+import { formatToken, newerToken, parseToken } from "../../src/control/values/token.js";
 import type { RejoinNote } from "../../src/postgres/prepare/index.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
 import { emptyNodeState } from "../../src/storage/node-state.js";

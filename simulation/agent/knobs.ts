@@ -1,5 +1,5 @@
 /** Faults and settings that exist only in schedules with the real agent. */
-import { maxRoundTripMs } from "../../src/control/lease.js";
+import { maxRoundTripMs } from "../../src/control/failover/lease.js";
 import { Random } from "../engine/random.js";
 
 const stream = 50;

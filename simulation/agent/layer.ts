@@ -1,5 +1,6 @@
 /** Runs the real agent on every node, and checks what it does. */
 
+import { longestLeaseMs } from "../../src/control/failover/lease.js";
 import {
   compareTokens,
   encodeState,
@@ -8,7 +9,6 @@ import {
   parseToken,
   tokensEqual,
 } from "../../src/control/index.js";
-import { longestLeaseMs } from "../../src/control/lease.js";
 import type { Token } from "../../src/control/types.js";
 import type { NodeId, RaftNode } from "../../src/raft/types.js";
 import type { AppMessage } from "../../src/transport/types.js";

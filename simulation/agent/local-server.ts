@@ -1,7 +1,7 @@
 /** `LocalServer` on the server model. Markers are read by the real `MarkerReader`. */
 
-import { compareTokens, formatToken } from "../../src/control/token.js";
 import type { Lsn } from "../../src/control/types.js";
+import { compareTokens, formatToken } from "../../src/control/values/token.js";
 import type { DisabledLine } from "../../src/postgres/config/rejected-lines.js";
 import { rejectingState, ServerError } from "../../src/postgres/errors.js";
 import { receiverConninfo } from "../../src/postgres/replication/follow.js";

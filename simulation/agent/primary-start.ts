@@ -1,7 +1,7 @@
 /** Models the part of `prepare` and the extension that lets a server start outside recovery. */
 import type { Agent } from "../../src/agent/agent.js";
-import { tokensEqual } from "../../src/control/token.js";
 import type { Token } from "../../src/control/types.js";
+import { tokensEqual } from "../../src/control/values/token.js";
 import { adoptionFile, restartNoteFile } from "../../src/postgres/types.js";
 import { Violation } from "../engine/violation.js";
 import type { ServerData } from "../postgres/server.js";

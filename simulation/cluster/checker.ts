@@ -1,10 +1,10 @@
 /** The safety invariants of the failover protocol. */
 
-import { hasSet } from "../../src/control/durability.js";
-import { longestLeaseMs } from "../../src/control/lease.js";
-import { currentHolder, isReleased } from "../../src/control/membership.js";
-import { compareTokens, formatToken, parseToken, tokensEqual } from "../../src/control/token.js";
+import { hasSet } from "../../src/control/failover/durability/rules.js";
+import { longestLeaseMs } from "../../src/control/failover/lease.js";
+import { currentHolder, isReleased } from "../../src/control/membership/members.js";
 import type { Command, ControlState, SyncList, Token } from "../../src/control/types.js";
+import { compareTokens, formatToken, parseToken, tokensEqual } from "../../src/control/values/token.js";
 import { historyForks } from "../../src/postgres/prepare/wal-chain.js";
 import type { NodeId } from "../../src/raft/types.js";
 import { Violation } from "../engine/violation.js";

@@ -1,8 +1,8 @@
 /** The servers, agents and committed state of one simulated cluster, shared by its models, faults and checks. */
 
-import { decodeCommand } from "../../src/control/command.js";
-import { currentHolder, memberById } from "../../src/control/membership.js";
-import { applyCommand } from "../../src/control/state.js";
+import { decodeCommand } from "../../src/control/consensus/codec.js";
+import { applyCommand } from "../../src/control/consensus/state.js";
+import { currentHolder, memberById } from "../../src/control/membership/members.js";
 import type { ControlState } from "../../src/control/types.js";
 import type { Entry, NodeId } from "../../src/raft/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";

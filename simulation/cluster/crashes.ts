@@ -2,7 +2,7 @@
  * I45: without the quorum guarantee, no node is chosen that lacks an acknowledged commit which is on the disk of a
  * healthy, connected last primary, until `pg_replica.crash_recovery_timeout` has passed.
  */
-import { isElectable, memberById } from "../../src/control/membership.js";
+import { isElectable, memberById } from "../../src/control/membership/members.js";
 import type { Command, ControlState } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { AgentHost } from "../agent/host.js";

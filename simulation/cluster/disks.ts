@@ -2,8 +2,8 @@
  * Lost, damaged and rolled-back state directories. The agent halts, and the operator replaces the member under the
  * same name, with the old data if it is intact and otherwise with a new copy (docs/operating/nodes.md).
  */
-import { hasSet, neededPositions } from "../../src/control/durability.js";
-import { memberById } from "../../src/control/membership.js";
+import { hasSet, neededPositions } from "../../src/control/failover/durability/rules.js";
+import { memberById } from "../../src/control/membership/members.js";
 import type { Member, SyncSet } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { NodeState } from "../../src/storage/types.js";

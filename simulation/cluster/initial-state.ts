@@ -1,8 +1,8 @@
 /** The replicated state that a simulated cluster starts with. */
 
-import { effectiveTags } from "../../src/control/membership.js";
+import { applyCommand, emptyControlState } from "../../src/control/consensus/state.js";
+import { effectiveTags } from "../../src/control/membership/members.js";
 import { asStandbyCluster } from "../../src/control/standby/apply.js";
-import { applyCommand, emptyControlState } from "../../src/control/state.js";
 import type { CommandBody, ControlState, Member, Tags } from "../../src/control/types.js";
 import { remoteDsn } from "../standby/remote-site.js";
 import type { ClusterKnobs } from "./knobs.js";

@@ -1,9 +1,9 @@
 /** After the faults there must be one writable primary, all standbys streaming from it, and no unfinished operation. */
 
 import { isDeepStrictEqual } from "node:util";
-import { currentHolder } from "../../src/control/membership.js";
-import { tokensEqual } from "../../src/control/token.js";
+import { currentHolder } from "../../src/control/membership/members.js";
 import type { ControlState } from "../../src/control/types.js";
+import { tokensEqual } from "../../src/control/values/token.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Server } from "../postgres/server.js";
 import type { Cluster } from "./cluster.js";

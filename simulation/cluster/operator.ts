@@ -1,5 +1,5 @@
 /** An operator who sends commands to random nodes and edits their settings. */
-import { currentHolder, effectiveTags, memberById } from "../../src/control/membership.js";
+import { currentHolder, effectiveTags, memberById } from "../../src/control/membership/members.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Cluster } from "./cluster.js";
 import { clearedTags, newMember } from "./initial-state.js";

@@ -2,11 +2,11 @@
  * Models the two long waits of a promoted node: a slow `pre_promote` hook, and a prepared transaction that blocks the marker
  * on every node until an operator finishes it.
  */
-import { hasSet } from "../../src/control/durability.js";
-import { longestLeaseMs } from "../../src/control/lease.js";
-import { currentHolder } from "../../src/control/membership.js";
-import { tokensEqual } from "../../src/control/token.js";
+import { hasSet } from "../../src/control/failover/durability/rules.js";
+import { longestLeaseMs } from "../../src/control/failover/lease.js";
+import { currentHolder } from "../../src/control/membership/members.js";
 import type { ControlState } from "../../src/control/types.js";
+import { tokensEqual } from "../../src/control/values/token.js";
 import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";
 import { type Branch, holds } from "../postgres/wal.js";

@@ -1,5 +1,5 @@
 /** An operator who restarts the primary in place, and stops nodes for maintenance. */
-import { hasSet } from "../../src/control/durability.js";
+import { hasSet } from "../../src/control/failover/durability/rules.js";
 import type { Configuration } from "../../src/raft/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import { Violation } from "../engine/violation.js";

@@ -2,8 +2,8 @@
 import { isDeepStrictEqual } from "node:util";
 import { type RecordedSlot, smallSnapshotLength } from "../../src/control/retention/record.js";
 import { catalogGuard, oldestXmin, type Removal, slotNamed, walGuard } from "../../src/control/retention/slot-rules.js";
-import { tokensEqual } from "../../src/control/token.js";
 import type { Command, ControlState } from "../../src/control/types.js";
+import { tokensEqual } from "../../src/control/values/token.js";
 import type { AgentHost } from "../agent/host.js";
 import { Random } from "../engine/random.js";
 import { Violation } from "../engine/violation.js";

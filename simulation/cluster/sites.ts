@@ -1,7 +1,7 @@
 /** Sites, quorum rules and cascading: their layout, faults and checks. */
-import type { ConfigDocument } from "../../src/control/cluster-config/document.js";
-import { effectiveTags, memberById } from "../../src/control/membership.js";
-import type { QuorumPolicy } from "../../src/control/sites/policy.js";
+import type { ConfigDocument } from "../../src/control/config/document.js";
+import type { QuorumPolicy } from "../../src/control/failover/sites/policy.js";
+import { effectiveTags, memberById } from "../../src/control/membership/members.js";
 import type { Member } from "../../src/control/types.js";
 import { Random } from "../engine/random.js";
 import { Violation } from "../engine/violation.js";

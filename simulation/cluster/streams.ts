@@ -2,7 +2,7 @@
  * What a primary in asynchronous mode sends to consumers and confirms to publishers must be on the next primary. This is owed
  * if the standbys were healthy until shortly before, and stay up; see docs/operating/subscriptions.md.
  */
-import { isElectable } from "../../src/control/membership.js";
+import { isElectable } from "../../src/control/membership/members.js";
 import type { Command, ControlState } from "../../src/control/types.js";
 import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";

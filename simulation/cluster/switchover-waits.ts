@@ -1,7 +1,8 @@
 /** Models what a switchover waits for: slow checkpoints, running transactions, and a pooler with the real `RouteTable`. */
-import { longestLeaseMs } from "../../src/control/lease.js";
-import { currentHolder } from "../../src/control/membership.js";
-import { type Route, RouteTable, routeExpiryMs, routePollMs } from "../../src/control/route.js";
+
+import { type Route, RouteTable, routeExpiryMs, routePollMs } from "../../src/control/api/route.js";
+import { longestLeaseMs } from "../../src/control/failover/lease.js";
+import { currentHolder } from "../../src/control/membership/members.js";
 import type { ControlState } from "../../src/control/types.js";
 import type { LocalServer } from "../../src/postgres/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";

@@ -1,7 +1,7 @@
 /** Runs the code of `pg_replica doctor` against a simulated agent. */
 import { examine } from "../../src/agent/commands/examination.js";
-import { type Finding, skipped } from "../../src/control/findings.js";
-import { failoverOutlook, type Outlook } from "../../src/control/outlook.js";
+import { type Finding, skipped } from "../../src/control/api/findings.js";
+import { failoverOutlook, type Outlook } from "../../src/control/api/outlook.js";
 import type { NodeView } from "../../src/control/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Script } from "../scenarios/script.js";

@@ -4,9 +4,10 @@
  *   no-progress       if they spare a majority that could have a primary, the cluster gets one that commits
  *   doctor-mistaken   if doctor then says that a failover would work, the loss of the primary's host gives a new one
  */
-import { isElectable, majorityOf, memberById } from "../../src/control/membership.js";
-import { describeOutlook } from "../../src/control/outlook.js";
-import { inOtherSites } from "../../src/control/sites/policy.js";
+
+import { describeOutlook } from "../../src/control/api/outlook.js";
+import { inOtherSites } from "../../src/control/failover/sites/policy.js";
+import { isElectable, majorityOf, memberById } from "../../src/control/membership/members.js";
 import type { ControlState, Member } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import { drawSites } from "../cluster/sites.js";

@@ -1,5 +1,5 @@
 /** Streaming replication and synchronous commit between modelled servers. */
-import { memberById } from "../../src/control/membership.js";
+import { memberById } from "../../src/control/membership/members.js";
 import type { SyncList } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Cluster } from "../cluster/cluster.js";

@@ -1,6 +1,7 @@
 /** A model of PostgreSQL with the extension: WAL, recovery, promotion, the fence, orphaned backends and restarts. */
-import { compareTokens, tokensEqual } from "../../src/control/token.js";
+
 import type { SyncList, Token } from "../../src/control/types.js";
+import { compareTokens, tokensEqual } from "../../src/control/values/token.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Cluster } from "../cluster/cluster.js";
 import { foreverMs } from "../cluster/profiles.js";

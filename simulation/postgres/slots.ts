@@ -1,7 +1,7 @@
 /** One server's user slots, oldest WAL and archive queue. One counter stands for both WAL positions and transaction IDs. */
 import { type SlotState, smallSnapshotLength } from "../../src/control/retention/record.js";
 import { catalogGuard, type LocalSlot, walGuard } from "../../src/control/retention/slot-rules.js";
-import type { Successors } from "../../src/control/successors.js";
+import type { Successors } from "../../src/control/server/successors.js";
 import { confirmedBy } from "./replication.js";
 import type { Server } from "./server.js";
 import { branchAt, fromLsn, toLsn } from "./wal.js";

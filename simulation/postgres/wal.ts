@@ -2,8 +2,9 @@
  * WAL as a tree: each promotion starts a branch that leaves its parent's after `forkAt`. A server's WAL is (branch, end).
  * A branch has one writer and is only appended to, so a position on a branch names one record for ever.
  */
-import { parseLsn } from "../../src/control/lsn.js";
+
 import type { Lsn, Token } from "../../src/control/types.js";
+import { parseLsn } from "../../src/control/values/lsn.js";
 
 export interface MarkerRecord {
   readonly at: number;

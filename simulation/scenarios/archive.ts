@@ -1,4 +1,4 @@
-import { tokensEqual } from "../../src/control/token.js";
+import { tokensEqual } from "../../src/control/values/token.js";
 import { segmentSize } from "../postgres/slots.js";
 import type { Scenario } from "./script.js";
 

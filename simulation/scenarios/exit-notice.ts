@@ -1,5 +1,5 @@
-import { currentHolder } from "../../src/control/membership.js";
-import { tokensEqual } from "../../src/control/token.js";
+import { currentHolder } from "../../src/control/membership/members.js";
+import { tokensEqual } from "../../src/control/values/token.js";
 import type { Scenario } from "./script.js";
 
 export const exitBeforePromotion: Scenario = {

@@ -1,4 +1,4 @@
-import { tokensEqual } from "../../src/control/token.js";
+import { tokensEqual } from "../../src/control/values/token.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Rule } from "../engine/firewall.js";
 import type { Scenario, Script } from "./script.js";

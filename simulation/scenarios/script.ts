@@ -3,7 +3,7 @@
  * what every seed does. Clients write and read, but the only faults are those of the script. All invariants are checked,
  * and the cluster must recover after the last step.
  */
-import { effectiveTags, memberById } from "../../src/control/membership.js";
+import { effectiveTags, memberById } from "../../src/control/membership/members.js";
 import type { ControlState, Tags } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";

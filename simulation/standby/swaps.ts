@@ -1,6 +1,6 @@
 /** An operator who swaps the roles of the two clusters, the faults of the other site, and the checks that span both. */
 import { CommandError } from "../../src/agent/errors.js";
-import { isElectable, memberById } from "../../src/control/membership.js";
+import { isElectable, memberById } from "../../src/control/membership/members.js";
 import type { ClusterRole } from "../../src/control/standby/upstream.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Cluster } from "../cluster/cluster.js";

@@ -11,7 +11,7 @@ export const configuration: readonly Mutant[] = [
     "config-overwrites-concurrent-change",
     rule,
     "A change is committed although another came first.",
-    "src/control/cluster-config/revisions.js",
+    "src/control/config/revisions.js",
     { "if (base !== current)": "if (false)" },
     changes,
   ),

@@ -30,7 +30,7 @@ export const restartSchedules = {
   quorumMaintenance: { ...fewFaults, nodeMaintenanceEveryMs: 300 },
 } satisfies Record<string, Mutant["knobs"]>;
 
-const permit = "src/control/restart-permit.js";
+const permit = "src/control/server/restart-permit.js";
 const inPlace = "src/agent/server/restart-in-place.js";
 
 export const restarts: readonly Mutant[] = [
@@ -86,7 +86,7 @@ export const restarts: readonly Mutant[] = [
     "maintenance-vote-surrendered-in-quorum-mode",
     "4b",
     "A stopped node gives up its vote in quorum mode, which reduces the copies of each commit.",
-    "src/control/surrendered-vote.js",
+    "src/control/membership/surrendered-vote.js",
     { "return isAsynchronous &&": "return" },
     restartSchedules.quorumMaintenance,
   ),

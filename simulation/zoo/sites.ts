@@ -1,18 +1,21 @@
 /** Bugs in quorum rules, the preferred site and cascading. */
-import type { ConfigDocument } from "../../src/control/cluster-config/document.js";
+import type { ConfigDocument } from "../../src/control/config/document.js";
 import { promotionInOtherSite, taggedSecondSite } from "../scenarios/sites.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { failovers, lagging, never } from "./scenarios.js";
 
 const under = (document: ConfigDocument) => ({ ...lagging, sites: { document, cascades: false } });
 const required = under({ quorum: { second_site: "required" } });
-const syncSet = "src/control/sites/sync-set.js";
+const syncSet = "src/control/failover/sites/sync-set.js";
 
 /** The leader almost always corrects a wrong set before the new primary opens, which masks such a bug. */
 function withoutEarlySetChange(mutant: Mutant): Mutant {
   const find = "if (!renews(input))";
   const replace = 'if (!renews(input) || (state.phase.kind !== "steady" && durability.inForce !== null))';
-  return { ...mutant, patches: [...mutant.patches, { file: "src/control/set-change.js", find, replace }] };
+  return {
+    ...mutant,
+    patches: [...mutant.patches, { file: "src/control/failover/durability/set-change.js", find, replace }],
+  };
 }
 
 export const sites: readonly Mutant[] = [
@@ -38,7 +41,7 @@ export const sites: readonly Mutant[] = [
       "site-required-yields-to-tags",
       "3a",
       "Local standbys replace a required second site whose standbys are tagged nosync.",
-      "src/control/set-change.js",
+      "src/control/failover/durability/set-change.js",
       { "?? setDespiteTags(state, policy, primary)": "" },
     ),
   ),
@@ -61,7 +64,7 @@ export const sites: readonly Mutant[] = [
     "site-reserve-counts",
     "3a",
     "The position of a standby outside the set counts towards an election.",
-    "src/control/election.js",
+    "src/control/failover/election.js",
     {
       "const found = positionsOf(input, electorate);":
         "const found = positionsOf(input, [...electorate, ...reserves(input)]);",
@@ -81,7 +84,7 @@ export const sites: readonly Mutant[] = [
     "site-preferred-when-behind",
     "3",
     "The preferred site wins although it lacks commits.",
-    "src/control/election.js",
+    "src/control/failover/election.js",
     {
       "const level = electable.filter(({ report }) => comparePositions(report, first.report) === 0);":
         "const level = electable.sort((a, b) => byPreference(input.state, a.member, b.member)).slice(0, 1);",
@@ -100,7 +103,7 @@ export const sites: readonly Mutant[] = [
     "site-cascade-loop",
     "5",
     "A cascaded node follows its tag wherever it leads.",
-    "src/control/sites/cascade.js",
+    "src/control/failover/sites/cascade.js",
     {
       "const ancestors = ancestorsOf(state, self);":
         "return state.members.find((one) => one !== self && one.name === self.tags.replicatefrom); const ancestors = [];",

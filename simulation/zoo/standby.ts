@@ -107,7 +107,7 @@ export const standby: readonly Mutant[] = [
     "standby-successor-lacks-handover",
     "5f",
     "The successor of the first primary lacks the upstream's last WAL.",
-    "src/control/election.js",
+    "src/control/failover/election.js",
     { "withOrigin(input.state, recruit, found)": "found" },
     { ...swapping, ...lagging, fatalStep: "promotion", fatalStepChance: 0.8, serverRestartMeanMs: 4 * leaseMs },
   ),

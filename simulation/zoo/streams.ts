@@ -9,7 +9,7 @@ export const streams: readonly Mutant[] = [
       "streams-no-patience",
       "5g",
       "Logical replication stops waiting for a standby as soon as it is behind.",
-      "src/control/successors.js",
+      "src/control/server/successors.js",
       { "Math.max(10_000, leaseMs)": "0" },
     ),
   ),

@@ -34,7 +34,7 @@ export const switchover: readonly Mutant[] = [
     "slow-checkpoint-cancels-switchover",
     "5d",
     "The leader times out a primary that reports progress.",
-    "src/control/handover.js",
+    "src/control/failover/handover.js",
     { "heard.gossip.switchover?.text ?? null": "null" },
     { ...drains, checkpointMs: 40_000, faultsMs: 6000 },
   ),

@@ -2,7 +2,7 @@
 
 import { describeError } from "../control/errors.js";
 import { isStranded } from "../control/index.js";
-import { surrendersVote } from "../control/surrendered-vote.js";
+import { surrendersVote } from "../control/membership/surrendered-vote.js";
 import type { AgentConfig, ControlState, NodeView, Token } from "../control/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import { agentVersion } from "./api/view.js";

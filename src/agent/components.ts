@@ -1,7 +1,7 @@
 /** A running node: its components, and the two events that drive them, the Raft driver's tick and a newly applied state. */
 
 import { describeError } from "../control/errors.js";
-import type { HeardGossip } from "../control/heard.js";
+import { hasCaughtUp } from "../control/failover/durability/set-change.js";
 import {
   bracketed,
   compareTokens,
@@ -14,7 +14,7 @@ import {
   parseToken,
   whyNotRenewed,
 } from "../control/index.js";
-import { hasCaughtUp } from "../control/set-change.js";
+import type { HeardGossip } from "../control/peers/heard.js";
 import type { AgentConfig, CommandBody, ControlState, NodeView, Outcome } from "../control/types.js";
 import type { LocalServer } from "../postgres/types.js";
 import { createRaftNode } from "../raft/index.js";

@@ -1,5 +1,5 @@
 /** What every component of a running agent can use. Each component adds the collaborators that it calls. */
-import type { HeardGossip } from "../control/heard.js";
+import type { HeardGossip } from "../control/peers/heard.js";
 import type { AgentConfig, CommandBody, ControlState, Outcome, Report, Token } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
 import type { Clock } from "./runtime/clock.js";

@@ -1,5 +1,5 @@
 /** Everything outside the agent's own memory. Production and the simulator each provide one implementation. */
-import type { ShutdownProgress } from "../control/shutdown-watch.js";
+import type { ShutdownProgress } from "../control/server/shutdown-watch.js";
 import type { AgentConfig, ControlState, Lsn, NodeView, Token } from "../control/types.js";
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";

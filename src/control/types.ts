@@ -3,8 +3,8 @@
  * HTTP. All are plain data, because they cross process or network boundaries as JSON.
  */
 import type { LogIndex, Millis, NodeId, Term } from "../raft/types.js";
-import type { ClusterConfig, ConfigDocument } from "./cluster-config/document.js";
-import type { Finding, Readiness } from "./findings.js";
+import type { Finding, Readiness } from "./api/findings.js";
+import type { ClusterConfig, ConfigDocument } from "./config/document.js";
 import type { ArchiveRecord, SlotRecord } from "./retention/record.js";
 
 /** A WAL position in PostgreSQL's notation, e.g. "0/3000148". Compare with `compareLsn`, never as text. */

@@ -1,7 +1,7 @@
 /** The JSON bodies, in Patroni's shape: /patroni (also the body of every health check), /cluster, /history. */
 
+import { standbyLeaderOf } from "../control/api/progress.js";
 import { formatToken, lsnDifference, tokensEqual } from "../control/index.js";
-import { standbyLeaderOf } from "../control/progress.js";
 import type { Lsn, MemberView, NodeView, ServerState, Token } from "../control/types.js";
 import { isStandbyLeader, isWritablePrimary, ownMember, patroniTags, replicationState } from "./health.js";
 

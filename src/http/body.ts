@@ -1,6 +1,6 @@
 /** Reads and validates the JSON body of a request. */
 import * as v from "valibot";
-import { decodeText } from "../control/text.js";
+import { decodeText } from "../control/values/text.js";
 import { BodyError } from "./errors.js";
 
 const defaultMaxBytes = 8 * 1024;

@@ -3,9 +3,9 @@
  * secrets need a token of their own. The ordinary token and client certificates can only pause and resume here.
  */
 import * as v from "valibot";
-import { type ConfigDocument, maxDocumentBytes } from "../control/cluster-config/document.js";
-import { ConfigError } from "../control/cluster-config/input.js";
-import { parseBoolean } from "../control/cluster-config/parameters.js";
+import { type ConfigDocument, maxDocumentBytes } from "../control/config/document.js";
+import { ConfigError } from "../control/config/input.js";
+import { parseBoolean } from "../control/config/parameters.js";
 import type { NodeView } from "../control/types.js";
 import { authorize, type TokenSource } from "./auth.js";
 import { readBody } from "./body.js";

@@ -4,9 +4,9 @@
  * rather than shown as 0.
  */
 import { Gauge, Registry } from "prom-client";
-import { diagnose } from "../control/diagnosis.js";
-import type { Finding } from "../control/findings.js";
-import { failoverOutlook } from "../control/outlook.js";
+import { diagnose } from "../control/api/diagnosis.js";
+import type { Finding } from "../control/api/findings.js";
+import { failoverOutlook } from "../control/api/outlook.js";
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
 import { isUnlocked, toBytes } from "./bodies.js";
 import { isStandbyLeader, isUp, isWritablePrimary, ownMember, replicationState } from "./health.js";

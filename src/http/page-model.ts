@@ -1,9 +1,9 @@
 /** The compact, stable form of the view that the status page receives several times a second. */
-import { type Diagnosis, diagnose } from "../control/diagnosis.js";
-import { describeOutlook, failoverOutlook } from "../control/outlook.js";
-import { describeUpstream, standbyLeaderOf, whyNotPromoted } from "../control/progress.js";
-import { formatToken } from "../control/token.js";
+import { type Diagnosis, diagnose } from "../control/api/diagnosis.js";
+import { describeOutlook, failoverOutlook } from "../control/api/outlook.js";
+import { describeUpstream, standbyLeaderOf, whyNotPromoted } from "../control/api/progress.js";
 import type { HistoryEntry, MemberView, NodeView } from "../control/types.js";
+import { formatToken } from "../control/values/token.js";
 import { isWritablePrimary, patroniTags } from "./health.js";
 
 export interface PageMember {

@@ -1,9 +1,9 @@
 /** Translates between the cluster configuration and the body of /config, which also has Patroni's top-level keys. */
-import type { ConfigDocument } from "../control/cluster-config/document.js";
-import { ConfigError, isMapping, parseDocument, patchDocument } from "../control/cluster-config/input.js";
-import { declaredSettings, parseBoolean } from "../control/cluster-config/parameters.js";
-import { parseBytes } from "../control/quantity.js";
+import type { ConfigDocument } from "../control/config/document.js";
+import { ConfigError, isMapping, parseDocument, patchDocument } from "../control/config/input.js";
+import { declaredSettings, parseBoolean } from "../control/config/parameters.js";
 import type { NodeView } from "../control/types.js";
+import { parseBytes } from "../control/values/quantity.js";
 import { configBody } from "./bodies.js";
 
 type Body = Readonly<Record<string, unknown>>;

@@ -1,5 +1,5 @@
 /** Query parameters of the health checks, with Patroni's names. */
-import { parseBytes } from "../control/quantity.js";
+import { parseBytes } from "../control/values/quantity.js";
 import { QueryError } from "./errors.js";
 
 export interface HealthQuery {

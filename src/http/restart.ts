@@ -1,8 +1,8 @@
 /** Patroni's POST and DELETE /restart, which apply to the node that receives them. */
 
 import * as v from "valibot";
-import { parseDurationMs } from "../control/quantity.js";
 import type { RestartRequest } from "../control/types.js";
+import { parseDurationMs } from "../control/values/quantity.js";
 import { flagField, readBody } from "./body.js";
 import type { NodeWrite } from "./node-writes.js";
 import { text } from "./responses.js";

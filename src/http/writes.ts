@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
-import { cancellation, hasNewPrimary } from "../control/progress.js";
+import { cancellation, hasNewPrimary } from "../control/api/progress.js";
 import type { NodeView } from "../control/types.js";
 import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js";
 import { flagField, readBody, textField } from "./body.js";

@@ -1,7 +1,7 @@
 /** The agent's interface to its local PostgreSQL server, implemented in `local-server.ts`. */
 
-import type { Fork } from "../control/lineage.js";
-import type { KeptWal } from "../control/loss.js";
+import type { Fork } from "../control/failover/lineage/lineage.js";
+import type { KeptWal } from "../control/failover/lineage/loss.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
 import type { PoolerRoles } from "./access/pooler-roles.js";
 import type { ConfigParser } from "./access/types.js";

@@ -1,6 +1,6 @@
 /** The outgoing link to one peer. It connects, performs the handshake and checks that the peer still responds. */
 import type { Socket } from "node:net";
-import { splitAddress } from "../control/view.js";
+import { splitAddress } from "../control/api/view.js";
 import type { Message, NodeId } from "../raft/types.js";
 import { Connection, describeEnding, type Ending } from "./connection.js";
 import { certifies, isAccepted } from "./credentials.js";

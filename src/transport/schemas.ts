@@ -1,11 +1,11 @@
 /** Validates incoming peer messages other than those of Raft (rule 61). */
 
 import * as v from "valibot";
-import { type Check, Mismatch } from "../control/check.js";
-import { checkCommand, checkNewMember } from "../control/command.js";
+import type { Finding } from "../control/api/findings.js";
+import { checkCommand, checkNewMember } from "../control/consensus/codec.js";
 import { describeIssues } from "../control/errors.js";
-import type { Finding } from "../control/findings.js";
 import type { Gossip, Member, Outcome, Report, Token } from "../control/types.js";
+import { type Check, Mismatch } from "../control/values/check.js";
 import { scheduledRestartSchema } from "./restart-schemas.js";
 import type { AppMessage, GuestRequest, GuestResponse } from "./types.js";
 

@@ -3,7 +3,7 @@
  * link is down, the member's own link carries both directions, so it is enough that either node can dial the other.
  */
 import { isIP, type Server, type Socket } from "node:net";
-import { splitAddress } from "../control/view.js";
+import { splitAddress } from "../control/api/view.js";
 import type { Message, NodeId } from "../raft/types.js";
 import type { PeerCredentials } from "./credentials.js";
 import { serveEnrollment } from "./enrollment.js";

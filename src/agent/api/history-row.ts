@@ -1,6 +1,7 @@
 /** A history entry, in the form that SQL, the command line and event streams show. */
-import { formatToken } from "../../control/token.js";
+
 import type { HistoryEntry } from "../../control/types.js";
+import { formatToken } from "../../control/values/token.js";
 
 export function historyRow({ index, atMs, kind, token, node, text, loss }: HistoryEntry) {
   return {

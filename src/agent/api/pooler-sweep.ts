@@ -2,8 +2,9 @@
  * Removes the lookup roles of revoked pooler keys. Every primary checks for itself, because the key may have been revoked
  * while there was none, or a failover may have lost the removal.
  */
+
+import { poolerRoleName } from "../../control/api/pooler-keys.js";
 import { describeError } from "../../control/errors.js";
-import { poolerRoleName } from "../../control/pooler-keys.js";
 import type { PoolerRoles } from "../../postgres/access/pooler-roles.js";
 import type { NodeContext } from "../context.js";
 

@@ -1,10 +1,16 @@
 /** Answers the long polls of `pg_replica pgbouncer follow`, and knows which poolers have drained. */
 
-import { type Finding, warning } from "../../control/findings.js";
+import { type Finding, warning } from "../../control/api/findings.js";
+import {
+  type PoolerReport,
+  type Route,
+  routeExpiryMs,
+  routePollMs,
+  type ServerAddress,
+} from "../../control/api/route.js";
+import { splitAddress } from "../../control/api/view.js";
 import { currentHolder, isReleased, memberById, tokensEqual } from "../../control/index.js";
-import { type PoolerReport, type Route, routeExpiryMs, routePollMs, type ServerAddress } from "../../control/route.js";
 import type { Member, SwitchoverProgress } from "../../control/types.js";
-import { splitAddress } from "../../control/view.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import type { Args } from "../commands/context.js";
 import { revokedKey } from "../commands/pooler.js";

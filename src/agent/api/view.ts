@@ -1,9 +1,9 @@
 /** Builds the status for users (`NodeView`) and for peers (`Gossip`) from the agent's components. Pure. */
 
-import { mayHaveDiverged, mayHoldOwnCommits } from "../../control/divergence.js";
-import type { Readiness } from "../../control/findings.js";
-import { reportedProgress } from "../../control/handover.js";
-import { type HeardGossip, hear } from "../../control/heard.js";
+import type { Readiness } from "../../control/api/findings.js";
+import { reportedProgress } from "../../control/failover/handover.js";
+import { mayHaveDiverged, mayHoldOwnCommits } from "../../control/failover/lineage/divergence.js";
+import type { Branch } from "../../control/failover/lineage/lineage.js";
 import {
   formatToken,
   lsnDifference,
@@ -15,7 +15,7 @@ import {
   type WalSpace,
   walRoomBytes,
 } from "../../control/index.js";
-import type { Branch } from "../../control/lineage.js";
+import { type HeardGossip, hear } from "../../control/peers/heard.js";
 import type {
   AgentConfig,
   ControlState,

@@ -1,5 +1,5 @@
 /** Checks the `source` argument of "reinit" before the server is stopped. */
-import { cloneSourceHint, whyNotCloneSource } from "../../control/clone-source.js";
+import { cloneSourceHint, whyNotCloneSource } from "../../control/failover/lineage/clone-source.js";
 import { CommandError } from "../errors.js";
 import type { CommandContext } from "./context.js";
 

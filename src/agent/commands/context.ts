@@ -1,9 +1,9 @@
 /** The context and shared helpers for commands from SQL, the CLI and remote clients. */
 
-import type { Finding } from "../../control/findings.js";
+import type { Finding } from "../../control/api/findings.js";
+import { candidateHint, whyNotPromoted } from "../../control/api/progress.js";
+import { ruleThatNeeds } from "../../control/failover/sites/sync-set.js";
 import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/index.js";
-import { candidateHint, whyNotPromoted } from "../../control/progress.js";
-import { ruleThatNeeds } from "../../control/sites/sync-set.js";
 import type {
   CommandBody,
   ControlState,

@@ -1,8 +1,8 @@
 /** Dispatches commands from SQL, the CLI and remote clients. They are answered locally or forwarded to the leader. */
 
-import { diagnose } from "../../control/diagnosis.js";
+import { diagnose } from "../../control/api/diagnosis.js";
+import { healthyPrimary } from "../../control/api/progress.js";
 import { formatToken } from "../../control/index.js";
-import { healthyPrimary } from "../../control/progress.js";
 import type { NodeView, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { historyRow } from "../api/history-row.js";

@@ -2,7 +2,7 @@
  * Runs a command's real handler up to its first effect, so that a dry run cannot skip a check. This is a command of its
  * own because an older agent would ignore a dry-run argument and carry out the operation.
  */
-import { applyCommand } from "../../control/state.js";
+import { applyCommand } from "../../control/consensus/state.js";
 import type { CommandBody, Outcome } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import type { Args, CommandContext } from "./context.js";

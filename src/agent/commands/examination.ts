@@ -1,5 +1,5 @@
 /** Gathers the view on which `doctor` bases its verdict. All I/O is injected. */
-import type { Finding } from "../../control/findings.js";
+import type { Finding } from "../../control/api/findings.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 
 /** Has every member run its checks. The view is read again afterwards, because they can take seconds. */

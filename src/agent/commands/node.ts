@@ -1,6 +1,7 @@
 /** Commands that concern one member's server. They are forwarded to that member's agent. */
-import { describeCloneSource } from "../../control/clone-source.js";
-import { standbyLeaderOf } from "../../control/progress.js";
+
+import { standbyLeaderOf } from "../../control/api/progress.js";
+import { describeCloneSource } from "../../control/failover/lineage/clone-source.js";
 import { whyLeaderNotCopyable } from "../../control/standby/upstream.js";
 import type { ControlState, Member, NodeView } from "../../control/types.js";
 import { CommandError } from "../errors.js";

@@ -2,7 +2,7 @@
  * Fresh readiness checks on request, and the refusal of planned operations that would stop a server that could not come
  * back. Only a failed check refuses an operation; a node that cannot be checked does not.
  */
-import { blockerOf, describeFinding, type Finding, skipped } from "../../control/findings.js";
+import { blockerOf, describeFinding, type Finding, skipped } from "../../control/api/findings.js";
 import { isElectable, memberById } from "../../control/index.js";
 import type { Member } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";

@@ -1,5 +1,5 @@
 /** Reloads one member's configuration and reports what PostgreSQL accepted. */
-import { describeFinding, type Finding, isProblem } from "../../control/findings.js";
+import { describeFinding, type Finding, isProblem } from "../../control/api/findings.js";
 import { CommandError } from "../errors.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import { type Args, type CommandContext, namedMember } from "./context.js";

@@ -1,10 +1,10 @@
 /** Commands that restart one member's server, now or later. They are forwarded to that member's agent. */
 
 import * as v from "valibot";
+import { restartCanceled } from "../../control/api/progress.js";
 import { describeError } from "../../control/errors.js";
-import { restartCanceled } from "../../control/progress.js";
-import { unmetCondition } from "../../control/restart-conditions.js";
-import { wouldFailOver } from "../../control/restart-permit.js";
+import { unmetCondition } from "../../control/server/restart-conditions.js";
+import { wouldFailOver } from "../../control/server/restart-permit.js";
 import type { Member, RestartRequest } from "../../control/types.js";
 import type { PendingRestart } from "../../postgres/types.js";
 import { restartRequestSchema } from "../../transport/restart-schemas.js";

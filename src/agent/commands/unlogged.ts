@@ -1,5 +1,5 @@
 /** Warns of the unlogged data that a switchover would discard. */
-import { memberById } from "../../control/membership.js";
+import { memberById } from "../../control/membership/members.js";
 import { withTimeout } from "../runtime/clock.js";
 import { type CommandContext, primaryId } from "./context.js";
 

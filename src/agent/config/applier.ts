@@ -2,12 +2,13 @@
  * Keeps the local server's files equal to the committed cluster configuration. It compares the files instead of remembering
  * what it has written, so it recovers in the same way from a crash, from missed versions and from an edit by hand.
  */
-import { abbreviate } from "../../control/cluster-config/diff.js";
-import { type ClusterConfig, type NodeConfig, nodeConfig } from "../../control/cluster-config/document.js";
-import { managesFiles } from "../../control/cluster-config/revisions.js";
+
+import { type Finding, restartBlocker, warning } from "../../control/api/findings.js";
+import { abbreviate } from "../../control/config/diff.js";
+import { type ClusterConfig, type NodeConfig, nodeConfig } from "../../control/config/document.js";
+import { managesFiles } from "../../control/config/revisions.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, restartBlocker, warning } from "../../control/findings.js";
-import { memberById } from "../../control/membership.js";
+import { memberById } from "../../control/membership/members.js";
 import type { ConfigStatus } from "../../control/types.js";
 import type { Effect, Membership, ServerConfiguration } from "../../postgres/cluster-config/types.js";
 import type { NodeContext } from "../context.js";

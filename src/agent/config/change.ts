@@ -1,16 +1,16 @@
 /** Changes the cluster configuration: validates on every affected node, commits, and waits for the nodes to reload. */
 
-import { withAdmission } from "../../control/cluster-config/allow.js";
-import { rolledBack } from "../../control/cluster-config/credentials.js";
-import { type Difference, diffDocuments, summarize } from "../../control/cluster-config/diff.js";
-import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/cluster-config/document.js";
-import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/cluster-config/input.js";
-import { declaredSettings } from "../../control/cluster-config/parameters.js";
-import { type PoolerLookup, withLookupRules } from "../../control/cluster-config/pooler-rules.js";
-import { revisionsOf } from "../../control/cluster-config/revisions.js";
+import { withAdmission } from "../../control/config/allow.js";
+import { rolledBack } from "../../control/config/credentials.js";
+import { type Difference, diffDocuments, summarize } from "../../control/config/diff.js";
+import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/config/document.js";
+import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/config/input.js";
+import { declaredSettings } from "../../control/config/parameters.js";
+import { type PoolerLookup, withLookupRules } from "../../control/config/pooler-rules.js";
+import { revisionsOf } from "../../control/config/revisions.js";
 import { describeError } from "../../control/errors.js";
+import { policyProblems } from "../../control/failover/sites/refusal.js";
 import { currentHolder, memberById } from "../../control/index.js";
-import { policyProblems } from "../../control/sites/refusal.js";
 import type { Member } from "../../control/types.js";
 import type { Objection, Validation } from "../../postgres/cluster-config/types.js";
 import { accepted, type CommandContext } from "../commands/context.js";

@@ -2,10 +2,10 @@
  * The agent's configuration commands. Those whose names begin with "config" reveal secrets or can run programs on every node.
  * SQL allows them to superusers only (extension/socket_call.c), and the peer port to authenticated callers only.
  */
-import { nodeConfig } from "../../control/cluster-config/document.js";
-import { ConfigError, parseDocument } from "../../control/cluster-config/input.js";
-import { managesFiles, revisionsOf } from "../../control/cluster-config/revisions.js";
-import { publicDocument } from "../../control/cluster-config/secrets.js";
+import { nodeConfig } from "../../control/config/document.js";
+import { ConfigError, parseDocument } from "../../control/config/input.js";
+import { managesFiles, revisionsOf } from "../../control/config/revisions.js";
+import { publicDocument } from "../../control/config/secrets.js";
 import { describeError } from "../../control/errors.js";
 import type { Args, CommandContext } from "../commands/context.js";
 import { poolerLookups } from "../commands/pooler.js";

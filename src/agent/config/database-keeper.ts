@@ -2,8 +2,9 @@
  * Lets an administrator replace the agents' database, as the restore of a dump does. On the primary, it then puts the extension,
  * the marker and the replication role's privileges into the new one.
  */
+
+import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, warning } from "../../control/findings.js";
 import { promotionOf, tokensEqual } from "../../control/index.js";
 import type { Token } from "../../control/types.js";
 import type { DatabaseState, MarkerDatabase } from "../../postgres/replication/marker-database.js";

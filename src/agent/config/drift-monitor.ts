@@ -2,10 +2,11 @@
  * Reports how this node's configuration differs from the primary's, whether or not the cluster configuration is in use.
  * Gossip carries only a digest of each node's profile. The primary's profile is fetched when a digest changes.
  */
-import { type ConfigProfile, findDrift } from "../../control/cluster-config/drift.js";
+
+import type { Finding } from "../../control/api/findings.js";
+import { type ConfigProfile, findDrift } from "../../control/config/drift.js";
 import { describeError } from "../../control/errors.js";
-import type { Finding } from "../../control/findings.js";
-import { currentHolder, isElectable, memberById } from "../../control/membership.js";
+import { currentHolder, isElectable, memberById } from "../../control/membership/members.js";
 import type { Member } from "../../control/types.js";
 import type { Network } from "../environment.js";
 import { askMember } from "../peers/rpc.js";

@@ -1,7 +1,7 @@
 /** The requests and replies of the configuration commands. */
 import * as v from "valibot";
-import type { Difference } from "../../control/cluster-config/diff.js";
-import type { ConfigProfile } from "../../control/cluster-config/drift.js";
+import type { Difference } from "../../control/config/diff.js";
+import type { ConfigProfile } from "../../control/config/drift.js";
 import type { Validation } from "../../postgres/cluster-config/types.js";
 import { CommandError } from "../errors.js";
 import type { Attempt } from "./applier.js";

@@ -3,8 +3,8 @@
  * proposals. This is the only place where the core meets disk, network and time.
  */
 
+import type { Refusal } from "../../control/consensus/outcome.js";
 import { ControlError } from "../../control/index.js";
-import type { Refusal } from "../../control/outcome.js";
 import type { Command, ControlState, Outcome } from "../../control/types.js";
 import type {
   ConfChange,

@@ -1,5 +1,5 @@
 /** Raft settings that are not configurable. They are fixed or derived from the lease. */
-import type { LeaseTimings } from "../../control/lease.js";
+import type { LeaseTimings } from "../../control/failover/lease.js";
 import type { RaftOptions } from "../../raft/types.js";
 
 export function raftSettings({

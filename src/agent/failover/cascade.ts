@@ -1,8 +1,8 @@
 /** Picks the standby that a node tagged `replicatefrom` streams from, and avoids one that delivers no WAL. */
-import { getsNothing } from "../../control/set-change.js";
-import { cascadeUpstream } from "../../control/sites/cascade.js";
-import { tokensEqual } from "../../control/token.js";
+import { getsNothing } from "../../control/failover/durability/set-change.js";
+import { cascadeUpstream } from "../../control/failover/sites/cascade.js";
 import type { Member } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { ServerMonitor } from "../server/monitor.js";

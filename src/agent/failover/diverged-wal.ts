@@ -1,8 +1,9 @@
 /** Keeps a former primary's lost WAL before the loss is reported, and removes such copies when they exceed their limits. */
-import type { LossClaim } from "../../control/decisions.js";
+
 import { describeError } from "../../control/errors.js";
+import type { LossClaim } from "../../control/failover/decisions.js";
+import { describeKeptWal } from "../../control/failover/lineage/loss.js";
 import { formatToken } from "../../control/index.js";
-import { describeKeptWal } from "../../control/loss.js";
 import type { Token } from "../../control/types.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";

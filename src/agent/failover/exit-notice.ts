@@ -4,8 +4,8 @@
  * selection.
  */
 
+import { answerPatienceMs, countUnanswered } from "../../control/failover/tenure-end.js";
 import { currentHolder, promotionOf, tokensEqual } from "../../control/index.js";
-import { answerPatienceMs, countUnanswered } from "../../control/tenure-end.js";
 import type { Gossip, Lsn, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";

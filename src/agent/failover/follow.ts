@@ -1,7 +1,7 @@
 /** Points the local standby at its upstream, and detects when the upstream no longer has the WAL that it needs. */
 
+import { type Fork, forksTo } from "../../control/failover/lineage/lineage.js";
 import { compareLsn, memberById, promotionOf, tokensEqual } from "../../control/index.js";
-import { type Fork, forksTo } from "../../control/lineage.js";
 import type { Lsn, Token } from "../../control/types.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { ServerError } from "../../postgres/errors.js";

@@ -1,12 +1,12 @@
 /**
- * The last primary's part in keeping its commits (`src/control/crash-wait.ts`). Once its lease has ended, it reads where
+ * The last primary's part in keeping its commits (`src/control/failover/crash-wait.ts`). Once its lease has ended, it reads where
  * its last commit ends, so that a standby that has it is promoted without waiting for crash recovery.
  */
 
-import { defaultCrashRecoveryTimeoutMs, unreplicatedFrom } from "../../control/crash-wait.js";
 import { describeError } from "../../control/errors.js";
-import { tokensEqual } from "../../control/token.js";
+import { defaultCrashRecoveryTimeoutMs, unreplicatedFrom } from "../../control/failover/crash-wait.js";
 import type { Gossip, Lsn, Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster } from "../environment.js";

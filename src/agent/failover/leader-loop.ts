@@ -5,10 +5,10 @@
  * One action runs at a time. Every proposal is a compare-and-set, so a duplicate or late one is rejected when applied.
  */
 
-import { OutageClock } from "../../control/crash-wait.js";
-import type { LeaderAction, LeaderInput } from "../../control/decisions.js";
-import { giveWayAfterMs, toBetterConnected } from "../../control/give-way.js";
-import { reportedProgress } from "../../control/handover.js";
+import { OutageClock } from "../../control/failover/crash-wait.js";
+import type { LeaderAction, LeaderInput } from "../../control/failover/decisions.js";
+import { giveWayAfterMs, toBetterConnected } from "../../control/failover/give-way.js";
+import { reportedProgress } from "../../control/failover/handover.js";
 import {
   applyCommand,
   decideLeader,
@@ -20,9 +20,9 @@ import {
   type Unsynced,
   whyCommitsWait,
 } from "../../control/index.js";
-import { isReleased } from "../../control/membership.js";
-import { compareTokens, formatToken } from "../../control/token.js";
+import { isReleased } from "../../control/membership/members.js";
 import type { Command, CommandBody, ControlState, Outcome, Report, Token } from "../../control/types.js";
+import { compareTokens, formatToken } from "../../control/values/token.js";
 import type { LogIndex, NodeId, ReadState, ReadToken, Status } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext, Outbox } from "../context.js";

@@ -9,8 +9,8 @@
  */
 
 import { describeError } from "../../control/errors.js";
+import { longestLeaseMs } from "../../control/failover/lease.js";
 import { LeaseHolder, leaseTimings, tokensEqual } from "../../control/index.js";
-import { longestLeaseMs } from "../../control/lease.js";
 import type { CommandBody, ControlState, Token } from "../../control/types.js";
 import type { NodeContext, Outbox } from "../context.js";
 import type { LeaseWord, Link } from "../process/supervisor-link.js";

@@ -3,10 +3,10 @@
  * its WAL position to the leader (docs/internals/protocol.md section 7).
  */
 
-import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
+import type { NodeAction } from "../../control/failover/decisions.js";
+import { type Branch, strayed, strayedFrom } from "../../control/failover/lineage/lineage.js";
 import { isElectable, lastFollowable, memberById, tokensEqual } from "../../control/index.js";
-import { type Branch, strayed, strayedFrom } from "../../control/lineage.js";
 import type { Lsn, Report, Token } from "../../control/types.js";
 import { replayedAll } from "../../postgres/server/observe.js";
 import type { LocalServer, PledgeResult, ServerObservation } from "../../postgres/types.js";

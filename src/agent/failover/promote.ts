@@ -3,8 +3,8 @@
  * separate action.
  */
 
-import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
+import type { NodeAction } from "../../control/failover/decisions.js";
 import { formatToken, promotionOf, tokensEqual } from "../../control/index.js";
 import type { CommandBody, Lsn, PromotionWait, SyncList, Token } from "../../control/types.js";
 import { ServerError } from "../../postgres/errors.js";

@@ -12,10 +12,10 @@
  * 6. The other nodes follow it (`follow.ts`), after a rewind or re-clone if they have diverged (`rejoin.ts`).
  */
 
-import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
+import type { NodeAction } from "../../control/failover/decisions.js";
 import { CurrentClock, decideNode, isUrgent } from "../../control/index.js";
-import { isTurnToRestart } from "../../control/restart-turn.js";
+import { isTurnToRestart } from "../../control/server/restart-turn.js";
 import type { CommandBody, Member, PromotionWait } from "../../control/types.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { LogIndex } from "../../raft/types.js";

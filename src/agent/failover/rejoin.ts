@@ -1,6 +1,7 @@
 /** Stops a server that cannot follow the primary, so that `prepare` rewinds or re-clones it, and reports the commits it loses. */
-import type { LossClaim, NodeAction } from "../../control/decisions.js";
+
 import { describeError } from "../../control/errors.js";
+import type { LossClaim, NodeAction } from "../../control/failover/decisions.js";
 import { compareLsn, formatToken, tokensEqual } from "../../control/index.js";
 import type { CommandBody, Member, Token } from "../../control/types.js";
 import type { LocalServer } from "../../postgres/types.js";

@@ -4,9 +4,14 @@
  */
 
 import { describeError } from "../../control/errors.js";
-import { candidateLimitMs, drainTimeoutMs, isCheckpointWorthwhile, notReadyFor } from "../../control/handover.js";
-import { tokensEqual } from "../../control/token.js";
+import {
+  candidateLimitMs,
+  drainTimeoutMs,
+  isCheckpointWorthwhile,
+  notReadyFor,
+} from "../../control/failover/handover.js";
 import type { CommandBody, ControlState, DrainOptions, Lsn, SwitchoverProgress } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { LocalServer, OpenTransaction } from "../../postgres/types.js";
 import type { Poolers } from "../api/poolers.js";
 import type { NodeContext } from "../context.js";

@@ -10,7 +10,7 @@
  */
 
 import * as v from "valibot";
-import { checkUpstream } from "../../control/command.js";
+import { checkUpstream } from "../../control/consensus/codec.js";
 import { describeError } from "../../control/errors.js";
 import { bracketed, formatToken } from "../../control/index.js";
 import type { AgentConfig, Member, Token, Upstream } from "../../control/types.js";

@@ -1,7 +1,7 @@
 /** Keeps this node's member record and the cluster-wide settings in the Raft log in step with the local settings. */
 
-import { declaredSettings } from "../../control/cluster-config/parameters.js";
-import { checkTags } from "../../control/command.js";
+import { declaredSettings } from "../../control/config/parameters.js";
+import { checkTags } from "../../control/consensus/codec.js";
 import { currentHolder, modeDisagreement, wantedMode } from "../../control/index.js";
 import type { AgentConfig, CommandBody } from "../../control/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";

@@ -1,7 +1,8 @@
 /** Keeps the copy of this node's settings outside its data directory up to date (src/postgres/prepare/saved-node.ts). */
+
+import { bracketed } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
-import { bracketed } from "../../control/view.js";
-import { isLost, type VolumeRecord } from "../../control/volumes/condition.js";
+import { isLost, type VolumeRecord } from "../../control/server/volumes/condition.js";
 import type { NodeContext } from "../context.js";
 import { singleFlight } from "../runtime/single-flight.js";
 

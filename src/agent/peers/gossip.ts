@@ -1,5 +1,5 @@
 /** The latest status that each member has gossiped, and when it arrived. */
-import { furthest, type Heard, type HeardGossip, hear } from "../../control/heard.js";
+import { furthest, type Heard, type HeardGossip, hear } from "../../control/peers/heard.js";
 import type { Gossip, Lsn, Reached } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 

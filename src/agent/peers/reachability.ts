@@ -2,12 +2,13 @@
  * Watches the paths from this node to the other members' agents and servers. A failover uses paths that are idle in
  * normal operation, such as those between standbys.
  */
+
+import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, warning } from "../../control/findings.js";
-import { defaultUnresponsiveTimeoutMs } from "../../control/health.js";
-import { currentHolder } from "../../control/membership.js";
-import { formatToken } from "../../control/token.js";
+import { currentHolder } from "../../control/membership/members.js";
+import { defaultUnresponsiveTimeoutMs } from "../../control/server/health.js";
 import type { Gossip, Member, ServerState } from "../../control/types.js";
+import { formatToken } from "../../control/values/token.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { Transport } from "../../transport/types.js";
 import type { NodeContext } from "../context.js";

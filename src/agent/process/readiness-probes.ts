@@ -1,6 +1,7 @@
 /** The readiness checks that touch the real server, its files and its peers. */
+
+import { type Finding, restartBlocker, skipped, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, restartBlocker, skipped, warning } from "../../control/findings.js";
 import type { AgentConfig, ControlState, Member } from "../../control/types.js";
 import { findUncopyable } from "../../postgres/bootstrap/copyable.js";
 import { checkArchive } from "../../postgres/checks/archive.js";

@@ -1,5 +1,5 @@
 /** Compares the local server's workers, slots and WAL senders with what the cluster needs of them. */
-import type { Finding } from "../../control/findings.js";
+import type { Finding } from "../../control/api/findings.js";
 import type { AgentConfig, ControlState } from "../../control/types.js";
 import { checkResources, readResourceUse } from "../../postgres/checks/resources.js";
 import type { LocalServer } from "../../postgres/types.js";

@@ -5,10 +5,10 @@
 import { Socket } from "node:net";
 import { StringDecoder } from "node:string_decoder";
 import * as v from "valibot";
-import { effectiveTags } from "../../control/membership.js";
-import type { LogicalStreams, Successors } from "../../control/successors.js";
-import { formatToken, parseToken } from "../../control/token.js";
+import { effectiveTags } from "../../control/membership/members.js";
+import type { LogicalStreams, Successors } from "../../control/server/successors.js";
 import type { AgentConfig, Token } from "../../control/types.js";
+import { formatToken, parseToken } from "../../control/values/token.js";
 import type { SharedStatus } from "../../postgres/access/worker-access.js";
 import type { ReplayEnd } from "../../postgres/server/startup-process.js";
 import { AgentError } from "../errors.js";

@@ -1,6 +1,7 @@
 /** Has a new primary archive what its predecessors left, and reports WAL that the archive will not get. */
+
+import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, warning } from "../../control/findings.js";
 import { compareLsn, currentHolder } from "../../control/index.js";
 import type { ControlState, Lsn, Token } from "../../control/types.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";

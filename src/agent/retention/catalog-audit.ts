@@ -3,10 +3,10 @@
  * after a promotion by release 0.3.0, a session could remove such rows.
  */
 import { describeError } from "../../control/errors.js";
-import { compareLsn } from "../../control/lsn.js";
 import type { SlotState } from "../../control/retention/record.js";
 import { earlierLsn, harms, type Removal, withRemoval } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import { withTimeout } from "../runtime/clock.js";
 import type { LocalSlots } from "./local-slots.js";

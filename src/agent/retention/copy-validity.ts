@@ -1,8 +1,9 @@
 /** The condition under which a node may offer a recorded slot. See docs/internals/retention.md. */
-import { compareLsn } from "../../control/lsn.js";
+
 import type { RecordedSlot } from "../../control/retention/record.js";
 import { covers, isAhead, type LocalSlot, mappingLsn } from "../../control/retention/slot-rules.js";
 import type { Lsn, Token } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { Verdict } from "./catalog-audit.js";
 

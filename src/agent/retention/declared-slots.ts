@@ -1,7 +1,8 @@
 /** Creates the slots of the cluster configuration on the primary. From there they are carried like any other slot. */
-import type { SlotConfig } from "../../control/cluster-config/document.js";
+
+import { type Finding, warning } from "../../control/api/findings.js";
+import type { SlotConfig } from "../../control/config/document.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, warning } from "../../control/findings.js";
 import { type LocalSlot, slotNamed } from "../../control/retention/slot-rules.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { LocalSlots } from "./local-slots.js";

@@ -1,9 +1,8 @@
 /** Carries users' replication slots and unarchived WAL across a change of primary. See docs/internals/retention.md. */
 
+import { type Finding, skipped, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, skipped, warning } from "../../control/findings.js";
 import { compareLsn, currentHolder, memberById, tokensEqual } from "../../control/index.js";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { SlotState } from "../../control/retention/record.js";
 import { segmentStart } from "../../control/retention/room.js";
 import {
@@ -16,6 +15,7 @@ import {
   walGuard,
 } from "../../control/retention/slot-rules.js";
 import type { Lsn, Token } from "../../control/types.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";

@@ -1,8 +1,8 @@
 /** Keeps room on a standby's WAL volume, by giving up the oldest WAL that it holds for others. See docs/internals/retention.md. */
+
+import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, warning } from "../../control/findings.js";
 import { compareLsn, currentHolder, mustLetGo, type WalSpace } from "../../control/index.js";
-import { lsnDifference } from "../../control/lsn.js";
 import type { SlotState } from "../../control/retention/record.js";
 import {
   floorFor,
@@ -21,8 +21,9 @@ import {
   slotNamed,
   walGuard,
 } from "../../control/retention/slot-rules.js";
-import { compareTokens } from "../../control/token.js";
 import type { Lsn, Token } from "../../control/types.js";
+import { lsnDifference } from "../../control/values/lsn.js";
+import { compareTokens } from "../../control/values/token.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";
 import type { Millis, NodeId } from "../../raft/types.js";

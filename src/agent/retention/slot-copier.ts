@@ -1,8 +1,8 @@
 /** Brings a standby's slots to their recorded states: periodically, and once more before a promotion. */
+
+import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, warning } from "../../control/findings.js";
-import { compareLsn } from "../../control/lsn.js";
-import { memberById, promotionOf } from "../../control/membership.js";
+import { memberById, promotionOf } from "../../control/membership/members.js";
 import type { Origin } from "../../control/retention/origins.js";
 import { noSlots, type RecordedSlot, type SlotRecord } from "../../control/retention/record.js";
 import {
@@ -14,6 +14,7 @@ import {
   slotNamed,
 } from "../../control/retention/slot-rules.js";
 import type { Lsn, Token } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import { ServerError } from "../../postgres/errors.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { CatalogAudit } from "./catalog-audit.js";

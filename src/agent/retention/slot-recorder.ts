@@ -1,6 +1,5 @@
 /** Records the primary's slots in the Raft log, and retains the catalog rows that the recorded states need. */
-import { type Finding, warning } from "../../control/findings.js";
-import { compareLsn } from "../../control/lsn.js";
+import { type Finding, warning } from "../../control/api/findings.js";
 import {
   type LoggedSnapshot,
   maxLoggedLength,
@@ -24,8 +23,9 @@ import {
   staleLimitMs,
   stateOf,
 } from "../../control/retention/slot-rules.js";
-import { formatToken } from "../../control/token.js";
 import type { Lsn, Outcome, Token } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
+import { formatToken } from "../../control/values/token.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import { sleep } from "../runtime/clock.js";
 import type { CatalogAudit } from "./catalog-audit.js";

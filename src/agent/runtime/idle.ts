@@ -1,5 +1,5 @@
 /** Decides when a node only exchanges heartbeats, so that its agent can sleep longer (`consensus/raft-driver.ts`). */
-import { leaseTimings } from "../../control/lease.js";
+import { leaseTimings } from "../../control/failover/lease.js";
 import type { ControlState } from "../../control/types.js";
 import type { Role } from "../../raft/types.js";
 import type { Idle } from "../consensus/raft-driver.js";

@@ -4,7 +4,7 @@
  * timeout or when writes are enabled.
  */
 
-import { expectedSuccessor } from "../../control/handover.js";
+import { expectedSuccessor } from "../../control/failover/handover.js";
 import { currentHolder, tokensEqual } from "../../control/index.js";
 import type { Gossip, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";

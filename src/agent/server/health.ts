@@ -1,5 +1,6 @@
 /** Probes the local server and carries out the verdict of `decideHealth`: keep the lease, give it up, or switch over. */
 import { describeError } from "../../control/errors.js";
+import { whyNoReplacement } from "../../control/failover/replacement.js";
 import {
   currentHolder,
   decideHealth,
@@ -13,7 +14,6 @@ import {
   type WalSample,
   type WalSpace,
 } from "../../control/index.js";
-import { whyNoReplacement } from "../../control/replacement.js";
 import type { Gossip, Lsn } from "../../control/types.js";
 import { ServerError } from "../../postgres/errors.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";

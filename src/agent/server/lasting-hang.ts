@@ -1,6 +1,6 @@
 /** Reports a primary that stays unresponsive past its timeout, which happens when no other node may replace it. */
-import type { Finding } from "../../control/findings.js";
-import { defaultUnresponsiveTimeoutMs } from "../../control/health.js";
+import type { Finding } from "../../control/api/findings.js";
+import { defaultUnresponsiveTimeoutMs } from "../../control/server/health.js";
 import type { AgentConfig } from "../../control/types.js";
 
 export interface LastingHangOptions {

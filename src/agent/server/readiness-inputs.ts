@@ -1,9 +1,9 @@
 /** Derives the readiness monitor's inputs from what the agent already knows. No I/O. */
 
-import { checkCrashWait } from "../../control/crash-wait.js";
-import { type Finding, warning } from "../../control/findings.js";
-import { maxRoundTripMs } from "../../control/lease.js";
-import { isElectable, isReleased, memberById } from "../../control/membership.js";
+import { type Finding, warning } from "../../control/api/findings.js";
+import { checkCrashWait } from "../../control/failover/crash-wait.js";
+import { maxRoundTripMs } from "../../control/failover/lease.js";
+import { isElectable, isReleased, memberById } from "../../control/membership/members.js";
 import type { AgentConfig, ControlState } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";

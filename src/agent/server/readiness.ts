@@ -6,7 +6,7 @@ import {
   isProblem,
   type Readiness,
   skipped,
-} from "../../control/findings.js";
+} from "../../control/api/findings.js";
 import type { Member } from "../../control/types.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { Logger } from "../runtime/logger.js";

@@ -6,9 +6,9 @@
 
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
-import { wouldFailOver } from "../../control/restart-permit.js";
-import { tokensEqual } from "../../control/token.js";
+import { wouldFailOver } from "../../control/server/restart-permit.js";
 import type { CommandBody, Lsn, Outcome, Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import { restartNoteFile, type ServerObservation } from "../../postgres/types.js";
 import { Queue } from "../../storage/queue.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";

@@ -1,7 +1,7 @@
 /** This node's scheduled restart. It is kept in the state directory, so it survives restarts of the agent and the server. */
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
-import { latestStartMs } from "../../control/schedule.js";
+import { latestStartMs } from "../../control/failover/schedule.js";
 import type { RestartRequest, ScheduledRestart } from "../../control/types.js";
 import { scheduledRestartSchema } from "../../transport/restart-schemas.js";
 import type { NodeContext } from "../context.js";

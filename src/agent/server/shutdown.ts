@@ -3,11 +3,11 @@
  * begun a shutdown, the reconciler performs no other action.
  */
 
-import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
+import type { NodeAction } from "../../control/failover/decisions.js";
+import { inSameSite } from "../../control/failover/sites/policy.js";
 import { formatToken } from "../../control/index.js";
-import { describeProcesses, type ShutdownPurpose, ShutdownWatch } from "../../control/shutdown-watch.js";
-import { inSameSite } from "../../control/sites/policy.js";
+import { describeProcesses, type ShutdownPurpose, ShutdownWatch } from "../../control/server/shutdown-watch.js";
 import type { ControlState, Lsn, Report, Token } from "../../control/types.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";
 import type { RejoinIntent, ServerObservation } from "../../postgres/types.js";

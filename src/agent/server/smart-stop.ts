@@ -3,8 +3,9 @@
  * rejecting connections and without a failover. The agent therefore requests a fast shutdown once the other clients
  * have left.
  */
+
+import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, warning } from "../../control/findings.js";
 import type { Logger } from "../runtime/logger.js";
 
 export interface SmartStopOptions {

@@ -2,8 +2,9 @@
  * Tests this node's volumes with an occasional write. An agent whose storage has stalled still answers heartbeats, so
  * nothing else shows that it could not record a vote or a pledge.
  */
+
+import type { Finding, Operation } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import type { Finding, Operation } from "../../control/findings.js";
 import type { Millis } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster, StateStore } from "../environment.js";

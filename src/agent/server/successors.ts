@@ -1,9 +1,15 @@
 /** Tells the primary's server which standbys logical replication must wait for, and reports the problems of its streams. */
 
+import type { Finding } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import type { Finding } from "../../control/findings.js";
 import { currentHolder } from "../../control/index.js";
-import { checkStreams, type Pursuit, pursue, type SuccessorInput, successorsOf } from "../../control/successors.js";
+import {
+  checkStreams,
+  type Pursuit,
+  pursue,
+  type SuccessorInput,
+  successorsOf,
+} from "../../control/server/successors.js";
 import type { ServerObservation } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";

@@ -3,7 +3,7 @@
  * persisted.
  */
 
-import type { NodeInput } from "../../control/decisions.js";
+import type { NodeInput } from "../../control/failover/decisions.js";
 import { hasSet, sameSet } from "../../control/index.js";
 import type { ControlState, Lsn, SyncList } from "../../control/types.js";
 import { formatSyncList, parseSyncList } from "../../postgres/replication/sync-standbys.js";

@@ -2,33 +2,34 @@
  * Watches the volumes that hold the local server's data. A node that lacks one publishes the tags nofailover and
  * noloadbalance in its member record. Every release then keeps it from being promoted, while its WAL position still counts.
  */
+
+import type { Finding } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import type { Finding } from "../../control/findings.js";
-import { defaultUnresponsiveTimeoutMs } from "../../control/health.js";
-import { currentHolder, isElectable, memberById } from "../../control/membership.js";
-import { tokensEqual } from "../../control/token.js";
-import type { Gossip, Token } from "../../control/types.js";
+import { currentHolder, isElectable, memberById } from "../../control/membership/members.js";
+import { defaultUnresponsiveTimeoutMs } from "../../control/server/health.js";
 import {
   completeMembers,
   disqualifying,
   endangeredBy,
   isLossAccepted,
   type VolumesInput,
-} from "../../control/volumes/cluster.js";
+} from "../../control/server/volumes/cluster.js";
 import {
   isLost,
   isTablespace,
   judgeVolumes,
   type VolumeObservation,
   type VolumeRecord,
-} from "../../control/volumes/condition.js";
+} from "../../control/server/volumes/condition.js";
 import {
   describeLoss,
   lossFinding,
   spaceFindings,
   unresponsiveFinding,
   volumeName,
-} from "../../control/volumes/findings.js";
+} from "../../control/server/volumes/findings.js";
+import type { Gossip, Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import { sleep, withTimeout } from "../runtime/clock.js";

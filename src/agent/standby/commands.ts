@@ -2,13 +2,14 @@
  * The commands that change a cluster's role or upstream. They make every node connect to a server or run a program of the
  * caller's choice, so they need the same authority as a change of the configuration.
  */
-import { lsnDifference } from "../../control/lsn.js";
-import { currentHolder, memberById, nodeName, promotionOf } from "../../control/membership.js";
+
+import { currentHolder, memberById, nodeName, promotionOf } from "../../control/membership/members.js";
 import { beganAt, handoversTo } from "../../control/standby/handover.js";
 import { defaultCandidate, mostAdvanced, walEndOf } from "../../control/standby/leader.js";
 import { chooseSource, judgePromotion, type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
-import { newerToken } from "../../control/token.js";
 import type { CommandBody, ControlState, Lsn, Member, Token, Upstream } from "../../control/types.js";
+import { lsnDifference } from "../../control/values/lsn.js";
+import { newerToken } from "../../control/values/token.js";
 import { upstreamProblem } from "../../postgres/standby/input.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
 import type { LocalServer } from "../../postgres/types.js";

@@ -1,6 +1,6 @@
 /** Asks other servers about their WAL, and finds how much of it the local server shares. */
 import { describeError } from "../../control/errors.js";
-import type { Fork } from "../../control/lineage.js";
+import type { Fork } from "../../control/failover/lineage/lineage.js";
 import { commonPoints, type TimelineHistory, type WalPoint } from "../../control/standby/history.js";
 import type { RemoteServer } from "../../control/standby/upstream.js";
 import type { Comparison } from "../../control/standby/verdict.js";

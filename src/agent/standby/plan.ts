@@ -1,12 +1,13 @@
 /** Works out the next step for a standby that receives no WAL, by comparing it with the server that it should follow. */
-import type { NodeAction } from "../../control/decisions.js";
+
 import { describeError } from "../../control/errors.js";
-import { promotionOf } from "../../control/membership.js";
+import type { NodeAction } from "../../control/failover/decisions.js";
+import { promotionOf } from "../../control/membership/members.js";
 import type { WalPoint } from "../../control/standby/history.js";
 import { chooseSource, type RemoteServer, whyLeaderNotCopyable, whyNoSource } from "../../control/standby/upstream.js";
 import { judgeHistory, type Verdict } from "../../control/standby/verdict.js";
-import { compareTokens } from "../../control/token.js";
 import type { ControlState, Member, Token, Upstream } from "../../control/types.js";
+import { compareTokens } from "../../control/values/token.js";
 import { expandHosts } from "../../postgres/client/conninfo.js";
 import { serverName } from "../../postgres/standby/remote.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";

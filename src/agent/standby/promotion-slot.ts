@@ -1,6 +1,6 @@
 /** Creates a slot before a promotion, whose checkpoint could remove the WAL that the demoted cluster needs. */
 import { describeError } from "../../control/errors.js";
-import { currentHolder } from "../../control/membership.js";
+import { currentHolder } from "../../control/membership/members.js";
 import type { Member } from "../../control/types.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
 import type { CommandContext } from "../commands/context.js";

@@ -3,14 +3,15 @@
  * stops arriving, the node disconnects, compares its WAL with that server's, and then follows it, waits or rejoins. Other
  * servers are asked in the background, so that a slow link never blocks the reconciler.
  */
-import type { NodeAction } from "../../control/decisions.js";
+
+import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, warning } from "../../control/findings.js";
-import { isElectable, memberById } from "../../control/membership.js";
+import type { NodeAction } from "../../control/failover/decisions.js";
+import { isElectable, memberById } from "../../control/membership/members.js";
 import type { WalPoint } from "../../control/standby/history.js";
 import { isAsCompared, type RemoteServer, slotPosition, whyNoSource } from "../../control/standby/upstream.js";
-import { tokensEqual, ZERO_TOKEN } from "../../control/token.js";
 import type { Lsn, StandbyCluster, Token } from "../../control/types.js";
+import { tokensEqual, ZERO_TOKEN } from "../../control/values/token.js";
 import { memberName, memberSlotName } from "../../postgres/replication/slots.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";

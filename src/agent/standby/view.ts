@@ -1,6 +1,7 @@
 /** Describes a standby cluster to users and to other clusters. Neither form includes a connection string or a command. */
-import { nodeName } from "../../control/membership.js";
-import { standbyLeaderOf } from "../../control/progress.js";
+
+import { standbyLeaderOf } from "../../control/api/progress.js";
+import { nodeName } from "../../control/membership/members.js";
 import type { HandoverReport } from "../../control/standby/handover.js";
 import type { ClusterRole } from "../../control/standby/upstream.js";
 import type { ControlState, HandedOver, NodeView } from "../../control/types.js";

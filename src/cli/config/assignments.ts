@@ -1,5 +1,5 @@
 /** Turns the arguments of `config set` and `config unset` into a merge patch. */
-import { isMapping, sectionNames } from "../../control/cluster-config/input.js";
+import { isMapping, sectionNames } from "../../control/config/input.js";
 import { CliError } from "../errors.js";
 
 type Patch = Record<string, unknown>;

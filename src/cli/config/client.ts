@@ -1,5 +1,5 @@
 /** Calls the agent's configuration commands. */
-import type { ConfigDocument } from "../../control/cluster-config/document.js";
+import type { ConfigDocument } from "../../control/config/document.js";
 import type { AgentClient } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { isUnknownCommand } from "../manage/preflight.js";

@@ -1,6 +1,6 @@
 /** `config show`, `config diff` and `config history`. */
-import { type Difference, diffDocuments } from "../../control/cluster-config/diff.js";
-import { nodeConfig } from "../../control/cluster-config/document.js";
+import { type Difference, diffDocuments } from "../../control/config/diff.js";
+import { nodeConfig } from "../../control/config/document.js";
 import { readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { memberNamed } from "../manage/failover.js";

@@ -1,5 +1,5 @@
 /** Standbys compare themselves with the primary, so `config check` on the primary has to ask them. */
-import type { Finding } from "../../control/findings.js";
+import type { Finding } from "../../control/api/findings.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { freshFindings } from "../inspect/doctor.js";
 

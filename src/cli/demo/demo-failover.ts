@@ -5,8 +5,8 @@
  * asynchronous mode too.
  */
 import type pg from "pg";
-import { tokensEqual } from "../../control/token.js";
 import type { HistoryEntry } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import { toClientConfig } from "../../postgres/client/conninfo.js";
 import { type Acknowledgement, ClusterWriter, prepareTable, withClient } from "./cluster-writer.js";
 import type { DemoCluster, DemoNode } from "./demo-cluster.js";

@@ -2,8 +2,8 @@
 
 import { existsSync, statSync } from "node:fs";
 import { isAbsolute, join, resolve } from "node:path";
+import { bySeverity, type Finding as ReadinessFinding } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { bySeverity, type Finding as ReadinessFinding } from "../../control/findings.js";
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
 import { type Installation, parseBoolean, parseInteger, parseList } from "../../postgres/checks/settings.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";

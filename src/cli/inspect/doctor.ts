@@ -1,10 +1,10 @@
 /** `pg_replica doctor`: has every node run its readiness checks now, and prints the cause and fix of each problem. */
 
 import { examine, withFindings } from "../../agent/commands/examination.js";
-import { type Diagnosis, diagnose } from "../../control/diagnosis.js";
-import { type Finding, skipped } from "../../control/findings.js";
-import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
-import { siteLosses } from "../../control/sites/site-loss.js";
+import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
+import { type Finding, skipped } from "../../control/api/findings.js";
+import { describeOutlook, failoverOutlook } from "../../control/api/outlook.js";
+import { siteLosses } from "../../control/failover/sites/site-loss.js";
 import type { MemberView } from "../../control/types.js";
 import { parseFindings } from "../../transport/schemas.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";

@@ -1,9 +1,9 @@
 /** `pg_replica explain`: describes the cluster's state and why it did or did not fail over. */
-import { describeFinding, isProblem } from "../../control/findings.js";
-import { exceedsLagLimit, failoverOutlook } from "../../control/outlook.js";
-import { describeUpstream, healthyPrimary, standbyLeaderOf } from "../../control/progress.js";
+import { describeFinding, isProblem } from "../../control/api/findings.js";
+import { exceedsLagLimit, failoverOutlook } from "../../control/api/outlook.js";
+import { describeUpstream, healthyPrimary, standbyLeaderOf } from "../../control/api/progress.js";
+import { wayOutOfCommitWait, wayOutOfOutage } from "../../control/api/way-out.js";
 import type { HistoryEntry, MemberView, NodeView } from "../../control/types.js";
-import { wayOutOfCommitWait, wayOutOfOutage } from "../../control/way-out.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { slotsLeftBehind } from "../manage/failover.js";
 import { tokenText } from "../output/cluster-output.js";

@@ -2,7 +2,7 @@
  * Renders configuration files for a report. Only what is known to be harmless is kept, because a comment, a misspelled name or
  * a damaged line can hold a secret as well as a setting can. Line numbers do not change.
  */
-import { isSensitive } from "../../control/cluster-config/secrets.js";
+import { isSensitive } from "../../control/config/secrets.js";
 import { formatConninfo, parseConninfo } from "../../postgres/client/conninfo.js";
 import { directiveOfLine, quoteSetting, toRaw } from "../../postgres/config/parser.js";
 import { disabledPrefix, keptSuffix } from "../../postgres/config/rejected-lines.js";

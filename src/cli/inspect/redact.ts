@@ -1,5 +1,5 @@
 /** Removes secrets from text before it leaves the machine. */
-import { shellSettings } from "../../control/cluster-config/secrets.js";
+import { shellSettings } from "../../control/config/secrets.js";
 
 export const removed = "[removed]";
 

@@ -1,6 +1,6 @@
 /** Reads and checks the join token and the certificates that the operator gives to `setup`. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { decodeText } from "../../control/text.js";
+import { decodeText } from "../../control/values/text.js";
 import { isMissing } from "../../storage/durable-file.js";
 import { readBytes, readStream } from "../../storage/limited-read.js";
 import { parseJoinToken, type TokenContents } from "../../transport/join-token.js";

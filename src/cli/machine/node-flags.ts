@@ -1,6 +1,6 @@
 /** Translates a plan into the options of `init` and `join`, and into pg_hba.conf entries. */
 import { type ClusterFacts, credentialFiles as files } from "../../agent/process/provisioning/files.js";
-import { bracketed } from "../../control/view.js";
+import { bracketed } from "../../control/api/view.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
 import { withHbaLines } from "../../postgres/config/settings.js";
 import type { NodeFlags } from "../setup/node-options.js";

@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
-import { joinTokenId } from "../../control/join-tokens.js";
+import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { requireFreePort } from "../../transport/index.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";

@@ -1,7 +1,7 @@
 /** What `setup` prints before and after its work. */
 
 import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
-import { describeSetting } from "../../control/cluster-config/secrets.js";
+import { describeSetting } from "../../control/config/secrets.js";
 import type { NodeView } from "../../control/types.js";
 import { clientUri } from "../routing/uri.js";
 import { describeChangedSettings } from "./adoption.js";

@@ -1,6 +1,6 @@
 /** `pg_replica token list` and `token revoke`. */
 import * as v from "valibot";
-import { joinTokenId } from "../../control/join-tokens.js";
+import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { parseJoinToken, sha256 } from "../../transport/join-token.js";
 import type { AgentClient } from "../client/agent-client.js";
 import { formatted, parseFormat, prettyTable } from "../output/formats.js";

@@ -1,7 +1,6 @@
 /** The commands `switchover`, `failover`, `pause` and `resume`. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { describeError } from "../../control/errors.js";
 import {
   cancellation,
   candidateHint,
@@ -9,7 +8,8 @@ import {
   healthyPrimary,
   lastIndex,
   whyNotPromoted,
-} from "../../control/progress.js";
+} from "../../control/api/progress.js";
+import { describeError } from "../../control/errors.js";
 import type { ForeignSlot, MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";

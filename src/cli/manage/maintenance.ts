@@ -1,5 +1,5 @@
 /** `maintenance`: takes a node out of service or returns it. */
-import { maintenanceRisks } from "../../control/maintenance.js";
+import { maintenanceRisks } from "../../control/membership/maintenance.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";

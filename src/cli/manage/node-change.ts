@@ -1,7 +1,11 @@
 /** `reload` and `reinit`. */
 
-import { cloneSourceHint, describeCloneSource, whyNotCloneSource } from "../../control/clone-source.js";
 import { describeError } from "../../control/errors.js";
+import {
+  cloneSourceHint,
+  describeCloneSource,
+  whyNotCloneSource,
+} from "../../control/failover/lineage/clone-source.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";

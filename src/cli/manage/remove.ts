@@ -1,5 +1,5 @@
 /** `remove`: removes a node from the cluster permanently. */
-import { healthyPrimary } from "../../control/progress.js";
+import { healthyPrimary } from "../../control/api/progress.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";

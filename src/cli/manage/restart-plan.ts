@@ -1,5 +1,5 @@
 /** Chooses the nodes to restart and their order. */
-import { leadingMember, whyNotPromoted } from "../../control/progress.js";
+import { leadingMember, whyNotPromoted } from "../../control/api/progress.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import type { PendingRestart } from "../../postgres/types.js";
 import { CliError, exitCodes } from "../errors.js";

@@ -1,8 +1,8 @@
 /** `restart`: restarts one server or all of them in turn, or schedules a restart. */
 
-import { compareLsn } from "../../control/lsn.js";
-import { lastIndex, restartCanceled } from "../../control/progress.js";
+import { lastIndex, restartCanceled } from "../../control/api/progress.js";
 import type { NodeView, RestartRequest } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import type { PendingRestart } from "../../postgres/types.js";
 import { type AgentClient, parseView, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";

@@ -1,5 +1,6 @@
 /** Finds the other members that still respond, before force-quorum turns one node into a new cluster. */
 import { resolve } from "node:path";
+import { poolerKeyId } from "../../control/api/pooler-keys.js";
 import {
   compareLsn,
   isCompeting,
@@ -8,7 +9,6 @@ import {
   nodeName,
   splitAddress,
 } from "../../control/index.js";
-import { poolerKeyId } from "../../control/pooler-keys.js";
 import type { ControlState, Member, NodeView } from "../../control/types.js";
 import { type Configured, readOwnSetting } from "../../postgres/config/settings.js";
 import type { ControlFileDetails } from "../../postgres/server/control-file.js";

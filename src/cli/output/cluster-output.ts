@@ -2,12 +2,12 @@
 
 import type { Colors } from "picocolors/types.js";
 import { historyRow } from "../../agent/api/history-row.js";
-import { type Diagnosis, diagnose } from "../../control/diagnosis.js";
-import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
-import { describeUpstream, healthyPrimary, leadingMember, standbyLeaderOf } from "../../control/progress.js";
-import { replicationTree } from "../../control/sites/tree.js";
+import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
+import { describeOutlook, failoverOutlook } from "../../control/api/outlook.js";
+import { describeUpstream, healthyPrimary, leadingMember, standbyLeaderOf } from "../../control/api/progress.js";
+import { bracketed } from "../../control/api/view.js";
+import { replicationTree } from "../../control/failover/sites/tree.js";
 import type { MemberView, NodeView } from "../../control/types.js";
-import { bracketed } from "../../control/view.js";
 import { type Cell, type Format, formatBytes, formatted, prettyTable, printable, type Rows } from "./formats.js";
 
 export interface ShowOptions {

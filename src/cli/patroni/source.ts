@@ -1,7 +1,7 @@
 /** Parses a Patroni configuration file, and tracks which of its keys the conversion has used. */
 import { LineCounter, parseDocument, visit } from "yaml";
-import { isMapping } from "../../control/cluster-config/input.js";
-import { decodeText } from "../../control/text.js";
+import { isMapping } from "../../control/config/input.js";
+import { decodeText } from "../../control/values/text.js";
 import { CliError } from "../errors.js";
 
 /** A value in a file. Scalars are strings, and Booleans are "on" and "off". */

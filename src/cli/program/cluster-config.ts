@@ -1,7 +1,7 @@
 /** The subcommands of `config` that read and change the cluster configuration. */
 import type { Command } from "commander";
 import type { ChangeRequest } from "../../agent/config/messages.js";
-import type { Admission } from "../../control/cluster-config/allow.js";
+import type { Admission } from "../../control/config/allow.js";
 import type { ConfigChangeFlags } from "../config/change.js";
 import type { Terminal } from "../output/terminal.js";
 import { type TargetFlags, withChange, withFormat, withTarget } from "./options.js";

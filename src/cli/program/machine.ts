@@ -1,8 +1,8 @@
 /** `setup`, and the commands for the tokens and certificates of a cluster that it created. */
 import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { parseDocument } from "../../control/cluster-config/input.js";
-import { maxTokenLifetimeSeconds, maxTokenUses } from "../../control/join-tokens.js";
+import { parseDocument } from "../../control/config/input.js";
+import { maxTokenLifetimeSeconds, maxTokenUses } from "../../control/membership/join-tokens.js";
 import { describeError } from "../errors.js";
 import type { SetupFlags } from "../machine/flags.js";
 import type { Terminal } from "../output/terminal.js";

@@ -1,6 +1,6 @@
 /** Parsers for option values. Each throws an InvalidArgumentError that says what it expects. */
 import { InvalidArgumentError, Option } from "commander";
-import { parseBytes, parseDurationMs } from "../../control/quantity.js";
+import { parseBytes, parseDurationMs } from "../../control/values/quantity.js";
 import { parseBoolean, parseList } from "../../postgres/checks/settings.js";
 import { CliError } from "../errors.js";
 import { parseRate, rateAdvice } from "../setup/rate.js";

@@ -1,6 +1,7 @@
 /** `pg_replica uri`: a connection string that lists every data node and selects the primary. */
+
+import { bracketed } from "../../control/api/view.js";
 import type { NodeView } from "../../control/types.js";
-import { bracketed } from "../../control/view.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";

@@ -2,10 +2,10 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { splitAddress } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
-import { judgeReclone, type RecloneVerdict } from "../../control/reclone-source.js";
-import { formatToken } from "../../control/token.js";
-import { splitAddress } from "../../control/view.js";
+import { judgeReclone, type RecloneVerdict } from "../../control/failover/lineage/reclone-source.js";
+import { formatToken } from "../../control/values/token.js";
 import { createDataDirectory, isEmptied, requestCopy, requireMounts } from "../../postgres/prepare/emptied.js";
 import { restoreNodeFiles } from "../../postgres/prepare/node-files.js";
 import { serversIn } from "../../postgres/prepare/processes.js";

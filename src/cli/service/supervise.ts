@@ -24,7 +24,7 @@ export interface SuperviseOptions {
 
 /**
  * No agent runs between two failed starts. After 10 s without one, an election stops waiting for a crashed primary
- * (`silenceLimitMs` in src/control/crash-wait.ts).
+ * (`silenceLimitMs` in src/control/failover/crash-wait.ts).
  */
 const longestBackoffMs = 5000;
 /** A start that lasts this long, including `prepare`, resets the restart backoff. */

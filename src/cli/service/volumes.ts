@@ -2,8 +2,8 @@
 import { existsSync, lstatSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { isLost } from "../../control/volumes/condition.js";
-import { describeLoss } from "../../control/volumes/findings.js";
+import { isLost } from "../../control/server/volumes/condition.js";
+import { describeLoss } from "../../control/server/volumes/findings.js";
 import { majorVersionOf } from "../../postgres/prepare/rejoin.js";
 import { readIntent, readPhase } from "../../postgres/prepare/state.js";
 import { isSegmentName } from "../../postgres/prepare/wal-chain.js";

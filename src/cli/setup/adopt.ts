@@ -6,7 +6,7 @@
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { hidden, isSensitive } from "../../control/cluster-config/secrets.js";
+import { hidden, isSensitive } from "../../control/config/secrets.js";
 import { describeError } from "../../control/errors.js";
 import { commandLineSettings, parseList, readStartSettings } from "../../postgres/checks/settings.js";
 import { describeConninfo } from "../../postgres/client/conninfo.js";

@@ -1,7 +1,7 @@
 /** Asks a new node's peers whether they already have a cluster, so that a lost disk never leads to a second one. */
 import { connect } from "node:net";
+import { bracketed } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
-import { bracketed } from "../../control/view.js";
 import { errorCode } from "../../transport/errors.js";
 import type { Address } from "../client/address.js";
 import type { CliCredentials } from "../client/credentials.js";

@@ -1,7 +1,7 @@
 /** Node names and peer lists. */
 import { InvalidArgumentError } from "commander";
+import { bracketed } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
-import { bracketed } from "../../control/view.js";
 import { type Address, parseAddress } from "../client/address.js";
 import { CliError } from "../errors.js";
 

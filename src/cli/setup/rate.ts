@@ -1,5 +1,5 @@
 /** Parses transfer rates: `--max-rate` and `pg_replica.rebuild_max_rate`. */
-import { parseBytes } from "../../control/quantity.js";
+import { parseBytes } from "../../control/values/quantity.js";
 import { CliError } from "../errors.js";
 
 export const rateAdvice = "0 (no limit) or a rate from 32kB to 1GB per second, such as 50MB";

@@ -1,9 +1,9 @@
 /** `demote-cluster`, `promote-cluster` and `set-upstream`, and a change of the standby leader. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { RoleChange } from "../../agent/standby/commands.js";
-import { cancellation, describeUpstream, hasNewPrimary, standbyLeaderOf } from "../../control/progress.js";
-import { tokensEqual } from "../../control/token.js";
+import { cancellation, describeUpstream, hasNewPrimary, standbyLeaderOf } from "../../control/api/progress.js";
 import type { NodeView } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";

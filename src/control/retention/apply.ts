@@ -1,7 +1,7 @@
 /** Applies the commands that record slots and archive progress. */
-import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseToken } from "../outcome.js";
-import { compareTokens, tokensEqual, ZERO_TOKEN } from "../token.js";
+import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseToken } from "../consensus/outcome.js";
 import type { ControlState } from "../types.js";
+import { compareTokens, tokensEqual, ZERO_TOKEN } from "../values/token.js";
 import { earlierLsn } from "./slot-rules.js";
 
 /** The version check rejects a delayed proposal, whose catalog rows the primary may have released since. */

@@ -1,5 +1,5 @@
 /** What the primary records in the Raft log about its replication slots and its archiver. See docs/internals/retention.md. */
-import * as c from "../check.js";
+import * as c from "../values/check.js";
 
 /** The persistent fields of a slot. */
 export interface SlotState {

@@ -1,7 +1,7 @@
 /** How much of the WAL that a standby keeps for others it gives up when its volume fills. See docs/internals/retention.md. */
-import { type WalSpace, walRoomBytes } from "../health.js";
-import { compareLsn, formatLsn, parseLsn } from "../lsn.js";
+import { type WalSpace, walRoomBytes } from "../server/health.js";
 import type { Lsn } from "../types.js";
+import { compareLsn, formatLsn, parseLsn } from "../values/lsn.js";
 import { earlierLsn } from "./slot-rules.js";
 
 export interface WalUsage {

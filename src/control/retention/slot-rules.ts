@@ -1,7 +1,8 @@
 /** Which slots are carried to the next primary, and in what state. */
-import { compareLsn } from "../lsn.js";
-import { compareTokens, parseToken } from "../token.js";
+
 import type { Lsn, Token } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
+import { compareTokens, parseToken } from "../values/token.js";
 import { type LogicalState, maxSnapshotLength, type RecordedSlot, type SlotState } from "./record.js";
 
 /** A persistent slot on the local server. */

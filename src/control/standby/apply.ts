@@ -2,8 +2,7 @@
  * The log entries that make a cluster a standby cluster, change its leader or upstream, and end that role
  * (docs/internals/protocol.md section 5f). Each creates a token, so a late or repeated entry is refused.
  */
-import { noDurability } from "../durability.js";
-import { currentHolder, isElectable, isReleased, memberById, nodeName, promotionOf } from "../membership.js";
+
 import {
   type Applied,
   accept,
@@ -14,9 +13,11 @@ import {
   refusePhase,
   refuseTarget,
   refuseToken,
-} from "../outcome.js";
-import { tokenAt, tokensEqual } from "../token.js";
+} from "../consensus/outcome.js";
+import { noDurability } from "../failover/durability/rules.js";
+import { currentHolder, isElectable, isReleased, memberById, nodeName, promotionOf } from "../membership/members.js";
 import type { Command, ControlState, Lsn, StandbyCluster, Upstream } from "../types.js";
+import { tokenAt, tokensEqual } from "../values/token.js";
 
 /**
  * How far a promoted cluster's token terms start above those of its upstream. The upstream may have promoted nodes whose

@@ -2,8 +2,9 @@
  * Decides whether a handover from another cluster can still be used (docs/internals/protocol.md section 5f). That cluster
  * keeps reporting it after the promotion, and a node that missed the promotion still has its marker and position.
  */
-import { compareTokens } from "../token.js";
+
 import type { ControlState, HandedOver, StandbyCluster, Token } from "../types.js";
+import { compareTokens } from "../values/token.js";
 import { termMargin } from "./apply.js";
 
 /** What a node of another cluster says about that cluster's handover. The optional fields are absent before 0.4.0. */

@@ -2,8 +2,9 @@
  * Compares two servers' timeline histories. The Raft log knows nothing of an upstream's promotions, so it cannot tell whether
  * a node of a standby cluster has diverged.
  */
-import { compareLsn } from "../lsn.js";
+
 import type { Lsn } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
 
 export interface WalPoint {
   readonly timeline: number;

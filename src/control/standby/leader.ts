@@ -3,10 +3,10 @@
  * are harmless and the role needs no lease.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
-import type { LeaderAction, LeaderInput } from "../decisions.js";
-import { compareLsn, lsnDifference } from "../lsn.js";
-import { byPreference, isElectable, memberById, whyNotElectable } from "../membership.js";
+import type { LeaderAction, LeaderInput } from "../failover/decisions.js";
+import { byPreference, isElectable, memberById, whyNotElectable } from "../membership/members.js";
 import type { Gossip, Lsn, Member } from "../types.js";
+import { compareLsn, lsnDifference } from "../values/lsn.js";
 import { comparePoints, type WalPoint } from "./history.js";
 
 type Input = Pick<LeaderInput, "state" | "gossip" | "now">;

@@ -3,10 +3,10 @@
  * about this cluster's promotions and are treated as absent.
  */
 
-import { compareLsn } from "../lsn.js";
-import type { Candidate, Recruit } from "../positions.js";
-import { compareTokens, newerToken } from "../token.js";
+import type { Candidate, Recruit } from "../failover/positions.js";
 import type { ControlState, Token } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
+import { compareTokens, newerToken } from "../values/token.js";
 
 interface NodeTokens {
   readonly pointedAt: Token | null;

@@ -1,10 +1,10 @@
 /** The rules that depend on what the upstream's servers report: which one to follow, its slot, and when to promote. */
 import type { Millis } from "../../raft/types.js";
-import type { HeardGossip } from "../heard.js";
-import { compareLsn } from "../lsn.js";
-import { isElectable } from "../membership.js";
-import { tokensEqual } from "../token.js";
+import { isElectable } from "../membership/members.js";
+import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState, Lsn, Member, Token } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
 import { type HandoverReport, handoversTo, type Successor } from "./handover.js";
 import { comparePoints, isOnHistory, type WalHistory, type WalPoint } from "./history.js";
 

@@ -1,5 +1,5 @@
 /** Decides what a node does after comparing its WAL with that of the server that it should follow. */
-import { compareLsn } from "../lsn.js";
+import { compareLsn } from "../values/lsn.js";
 import { aimsElsewhere, relationOf, type TimelineHistory, type WalHistory, type WalPoint } from "./history.js";
 import type { RemoteServer } from "./upstream.js";
 

@@ -1,7 +1,7 @@
 /** Server access through the extension. Apart from `sql`, nothing here depends on a login, a catalog or a transaction ID. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { compareLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import { quoteSetting } from "../config/parser.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";

@@ -6,7 +6,7 @@ import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { lstat, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type pg from "pg";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { changeSettingsFile } from "../config/parser.js";

@@ -2,7 +2,7 @@
 import { mkdtemp, readdir, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type Finding, warning } from "../../control/findings.js";
+import { type Finding, warning } from "../../control/api/findings.js";
 import { upstreamArchivePrefix } from "../config/restore-command.js";
 import { newestTimeline, timelineName } from "../prepare/wal-chain.js";
 import { isInProduction } from "../server/control-file.js";

@@ -1,5 +1,5 @@
 /** Checks that the program of each hook exists. Hooks are never run, and their arguments are never reported. */
-import { type Finding, warning } from "../../control/findings.js";
+import { type Finding, warning } from "../../control/api/findings.js";
 import { programProblem, runProgram } from "./system.js";
 
 export interface HookCommands {

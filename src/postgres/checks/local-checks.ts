@@ -1,6 +1,6 @@
 /** Runs the checks of one node's configuration and files, for both the agent and `config check`. */
 import { join } from "node:path";
-import { type Finding, skipped } from "../../control/findings.js";
+import { type Finding, skipped } from "../../control/api/findings.js";
 import { checkPastRepairs } from "../config/past-repairs.js";
 import { checkHooks, type HookCommands } from "./hooks.js";
 import { checkServerTls } from "./server-tls.js";

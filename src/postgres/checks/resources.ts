@@ -2,7 +2,7 @@
  * Reports where pg_replica's share of the server's workers, slots and WAL senders leaves too few for the operator's. A standby
  * is judged by what it would need as the primary.
  */
-import { type Finding, warning } from "../../control/findings.js";
+import { type Finding, warning } from "../../control/api/findings.js";
 import { catalogGuard, isMemberSlot, walGuard } from "../../control/retention/slot-rules.js";
 import type { Statements } from "../access/types.js";
 

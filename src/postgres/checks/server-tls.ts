@@ -2,7 +2,7 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
-import { type Finding, restartBlocker } from "../../control/findings.js";
+import { type Finding, restartBlocker } from "../../control/api/findings.js";
 import { readText } from "../../storage/limited-read.js";
 import type { Installation, StartSettings } from "./settings.js";
 import { isOn } from "./startup.js";

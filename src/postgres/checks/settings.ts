@@ -4,7 +4,7 @@ import { dirname, join, resolve } from "node:path";
 import { readText } from "../../storage/limited-read.js";
 import { unquoteSetting } from "../config/parser.js";
 
-export { parseBoolean } from "../../control/cluster-config/parameters.js";
+export { parseBoolean } from "../../control/config/parameters.js";
 
 export interface Installation {
   readonly pgdata: string;

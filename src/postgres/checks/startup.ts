@@ -2,7 +2,7 @@
 import { realpath, stat } from "node:fs/promises";
 import { createServer, isIP } from "node:net";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
-import { type Finding, restartBlocker } from "../../control/findings.js";
+import { type Finding, restartBlocker } from "../../control/api/findings.js";
 import { errorCode } from "../../storage/errors.js";
 import { readText } from "../../storage/limited-read.js";
 import { privateRuntime } from "../server/runtime.js";

@@ -4,7 +4,7 @@
  */
 import { realpath } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { type Finding, restartBlocker, warning } from "../../control/findings.js";
+import { type Finding, restartBlocker, warning } from "../../control/api/findings.js";
 import { readText } from "../../storage/limited-read.js";
 import type { LocalServer } from "../types.js";
 import { contentLines, type Installation, type StartSettings } from "./settings.js";

@@ -7,7 +7,7 @@
  */
 import { dirname, join } from "node:path";
 import * as v from "valibot";
-import { selectsCredentials, withCurrentCredentials } from "../../control/cluster-config/credentials.js";
+import { selectsCredentials, withCurrentCredentials } from "../../control/config/credentials.js";
 import { readBytes, writeBytes } from "./files.js";
 import { asBytes, type Parameters, parameterFile, renderParameters } from "./render.js";
 

@@ -1,6 +1,6 @@
 import { stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import type { NodeConfig } from "../../control/cluster-config/document.js";
+import type { NodeConfig } from "../../control/config/document.js";
 import { describeError } from "../../control/errors.js";
 import { isMissing, replaceFileAsync } from "../../storage/durable-file.js";
 import { readText } from "../../storage/limited-read.js";

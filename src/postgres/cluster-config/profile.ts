@@ -1,8 +1,8 @@
 /** Collects the parts of the local server's configuration that should be the same on every node. */
 import { createHash } from "node:crypto";
-import type { ServerConfig } from "../../control/cluster-config/document.js";
-import { type ConfigProfile, isCompared } from "../../control/cluster-config/drift.js";
-import { hidden, isSensitive } from "../../control/cluster-config/secrets.js";
+import type { ServerConfig } from "../../control/config/document.js";
+import { type ConfigProfile, isCompared } from "../../control/config/drift.js";
+import { hidden, isSensitive } from "../../control/config/secrets.js";
 import { contentLines, parseList } from "../checks/settings.js";
 import { readBytes, ruleFiles } from "./files.js";
 import { asBytes, blockOf, normalizeRule } from "./render.js";

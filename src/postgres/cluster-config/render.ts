@@ -3,8 +3,8 @@
  * every byte, and new text is inserted as UTF-8.
  */
 import { dirname, join } from "node:path";
-import type { NodeConfig } from "../../control/cluster-config/document.js";
-import { isSensitive } from "../../control/cluster-config/secrets.js";
+import type { NodeConfig } from "../../control/config/document.js";
+import { isSensitive } from "../../control/config/secrets.js";
 import { contentLines } from "../checks/settings.js";
 import { quoteSetting } from "../config/parser.js";
 import { namesLibrary } from "../config/settings.js";

@@ -1,9 +1,9 @@
 /** Has PostgreSQL parse pg_hba.conf and pg_ident.conf, or proposed versions of them. */
 import { rm, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import type { HbaRule } from "../../control/cluster-config/hba.js";
-import { toCidr } from "../../control/cluster-config/network.js";
-import { hideRuleSecrets } from "../../control/cluster-config/secrets.js";
+import type { HbaRule } from "../../control/config/hba.js";
+import { toCidr } from "../../control/config/network.js";
+import { hideRuleSecrets } from "../../control/config/secrets.js";
 import type { ConfigParser, Row } from "../access/types.js";
 import { contentLines } from "../checks/settings.js";
 import { type Inspect, incompleteMappings } from "../checks/syntax.js";

@@ -1,7 +1,7 @@
 /** Implements `ServerConfiguration` for a real server. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { NodeConfig } from "../../control/cluster-config/document.js";
-import { hideRuleSecrets, isSensitive } from "../../control/cluster-config/secrets.js";
+import type { NodeConfig } from "../../control/config/document.js";
+import { hideRuleSecrets, isSensitive } from "../../control/config/secrets.js";
 import { restrictFile } from "../../storage/durable-file.js";
 import { Queue } from "../../storage/queue.js";
 import { roleOf } from "../access/session-settings.js";

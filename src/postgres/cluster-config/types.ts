@@ -1,6 +1,6 @@
 /** The local server's side of the cluster configuration. */
-import type { NodeConfig, ServerConfig } from "../../control/cluster-config/document.js";
-import type { ConfigProfile } from "../../control/cluster-config/drift.js";
+import type { NodeConfig, ServerConfig } from "../../control/config/document.js";
+import type { ConfigProfile } from "../../control/config/drift.js";
 import type { Member } from "../../control/types.js";
 
 /** Why a node refuses a configuration. Contains no sensitive value. */

@@ -1,12 +1,12 @@
 /** Finds out whether the local server could reload, restart and serve the other nodes with a proposed configuration. */
 import { realpath } from "node:fs/promises";
 import { dirname } from "node:path";
-import type { NodeConfig } from "../../control/cluster-config/document.js";
-import { adjustedByAgent } from "../../control/cluster-config/drift.js";
-import { type Client, decidingRules, type HbaRule, isLockedOut } from "../../control/cluster-config/hba.js";
-import { hideRuleSecrets, isSensitive } from "../../control/cluster-config/secrets.js";
+import { type Finding, restartBlocker } from "../../control/api/findings.js";
+import type { NodeConfig } from "../../control/config/document.js";
+import { adjustedByAgent } from "../../control/config/drift.js";
+import { type Client, decidingRules, type HbaRule, isLockedOut } from "../../control/config/hba.js";
+import { hideRuleSecrets, isSensitive } from "../../control/config/secrets.js";
 import { describeError } from "../../control/errors.js";
-import { type Finding, restartBlocker } from "../../control/findings.js";
 import type { ConfigParser } from "../access/types.js";
 import { checkServerTls } from "../checks/server-tls.js";
 import {

@@ -1,8 +1,8 @@
 /** Finds the repairs of rejected configuration that the operator must review, including the faulty ones of release 0.3.0. */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import { isSensitive } from "../../control/cluster-config/secrets.js";
-import { type Finding, warning } from "../../control/findings.js";
+import { type Finding, warning } from "../../control/api/findings.js";
+import { isSensitive } from "../../control/config/secrets.js";
 import type { Installation } from "../checks/settings.js";
 import { locationSettings, mentions } from "./lost-values.js";
 import { directiveOfLine } from "./parser.js";

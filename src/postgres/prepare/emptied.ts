@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { chmodSync, existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { compareTokens, parseToken } from "../../control/token.js";
+import { compareTokens, parseToken } from "../../control/values/token.js";
 import * as storage from "../../storage/index.js";
 import type { RejoinIntent } from "../types.js";
 import { PrepareError } from "./errors.js";

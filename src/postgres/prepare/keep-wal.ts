@@ -2,8 +2,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { describeKeptWal } from "../../control/loss.js";
-import { formatLsn } from "../../control/lsn.js";
+import { describeKeptWal } from "../../control/failover/lineage/loss.js";
+import { formatLsn } from "../../control/values/lsn.js";
 import { isFullDisk } from "../../storage/errors.js";
 import type { RejoinIntent } from "../types.js";
 import { DivergedWal, writtenSegments } from "../wal/diverged-wal.js";

@@ -1,9 +1,9 @@
 /** The parts of a full copy that are specific to a standby or the clone command as its source. */
 import { mkdirSync, readdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
-import type { CloneStandby } from "../../control/clone-source.js";
 import { describeError } from "../../control/errors.js";
-import { parseLsn } from "../../control/lsn.js";
+import type { CloneStandby } from "../../control/failover/lineage/clone-source.js";
+import { parseLsn } from "../../control/values/lsn.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { restoreCopy } from "../bootstrap/restored-copy.js";
 import { withConnection } from "../client/connection.js";

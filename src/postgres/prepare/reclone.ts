@@ -6,14 +6,14 @@
 import { existsSync, statfsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { describeError } from "../../control/errors.js";
 import {
   type CloneRequest,
   type CloneSource,
   chooseCloneSources,
   considersStandbys,
   describeCloneSource,
-} from "../../control/clone-source.js";
-import { describeError } from "../../control/errors.js";
+} from "../../control/failover/lineage/clone-source.js";
 import { errorCode } from "../../storage/errors.js";
 import { runBaseBackup, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";

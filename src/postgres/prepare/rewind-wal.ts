@@ -1,7 +1,7 @@
 /** Provides the WAL that pg_rewind reads and the WAL that a rewound node replays. A returned string says what is missing. */
 import { readdirSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
 import { readBytesSync } from "../../storage/limited-read.js";

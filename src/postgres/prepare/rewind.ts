@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
 import type { ControlFileDetails } from "../server/control-file.js";

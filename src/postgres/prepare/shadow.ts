@@ -24,7 +24,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
-import { formatLsn } from "../../control/lsn.js";
+import { formatLsn } from "../../control/values/lsn.js";
 import { fsyncDirectory } from "../../storage/durable-file.js";
 import { errorCode } from "../../storage/errors.js";
 import { readBytesSync } from "../../storage/limited-read.js";

@@ -3,10 +3,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
 import { describeError } from "../../control/errors.js";
-import { unfitSource } from "../../control/lineage.js";
-import { parseLsn } from "../../control/lsn.js";
-import { compareTokens, parseToken } from "../../control/token.js";
+import { unfitSource } from "../../control/failover/lineage/lineage.js";
 import type { Token } from "../../control/types.js";
+import { parseLsn } from "../../control/values/lsn.js";
+import { compareTokens, parseToken } from "../../control/values/token.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { ConninfoError, describeConninfo, expandHosts } from "../client/conninfo.js";
 import type { RejoinIntent } from "../types.js";

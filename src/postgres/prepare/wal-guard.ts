@@ -5,8 +5,8 @@
 import { mkdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { parseLsn } from "../../control/lsn.js";
 import { walGuard } from "../../control/retention/slot-rules.js";
+import { parseLsn } from "../../control/values/lsn.js";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { connected, type Source } from "./source.js";

@@ -6,8 +6,8 @@
  * stands in for it.
  */
 import { describeError } from "../../control/errors.js";
-import { tokensEqual } from "../../control/token.js";
 import type { Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { ServerStatus, Statements } from "../access/types.js";
 import { ServerError } from "../errors.js";
 import { readMarker } from "./marker.js";

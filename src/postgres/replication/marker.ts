@@ -2,8 +2,9 @@
  * The marker of a promotion: a comment (see the extension's SQL) and a logical message, by which standbys and clones know
  * whose WAL they hold. While its database is being replaced, it is parked in a shared catalog (extension/marker_parking.c).
  */
-import { compareTokens, formatToken } from "../../control/token.js";
+
 import type { Token } from "../../control/types.js";
+import { compareTokens, formatToken } from "../../control/values/token.js";
 import type { Session, Statements } from "../access/types.js";
 import { ServerError } from "../errors.js";
 import { grantRewindFunctions } from "./marker-grants.js";

@@ -1,8 +1,8 @@
 /** Stops streaming, proves that it cannot resume, and reports the final replay position. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { compareLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import type { ServerAccess, ServerStatus } from "../access/types.js";
 import { generationSetting, type ServerContext, valueInAutoConf } from "../config/configure.js";
 import { leaveArchive } from "../config/restore-command.js";

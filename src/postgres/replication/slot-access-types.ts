@@ -1,5 +1,5 @@
 /** What the agent needs of its server to carry slots and unarchived WAL across a change of primary. */
-import type { SlotConfig } from "../../control/cluster-config/document.js";
+import type { SlotConfig } from "../../control/config/document.js";
 import type { ArchiveRecord, LoggedSnapshot, SlotState } from "../../control/retention/record.js";
 import type { WalUsage } from "../../control/retention/room.js";
 import type { LocalSlot, Removal } from "../../control/retention/slot-rules.js";

@@ -2,10 +2,10 @@
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { SlotConfig } from "../../control/cluster-config/document.js";
-import { compareLsn } from "../../control/lsn.js";
+import type { SlotConfig } from "../../control/config/document.js";
 import type { LoggedSnapshot } from "../../control/retention/record.js";
 import { mappingLsn } from "../../control/retention/slot-rules.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import type { LoginOptions } from "../access/login-access.js";
 import { LoginSession } from "../access/login-session.js";
 import type { ServerAccess, Session } from "../access/types.js";

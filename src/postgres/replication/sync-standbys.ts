@@ -6,8 +6,8 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { compareLsn } from "../../control/lsn.js";
 import type { Lsn, SyncList } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import type { ServerAccess, SettingChanges, WalSender } from "../access/types.js";
 import { generationSetting, type ServerContext } from "../config/configure.js";
 import { Deadline } from "../deadline.js";

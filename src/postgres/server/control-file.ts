@@ -3,8 +3,8 @@
 import { endianness } from "node:os";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { compareLsn, formatLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { compareLsn, formatLsn } from "../../control/values/lsn.js";
 import { crc32c } from "../../storage/crc32c.js";
 import { readBytes, readBytesSync } from "../../storage/limited-read.js";
 

@@ -1,8 +1,8 @@
 /** Observes the local server, whether it is a standby or a primary. */
 
 import { describeError } from "../../control/errors.js";
-import { compareLsn } from "../../control/lsn.js";
 import type { Lsn, Token } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import type { ServerAccess, ServerStatus } from "../access/types.js";
 import { firstWithReloadableArchive } from "../config/restore-command.js";
 import { writtenSetting } from "../config/settings.js";

@@ -4,8 +4,8 @@ import { closeSync, existsSync, openSync, readlinkSync, readSync, realpathSync, 
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { readText, readTextSync } from "../../storage/limited-read.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";

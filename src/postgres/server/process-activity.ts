@@ -1,6 +1,6 @@
 /** Reads the process tree and the counters of `Activity` from /proc, without touching any other file system. */
 import { readdirSync } from "node:fs";
-import { leastWorkBytes } from "../../control/activity.js";
+import { leastWorkBytes } from "../../control/server/activity.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { processorTicksOf, runningPids, statFields } from "../prepare/processes.js";
 

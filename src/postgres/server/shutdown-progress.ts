@@ -1,6 +1,6 @@
 /** Observes a server that is shutting down. It accepts no connections then, and the extension's workers have exited. */
-import type { Activity } from "../../control/activity.js";
-import type { ServerProcess, ShutdownProgress } from "../../control/shutdown-watch.js";
+import type { Activity } from "../../control/server/activity.js";
+import type { ServerProcess, ShutdownProgress } from "../../control/server/shutdown-watch.js";
 import { titleOf } from "../prepare/processes.js";
 import { readControlFile } from "./control-file.js";
 import {

@@ -1,6 +1,6 @@
 /** Kills a program, with its descendants, when it has made no progress for too long (docs/reference/time-limits.md). */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Activity, hasAdvanced } from "../../control/activity.js";
+import { type Activity, hasAdvanced } from "../../control/server/activity.js";
 import { startTimeOf } from "../prepare/processes.js";
 import { descendantsOf, processTable, storageWaitsOf, sum, totalBytesOf } from "./process-activity.js";
 

@@ -1,7 +1,7 @@
 /** What the agent needs of its server to tell whether receiving, replay and archiving advance. */
-import type { ArchiverSample } from "../../control/stalls/archiving.js";
-import type { RecoveryConflict } from "../../control/stalls/replay.js";
-import type { StandbySample } from "../../control/stalls/standby-sample.js";
+import type { ArchiverSample } from "../../control/server/stalls/archiving.js";
+import type { RecoveryConflict } from "../../control/server/stalls/replay.js";
+import type { StandbySample } from "../../control/server/stalls/standby-sample.js";
 
 export interface StallProbes {
   /** Resolves with null if the server is not in recovery. */

@@ -1,7 +1,7 @@
 /** Reads the state of the server's WAL receiver, startup process and archiver, for the checks in control/stalls. */
-import type { ArchiverSample } from "../../control/stalls/archiving.js";
-import type { RecoveryConflict } from "../../control/stalls/replay.js";
-import type { ProcessSample, StandbySample } from "../../control/stalls/standby-sample.js";
+import type { ArchiverSample } from "../../control/server/stalls/archiving.js";
+import type { RecoveryConflict } from "../../control/server/stalls/replay.js";
+import type { ProcessSample, StandbySample } from "../../control/server/stalls/standby-sample.js";
 import type { ServerAccess } from "../access/types.js";
 import { signalUnlessGone } from "../prepare/processes.js";
 import { timelineOf } from "../prepare/wal-chain.js";

@@ -1,5 +1,5 @@
 /** Observes the startup process through the operating system, which works even if the server rejects connections. */
-import type { ProcessSample } from "../../control/stalls/standby-sample.js";
+import type { ProcessSample } from "../../control/server/stalls/standby-sample.js";
 import type { Lsn } from "../../control/types.js";
 import { processorTicksOf, serversIn, stateOf, titleOf } from "../prepare/processes.js";
 import type { ServerObservation } from "../types.js";

@@ -1,9 +1,9 @@
 /** Tells apart two timelines that have the same number and switch point, by comparing their WAL. */
 import { open } from "node:fs/promises";
 import { join } from "node:path";
-import { parseLsn } from "../../control/lsn.js";
 import type { TimelineHistory, WalHistory, WalPoint } from "../../control/standby/history.js";
 import type { RemoteServer } from "../../control/standby/upstream.js";
+import { parseLsn } from "../../control/values/lsn.js";
 import { errorCode } from "../../storage/errors.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { chainSegments } from "../prepare/wal-chain.js";

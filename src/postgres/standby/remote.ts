@@ -1,12 +1,12 @@
 /** Queries a server outside the cluster, which may or may not run pg_replica. */
 import type pg from "pg";
-import * as c from "../../control/check.js";
-import { checkHandedOver, checkToken } from "../../control/command.js";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
+import { bracketed } from "../../control/api/view.js";
+import { checkHandedOver, checkToken } from "../../control/consensus/codec.js";
 import type { TimelineHistory } from "../../control/standby/history.js";
 import type { ClusterRole, RemoteRole, RemoteServer } from "../../control/standby/upstream.js";
 import type { Lsn } from "../../control/types.js";
-import { bracketed } from "../../control/view.js";
+import * as c from "../../control/values/check.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { rewindFunctions } from "../bootstrap/replication-role.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { parseConninfo } from "../client/conninfo.js";

@@ -1,5 +1,5 @@
 /** What a node needs in order to follow a server whose promotions its Raft log does not record. */
-import type { Fork } from "../../control/lineage.js";
+import type { Fork } from "../../control/failover/lineage/lineage.js";
 import type { TimelineHistory, WalHistory, WalPoint } from "../../control/standby/history.js";
 import type { RemoteRole, RemoteServer } from "../../control/standby/upstream.js";
 import type { Lsn } from "../../control/types.js";

@@ -7,7 +7,7 @@ import {
   fixedVolumes,
   isTablespace,
   type VolumeObservation,
-} from "../../control/volumes/condition.js";
+} from "../../control/server/volumes/condition.js";
 import { errorCode } from "../../storage/errors.js";
 import { usableBytes } from "../wal/wal-volume.js";
 

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import * as v from "valibot";
-import { judgeVolumes, type VolumeRecord, volumeConditions } from "../../control/volumes/condition.js";
+import { judgeVolumes, type VolumeRecord, volumeConditions } from "../../control/server/volumes/condition.js";
 import { writeFileAtomically } from "../../storage/disk.js";
 import { isMissing, removeFileDurably } from "../../storage/durable-file.js";
 import { readText } from "../../storage/limited-read.js";

@@ -8,8 +8,8 @@
 import { existsSync } from "node:fs";
 import { readdir, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { ArchiveRecord } from "../../control/retention/record.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { historyForks, isSegmentName, segmentOf, timelineName, timelineOf } from "../prepare/wal-chain.js";
 import type { ArchiveProgress, WalPosition } from "../replication/slot-access-types.js";

@@ -2,9 +2,9 @@
 import { mkdtemp, rm, symlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
 import { type Removal, withRemoval } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { chainSegments, segmentName } from "../prepare/wal-chain.js";
 import type { WalPosition } from "../replication/slot-access-types.js";
 import { runTool } from "../server/tools.js";

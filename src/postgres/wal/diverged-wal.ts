@@ -2,9 +2,9 @@
 import { chmod, copyFile, mkdir, open, readdir, rename, rm, stat, statfs } from "node:fs/promises";
 import { endianness } from "node:os";
 import { join } from "node:path";
-import { divergedWalDirectory, type KeptWal } from "../../control/loss.js";
-import { parseLsn } from "../../control/lsn.js";
+import { divergedWalDirectory, type KeptWal } from "../../control/failover/lineage/loss.js";
 import type { Lsn } from "../../control/types.js";
+import { parseLsn } from "../../control/values/lsn.js";
 import { absentIsNull } from "../../storage/disk.js";
 import { isSegmentName, segmentOf, timelineName, timelineOf } from "../prepare/wal-chain.js";
 import { usableBytes } from "./wal-volume.js";

@@ -5,8 +5,8 @@
 import { open } from "node:fs/promises";
 import { endianness } from "node:os";
 import { join } from "node:path";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { absentIsNull } from "../../storage/disk.js";
 import { ServerError } from "../errors.js";
 import { segmentName } from "../prepare/wal-chain.js";

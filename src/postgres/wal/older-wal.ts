@@ -1,8 +1,8 @@
 /** Finds and fetches WAL from before a standby was cloned or rewound, which a slot or the archive may still need. */
 import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { markMeanwhile } from "../../storage/durable-file.js";
 import { chainSegments, segmentOf } from "../prepare/wal-chain.js";
 import { fetchSegment } from "../prepare/wal-fetch.js";

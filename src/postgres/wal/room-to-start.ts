@@ -5,11 +5,11 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { compareLsn, formatLsn } from "../../control/lsn.js";
 import { originsFile, parseOrigins } from "../../control/retention/origins.js";
 import { cutFor } from "../../control/retention/room.js";
 import { earlierLsn, isMemberSlot, walGuard } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
+import { compareLsn, formatLsn } from "../../control/values/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { type ControlFileDetails, readControlFile } from "../server/control-file.js";
 import { isServerRunning } from "../server/postmaster.js";

@@ -1,7 +1,8 @@
 /** Asks a running standby which of its WAL it needs, and removes the rest. */
-import { formatLsn, parseLsn } from "../../control/lsn.js";
+
 import { earlierLsn } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import type { Row, ServerAccess, Session } from "../access/types.js";
 import type { StandbyWal } from "../replication/slot-access-types.js";
 import { removeWal, segmentFiles } from "./wal-removal.js";

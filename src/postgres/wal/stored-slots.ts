@@ -2,8 +2,8 @@
 import { readdirSync, renameSync, rmSync } from "node:fs";
 import { endianness } from "node:os";
 import { join } from "node:path";
-import { formatLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { formatLsn } from "../../control/values/lsn.js";
 import { fsyncDirectory } from "../../storage/durable-file.js";
 import { readBytesSync } from "../../storage/limited-read.js";
 

@@ -8,8 +8,8 @@
  */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
-import { formatLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { formatLsn } from "../../control/values/lsn.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { ServerError } from "../errors.js";

@@ -4,8 +4,8 @@
  */
 import { open, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { isSegmentName, segmentOf } from "../prepare/wal-chain.js";
 
 export interface SegmentFile {

@@ -1,7 +1,7 @@
 // Decides how long the cluster gets to notice its faults before doctor is asked.
 
 import { missingAfter } from "../../../src/cli/client/wait-until.js";
-import { failoverOutlook } from "../../../src/control/outlook.js";
+import { failoverOutlook } from "../../../src/control/api/outlook.js";
 import type { NodeView } from "../../../src/control/types.js";
 import type { DoctorOptions } from "../options.js";
 import type { Stall } from "./lasting.js";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { findAgent } from "../../../src/cli/client/agent-client.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freshFindings } from "../../../src/cli/inspect/doctor.js";
-import type { Diagnosis } from "../../../src/control/diagnosis.js";
+import type { Diagnosis } from "../../../src/control/api/diagnosis.js";
 import { LocalChecks } from "../../../src/postgres/checks/local-checks.js";
 import { Authority } from "../../certificates.js";
 import { major, own } from "../../harness/installation.js";

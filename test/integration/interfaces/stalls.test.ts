@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { diagnose } from "../../../src/control/diagnosis.js";
+import { diagnose } from "../../../src/control/api/diagnosis.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { fillSegment } from "../../support/archives.js";

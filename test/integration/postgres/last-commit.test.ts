@@ -2,7 +2,7 @@
 // @postgres 13 18
 import assert from "node:assert/strict";
 import { after, before, it } from "node:test";
-import { compareLsn, formatLsn, parseLsn } from "../../../src/control/lsn.js";
+import { compareLsn, formatLsn, parseLsn } from "../../../src/control/values/lsn.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { lastCommitEnd } from "../../../src/postgres/wal/last-commit.js";
 import { type ControlledServer, ServerGroup } from "./servers.js";

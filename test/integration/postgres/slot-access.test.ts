@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { parseLsn } from "../../../src/control/lsn.js";
+import { parseLsn } from "../../../src/control/values/lsn.js";
 import type { SlotAccess } from "../../../src/postgres/replication/slot-access-types.js";
 import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import type { LocalServer } from "../../../src/postgres/types.js";

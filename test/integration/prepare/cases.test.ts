@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { parseLsn } from "../../../src/control/lsn.js";
+import { parseLsn } from "../../../src/control/values/lsn.js";
 import { isMountPoint } from "../../../src/postgres/prepare/mounts.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { forkOf, segmentName, startOfBackupLabel } from "../../../src/postgres/prepare/wal-chain.js";

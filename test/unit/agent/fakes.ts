@@ -8,8 +8,8 @@ import type { LeaseWord, SupervisorLink } from "../../../src/agent/process/super
 import { systemClock } from "../../../src/agent/process/system-clock.js";
 import type { Clock } from "../../../src/agent/runtime/clock.js";
 import { Logger } from "../../../src/agent/runtime/logger.js";
-import { tokensEqual, ZERO_TOKEN } from "../../../src/control/token.js";
 import type { AgentConfig, Command, CommandBody, ControlState, Outcome, Token } from "../../../src/control/types.js";
+import { tokensEqual, ZERO_TOKEN } from "../../../src/control/values/token.js";
 import { createRaftNode } from "../../../src/raft/index.js";
 import type { Configuration, Message, NodeId, PersistentState } from "../../../src/raft/types.js";
 import { waitFor } from "../../harness/wait.js";

@@ -11,7 +11,7 @@ import { runReload } from "../../../src/cli/manage/node-change.js";
 import { buildProgram } from "../../../src/cli/program.js";
 import { runProgram } from "../../../src/cli/run.js";
 import { witnessConfig } from "../../../src/cli/service/witness.js";
-import { candidateHint } from "../../../src/control/progress.js";
+import { candidateHint } from "../../../src/control/api/progress.js";
 import type { NodeView } from "../../../src/control/types.js";
 import { lockStateDir } from "../../../src/storage/index.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";

@@ -1,7 +1,7 @@
 /** Small builders for the tests of the control plane: a cluster that is driven by real commands only. */
 import assert from "node:assert/strict";
-import type { LeaderInput, NodeInput } from "../../../src/control/decisions.js";
-import { applyCommand, emptyControlState } from "../../../src/control/state.js";
+import { applyCommand, emptyControlState } from "../../../src/control/consensus/state.js";
+import type { LeaderInput, NodeInput } from "../../../src/control/failover/decisions.js";
 import type { CommandBody, ControlState, Gossip, Member, Outcome, Report, Token } from "../../../src/control/types.js";
 
 export const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };

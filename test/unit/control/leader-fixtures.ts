@@ -1,8 +1,8 @@
 /** Builders for the inputs of the leader's decisions. The time is 100000, as in `leaderInput`. */
 import assert from "node:assert/strict";
-import { decideLeader } from "../../../src/control/failover.js";
-import { type HeardGossip, hear } from "../../../src/control/heard.js";
-import { memberById } from "../../../src/control/membership.js";
+import { decideLeader } from "../../../src/control/failover/leader.js";
+import { memberById } from "../../../src/control/membership/members.js";
+import { type HeardGossip, hear } from "../../../src/control/peers/heard.js";
 import type { Gossip, Lsn, Report, Tags, Token } from "../../../src/control/types.js";
 import { type Cluster, gossip, leaderInput } from "./fixtures.js";
 

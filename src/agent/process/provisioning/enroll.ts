@@ -1,8 +1,13 @@
 /** Creates join tokens, and exchanges them for the cluster's credentials. */
 
 import * as v from "valibot";
-import { joinTokenId, maxTokenLifetimeSeconds, maxTokenUses, whyNotClaimable } from "../../../control/join-tokens.js";
-import { isAgentAlive } from "../../../control/outlook.js";
+import { isAgentAlive } from "../../../control/api/outlook.js";
+import {
+  joinTokenId,
+  maxTokenLifetimeSeconds,
+  maxTokenUses,
+  whyNotClaimable,
+} from "../../../control/membership/join-tokens.js";
 import type { AgentConfig } from "../../../control/types.js";
 import { readBytes, readText } from "../../../storage/limited-read.js";
 import {

@@ -2,8 +2,9 @@
  * `setup` cannot list nodes that join later in pg_replica.peers. The list is kept current because a node needs it when
  * the Raft state cannot help: after losing its state directory, and to detect a second cluster after force-quorum.
  */
+
+import { bracketed } from "../../../control/api/view.js";
 import type { AgentConfig, ControlState } from "../../../control/types.js";
-import { bracketed } from "../../../control/view.js";
 
 /** Returns the new value of pg_replica.peers, or null. Existing addresses are kept, because the operator sets them to move nodes. */
 export function updatedPeerList(

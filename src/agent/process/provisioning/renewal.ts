@@ -1,8 +1,8 @@
 /** Renews a node's certificate. The key stays the same, so a single atomic rename installs the result. */
 import { X509Certificate } from "node:crypto";
+import { splitAddress } from "../../../control/api/view.js";
 import { describeError } from "../../../control/errors.js";
 import type { AgentConfig, Member } from "../../../control/types.js";
-import { splitAddress } from "../../../control/view.js";
 import { replaceFileAsync } from "../../../storage/durable-file.js";
 import { readText } from "../../../storage/limited-read.js";
 import { certificateEndMs } from "../../../transport/credentials.js";

@@ -3,7 +3,7 @@
  * token's secret, which the cluster does not store, so the token's record has a seal of its own.
  */
 import { createHmac } from "node:crypto";
-import { joinTokenStatus } from "../../../control/join-tokens.js";
+import { joinTokenStatus } from "../../../control/membership/join-tokens.js";
 import type { JoinToken } from "../../../control/types.js";
 import type { TokenIssuer } from "../../../transport/join-token.js";
 

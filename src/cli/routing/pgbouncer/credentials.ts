@@ -2,8 +2,8 @@
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import type { Admission, RoleSecret } from "../../../agent/commands/pooler.js";
-import { poolerRoleName } from "../../../control/pooler-keys.js";
-import type { ServerAddress } from "../../../control/route.js";
+import { poolerRoleName } from "../../../control/api/pooler-keys.js";
+import type { ServerAddress } from "../../../control/api/route.js";
 import { poolerKeyDigest } from "../../../http/pooler.js";
 import { scramVerifier } from "../../../postgres/bootstrap/replication-role.js";
 import { withConnection } from "../../../postgres/client/connection.js";

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import * as v from "valibot";
 import type { RoleSecret } from "../../../agent/commands/pooler.js";
-import type { ServerAddress } from "../../../control/route.js";
+import type { ServerAddress } from "../../../control/api/route.js";
 import { CliError } from "../../errors.js";
 import { tcpTimeouts } from "../timeouts.js";
 

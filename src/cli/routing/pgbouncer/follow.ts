@@ -3,7 +3,7 @@
 import { hostname } from "node:os";
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type PoolerReport, RouteTable } from "../../../control/route.js";
+import { type PoolerReport, RouteTable } from "../../../control/api/route.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
 import { Queue } from "../../../storage/queue.js";
 import { CliError, describeError } from "../../errors.js";

@@ -4,7 +4,7 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { hostname, userInfo } from "node:os";
 import { join, resolve } from "node:path";
-import { poolerKeyId } from "../../../control/pooler-keys.js";
+import { poolerKeyId } from "../../../control/api/pooler-keys.js";
 import { poolerKeyDigest } from "../../../http/pooler.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
 import { readTextSync } from "../../../storage/limited-read.js";

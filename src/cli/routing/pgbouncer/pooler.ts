@@ -1,6 +1,6 @@
 /** Brings one PgBouncer to the wanted state from any state, including one left by a follower that was killed. */
 import { renameSync, writeFileSync } from "node:fs";
-import type { PoolerGoal, PoolerReport, ServerAddress } from "../../../control/route.js";
+import type { PoolerGoal, PoolerReport, ServerAddress } from "../../../control/api/route.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
 import { AdminConsole } from "./console.js";
 import { poolerPaths, primaryIni, revokedIni } from "./files.js";

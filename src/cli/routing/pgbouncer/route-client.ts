@@ -3,7 +3,7 @@ import http from "node:http";
 import https from "node:https";
 import { text } from "node:stream/consumers";
 import * as v from "valibot";
-import { type PoolerReport, type Route, routeExpiryMs } from "../../../control/route.js";
+import { type PoolerReport, type Route, routeExpiryMs } from "../../../control/api/route.js";
 import type { FollowerSettings } from "./files.js";
 
 const routeSchema = v.pipe(

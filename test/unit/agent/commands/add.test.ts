@@ -5,7 +5,7 @@ import type { Args, CommandContext } from "../../../../src/agent/commands/contex
 import type { CommandError } from "../../../../src/agent/errors.js";
 import { Invitation, type Invited } from "../../../../src/agent/membership/invitation.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
-import { emptyControlState } from "../../../../src/control/state.js";
+import { emptyControlState } from "../../../../src/control/consensus/state.js";
 import type { ControlState, Member, MemberView } from "../../../../src/control/types.js";
 import type { Candidate } from "../../../../src/postgres/client/remote-server.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";

@@ -1,7 +1,7 @@
 /** A command context for one node of a cluster that applies every submitted command at once. */
 import type { Args, CommandContext } from "../../../../src/agent/commands/context.js";
 import { standbyClusterView } from "../../../../src/agent/standby/view.js";
-import { currentHolder, nodeName } from "../../../../src/control/membership.js";
+import { currentHolder, nodeName } from "../../../../src/control/membership/members.js";
 import type { CommandBody, MemberView } from "../../../../src/control/types.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, upstream } from "../../control/standby/builders.js";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Args } from "../../../../src/agent/commands/context.js";
 import { nodeView, reinitNode, requireServer } from "../../../../src/agent/commands/node.js";
-import { restartBlocker } from "../../../../src/control/findings.js";
+import { restartBlocker } from "../../../../src/control/api/findings.js";
 import type { Member } from "../../../../src/control/types.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, standbyCluster, upstream } from "../../control/standby/builders.js";

@@ -5,7 +5,7 @@ import { handleCommand } from "../../../../src/agent/commands/dispatch.js";
 import { checkNode, preflight } from "../../../../src/agent/commands/preflight.js";
 import { ScheduledSwitchovers } from "../../../../src/agent/commands/schedule.js";
 import { CommandError } from "../../../../src/agent/errors.js";
-import { type Finding, type Operation, restartBlocker, warning } from "../../../../src/control/findings.js";
+import { type Finding, type Operation, restartBlocker, warning } from "../../../../src/control/api/findings.js";
 import type { Status } from "../../../../src/raft/types.js";
 import { type Cluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { standbyCluster, tagNofailover } from "../../control/standby/builders.js";

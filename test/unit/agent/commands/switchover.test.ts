@@ -7,7 +7,7 @@ import {
   drainOptions,
   startSwitchover,
 } from "../../../../src/agent/commands/switchover.js";
-import { notUnderstood } from "../../../../src/control/command-versions.js";
+import { notUnderstood } from "../../../../src/control/consensus/command-versions.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, standbyCluster } from "../../control/standby/builders.js";
 import { type ContextFacts, fakeContext, released, switchingOver } from "./fake-context.js";

@@ -9,7 +9,7 @@ import { handleConfigCommand } from "../../../../src/agent/config/commands.js";
 import { answerGuest, type GuestContext } from "../../../../src/agent/peers/guests.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
-import { emptyControlState } from "../../../../src/control/state.js";
+import { emptyControlState } from "../../../../src/control/consensus/state.js";
 
 const document = { postgresql: { parameters: { archive_command: "true" } } };
 const state = () => ({

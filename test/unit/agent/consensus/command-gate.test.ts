@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { refusalOf } from "../../../../src/agent/consensus/command-gate.js";
-import { decodeState, encodeState } from "../../../../src/control/command.js";
+import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { newMember, steadyCluster, tags } from "../../control/fixtures.js";
 
 test("once any protocol 2 command has taken effect, an absent member blocks no other", () => {

@@ -5,7 +5,7 @@ import { ExitNotice } from "../../../../src/agent/failover/exit-notice.js";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { Cancellation } from "../../../../src/agent/runtime/cancellation.js";
-import { answerPatienceMs } from "../../../../src/control/tenure-end.js";
+import { answerPatienceMs } from "../../../../src/control/failover/tenure-end.js";
 import type { ControlState, Lsn } from "../../../../src/control/types.js";
 import type { ServerObservation } from "../../../../src/postgres/types.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";

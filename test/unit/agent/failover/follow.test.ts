@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Upstream } from "../../../../src/agent/failover/follow.js";
-import { formatToken } from "../../../../src/control/token.js";
 import type { Lsn, Token } from "../../../../src/control/types.js";
+import { formatToken } from "../../../../src/control/values/token.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import { receiverConninfo } from "../../../../src/postgres/replication/follow.js";
 import { unreachable } from "../../../../src/postgres/server/observe.js";

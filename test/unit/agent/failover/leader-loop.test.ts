@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { RaftDriver } from "../../../../src/agent/consensus/raft-driver.js";
 import { LeaderLoop } from "../../../../src/agent/failover/leader-loop.js";
-import { notUnderstood } from "../../../../src/control/command-versions.js";
+import { notUnderstood } from "../../../../src/control/consensus/command-versions.js";
 import type { Command, ControlState, Gossip, Outcome, Token } from "../../../../src/control/types.js";
 import type { NodeId, ReadState, Status } from "../../../../src/raft/types.js";
 import {

@@ -1,7 +1,7 @@
 /** When the reconciler runs a pass, and what a pass does about stops, restarts and an operator's requests. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { formatToken } from "../../../../src/control/token.js";
+import { formatToken } from "../../../../src/control/values/token.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import { unreachable } from "../../../../src/postgres/server/observe.js";
 import type { UpstreamAccess } from "../../../../src/postgres/standby/types.js";

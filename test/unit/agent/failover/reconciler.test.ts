@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { heedRejoinNote } from "../../../../src/agent/failover/rejoin-note.js";
-import { formatLsn } from "../../../../src/control/lsn.js";
-import { formatToken, parseToken } from "../../../../src/control/token.js";
 import type { Report, Token } from "../../../../src/control/types.js";
+import { formatLsn } from "../../../../src/control/values/lsn.js";
+import { formatToken, parseToken } from "../../../../src/control/values/token.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import { receiverConninfo } from "../../../../src/postgres/replication/follow.js";
 import type { ServerObservation } from "../../../../src/postgres/types.js";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Switchover } from "../../../../src/agent/failover/switchover.js";
 import { Cancellation } from "../../../../src/agent/runtime/cancellation.js";
 import { sleep } from "../../../../src/agent/runtime/clock.js";
-import type { Heard } from "../../../../src/control/heard.js";
+import type { Heard } from "../../../../src/control/peers/heard.js";
 import type { CommandBody, DrainOptions, Lsn } from "../../../../src/control/types.js";
 import type { OpenTransaction, ServerObservation } from "../../../../src/postgres/types.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";

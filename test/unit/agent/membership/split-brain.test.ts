@@ -6,7 +6,7 @@ import {
   isOriginalOf,
   SplitBrainDetector,
 } from "../../../../src/agent/membership/split-brain.js";
-import { forceQuorum } from "../../../../src/control/force-quorum.js";
+import { forceQuorum } from "../../../../src/control/membership/force-quorum.js";
 import type { ControlState } from "../../../../src/control/types.js";
 import { newMember, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { settle } from "../fakes.js";

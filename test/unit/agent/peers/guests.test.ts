@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { answerGuest, type GuestContext } from "../../../../src/agent/peers/guests.js";
-import { emptyControlState } from "../../../../src/control/state.js";
+import { emptyControlState } from "../../../../src/control/consensus/state.js";
 import type { CommandBody, Member } from "../../../../src/control/types.js";
 
 const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };

@@ -15,7 +15,7 @@ import {
   reloadCredentials,
   reloadHttpTls,
 } from "../../../../src/agent/process/credentials.js";
-import { rolledBack } from "../../../../src/control/cluster-config/credentials.js";
+import { rolledBack } from "../../../../src/control/config/credentials.js";
 import type { AgentConfig } from "../../../../src/control/types.js";
 import { createApp } from "../../../../src/http/app.js";
 import { createHttpServer } from "../../../../src/http/server.js";

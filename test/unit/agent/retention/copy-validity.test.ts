@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseLsn } from "../../../../src/control/lsn.js";
 import type { CommandBody } from "../../../../src/control/types.js";
+import { parseLsn } from "../../../../src/control/values/lsn.js";
 import {
   beforeUpgrade,
   blocker,

@@ -3,10 +3,9 @@
 import { logicalSlot } from "../../../../simulation/postgres/slots.js";
 import { fromLsn, toLsn as lsn } from "../../../../simulation/postgres/wal.js";
 import { Retention, type RetentionOptions } from "../../../../src/agent/retention/retention.js";
-import { versionNeeded } from "../../../../src/control/command-versions.js";
-import { blockerOf } from "../../../../src/control/findings.js";
-import type { WalSpace } from "../../../../src/control/health.js";
-import { refusal } from "../../../../src/control/outcome.js";
+import { blockerOf } from "../../../../src/control/api/findings.js";
+import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
+import { refusal } from "../../../../src/control/consensus/outcome.js";
 import type { LogicalState, SlotState } from "../../../../src/control/retention/record.js";
 import {
   isUserSlot,
@@ -15,6 +14,7 @@ import {
   oldestXmin,
   type Removal,
 } from "../../../../src/control/retention/slot-rules.js";
+import type { WalSpace } from "../../../../src/control/server/health.js";
 import type { CommandBody, Gossip, Outcome, Token } from "../../../../src/control/types.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import type { SlotAccess, SlotListing, StandbyWal } from "../../../../src/postgres/replication/slot-access-types.js";

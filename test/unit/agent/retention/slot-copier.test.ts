@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { displacedName } from "../../../../src/agent/retention/namesakes.js";
-import { refusal } from "../../../../src/control/outcome.js";
+import { refusal } from "../../../../src/control/consensus/outcome.js";
 import { noSlots, type SlotState } from "../../../../src/control/retention/record.js";
 import { catalogGuard, type LocalSlot } from "../../../../src/control/retention/slot-rules.js";
 import { ServerError } from "../../../../src/postgres/errors.js";

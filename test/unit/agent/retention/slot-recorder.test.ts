@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { refusal } from "../../../../src/control/outcome.js";
+import { refusal } from "../../../../src/control/consensus/outcome.js";
 import type { SlotState } from "../../../../src/control/retention/record.js";
 import { catalogGuard, slotNamed, staleLimitMs } from "../../../../src/control/retention/slot-rules.js";
-import { formatToken } from "../../../../src/control/token.js";
+import { formatToken } from "../../../../src/control/values/token.js";
 import {
   beforeUpgrade,
   history,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../../../src/agent/runtime/clock.js";
 import { Shutdown } from "../../../../src/agent/server/shutdown.js";
-import type { ServerProcess, ShutdownProgress } from "../../../../src/control/shutdown-watch.js";
+import type { ServerProcess, ShutdownProgress } from "../../../../src/control/server/shutdown-watch.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { FakeSupervisor, LogLines, nodeContext } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";

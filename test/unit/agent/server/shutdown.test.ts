@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Shutdown } from "../../../../src/agent/server/shutdown.js";
-import { formatToken } from "../../../../src/control/token.js";
 import type { Member } from "../../../../src/control/types.js";
+import { formatToken } from "../../../../src/control/values/token.js";
 import type { RejoinIntent } from "../../../../src/postgres/types.js";
 import { newMember, steadyCluster, tags } from "../../control/fixtures.js";
 import { configOf, FakeSupervisor, LogLines, nodeContext } from "../fakes.js";

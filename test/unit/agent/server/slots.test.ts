@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlotKeeper } from "../../../../src/agent/server/slots.js";
-import type { WalSpace } from "../../../../src/control/health.js";
+import type { WalSpace } from "../../../../src/control/server/health.js";
 import type { Gossip, Lsn, Token } from "../../../../src/control/types.js";
 import type { MemberSlots } from "../../../../src/postgres/replication/slots.js";
 import type { LogicalSlotWish, ServerObservation } from "../../../../src/postgres/types.js";

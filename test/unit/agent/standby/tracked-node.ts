@@ -1,8 +1,8 @@
 /** A tracker with a scripted server. Its proposals are applied to the cluster at once. */
 import type { Rejoiner } from "../../../../src/agent/failover/rejoin.js";
 import { Tracker } from "../../../../src/agent/standby/tracker.js";
-import type { NodeAction } from "../../../../src/control/decisions.js";
-import { currentHolder, memberById } from "../../../../src/control/membership.js";
+import type { NodeAction } from "../../../../src/control/failover/decisions.js";
+import { currentHolder, memberById } from "../../../../src/control/membership/members.js";
 import type { CommandBody, Lsn, Token } from "../../../../src/control/types.js";
 import type { ServerObservation } from "../../../../src/postgres/types.js";
 import type { Cluster } from "../../control/fixtures.js";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Random } from "../../../../simulation/engine/random.js";
 import { pathOf, setPatch, unsetPatch } from "../../../../src/cli/config/assignments.js";
 import { parseConfigFile, toYaml } from "../../../../src/cli/config/yaml-file.js";
-import { patchDocument } from "../../../../src/control/cluster-config/input.js";
+import { patchDocument } from "../../../../src/control/config/input.js";
 
 test("the usual spellings of an assignment are equivalent", () => {
   for (const text of ["work_mem=8MB", "Work_Mem = '8MB'", "postgresql.parameters.work_mem=8MB"]) {

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { redact } from "../../../../src/cli/inspect/redact.js";
-import { diffDocuments } from "../../../../src/control/cluster-config/diff.js";
-import { publicDocument } from "../../../../src/control/cluster-config/secrets.js";
+import { diffDocuments } from "../../../../src/control/config/diff.js";
+import { publicDocument } from "../../../../src/control/config/secrets.js";
 
 const command = "notify /services/hunter2";
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { restartDelay, supervise } from "../../../../src/cli/service/supervise.js";
-import { holderWaitMs } from "../../../../src/control/sufficiency.js";
+import { holderWaitMs } from "../../../../src/control/failover/sufficiency.js";
 import { waitFor } from "../../../harness/wait.js";
 
 test("the server is restarted even if the log volume is full", async () => {

@@ -1,5 +1,5 @@
 /** Builders for the tests of standby clusters. */
-import type { Heard } from "../../../../src/control/heard.js";
+import type { Heard } from "../../../../src/control/peers/heard.js";
 import type { WalHistory } from "../../../../src/control/standby/history.js";
 import type { RemoteServer } from "../../../../src/control/standby/upstream.js";
 import type { Gossip, Member, Token } from "../../../../src/control/types.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeState, encodeState } from "../../../../src/control/command.js";
+import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import type { HandoverReport } from "../../../../src/control/standby/handover.js";
 import { judgePromotion, whyNoSource } from "../../../../src/control/standby/upstream.js";
 import type { Token } from "../../../../src/control/types.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Position } from "../../../../src/control/positions.js";
+import type { Position } from "../../../../src/control/failover/positions.js";
 import { ownMarker, withOrigin } from "../../../../src/control/standby/origin.js";
 import { type Cluster, position } from "../fixtures.js";
 import { current, promoted } from "./builders.js";

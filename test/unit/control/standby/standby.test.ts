@@ -1,12 +1,12 @@
 // The pure rules of standby clusters.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { decodeState, encodeState } from "../../../../src/control/command.js";
-import { versionNeeded } from "../../../../src/control/command-versions.js";
-import { decideLeader } from "../../../../src/control/failover.js";
-import { decideNode } from "../../../../src/control/follow.js";
-import type { Heard } from "../../../../src/control/heard.js";
-import type { Candidate, Position, Recruit } from "../../../../src/control/positions.js";
+import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
+import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
+import { decideLeader } from "../../../../src/control/failover/leader.js";
+import { decideNode } from "../../../../src/control/failover/node.js";
+import type { Candidate, Position, Recruit } from "../../../../src/control/failover/positions.js";
+import type { Heard } from "../../../../src/control/peers/heard.js";
 import { commonPoints, type WalHistory } from "../../../../src/control/standby/history.js";
 import { defaultCandidate } from "../../../../src/control/standby/leader.js";
 import { ownMarker, withOrigin } from "../../../../src/control/standby/origin.js";
@@ -18,8 +18,8 @@ import {
   whyNoSource,
 } from "../../../../src/control/standby/upstream.js";
 import { judgeHistory } from "../../../../src/control/standby/verdict.js";
-import { compareTokens } from "../../../../src/control/token.js";
 import type { HandedOver, Token } from "../../../../src/control/types.js";
+import { compareTokens } from "../../../../src/control/values/token.js";
 import { sampleBefore } from "../../../../src/postgres/standby/compare-wal.js";
 import { upstreamProblem } from "../../../../src/postgres/standby/input.js";
 import { leaderInput, nodeInput, position, steadyCluster } from "../fixtures.js";

@@ -4,7 +4,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { endianness, tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { formatLsn } from "../../../../src/control/lsn.js";
+import { formatLsn } from "../../../../src/control/values/lsn.js";
 import type { ServerAccess } from "../../../../src/postgres/access/types.js";
 import { segmentName } from "../../../../src/postgres/prepare/wal-chain.js";
 import { makeRoomToStart } from "../../../../src/postgres/wal/room-to-start.js";

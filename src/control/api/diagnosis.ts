@@ -1,0 +1,117 @@
+/** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
+
+import { policyProblems } from "../failover/sites/refusal.js";
+import type { MemberView, NodeView } from "../types.js";
+import { bySeverity, type Finding, skipped, warning } from "./findings.js";
+import { failoverOutlook, isAgentAlive } from "./outlook.js";
+import { leadingMember } from "./progress.js";
+import { wayOutOfCommitWait, wayOutOfOutage, wayOutOfStoppedServer } from "./way-out.js";
+
+/** The public form of a finding, as `doctor`, `pg_replica.readiness()` and the page show it. */
+export interface Diagnosis extends Omit<Finding, "peer"> {
+  /** Null for the cluster as a whole. */
+  readonly node: string | null;
+}
+
+const noResults = skipped(
+  "node",
+  "the node has reported no results",
+  "Wait a few seconds, or upgrade the node if it is older than 0.3.0.",
+);
+
+/** Returns all findings, the most severe first. */
+export function diagnose(view: NodeView): Diagnosis[] {
+  const on =
+    (node: string | null) =>
+    ({ check, level, subject, blocks, problem, fix }: Finding): Diagnosis => ({
+      node,
+      check,
+      level,
+      subject,
+      blocks,
+      problem,
+      fix,
+    });
+  return [
+    ...[...clusterFindings(view), ...topologyFindings(view)].map(on(null)),
+    ...view.members.flatMap((member) => memberFindings(member, view).map(on(member.name))),
+  ].sort(bySeverity);
+}
+
+function clusterFindings(view: NodeView): Finding[] {
+  const outlook = failoverOutlook(view);
+  const remedy = wayOutOfCommitWait(view);
+  const waiting = warning("waiting", "cluster", view.waitingFor ?? "", remedy ?? 'Run "pg_replica explain".');
+  if (!outlook.ready)
+    return [
+      {
+        check: "failover",
+        level: "error",
+        subject: "cluster",
+        blocks: ["failover"],
+        problem: outlook.problem,
+        fix: wayOutOfOutage(view) ?? outlook.fix,
+      },
+      ...(remedy === null ? [] : [waiting]),
+    ];
+  return view.waitingFor ? [waiting] : [];
+}
+
+/** A policy is checked when it is set, but the members and their tags can change afterwards. */
+function topologyFindings({ policies = {}, members, synchronous }: NodeView): Finding[] {
+  const nodes = members.filter(({ role }) => role !== "witness");
+  const orphans = nodes.filter(
+    ({ tags }) => tags.replicatefrom && !nodes.some(({ name }) => name === tags.replicatefrom),
+  );
+  return [
+    ...policyProblems(policies, nodes, synchronous === "quorum").map(({ path, cause, hint }) =>
+      warning("topology", path.join("."), `${path.join(".")}: ${cause}`, hint),
+    ),
+    ...orphans.map(({ name, tags }) =>
+      warning(
+        "topology",
+        name,
+        `node "${name}" is tagged replicatefrom=${tags.replicatefrom}, which is not a data node`,
+        "Correct pg_replica.tags on that node.",
+      ),
+    ),
+  ];
+}
+
+function memberFindings(member: MemberView, view: NodeView): readonly Finding[] {
+  const { name, state, maintenance } = member;
+  const down = (problem: string, fix: string): Finding => ({
+    ...warning("node", name, problem, fix),
+    level: maintenance === undefined ? "error" : "warning",
+  });
+  if (!isAgentAlive(member, view)) {
+    const cause = member.connectionFailure === undefined ? "" : `: ${member.connectionFailure}`;
+    return [
+      down(
+        `the agent is unreachable${cause}`,
+        `Start the node and check its pg_replica.raft_port, or run "pg_replica remove ${name}".`,
+      ),
+    ];
+  }
+  const findings = [...(member.findings ?? [noResults]), ...(member.mismatches ?? [])];
+  if (member.role === "stopped") {
+    return [
+      down(`the server is ${state === "running" ? "fenced" : state}`, wayOutOfStoppedServer(member, view)),
+      ...findings,
+    ];
+  }
+  // A standby leader reports its own problems with the upstream.
+  const leader = leadingMember(view);
+  if (member.role === "standby" && state !== "streaming" && leader !== undefined && leader !== member) {
+    return [
+      warning(
+        "node",
+        name,
+        `the standby is not streaming from the ${view.standbyCluster ? "standby leader" : "primary"}`,
+        "See the server log on this node.",
+      ),
+      ...findings,
+    ];
+  }
+  return findings;
+}

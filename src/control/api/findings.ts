@@ -1,0 +1,78 @@
+/** Results of the readiness checks. They are shown to unauthenticated readers and must never contain a secret. */
+
+import type { NodeId } from "../../raft/types.js";
+import { describeError } from "../errors.js";
+
+export interface Finding {
+  /** Name of the check, such as "hba" or "login". */
+  readonly check: string;
+  /** "unknown" means that the check could not run, which is not a failure. */
+  readonly level: "error" | "warning" | "unknown";
+  /** The setting, file or node concerned. */
+  readonly subject: string;
+  /** The operations that would fail. A newer node may send values beyond `Operation`. */
+  readonly blocks: readonly string[];
+  /** If present, the operations fail only while this member is the primary. */
+  readonly peer?: NodeId;
+  readonly problem: string;
+  readonly fix: string;
+}
+
+/** "connection" means that the peer's port cannot be reached at all, so clients may not reach it either. */
+export type Operation =
+  | "restart"
+  | "promotion"
+  | "replication"
+  | "rejoin"
+  | "switchover"
+  | "slots"
+  | "connection"
+  | "voting";
+
+export interface Readiness {
+  readonly findings: readonly Finding[];
+  /** Changes when the node reloads a changed pg_hba.conf, which prompts its peers to check their logins again. */
+  readonly hbaRevision: number;
+}
+
+export function restartBlocker(check: string, subject: string, problem: string, fix: string): Finding {
+  return { check, level: "error", subject, blocks: ["restart"], problem, fix };
+}
+
+export function warning(check: string, subject: string, problem: string, fix: string): Finding {
+  return { check, level: "warning", subject, blocks: [], problem, fix };
+}
+
+export function skipped(check: string, cause: unknown, fix = "Try again later."): Finding {
+  const problem = `not checked: ${describeError(cause)}`;
+  return { check, level: "unknown", subject: check, blocks: [], problem, fix };
+}
+
+export function isProblem({ level }: Pick<Finding, "level">): boolean {
+  return level !== "unknown";
+}
+
+/** Returns a finding that prevents the operation, given that `primary` is the primary. */
+export function blockerOf(
+  findings: readonly Finding[] | undefined,
+  operation: Operation,
+  primary?: NodeId,
+): Finding | undefined {
+  return findings?.find(({ blocks, peer }) => blocks.includes(operation) && (peer === undefined || peer === primary));
+}
+
+const severities = { error: 0, warning: 1, unknown: 2 };
+
+export function bySeverity(a: Pick<Finding, "level">, b: Pick<Finding, "level">): number {
+  return severities[a.level] - severities[b.level];
+}
+
+/** Completes a sentence that begins with the node's name. */
+export function describeFinding({ blocks, problem }: Finding): string {
+  if (blocks.includes("voting")) return `cannot take part in a failover: ${problem}`;
+  if (blocks.includes("promotion")) return `cannot be promoted: ${problem}`;
+  if (blocks.includes("restart")) return `would fail to restart: ${problem}`;
+  if (blocks.includes("replication")) return `would fail to replicate: ${problem}`;
+  if (blocks.includes("switchover")) return `would lock clients out as the primary: ${problem}`;
+  return blocks.includes("rejoin") ? `would fail to rejoin: ${problem}` : `needs attention: ${problem}`;
+}

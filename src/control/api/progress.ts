@@ -1,0 +1,59 @@
+/** Determines the progress of a requested failover or switchover by comparing views. */
+
+import type { HistoryEntry, Member, MemberView, NodeView } from "../types.js";
+import { tokensEqual } from "../values/token.js";
+
+export function lastIndex(view: NodeView): number {
+  return view.history.reduce((newest, entry) => Math.max(newest, entry.index), 0);
+}
+
+export function healthyPrimary(view: NodeView): MemberView | undefined {
+  return view.members.find((member) => member.role === "primary" && member.name === view.primary);
+}
+
+/** Returns the leader of a standby cluster if its server is running. */
+export function standbyLeaderOf(view: NodeView): MemberView | undefined {
+  return view.members.findLast((member) => member.role === "standby" && member.name === view.standbyCluster?.leader);
+}
+
+/** Names what a standby cluster follows. */
+export function describeUpstream({ standbyCluster }: NodeView): string {
+  const { hosts = [], readsArchive = false } = standbyCluster ?? {};
+  return [hosts.join(", "), readsArchive ? "a WAL archive" : ""].filter((text) => text !== "").join(" and ");
+}
+
+/** The node that the others follow: the primary, or the leader of a standby cluster. */
+export function leadingMember(view: NodeView): MemberView | undefined {
+  return healthyPrimary(view) ?? standbyLeaderOf(view);
+}
+
+/** Whether a different promotion has become writable since `before`. */
+export function hasNewPrimary(before: NodeView, view: NodeView): boolean {
+  const changed = view.token !== null && (before.token === null || !tokensEqual(view.token, before.token));
+  return changed && view.phase === "steady" && healthyPrimary(view) !== undefined;
+}
+
+/** Returns the history entry of a switchover canceled since `before`. */
+export function cancellation(before: NodeView, view: NodeView): HistoryEntry | undefined {
+  return view.history.find((entry) => entry.index > lastIndex(before) && /cancel/i.test(entry.kind));
+}
+
+/** The beginning of the history entry for a restart whose drain failed. */
+export function restartCanceled(node: string): string {
+  return `The restart of node "${node}" was canceled`;
+}
+
+/** Returns why this member is never promoted regardless of its position, or null if it is eligible. */
+export function whyNotPromoted(member: MemberView | Member): string | null {
+  if (("kind" in member ? member.kind : member.role) === "witness") return "it is a witness";
+  if (member.tags.novote) return "it has the tag novote";
+  if (member.tags.nofailover && member.tags.failoverPriority === 0) return "it has the tag failover_priority=0";
+  if (member.tags.nofailover) return "it has the tag nofailover";
+  return member.maintenance === undefined ? null : "it is in maintenance";
+}
+
+export function candidateHint({ name, maintenance }: MemberView | Member): string {
+  return maintenance === undefined
+    ? "Name another node."
+    : `Name another node, or end that first: pg_replica maintenance off ${name}.`;
+}

@@ -1,0 +1,91 @@
+/**
+ * Where poolers send their clients. Every node describes the route as it knows it, and a pooler acts on the best current
+ * description. There is no "resume" message that could be lost: a pause lasts only while some node keeps asking for it.
+ */
+import type { Millis } from "../../raft/types.js";
+import type { Token } from "../types.js";
+import { compareTokens } from "../values/token.js";
+
+/** An agent answers a pooler's request after this long even if nothing has changed. */
+export const routePollMs = 1500;
+/** Agents and poolers disregard each other after this much silence. */
+export const routeExpiryMs = 3000;
+/** The longest pause while the cluster has no writable primary. */
+export const holdLimitMs = 30_000;
+
+export interface ServerAddress {
+  readonly name: string;
+  readonly host: string;
+  readonly port: number;
+}
+
+export interface Route {
+  /** Changes whenever another field does. */
+  readonly revision: string;
+  readonly token: Token;
+  readonly applied: number;
+  /** True if the holder of `token` itself sent this. */
+  readonly fromHolder: boolean;
+  /** `drain`: the primary waits for the pooler to pause. `hold`: no primary accepts new transactions. */
+  readonly status: "open" | "drain" | "hold";
+  readonly primary: ServerAddress | null;
+  /** The base URLs of the members' HTTP endpoints. */
+  readonly agents: readonly string[];
+}
+
+export interface PoolerReport {
+  readonly name: string;
+  /** The revision that the pooler last received from this agent, and has acted on. */
+  readonly revision: string;
+  /** `drained`: paused, with no transaction running. `down`: PgBouncer does not answer. */
+  readonly state: "serving" | "drained" | "down";
+  /** False if the pooler has copies of the passwords. A 0.3.0 follower does not say. */
+  readonly usesLookup?: boolean;
+}
+
+export interface PoolerGoal {
+  readonly paused: boolean;
+  /** Null keeps the current target. */
+  readonly primary: ServerAddress | null;
+  /** Set if the primary's own agent asks for the hold. Its server may be healthy, as after a restart of that agent. */
+  readonly isHolderAlive?: true;
+}
+
+/** A pooler's knowledge of the cluster. */
+export class RouteTable {
+  readonly #answers = new Map<string, { readonly route: Route; readonly atMs: Millis }>();
+  /** Outlasts the answers, so that a node that is cut off cannot lead the pooler back to a replaced primary. */
+  #newest: Token = { term: 0, index: 0 };
+  #holdSinceMs: Millis | null = null;
+
+  heard(agent: string, route: Route, now: Millis): void {
+    this.#answers.set(agent, { route, atMs: now });
+    if (compareTokens(route.token, this.#newest) > 0) this.#newest = route.token;
+  }
+
+  lost(agent: string): void {
+    this.#answers.delete(agent);
+  }
+
+  best(now: Millis): Route | undefined {
+    return [...this.#answers.values()]
+      .filter(({ route, atMs }) => now - atMs < routeExpiryMs && compareTokens(route.token, this.#newest) === 0)
+      .map(({ route }) => route)
+      .sort((a, b) => Number(b.fromHolder) - Number(a.fromHolder) || b.applied - a.applied)[0];
+  }
+
+  goal(now: Millis): PoolerGoal {
+    const route = this.best(now);
+    if (route === undefined) return { paused: false, primary: null };
+    if (route.status === "hold") {
+      this.#holdSinceMs ??= now;
+      return {
+        paused: now - this.#holdSinceMs < holdLimitMs,
+        primary: null,
+        ...(route.fromHolder && { isHolderAlive: true }),
+      };
+    }
+    this.#holdSinceMs = null;
+    return { paused: route.status === "drain", primary: route.primary };
+  }
+}

@@ -1,0 +1,208 @@
+/** Builds the member views from the committed members, the Raft status and the latest gossip. */
+
+import type { Millis, NodeId, Status } from "../../raft/types.js";
+import { getsNothing } from "../failover/durability/set-change.js";
+import { currentHolder } from "../membership/members.js";
+import { type Heard, type HeardGossip, writtenUnder } from "../peers/heard.js";
+import { lastingLagBytes } from "../peers/lasting-lag.js";
+import { differingLibraries } from "../server/collations.js";
+import { upstreamPosition } from "../standby/leader.js";
+import type { CollationVersions, ConfigStatus, ControlState, Gossip, Lsn, Member, MemberView } from "../types.js";
+import { lsnDifference } from "../values/lsn.js";
+import { describeFinding, type Finding, isProblem, warning } from "./findings.js";
+
+/** `gossip` includes this node's own. A node that has not been seen for a lease is shown as unreachable. */
+export function memberViews(state: ControlState, raft: Status | null, gossip: HeardGossip, now: Millis): MemberView[] {
+  const holder = currentHolder(state);
+  const primary = holder === null ? undefined : gossip.get(holder);
+  const written = primaryPosition(state, gossip, now);
+  return state.members.map((member) => memberView(member, state, raft, gossip, now, primary, written));
+}
+
+/**
+ * Returns the newest primary's write position, from which lag is measured, or null if it has not been seen for a lease.
+ * Against a stale position, a stalled standby would appear caught up forever.
+ */
+export function primaryPosition(state: ControlState, gossip: HeardGossip, now: Millis): Lsn | null {
+  if (state.standby !== undefined) return upstreamPosition({ state, gossip, now });
+  const { lastGranted, leaseMs } = state;
+  const heard = lastGranted === null ? undefined : gossip.get(lastGranted.holder);
+  if (lastGranted === null || heard === undefined || now - heard.receivedAtMs > leaseMs) return null;
+  return writtenUnder(lastGranted.token, heard);
+}
+
+function memberView(
+  member: Member,
+  state: ControlState,
+  raft: Status | null,
+  gossip: HeardGossip,
+  now: Millis,
+  primary: Heard | undefined,
+  written: Lsn | null,
+): MemberView {
+  const heard = gossip.get(member.id);
+  const said = heard?.gossip;
+  const lastSeenMs = heard === undefined ? null : Math.max(0, now - heard.receivedAtMs);
+  const isSilent = lastSeenMs === null || lastSeenMs > state.leaseMs;
+  const lsn = said === undefined ? null : said.role === "primary" ? said.writeLsn : (said.replayLsn ?? said.receiveLsn);
+  const receiveLsn = said === undefined || said.role === "primary" ? null : said.receiveLsn;
+  const isStreaming = !isSilent && said?.state === "streaming";
+  const lasting = isStreaming ? lastingLagBytes(heard?.lag) : undefined;
+  return {
+    id: member.id,
+    name: member.name,
+    ...splitAddress(member.address),
+    dsn: member.dsn,
+    apiUrl: member.httpAddress === null ? null : apiUrl(member.httpAddress),
+    role: member.kind === "witness" ? "witness" : isSilent ? "stopped" : roleOf(said),
+    raftRole: raftRole(member.id, raft),
+    state: isSilent ? "unreachable" : (said?.state ?? "unreachable"),
+    timeline: said?.timeline ?? null,
+    lsn,
+    receiveLsn,
+    lagBytes: member.kind === "data" ? lagBytes(said, lsn, written) : null,
+    receiveLagBytes: member.kind === "data" ? lagBytes(said, receiveLsn, written) : null,
+    ...(lasting === undefined ? {} : { lastingLagBytes: lasting }),
+    syncState: isStreaming ? (acknowledges(state, member.id) ? "quorum" : "async") : null,
+    tags: member.tags,
+    ...(member.maintenance === undefined ? {} : { maintenance: member.maintenance }),
+    lastSeenMs,
+    pendingRestart: said?.pendingRestart ?? false,
+    pendingSettings: said?.pendingSettings ?? [],
+    ...(said?.scheduledRestart === undefined ? {} : { scheduledRestart: said.scheduledRestart }),
+    ...(said?.foreignSlots === undefined ? {} : { foreignSlots: said.foreignSlots }),
+    ...(isSilent || said?.config === undefined ? {} : { config: withoutDigest(said.config) }),
+    ...problemsOf(member.name, isSilent ? undefined : said?.readiness?.findings, {
+      address: addressProblem(member, state.members),
+      collation: collationProblem(said?.collations, primary?.gossip.collations),
+      streaming: isStreaming ? streamingProblem(state, heard, now) : null,
+      clock: clockProblem(heard, primary),
+    }),
+    version: said?.agentVersion ?? null,
+    upstream: isSilent ? null : (said?.upstream ?? null),
+    ...(isSilent || said?.rejoinPercent === undefined ? {} : { rejoinPercent: said.rejoinPercent }),
+    leaseRemainingMs: leaseRemainingMs(said, lastSeenMs),
+  };
+}
+
+function withoutDigest({ digest: _digest, ...status }: NonNullable<Gossip["config"]>): ConfigStatus {
+  return status;
+}
+
+const mismatchFixes = {
+  address: "Give each node its own address in pg_replica.peers and pg_replica.advertise_dsn.",
+  collation: "Install the same collation library version on every node.",
+  streaming: "Check the network path from the primary and this node's disk.",
+  clock: "Synchronize the clocks, for example with NTP.",
+};
+type Mismatch = keyof typeof mismatchFixes;
+
+function problemsOf(
+  name: string,
+  findings: readonly Finding[] | undefined,
+  compared: Readonly<Record<Mismatch, string | null>>,
+): Pick<MemberView, "findings" | "mismatches" | "problem"> {
+  const checks = (Object.keys(compared) as Mismatch[]).filter((check) => compared[check] !== null);
+  const mismatches = checks.map((check) => warning(check, name, `${name} ${compared[check]}`, mismatchFixes[check]));
+  const texts = [...(findings ?? []).filter(isProblem).map(describeFinding), ...checks.map((check) => compared[check])];
+  return {
+    ...(findings === undefined ? {} : { findings }),
+    ...(mismatches.length === 0 ? {} : { mismatches }),
+    problem: texts.join("; ") || null,
+  };
+}
+
+/** A primary whose lease has expired is fenced and may have been replaced, so it is not shown as a primary. */
+function roleOf(said: Gossip | undefined): Gossip["role"] {
+  if (said === undefined) return "stopped";
+  return said.role === "primary" && said.lease === null ? "stopped" : said.role;
+}
+
+/** Whether the member's acknowledgements count and the guarantee is in force. */
+function acknowledges({ durability }: ControlState, id: NodeId): boolean {
+  return durability.inForce !== null && (durability.target ?? durability).members.includes(id);
+}
+
+/**
+ * Text indexes are ordered by the primary's collation library. A node with another version stays electable, because
+ * operating system upgrades pass through this state, and in quorum mode it may be the only node with every commit.
+ */
+function collationProblem(own: CollationVersions | undefined, primary: CollationVersions | undefined): string | null {
+  if (own === undefined || primary === undefined) return null;
+  const other = differingLibraries(own, primary);
+  if (other.length === 0) return null;
+  const differences = other.map((library) => `${library} ${own[library]} and not ${primary[library]}`).join(", ");
+  return `sorts text by ${differences} as the primary does: as primary it would need a REINDEX of indexes over text`;
+}
+
+/** Covers a standby that does not report the stall itself, as one before 0.4.0. */
+function streamingProblem(state: ControlState, heard: Heard | undefined, now: Millis): string | null {
+  if (heard === undefined || !getsNothing(state, heard, now)) return null;
+  if (heard.gossip.readiness?.findings.some(({ check }) => check === "streaming")) return null;
+  return "is connected to the primary but receives no WAL: check for a network that loses large packets (a wrong MTU) or a hung disk";
+}
+
+/**
+ * Detects an address copied from another node's configuration. If this node became primary, standbys could not find it.
+ */
+function addressProblem({ name, address, dsn }: Member, members: readonly Member[]): string | null {
+  // A name occurs twice when a node's disk was replaced.
+  const others = members.filter((other) => other.name !== name);
+  const sameAgent = others.find((other) => other.address === address);
+  const sameServer = others.find((other) => dsn !== "" && other.dsn === dsn);
+  const remedy = "on one of them, or remove the one that is gone";
+  if (sameAgent !== undefined) {
+    return `has the same address as ${sameAgent.name}, ${address}: correct pg_replica.peers ${remedy}`;
+  }
+  if (sameServer === undefined) return null;
+  return `has the same server as ${sameServer.name}: correct pg_replica.advertise_dsn ${remedy}`;
+}
+
+/** A smaller difference may be just a delayed message. */
+const clockNoticeMs = 60_000;
+
+/** Leases and failover do not use the time of day, but scheduled switchovers and certificate expiry do. */
+function clockProblem(heard: Heard | undefined, primary: Heard | undefined): string | null {
+  if (heard === undefined || primary === undefined) return null;
+  // Both offsets are relative to the receiver's clock.
+  const aheadMs = heard.gossip.atMs - heard.receivedAtMs - (primary.gossip.atMs - primary.receivedAtMs);
+  if (Math.abs(aheadMs) < clockNoticeMs) return null;
+  const minutes = Math.round(Math.abs(aheadMs) / 60_000);
+  return `has a clock that is ${minutes} min ${aheadMs > 0 ? "ahead of" : "behind"} the primary's: scheduled switchovers, certificates and history depend on it`;
+}
+
+function lagBytes(said: Gossip | undefined, lsn: Lsn | null, written: Lsn | null): number | null {
+  if (said === undefined || said.role === "primary" || lsn === null || written === null) return null;
+  // The primary's gossip may be older than the standby's.
+  return Math.max(0, lsnDifference(written, lsn));
+}
+
+function leaseRemainingMs(said: Gossip | undefined, lastSeenMs: Millis | null): Millis | null {
+  if (said === undefined || said.lease === null || lastSeenMs === null) return null;
+  const left = said.lease.remainingMs - lastSeenMs;
+  return left > 0 ? left : null;
+}
+
+function raftRole(id: NodeId, raft: Status | null): MemberView["raftRole"] {
+  if (raft === null) return "none";
+  if (raft.leader === id) return "leader";
+  if (raft.config.voters.includes(id) || raft.config.votersOutgoing.includes(id)) return "voter";
+  return raft.config.learners.includes(id) || raft.config.learnersNext.includes(id) ? "learner" : "none";
+}
+
+/** Splits "host:port", where an IPv6 address is in brackets. A missing port becomes 0. */
+export function splitAddress(address: string): { readonly host: string; readonly port: number } {
+  const match = /^(?:\[(.+)\]|([^:]*)):([0-9]+)$/.exec(address);
+  if (match === null) return { host: address, port: 0 };
+  return { host: match[1] ?? match[2] ?? "", port: Number(match[3]) };
+}
+
+/** Puts an IPv6 address in brackets, so that a port can follow it. */
+export function bracketed(host: string): string {
+  return host.includes(":") && !host.startsWith("[") ? `[${host}]` : host;
+}
+
+/** A member with TLS gives its address with the scheme. */
+function apiUrl(httpAddress: string): string {
+  return `${httpAddress.startsWith("https://") ? "" : "http://"}${httpAddress}/patroni`;
+}

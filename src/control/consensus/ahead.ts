@@ -1,0 +1,47 @@
+/**
+ * Decides on the leader's uncommitted log entries. A log commits in order, so a proposal that follows these entries is
+ * applied to the state computed here, or never. The next promotion can therefore be proposed before the old primary's
+ * release is committed.
+ */
+import type { LogIndex, Term } from "../../raft/types.js";
+import type { LeaderAction, LeaderInput } from "../failover/decisions.js";
+import { decideLeader } from "../failover/leader.js";
+import type { Command, ControlState } from "../types.js";
+import { applyCommand } from "./state.js";
+
+export interface Pending {
+  readonly term: Term;
+  /** The index up to which `state` reflects the log. The log ends at `lastIndex`. */
+  readonly applied: LogIndex;
+  readonly lastIndex: LogIndex;
+  /** Returns this node's proposal at an index, or null if the entry is another node's or is not a command. */
+  readonly proposedAt: (index: LogIndex) => { readonly term: Term; readonly command: Command } | null;
+}
+
+/** Returns the state at the end of the log, or null unless every pending entry is a known command of this term. */
+export function stateAhead(
+  state: ControlState,
+  { term, applied, lastIndex, proposedAt }: Pending,
+): ControlState | null {
+  let ahead = state;
+  for (let index = applied + 1; index <= lastIndex; index += 1) {
+    const proposed = proposedAt(index);
+    if (proposed === null || proposed.term !== term) return null;
+    ahead = applyCommand(ahead, proposed.command, { term, index }).state;
+  }
+  return ahead;
+}
+
+/** Returns the promotion that is due, or null. `input` must hold the state at the end of the log. */
+export function promoteAhead(input: LeaderInput): Extract<LeaderAction, { type: "propose" }> | null {
+  const { raft, now } = input;
+  const action = decideLeader({
+    ...input,
+    raft: { ...raft, applied: raft.lastIndex },
+    // No reports have been requested yet, so the positions come from gossip.
+    reports: new Map(),
+    firstReportMs: null,
+    phaseSinceMs: now,
+  });
+  return action.type === "propose" && action.command.type === "promote" ? action : null;
+}

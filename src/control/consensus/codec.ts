@@ -1,0 +1,376 @@
+/**
+ * Encodes commands and the replicated state as JSON. Both directions are validated, because an entry that cannot be
+ * decoded would halt every node that applies it.
+ */
+
+import { checkClusterConfig, checkDocument } from "../config/document.js";
+import { ControlError, describeError } from "../errors.js";
+import { noDurability } from "../failover/durability/rules.js";
+import { checkArchiveRecord, checkSlotRecord } from "../retention/record.js";
+import type {
+  Command,
+  ControlState,
+  Demotion,
+  DrainOptions,
+  Durability,
+  FailoverReason,
+  HandedOver,
+  HistoryEntry,
+  JoinToken,
+  Loss,
+  Maintenance,
+  Member,
+  Origin,
+  Phase,
+  Promotion,
+  RestartPermit,
+  Scheduled,
+  StandbyCluster,
+  SyncSet,
+  Tags,
+  Token,
+  Upstream,
+} from "../types.js";
+import * as c from "../values/check.js";
+import { parseLsn } from "../values/lsn.js";
+import type { CommandOf } from "./outcome.js";
+
+/** @throws ControlError `bad-command` if the command does not match its type */
+export function encodeCommand(command: Command): Uint8Array {
+  return toBytes(checked(checkCommand, command, "bad-command"));
+}
+
+/** @throws ControlError `bad-command`. */
+export function decodeCommand(data: Uint8Array): Command {
+  return checked(checkCommand, fromBytes(data, "bad-command"), "bad-command");
+}
+
+/** The state for a Raft snapshot; equal states give equal bytes. @throws ControlError `bad-state`. */
+export function encodeState(state: ControlState): Uint8Array {
+  return toBytes(checked(checkState, state, "bad-state"));
+}
+
+/** @throws ControlError `bad-state`. */
+export function decodeState(data: Uint8Array): ControlState {
+  return checked(checkState, fromBytes(data, "bad-state"), "bad-state");
+}
+
+const counter = c.integer(0);
+const nodeId = c.integer(1);
+const drain = c.optional(c.object<DrainOptions>({ timeoutMs: c.nullable(c.integer(0)), force: c.boolean }));
+export const checkToken = c.object<Token>({ term: counter, index: counter });
+const token = checkToken;
+const lsn: c.Check<string> = (value, path) => {
+  try {
+    parseLsn(c.text(value, path));
+  } catch {
+    throw new c.Mismatch(path, 'a WAL position such as "0/3000148"');
+  }
+  return value as string;
+};
+const loss = c.object<Loss>({
+  bytes: c.nullable(counter),
+  transactions: c.nullable(counter),
+  exact: c.boolean,
+});
+export const checkTags = c.object<Tags>({
+  nofailover: c.boolean,
+  failoverPriority: c.integer(Number.MIN_SAFE_INTEGER),
+  nosync: c.boolean,
+  noloadbalance: c.boolean,
+  site: c.optional(c.name),
+  novote: c.optional(c.boolean),
+  replicatefrom: c.optional(c.name),
+  custom: c.optional(c.record(c.text)),
+});
+export const checkUpstream = c.object<Upstream>({
+  dsn: c.nullable(c.text),
+  slot: c.name,
+  restoreCommand: c.nullable(c.text),
+});
+export const checkHandedOver = c.object<HandedOver>({
+  to: c.name,
+  slot: c.name,
+  token,
+  timeline: c.integer(1),
+  lsn,
+  successorToken: c.optional(token),
+});
+const syncSet = c.object<SyncSet>({ members: c.list(nodeId), acks: counter });
+const maintenance = c.object<Maintenance>({ sinceMs: c.millis });
+const memberFields = {
+  name: c.name,
+  incarnation: c.name,
+  address: c.name,
+  dsn: c.text,
+  httpAddress: c.nullable(c.text),
+  kind: c.oneOf("data", "witness"),
+  tags: checkTags,
+  maintenance: c.optional(maintenance),
+};
+export const checkNewMember = c.object<Omit<Member, "id">>(memberFields);
+const member = c.object<Member>({ id: nodeId, ...memberFields });
+const reason: c.Check<FailoverReason> = c.oneOf(
+  "bootstrap",
+  "lease-expired",
+  "released",
+  "switchover",
+  "operator",
+  "open-timeout",
+  "not-renewed",
+);
+const mode: c.Check<Durability["mode"]> = c.oneOf("async", "quorum");
+
+/** Checks one kind of command; `atMs` and `by` are common to all. */
+function kind<K extends Command["type"]>(
+  type: K,
+  fields: Omit<c.Shape<CommandOf<K>>, "type" | "atMs" | "by">,
+): c.Check<Command> {
+  const shape = { atMs: c.millis, by: c.text, type: c.oneOf(type), ...fields };
+  return c.object<CommandOf<K>>(shape as unknown as c.Shape<CommandOf<K>>) as c.Check<Command>;
+}
+
+const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
+  bootstrap: kind("bootstrap", {
+    clusterId: c.name,
+    systemIdentifier: c.name,
+    serverMajor: c.integer(1),
+    leaseMs: c.integer(1),
+    member: checkNewMember,
+    upstream: c.optional(checkUpstream),
+  }),
+  addMember: kind("addMember", {
+    systemIdentifier: c.nullable(c.text),
+    serverMajor: c.optional(c.nullable(c.integer(1))),
+    member: checkNewMember,
+  }),
+  updateMember: kind("updateMember", { member }),
+  removeMember: kind("removeMember", { id: nodeId }),
+  createJoinToken: kind("createJoinToken", {
+    hash: c.name,
+    expiresMs: c.millis,
+    uses: c.integer(1),
+    seal: c.optional(c.name),
+  }),
+  claimJoinToken: kind("claimJoinToken", { hash: c.name, machine: c.name, node: c.name }),
+  revokeJoinToken: kind("revokeJoinToken", { hash: c.name }),
+  begin: kind("begin", {
+    from: c.nullable(token),
+    reason,
+    target: c.nullable(nodeId),
+    waitLsn: c.nullable(lsn),
+    allowDataLoss: c.boolean,
+    text: c.text,
+  }),
+  promote: kind("promote", {
+    token,
+    node: nodeId,
+    parent: c.nullable(token),
+    lsn,
+    adopted: c.optional(c.boolean),
+    loss: c.optional(loss),
+    set: c.optional(syncSet),
+    interim: c.optional(c.boolean),
+    text: c.text,
+  }),
+  grant: kind("grant", { token }),
+  marked: kind("marked", { token, timeline: c.integer(1), forkLsn: lsn }),
+  opened: kind("opened", { token, timeline: c.integer(1), forkLsn: lsn }),
+  release: kind("release", { token, shutdownLsn: c.nullable(lsn), text: c.text }),
+  loss: kind("loss", {
+    token,
+    lost: token,
+    node: nodeId,
+    fromLsn: lsn,
+    endLsn: lsn,
+    transactions: c.nullable(counter),
+  }),
+  handover: kind("handover", { from: token, target: c.nullable(nodeId), why: c.optional(c.text), drain }),
+  demoteCluster: kind("demoteCluster", {
+    from: token,
+    upstream: checkUpstream,
+    successor: c.name,
+    successorToken: c.optional(token),
+    drain,
+  }),
+  setUpstream: kind("setUpstream", {
+    from: token,
+    upstream: checkUpstream,
+    discardsHistory: c.boolean,
+    began: c.optional(token),
+    text: c.text,
+  }),
+  upstreamTimeline: kind("upstreamTimeline", { since: token, timeline: c.integer(1) }),
+  standbyLeader: kind("standbyLeader", { from: token, node: nodeId, text: c.text }),
+  promoteCluster: kind("promoteCluster", {
+    from: token,
+    node: nodeId,
+    marker: c.nullable(token),
+    timeline: c.integer(1),
+    lsn,
+    planned: c.boolean,
+    text: c.text,
+  }),
+  poolerKey: kind("poolerKey", { digest: c.name, valid: c.boolean }),
+  cancelHandover: kind("cancelHandover", { from: token, text: c.text }),
+  schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
+  unschedule: kind("unschedule", {}),
+  permitRestart: kind("permitRestart", { token, shutdownLsn: lsn }),
+  claimRestart: kind("claimRestart", { token, shutdownLsn: lsn, claim: c.name }),
+  notice: kind("notice", { text: c.text }),
+  recordSlots: kind("recordSlots", { token, record: checkSlotRecord, text: c.text }),
+  recordArchive: kind("recordArchive", { token, record: c.nullable(checkArchiveRecord) }),
+  startScheduled: kind("startScheduled", { from: token, missed: c.boolean }),
+  pause: kind("pause", { paused: c.boolean }),
+  maintenance: kind("maintenance", { id: nodeId, on: c.boolean }),
+  configure: kind("configure", { base: counter, document: checkDocument, summary: c.text }),
+  settings: kind("settings", { leaseMs: c.integer(1) }),
+  settleLease: kind("settleLease", { token, setAt: counter }),
+  amendRecruit: kind("amendRecruit", { token, target: c.nullable(nodeId), allowDataLoss: c.boolean, text: c.text }),
+  durabilityMode: kind("durabilityMode", { mode }),
+  beginSetChange: kind("beginSetChange", {
+    token,
+    version: counter,
+    members: c.list(nodeId),
+    acks: counter,
+    despiteTags: c.optional(c.boolean),
+    text: c.text,
+  }),
+  settleSetChange: kind("settleSetChange", { token, version: counter, lsn }),
+};
+
+export const checkCommand: c.Check<Command> = c.tagged<Command>("type", commands);
+
+type PhaseOf<K extends Phase["kind"]> = Extract<Phase, { kind: K }>;
+const phases: { readonly [K in Phase["kind"]]: c.Check<Phase> } = {
+  empty: c.object<PhaseOf<"empty">>({ kind: c.oneOf("empty") }),
+  steady: c.object<PhaseOf<"steady">>({ kind: c.oneOf("steady") }),
+  recruit: c.object<PhaseOf<"recruit">>({
+    kind: c.oneOf("recruit"),
+    from: c.nullable(token),
+    reason,
+    target: c.nullable(nodeId),
+    waitLsn: c.nullable(lsn),
+    allowDataLoss: c.boolean,
+  }),
+  promoted: c.object<PhaseOf<"promoted">>({ kind: c.oneOf("promoted"), holder: nodeId }),
+  granted: c.object<PhaseOf<"granted">>({ kind: c.oneOf("granted"), holder: nodeId }),
+};
+
+const durability = c.object<Durability>({
+  mode,
+  version: counter,
+  members: c.list(nodeId),
+  acks: counter,
+  target: c.nullable(syncSet),
+  inForce: c.nullable(c.object<NonNullable<Durability["inForce"]>>({ token, lsn })),
+});
+
+const joinToken = c.object<JoinToken>({
+  hash: c.name,
+  expiresMs: c.millis,
+  uses: c.integer(1),
+  seal: c.optional(c.name),
+  revoked: c.boolean,
+  claims: c.list(c.object<JoinToken["claims"][number]>({ machine: c.name, node: c.name })),
+});
+
+const checkState = c.object<ControlState>({
+  format: c.oneOf(1),
+  protocol: c.optional(c.integer(2)),
+  clusterId: c.text,
+  systemIdentifier: c.text,
+  serverMajor: counter,
+  leaseMs: counter,
+  leaseSetAt: c.orElse(counter, 0),
+  leaseCeilingMs: counter,
+  nextNodeId: nodeId,
+  members: c.list(member),
+  phase: c.tagged<Phase>("kind", phases),
+  current: c.nullable(token),
+  promotions: c.list(
+    c.object<Promotion>({
+      token,
+      parent: c.nullable(token),
+      holder: nodeId,
+      timeline: c.nullable(c.integer(1)),
+      forkLsn: c.nullable(lsn),
+      interim: c.optional(c.boolean),
+      hasOpened: c.optional(c.boolean),
+      adoptedAt: c.optional(lsn),
+      loss: c.optional(loss),
+      promised: c.optional(c.boolean),
+    }),
+  ),
+  lastGranted: c.nullable(c.object<NonNullable<ControlState["lastGranted"]>>({ token, holder: nodeId })),
+  released: c.nullable(c.object<NonNullable<ControlState["released"]>>({ token, shutdownLsn: c.nullable(lsn) })),
+  handover: c.nullable(
+    c.object<NonNullable<ControlState["handover"]>>({
+      from: token,
+      target: c.nullable(nodeId),
+      atIndex: counter,
+      drain,
+      demotion: c.optional(
+        c.object<Demotion>({ upstream: checkUpstream, successor: c.name, successorToken: c.optional(token) }),
+      ),
+    }),
+  ),
+  standby: c.optional(
+    c.object<StandbyCluster>({
+      upstream: checkUpstream,
+      since: token,
+      began: c.optional(token),
+      leader: c.nullable(nodeId),
+      timeline: c.optional(c.integer(1)),
+      handedOver: c.optional(checkHandedOver),
+    }),
+  ),
+  origin: c.optional(c.object<Origin>({ token, timeline: c.integer(1), lsn, planned: c.boolean })),
+  termOffset: c.optional(counter),
+  poolerKeys: c.optional(c.list(c.name)),
+  paused: c.boolean,
+  scheduled: c.optional(
+    c.object<Scheduled>({ from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
+  ),
+  restartPermit: c.optional(c.object<RestartPermit>({ token, shutdownLsn: lsn, claim: c.nullable(c.name) })),
+  durability: c.orElse(durability, noDurability),
+  leaving: c.orElse(c.list(nodeId), []),
+  superseded: c.orElse(c.list(c.name), []),
+  config: c.optional(checkClusterConfig),
+  joinTokens: c.optional(c.list(joinToken)),
+  slots: c.optional(checkSlotRecord),
+  archive: c.optional(checkArchiveRecord),
+  history: c.list(
+    c.object<HistoryEntry>({
+      index: counter,
+      atMs: c.millis,
+      kind: c.text,
+      token: c.nullable(token),
+      node: c.nullable(c.text),
+      text: c.text,
+      loss: c.optional(loss),
+    }),
+  ),
+});
+
+function checked<T>(check: c.Check<T>, value: unknown, code: "bad-command" | "bad-state"): T {
+  try {
+    return check(value, "");
+  } catch (error) {
+    if (!(error instanceof c.Mismatch)) throw error;
+    throw new ControlError(code, `${code === "bad-command" ? "command" : "cluster state"}: ${error.message}`);
+  }
+}
+
+function toBytes(value: unknown): Uint8Array {
+  return new TextEncoder().encode(JSON.stringify(value));
+}
+
+function fromBytes(data: Uint8Array, code: "bad-command" | "bad-state"): unknown {
+  try {
+    return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(data));
+  } catch (error) {
+    const why = describeError(error);
+    throw new ControlError(code, `${data.length} bytes are not JSON: ${why}`);
+  }
+}

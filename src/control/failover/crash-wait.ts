@@ -1,0 +1,120 @@
+/**
+ * Without the quorum guarantee, commits may exist only on the last primary. While its host is up, an election does not
+ * choose a node that may lack them: the server recovers as a standby, reports the highest position and is chosen again.
+ */
+import type { Millis, NodeId } from "../../raft/types.js";
+import { type Finding, warning } from "../api/findings.js";
+import { isElectable, memberById, promotionOf } from "../membership/members.js";
+import type { ControlState, Gossip, Lsn, Token } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+import type { LeaderInput } from "./decisions.js";
+import { type Candidate, hasAllKnown, hasReached, isRejoining, positionOf, type Recruit } from "./positions.js";
+import { holderWaitMs } from "./sufficiency.js";
+
+/** Applies while the server runs a library that lacks `pg_replica.crash_recovery_timeout`. */
+export const defaultCrashRecoveryTimeoutMs: Millis = 30_000;
+
+export type CrashVerdict =
+  | { readonly waits: true; readonly why: string }
+  /** `remark` is empty, or tells history why commits on a running host were given up. */
+  | { readonly waits: false; readonly remark: string };
+
+const nothingAtRisk: CrashVerdict = { waits: false, remark: "" };
+
+export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candidate): CrashVerdict {
+  const { lastGranted, durability, leaseMs } = input.state;
+  if (lastGranted === null || durability.inForce !== null || hasAllKnown(input, chosen)) return nothingAtRisk;
+  const holder = memberById(input.state, lastGranted.holder);
+  // A position that is known has been ranked.
+  if (holder === undefined || positionOf(input, holder.id) !== null) return nothingAtRisk;
+  const heard = input.gossip.get(holder.id);
+  if (heard === undefined) {
+    // A leader whose agent has just started cannot tell yet whether that host is up.
+    const isEarly = input.now - input.raft.electedAtMs <= leaseMs / 2;
+    return isEarly ? { waits: true, why: `waiting to hear from ${holder.name}, the last primary` } : nothingAtRisk;
+  }
+  // Agents before 0.4.0 do not say where their commits end, so every failover would have to wait for them.
+  const limitMs = heard.gossip.crashWaitMs;
+  if (limitMs === undefined) return nothingAtRisk;
+  // While a lease may be running, a renewal may have outdated the gossip. The grant has to wait until then anyway.
+  const end = input.mayGrant.ok ? lastCommitOf(input) : null;
+  if (end !== null && hasReached(chosen.report, lastGranted.token, end)) return nothingAtRisk;
+  const lacks = end === null ? `may lack commits of ${holder.name}` : `lacks commits of ${holder.name} up to ${end}`;
+  const giveUp = (why: string): CrashVerdict => ({ waits: false, remark: `It ${lacks}, ${why}.` });
+  if (holder.id !== input.selfId && input.now - heard.receivedAtMs > silenceLimitMs(heard.gossip, leaseMs))
+    return heard.gossip.role === "stopped" ? giveUp("whose agent no longer answers") : nothingAtRisk;
+  if (recruit.allowDataLoss) return giveUp("and an operator accepted their loss");
+  if (!isElectable(holder) || isRejoining(input, holder.id)) return giveUp("which cannot be promoted again");
+  if (limitMs === 0) return giveUp("whose storage has failed or whose pg_replica.crash_recovery_timeout is 0");
+  const limit = `pg_replica.crash_recovery_timeout (${limitMs / 1000} s)`;
+  if (input.now - input.outageSinceMs > limitMs) return giveUp(`which did not recover within ${limit}`);
+  return { waits: true, why: `${chosen.member.name} ${lacks}; waiting for ${holder.name} to recover, up to ${limit}` };
+}
+
+/**
+ * After this long without gossip, the host counts as lost. One that was lost with its lease has been silent for 0.7 D
+ * when the failover begins, and must not delay it. One that outlived its server may be restarting the agent too.
+ */
+function silenceLimitMs({ lease, role }: Gossip, leaseMs: Millis): Millis {
+  if (role === "stopped") return holderWaitMs(leaseMs);
+  return lease === null ? leaseMs : leaseMs / 2;
+}
+
+/** Where the last primary says that its acknowledged commits end, or null. */
+export function lastCommitOf({ state: { lastGranted }, gossip }: Pick<LeaderInput, "state" | "gossip">): Lsn | null {
+  const said = lastGranted === null ? undefined : gossip.get(lastGranted.holder)?.gossip.lastCommit;
+  return said !== undefined && tokensEqual(said.token, lastGranted?.token ?? null) ? said.lsn : null;
+}
+
+/**
+ * Returns where to look for commits under `token` that no candidate has, or null if no candidate has its marker. Only a
+ * replay position is the end of a record, and is certain to be reached by that candidate's report.
+ */
+export function unreplicatedFrom(
+  { state, gossip }: Pick<LeaderInput, "state" | "gossip">,
+  selfId: NodeId,
+  token: Token,
+): { readonly timeline: number; readonly lsn: Lsn } | null {
+  const timeline = promotionOf(state, token)?.timeline ?? null;
+  const positions = state.members.flatMap((member) => {
+    const said = gossip.get(member.id)?.gossip;
+    if (member.id === selfId || !isElectable(member) || said?.role !== "standby") return [];
+    return tokensEqual(said.token, token) && said.timeline === timeline ? [said.replayLsn] : [];
+  });
+  const lsn = positions
+    .filter((one) => one !== null)
+    .sort(compareLsn)
+    .at(-1);
+  return timeline === null || lsn === undefined ? null : { timeline, lsn };
+}
+
+/** Only a small, idle server restarts and recovers in less time than this. */
+const shortestUsefulTimeoutMs = 5000;
+
+/** Warns of a time limit that delays a failover without saving anything. Zero is a deliberate choice. */
+export function checkCrashWait(state: ControlState, selfId: NodeId, timeoutMs: Millis | undefined): Finding[] {
+  if (state.durability.mode === "quorum" || !isElectable(memberById(state, selfId))) return [];
+  if (timeoutMs === undefined || timeoutMs === 0 || timeoutMs >= shortestUsefulTimeoutMs) return [];
+  const problem = `${timeoutMs} ms is too short for crash recovery, so a crash of this server as the primary can lose commits`;
+  const fix = "Raise pg_replica.crash_recovery_timeout. A number without a unit is in milliseconds.";
+  return [warning("crash", "pg_replica.crash_recovery_timeout", problem, fix)];
+}
+
+/** Tracks `LeaderInput.outageSinceMs`. It runs on every node, so that a change of leader does not restart the wait. */
+export class OutageClock {
+  /** Null in the steady phase. */
+  sinceMs: Millis | null = null;
+  #lastOpened: Token | null = null;
+
+  note({ phase, promotions }: ControlState, now: Millis): void {
+    if (phase.kind === "steady") {
+      this.sinceMs = null;
+      return;
+    }
+    // A node that catches up can go from one outage to the next without seeing the steady phase.
+    const lastOpened = promotions.findLast(({ hasOpened }) => hasOpened === true)?.token ?? null;
+    if (this.sinceMs === null || !tokensEqual(lastOpened, this.#lastOpened)) this.sinceMs = now;
+    this.#lastOpened = lastOpened;
+  }
+}

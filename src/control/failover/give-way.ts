@@ -1,0 +1,67 @@
+/**
+ * Raft needs only a majority of the voters, but a failover needs particular nodes. A leader that cannot reach them
+ * passes the leadership on to a voter that may.
+ */
+import type { Millis, NodeId } from "../../raft/types.js";
+import { majorityOf, nodeName } from "../membership/members.js";
+import type { LeaderAction, LeaderInput } from "./decisions.js";
+import { longStall, whyCommitsWait } from "./durability/set-change.js";
+import { heardWithin, isActive } from "./positions.js";
+import { holderWaitMs } from "./sufficiency.js";
+
+type Transfer = Extract<LeaderAction, { type: "transfer" }>;
+
+/** The waits of an election start again with each leader, so they must end first. */
+export function giveWayAfterMs(leaseMs: Millis): Millis {
+  return holderWaitMs(leaseMs) + Math.max(leaseMs, 2000);
+}
+
+/** Applies when the cluster has been without a primary, or the primary without its standbys, for too long. */
+export function giveWay(input: LeaderInput): Transfer | null {
+  const { state, raft, now } = input;
+  // A new leader times the standbys afresh, so this one must first have had the time to reduce the set.
+  const reducedAtMs = Math.max(...input.unsyncedSinceMs.values()) + longStall * state.leaseMs;
+  const stuckSinceMs = Math.min(input.suspectAtMs, ...(whyCommitsWait(input) === null ? [] : [reducedAtMs]));
+  const steadySinceMs = Math.max(stuckSinceMs, raft.electedAtMs);
+  const sinceMs = state.phase.kind === "steady" ? steadySinceMs : input.phaseSinceMs;
+  return now - sinceMs > giveWayAfterMs(state.leaseMs) ? toBetterConnected(input) : null;
+}
+
+/** Whether the gossip of either node says that it does not hear the other. */
+function areApart({ gossip }: LeaderInput, a: NodeId, b: NodeId): boolean {
+  const misses = (one: NodeId, other: NodeId) => gossip.get(one)?.gossip.unheard?.includes(other) === true;
+  return misses(a, b) || misses(b, a);
+}
+
+/** True if, as the leader, this node would lack a majority or a member that the present leader has. */
+export function isWorseConnected(input: LeaderInput, id: NodeId): boolean {
+  const { state, raft, selfId } = input;
+  const isLinked = (other: NodeId) => heardWithin(input, other, state.leaseMs) && !areApart(input, selfId, other);
+  return !hasMajority(input, id) || raft.voters.some((other) => isLinked(other) && areApart(input, id, other));
+}
+
+function hasMajority({ raft: { voters }, gossip }: LeaderInput, id: NodeId): boolean {
+  const unheard = gossip.get(id)?.gossip.unheard ?? [];
+  return voters.filter((voter) => !unheard.includes(voter)).length >= majorityOf(voters.length);
+}
+
+/** Returns a transfer to a voter that is in contact with a member which this leader is not, or null if there is none. */
+export function toBetterConnected(input: LeaderInput): Transfer | null {
+  const { state, raft, selfId } = input;
+  const isSilent = (id: NodeId) => !heardWithin(input, id, state.leaseMs);
+  const unheard = state.members.flatMap(({ id }) =>
+    id !== selfId && (isSilent(id) || areApart(input, selfId, id)) ? id : [],
+  );
+  const mayDoBetter = (id: NodeId) => {
+    // Before 0.4.0, a leader that cannot be dialed gets a voter's Raft messages but not its reports.
+    if (isSilent(id)) return input.gossip.has(id) && !input.reports.has(id);
+    const own = input.gossip.get(id)?.gossip.unheard;
+    return own !== undefined && unheard.some((other) => !own.includes(other)) && hasMajority(input, id);
+  };
+  // Going round in the order of IDs gives every such voter its turn.
+  const inTurn = [...raft.voters.filter((id) => id > selfId), ...raft.voters.filter((id) => id < selfId)];
+  const to = inTurn.find((id) => isActive(input, id) && mayDoBetter(id));
+  if (to === undefined) return null;
+  const names = unheard.map((id) => nodeName(state, id)).join(", ");
+  return { type: "transfer", to, text: `no contact with ${names}: handing Raft leadership to ${nodeName(state, to)}` };
+}

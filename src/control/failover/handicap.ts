@@ -1,0 +1,38 @@
+/** Judges from gossip which nodes would make a poor primary. An election chooses them last. */
+
+import { blockerOf } from "../api/findings.js";
+import { differingLibraries } from "../server/collations.js";
+import type { Gossip, Member } from "../types.js";
+import type { LeaderInput } from "./decisions.js";
+import { hasSet } from "./durability/rules.js";
+import { heardWithin } from "./positions.js";
+
+type Input = Pick<LeaderInput, "state" | "gossip" | "now">;
+
+/** 2 if the node is not expected to serve as the primary, 1 if its text indexes would be invalid, and otherwise 0. */
+export function handicapOf(input: Input, member: Member): number {
+  const said = input.gossip.get(member.id)?.gossip;
+  if (blockerOf(said?.readiness?.findings, "promotion") !== undefined || isOutOfReach(input, member)) return 2;
+  const own = said?.collations ?? {};
+  const primary = input.gossip.get(input.state.lastGranted?.holder ?? 0)?.gossip.collations ?? {};
+  return Number(differingLibraries(own, primary).length > 0);
+}
+
+/** True if no other server reaches this node's port, or too few could replicate from it to confirm its commits. */
+function isOutOfReach(input: Input, { id }: Member): boolean {
+  const { state, gossip } = input;
+  const primary = gossip.get(state.lastGranted?.holder ?? 0)?.gossip;
+  // The last primary's port was closed while it was down, and the others may not have tested it since.
+  if (!hasSet(state.durability) && primary?.id === id) return false;
+  // The fault may be the other standby's own, and passing over this node would lose commits.
+  const hasTested = primary?.readiness !== undefined && primary.unheard !== undefined;
+  if (!hasSet(state.durability) && hasTested && !blockerOf(primary.readiness.findings, "connection", id)) return false;
+  const others = state.members.flatMap((other): Gossip[] => {
+    const said = gossip.get(other.id)?.gossip;
+    const isRunning = heardWithin(input, other.id, state.leaseMs) && said?.role === "standby";
+    return other.id !== id && isRunning ? [said] : [];
+  });
+  const operation = hasSet(state.durability) ? "replication" : "connection";
+  const able = others.filter(({ readiness }) => blockerOf(readiness?.findings, operation, id) === undefined);
+  return able.length < Math.min(Math.max(state.durability.acks, 1), others.length);
+}

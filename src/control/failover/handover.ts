@@ -1,0 +1,96 @@
+/** The rules for preparing a switchover: which candidates are ready, and how long each step may take. */
+import type { Millis, NodeId } from "../../raft/types.js";
+import { byPreference, currentHolder, isElectable, memberById, nodeName } from "../membership/members.js";
+import type { ControlState, DrainOptions, Lsn, Member } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+import type { LeaderInput } from "./decisions.js";
+import { hasSet } from "./durability/rules.js";
+import { isReserve } from "./sites/sync-set.js";
+
+export interface HandoverInput {
+  readonly now: Millis;
+  readonly state: ControlState;
+  readonly gossip: LeaderInput["gossip"];
+  /** A position after the checkpoint that the primary has just written. */
+  readonly lsn: Lsn;
+}
+
+const pooledDrainTimeoutMs = 5000;
+const maxCheckpoints = 5;
+/** A round this short leaves too few dirty buffers to justify another. */
+const shortRoundMs = 150;
+
+/** Without a pooler, draining is opt-in: scripts rely on a switchover ending long transactions. */
+export function drainTimeoutMs(
+  request: DrainOptions | undefined,
+  settingMs: Millis | undefined,
+  hasPoolers: boolean,
+): Millis {
+  const timeoutMs = request?.timeoutMs ?? settingMs ?? -1;
+  if (timeoutMs >= 0) return timeoutMs;
+  return hasPoolers ? pooledDrainTimeoutMs : 0;
+}
+
+/** Given how long each checkpoint so far took, returns true while they are slow but still getting faster. */
+export function isCheckpointWorthwhile(roundsMs: readonly Millis[]): boolean {
+  const [last = 0, previous = Number.POSITIVE_INFINITY] = [...roundsMs].reverse();
+  return roundsMs.length < maxCheckpoints && last > shortRoundMs && last < 0.8 * previous;
+}
+
+/** The step at which the primary is preparing a switchover, provided that it is reachable and holds its lease. */
+export function reportedProgress({ state, gossip, now }: Omit<HandoverInput, "lsn">): string | null {
+  const heard = state.handover === null ? undefined : gossip.get(currentHolder(state) ?? 0);
+  if (heard === undefined || heard.gossip.lease === null || now - heard.receivedAtMs > state.leaseMs) return null;
+  return heard.gossip.switchover?.text ?? null;
+}
+
+/** How long the primary waits for a candidate that is missing or behind. */
+export function candidateLimitMs(leaseMs: Millis): Millis {
+  return Math.max(leaseMs, 5000);
+}
+
+/** Returns null if a candidate has replayed `lsn`, and otherwise why none has. */
+export function notReadyFor(input: HandoverInput): string | null {
+  // The successor is in another cluster, which is promoted only after it has replayed the shutdown checkpoint.
+  if (input.state.handover?.demotion !== undefined) return null;
+  const target = input.state.handover?.target ?? null;
+  const holder = currentHolder(input.state);
+  const candidates =
+    target === null
+      ? input.state.members.filter((member) => member.id !== holder && isElectable(member))
+      : [memberById(input.state, target)];
+  const missing = candidates.map((member) => missingOf(input, member, target));
+  if (missing.includes(null)) return null;
+  return missing.length === 0 ? "no other node can be promoted" : missing.join("; ");
+}
+
+/**
+ * The node that will probably succeed the stopping primary, or null. Use it only for work that can be undone, because the
+ * leader makes the actual choice (`elect`).
+ */
+export function expectedSuccessor(input: Omit<HandoverInput, "lsn">): NodeId | null {
+  const { members, handover, paused } = input.state;
+  if ((paused && handover === null) || handover?.demotion !== undefined) return null;
+  const able = members.filter((member) => missingOf({ ...input, lsn: "0/0" }, member, null) === null);
+  return (
+    (able.find(({ id }) => id === handover?.target) ?? able.sort((a, b) => byPreference(input.state, a, b))[0])?.id ??
+    null
+  );
+}
+
+/** Compares the replayed position, which shows that the receiver, replay and the agent all work. */
+function missingOf(input: HandoverInput, member: Member | undefined, target: NodeId | null): string | null {
+  const { state, lsn } = input;
+  if (!isElectable(member)) return `${nodeName(state, target ?? 0)} can no longer be promoted`;
+  const { id, name } = member;
+  if (hasSet(state.durability) && !state.durability.members.includes(id) && !isReserve(state, member)) {
+    return `${name} is not in the synchronous set, so it may lack acknowledged commits`;
+  }
+  const heard = input.gossip.get(id);
+  if (heard === undefined || input.now - heard.receivedAtMs > state.leaseMs) return `${name} is unreachable`;
+  const { role, token, replayLsn } = heard.gossip;
+  if (role !== "standby" || !tokensEqual(token, state.current)) return `${name} does not follow this primary`;
+  if (replayLsn !== null && compareLsn(replayLsn, lsn) >= 0) return null;
+  return `${name} has replayed up to ${replayLsn ?? "an unknown position"} but has not reached ${lsn}: replication is lagging or stalled`;
+}

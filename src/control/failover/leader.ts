@@ -1,0 +1,545 @@
+/**
+ * The failover state machine: a table of what the Raft leader does next. The first row whose condition holds is taken.
+ * Every proposal is a compare-and-set, so repeating one is harmless. Nothing is decided until the leader's own no-op entry
+ * is committed and applied.
+ */
+
+import type { Millis, NodeId } from "../../raft/types.js";
+import {
+  currentHolder,
+  describeUnelectable,
+  isElectable,
+  isReleased,
+  memberById,
+  nodeName,
+  promotionOf,
+  unopenedPromotions,
+} from "../membership/members.js";
+import { postponesQuorumMode, surrenderVote } from "../membership/surrendered-vote.js";
+import { membershipChange } from "../membership/voters.js";
+import type { Heard } from "../peers/heard.js";
+import { unclaimedPermit } from "../server/restart-permit.js";
+import { electStandbyLeader, whyNoStandbyLeader } from "../standby/leader.js";
+import type { FailoverReason, Member, Phase } from "../types.js";
+import { tokensEqual } from "../values/token.js";
+import type { LeaderAction, LeaderInput } from "./decisions.js";
+import { describeSet, hasSet, neededPositions } from "./durability/rules.js";
+import { setChange, whyCommitsWait } from "./durability/set-change.js";
+import { elect, plannedLimitMs } from "./election.js";
+import { giveWay, isWorseConnected } from "./give-way.js";
+import { leaseTimings, longestLeaseMs } from "./lease.js";
+import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";
+import { isInterim, returnToPreferredSite } from "./sites/preference.js";
+import { setForPromotion } from "./sites/sync-set.js";
+import { replacementOfStranded } from "./stranded.js";
+
+export interface FailoverRow {
+  readonly name: string;
+  readonly phases: ReadonlyArray<Phase["kind"]>;
+  /** The condition in words, for the manual. */
+  readonly when: string;
+  /** The action when the row's condition holds, else null. */
+  readonly act: (input: LeaderInput) => LeaderAction | null;
+}
+
+const everyPhase: ReadonlyArray<Phase["kind"]> = ["empty", "steady", "recruit", "promoted", "granted"];
+
+export const failoverTable: readonly FailoverRow[] = [
+  {
+    name: "bootstrap",
+    phases: ["empty"],
+    when: "a data node is registered",
+    act: (input) =>
+      input.state.members.some(isElectable) ? begin(input, "bootstrap", "The cluster gets its first primary.") : null,
+  },
+  {
+    name: "switchover",
+    phases: ["steady"],
+    when: "the holder has shut down for the handover and released its lease",
+    act: (input) => (isReleased(input.state) && input.state.handover !== null ? beginSwitchover(input) : null),
+  },
+  {
+    name: "restarted while paused",
+    phases: ["steady", "granted"],
+    when: "paused, the holder has released its lease, and its server is heard of as a standby again; one that had not opened yet, after the retry delay",
+    act: (input) =>
+      input.state.paused && isReleased(input.state) && mayHolderResume(input) && !isJustGranted(input)
+        ? begin(
+            input,
+            "released",
+            `Node ${holderName(input)} was restarted while automatic failover is paused: it becomes primary again.`,
+            currentHolder(input.state),
+          )
+        : null,
+  },
+  {
+    name: "permit unused",
+    phases: ["steady"],
+    when: "the holder has started as a standby without claiming its restart permit",
+    act: (input) => {
+      if (unclaimedPermit(input.state) === null || !isHolderBack(input)) return null;
+      if (input.state.paused && !mayHolderResume(input)) return null;
+      const holder = currentHolder(input.state);
+      const text = `Node ${holderName(input)} started as a standby instead of restarting in place.`;
+      return begin(input, "released", text, input.state.paused ? holder : null);
+    },
+  },
+  {
+    name: "released",
+    phases: ["steady"],
+    when: "the holder has released its lease",
+    act: (input) =>
+      isReleased(input.state)
+        ? automatic(input, "released", `Node ${holderName(input)} released its lease; choosing a new primary.`)
+        : null,
+  },
+  {
+    name: "lease expired",
+    phases: ["steady"],
+    when: "no renewal for 0.9 D, another node can be promoted, and no switchover, restart or new leader explains the silence",
+    act: (input) =>
+      input.now >= input.suspectAtMs &&
+      hasAlternative(input) &&
+      !isHandingOver(input) &&
+      !isRestarting(input) &&
+      !mayRenewYet(input)
+        ? automatic(
+            input,
+            "lease-expired",
+            `Node ${holderName(input)} has not renewed its lease; choosing a new primary.`,
+          )
+        : null,
+  },
+  {
+    name: "stranded",
+    phases: ["steady"],
+    when: "quorum mode, too few standbys can connect to the primary, and enough of them can connect to one another",
+    act: (input) => {
+      const target = input.state.paused ? undefined : replacementOfStranded(input);
+      if (target === undefined) return null;
+      const text = `Commits wait because too few standbys can connect to ${holderName(input)}; moving the primary to ${target.name}.`;
+      return begin(input, "not-renewed", text, target.id);
+    },
+  },
+  {
+    name: "handover stuck",
+    phases: ["steady"],
+    when: "the holder has reported no preparation for max(2 D, 10 s) and still renews",
+    act: (input) => {
+      const { handover } = input.state;
+      if (handover === null || !isHandoverLate(input) || input.now >= input.suspectAtMs) return null;
+      const limit = `${plannedLimitMs(input.state.leaseMs) / 1000} s`;
+      const text = `The switchover was canceled: ${holderName(input)} was not ready to stop within ${limit}. It must complete a checkpoint first, and remains the primary.`;
+      return propose({ type: "cancelHandover", from: handover.from, text });
+    },
+  },
+  {
+    name: "promote",
+    phases: ["recruit"],
+    when: "the reports are sufficient and somebody qualifies",
+    act: promoteBest,
+  },
+  {
+    name: "promoted is gone",
+    phases: ["promoted", "granted"],
+    when: "the promoted node was not heard of for 0.9 D, and somebody else can be promoted",
+    act: (input) =>
+      isPromotedSilent(input) && hasAlternative(input)
+        ? automatic(
+            input,
+            "not-renewed",
+            `Node ${holderName(input)} was promoted but cannot be reached; choosing again.`,
+          )
+        : null,
+  },
+  {
+    name: "released unopened",
+    phases: ["granted"],
+    when: "the promoted node gave its lease back before it opened, and the retry delay has passed",
+    act: (input) =>
+      isReleased(input.state) && !isJustGranted(input)
+        ? automatic(
+            input,
+            "released",
+            `Node ${holderName(input)} released its lease before it became writable; choosing again.`,
+          )
+        : null,
+  },
+  {
+    name: "not open in time",
+    phases: ["promoted", "granted"],
+    when: "not open within max(4 D, 10 s) of the grant or of its last reported wait, doubled for each attempt, and it does not wait for a copy of itself",
+    act: (input) =>
+      input.now - openTimeoutStartMs(input) > openTimeoutMs(input) && !hasDeclined(input) && !isBeingCopied(input)
+        ? automatic(
+            input,
+            "open-timeout",
+            `Node ${holderName(input)} was promoted but did not become writable in time; choosing again.`,
+          )
+        : null,
+  },
+  {
+    name: "grant",
+    phases: ["promoted"],
+    when: "no earlier lease can be running (hold and W are over, or the last one was released)",
+    act: (input) =>
+      input.mayGrant.ok && input.state.current !== null ? propose({ type: "grant", token: input.state.current }) : null,
+  },
+  {
+    name: "set change",
+    phases: ["steady", "granted"],
+    when: "quorum mode, and the durability set is not what it should be or its promise is not in force (section 3a)",
+    act: (input) => (postponesQuorumMode(input) ? null : setChange(input)),
+  },
+  {
+    name: "preferred site",
+    phases: ["steady"],
+    when: "the holder is an interim primary, and a node in the preferred site has caught up within a minute",
+    act: returnToPreferredSite,
+  },
+  {
+    name: "membership",
+    phases: everyPhase,
+    when: "the Raft configuration differs from the members, or a learner has caught up",
+    act: membershipChange,
+  },
+  {
+    name: "surrender vote",
+    phases: ["steady"],
+    when: "asynchronous mode, the primary renews, and a voter in maintenance has stopped (section 4b)",
+    act: surrenderVote,
+  },
+  {
+    name: "transfer",
+    phases: ["steady"],
+    when: "the holder has been open for D/4, renews, is a caught-up voter and not the leader",
+    act: transfer,
+  },
+  {
+    name: "give way",
+    phases: ["steady", "recruit"],
+    when: "commits have been impossible for max(4 D, 12 s), and another voter hears a member that the leader does not",
+    act: giveWay,
+  },
+  {
+    name: "wait for reports",
+    phases: ["recruit"],
+    when: "otherwise",
+    act: ({ state, ...rest }) => {
+      if (state.phase.kind !== "recruit") return null;
+      const election = elect({ state, ...rest }, state.phase);
+      return election.ready ? null : wait(`no new primary yet: ${election.why}`);
+    },
+  },
+  {
+    name: "wait for the grant",
+    phases: ["promoted"],
+    when: "otherwise",
+    act: (input) => wait(`${holderName(input)} will be promoted as soon as it is safe: ${input.mayGrant.why}`),
+  },
+  {
+    name: "wait for the opening",
+    phases: ["granted"],
+    when: "otherwise",
+    act: (input) => wait(whyNotOpen(input)),
+  },
+  {
+    name: "wait for the primary",
+    phases: ["steady"],
+    when: "the primary does not accept writes, and no failover can begin or would help",
+    act: (input) => {
+      const why = whyPrimaryIsAwaited(input);
+      return why === null ? null : wait(why);
+    },
+  },
+  {
+    name: "wait for standbys",
+    phases: ["steady"],
+    when: "quorum mode, and for longer than a lease fewer standbys of the set stream than a commit waits for",
+    act: (input) => {
+      const why = whyCommitsWait(input);
+      return why === null ? null : wait(why);
+    },
+  },
+];
+
+export function decideLeader(input: LeaderInput): LeaderAction {
+  if (!input.raft.termCommitted) {
+    return { type: "wait", text: "waiting for the Raft leader to apply its log", isRoutine: true };
+  }
+  if (input.state.clusterId === "") return wait("waiting for the cluster to be bootstrapped");
+  if (input.state.standby !== undefined) {
+    return electStandbyLeader(input) ?? membershipChange(input) ?? wait(whyNoStandbyLeader(input));
+  }
+  for (const row of failoverTable) {
+    if (!row.phases.includes(input.state.phase.kind)) continue;
+    const action = row.act(input);
+    if (action !== null) return action;
+  }
+  if (input.state.phase.kind !== "empty") return wait("");
+  return wait(`no node can become the first primary: ${describeUnelectable(input.state.members)}`);
+}
+
+function promoteBest(input: LeaderInput): LeaderAction | null {
+  const { phase, current } = input.state;
+  if (phase.kind !== "recruit" || current === null) return null;
+  const election = elect(input, phase);
+  if (!election.ready) return null;
+  // An unapplied entry could change the terms of the election, for example by withdrawing the acceptance of loss.
+  if (input.raft.applied < input.raft.lastIndex) return wait("waiting until everything in the log is applied");
+  const { member, report } = election.best;
+  const { token: parent, lsn } = report;
+  const { text, loss } = election;
+  const set = setForPromotion(input, member);
+  const told = {
+    ...(loss && { loss }),
+    ...(set && { set }),
+    ...(isInterim(input, phase, member) && { interim: true }),
+  };
+  const command = { type: "promote", token: current, node: member.id, parent, lsn, ...told, text } as const;
+  // Expiry of earlier leases does not depend on the chosen node, so the grant need not wait for the promotion to
+  // commit.
+  return input.mayGrant.ok ? { type: "propose", command, next: { type: "grant", token: current } } : propose(command);
+}
+
+/** Begins a failover unless automatic failover is paused. */
+function automatic(input: LeaderInput, reason: FailoverReason, text: string): LeaderAction | null {
+  return input.state.paused ? null : begin(input, reason, text);
+}
+
+function begin(input: LeaderInput, reason: FailoverReason, text: string, target: NodeId | null = null): LeaderAction {
+  const from = input.state.current;
+  return propose({ type: "begin", from, reason, target, waitLsn: null, allowDataLoss: false, text });
+}
+
+function isJustGranted(input: LeaderInput): boolean {
+  return input.state.phase.kind === "granted" && input.now - input.phaseSinceMs < retryDelayMs(input);
+}
+
+/** True if the holder released the current lease without opening. The retry delay then applies, not the open timeout. */
+function hasDeclined({ state }: LeaderInput): boolean {
+  return state.phase.kind === "granted" && isReleased(state);
+}
+
+const longestRetryDelayMs = 30_000;
+
+/**
+ * Minimum time from a grant to the next election if the holder releases its lease without opening, as it does when
+ * `pre_promote` fails. The delay is one lease until there has been one attempt per candidate, and then doubles.
+ */
+function retryDelayMs({ state }: LeaderInput): Millis {
+  const retries = unopenedPromotions(state).length - state.members.filter(isElectable).length;
+  return Math.max(state.leaseMs, Math.min(state.leaseMs * 2 ** retries, longestRetryDelayMs));
+}
+
+/**
+ * The open timeout restarts whenever the holder reports a wait that a replacement would face too. A holder that dies or
+ * fails in another way stops reporting the wait, and times out as usual.
+ */
+function openTimeoutStartMs(input: LeaderInput): Millis {
+  const last = heardFromHolder(input)?.lastPromotionWait;
+  if (last === undefined || !tokensEqual(last.token, input.state.current)) return input.phaseSinceMs;
+  return Math.max(input.phaseSinceMs, last.atMs);
+}
+
+function heardFromHolder({ state, gossip }: LeaderInput): Heard | undefined {
+  const holder = currentHolder(state);
+  return holder === null ? undefined : gossip.get(holder);
+}
+
+/** Describes the wait that the holder currently reports, if any. */
+function reportedWait(input: LeaderInput): string | null {
+  const { state } = input;
+  const reported = heardFromHolder(input)?.gossip.promotionWait;
+  if (reported === undefined || !tokensEqual(reported.token, state.current)) return null;
+  if (!heardWithin(input, currentHolder(state), longestLeaseMs(state))) return null;
+  return `${holderName(input)} holds the lease but cannot open as primary yet: ${reported.reason}`;
+}
+
+function whyNotOpen(input: LeaderInput): string {
+  const { state } = input;
+  const name = holderName(input);
+  if (!isReleased(state)) {
+    return reportedWait(input) ?? `waiting for ${name} to open as the new primary${acknowledgers(input)}`;
+  }
+  const next = state.paused
+    ? "automatic failover is paused"
+    : `promotion is retried at intervals of ${retryDelayMs(input) / 1000} s`;
+  const cause = state.history.findLast(({ kind }) => kind === "release")?.text ?? "";
+  return `${name} released its lease without opening; ${next}. ${cause}`;
+}
+
+function whyPrimaryIsAwaited(input: LeaderInput): string | null {
+  const name = holderName(input);
+  if (input.state.paused && isHolderBack(input) && !mayHolderResume(input)) {
+    return `${name} has restarted as a standby and is tagged nofailover or in maintenance; automatic failover is paused`;
+  }
+  if (isReleased(input.state)) return `${name} has released its lease; waiting for it: automatic failover is paused`;
+  if (isRestarting(input)) return `waiting for ${name} to restart`;
+  if (unclaimedPermit(input.state) !== null && (input.state.paused || !hasAlternative(input))) {
+    return `${name} has shut down; waiting for it: ${whyNobodyElse(input)}`;
+  }
+  if (input.now < input.suspectAtMs || mayRenewYet(input)) return reportedWait(input);
+  if (isHandingOver(input)) return `waiting for ${name} to shut down for the switchover`;
+  return `${name} is not renewing its lease; waiting for it: ${whyNobodyElse(input)}`;
+}
+
+/** True if the holder has restarted. Promoting the same node again is not a failover, so `pause` allows it. */
+function isHolderBack(input: LeaderInput): boolean {
+  const holder = currentHolder(input.state);
+  if (holder === null || !heardWithin(input, holder, input.state.leaseMs)) return false;
+  const role = input.gossip.get(holder)?.gossip.role;
+  // A holder that is still in recovery reports the role "promoting".
+  return role === "standby" || role === "promoting";
+}
+
+function mayHolderResume(input: LeaderInput): boolean {
+  return isHolderBack(input) && isElectable(memberById(input.state, currentHolder(input.state) ?? 0));
+}
+
+function beginSwitchover(input: LeaderInput): LeaderAction {
+  const { state } = input;
+  const asked = state.handover?.target ?? null;
+  // The target may have been removed or tagged nofailover since; the switchover then goes to the best node.
+  const target = asked !== null && isElectable(memberById(state, asked)) ? asked : null;
+  const waitLsn = state.released?.shutdownLsn ?? null;
+  const to = target === null ? "the most advanced node" : nodeName(state, target);
+  const text = `Node ${holderName(input)} has shut down for the switchover to ${to}.`;
+  return propose({
+    type: "begin",
+    from: state.current,
+    reason: "switchover",
+    target,
+    waitLsn,
+    allowDataLoss: false,
+    text,
+  });
+}
+
+function transfer(input: LeaderInput): LeaderAction | null {
+  const holder = currentHolder(input.state);
+  if (holder === null || holder === input.selfId || input.state.handover !== null) return null;
+  if (input.now >= input.suspectAtMs) return null;
+  // An election costs every node CPU time, so let clients reconnect to the new primary first.
+  if (input.now - input.phaseSinceMs < input.state.leaseMs / 4) return null;
+  if (!input.raft.voters.includes(holder) || input.raft.votersOutgoing.length > 0) return null;
+  const progress = input.raft.progress.find(({ id }) => id === holder);
+  // A new leader presumes every peer active until it has had time to answer.
+  if (progress === undefined || !progress.recentActive || progress.match === 0) return null;
+  if (input.raft.lastIndex - progress.match > transferSlack || isReleased(input.state)) return null;
+  // An election that the holder cannot win leaves the cluster without a leader, which can cost the lease.
+  if (input.gossip.get(holder)?.gossip.unresponsive === true || isWorseConnected(input, holder)) return null;
+  return { type: "transfer", to: holder, text: `handing Raft leadership to ${holderName(input)}, the primary` };
+}
+
+/** The number of entries that Raft's leadership transfer can send in one append. */
+const transferSlack = 16;
+
+/** True if another node can be promoted. A failover that cannot finish would only stop the old primary. */
+function hasAlternative(input: LeaderInput): boolean {
+  const alive = aliveElectors(input);
+  if (!alive.some(isElectable)) return false;
+  const { durability } = input.state;
+  return !hasSet(durability) || alive.length >= neededPositions(durability);
+}
+
+/** Returns the electors, other than the holder, that can report a position. */
+function aliveElectors(input: LeaderInput): readonly Member[] {
+  const holder = currentHolder(input.state);
+  return electors(input).filter(({ id }) => id !== holder && isActive(input, id) && !onlyVotes(input, id));
+}
+
+/** True if the only standbys are rejoining from the promoted node. Replacing it would make them start again. */
+function isBeingCopied(input: LeaderInput): boolean {
+  const holder = currentHolder(input.state);
+  if (holder === null || !isActive(input, holder)) return false;
+  const isAwaited = ({ id }: Member) =>
+    id !== holder && ((isActive(input, id) && isRejoining(input, id)) || isJustCopied(input, id));
+  return aliveElectors(input).filter(isElectable).every(isAwaited) && input.state.members.some(isAwaited);
+}
+
+/**
+ * A node that has just rejoined gets a full open timeout to start streaming, unless an older marker shows that the
+ * rejoin failed.
+ */
+function isJustCopied(input: LeaderInput, id: NodeId): boolean {
+  const heard = input.gossip.get(id);
+  if (heard?.rejoiningAtMs === undefined || input.now - heard.rejoiningAtMs > openTimeoutMs(input)) return false;
+  return heard.gossip.token === null || tokensEqual(heard.gossip.token, input.state.current);
+}
+
+function whyNobodyElse(input: LeaderInput): string {
+  if (input.state.paused) return "automatic failover is paused";
+  const needed = neededPositions(input.state.durability);
+  const alive = aliveElectors(input);
+  if (alive.length < needed) {
+    return `${alive.length} other nodes of the durability set are alive, a new primary needs ${needed}`;
+  }
+  return alive.length === 0 ? "no other data node is available" : describeUnelectable(alive);
+}
+
+function acknowledgers({ state }: LeaderInput): string {
+  const { durability, current } = state;
+  if (!hasSet(durability) || promotionOf(state, current)?.forkLsn === null) return "";
+  return `: its marker has to reach ${describeSet(state, durability.target ?? durability)}`;
+}
+
+/** A live holder is expected to stop renewing during a switchover. */
+function isHandingOver(input: LeaderInput): boolean {
+  if (input.state.handover === null || isHandoverLate(input)) return false;
+  const holder = currentHolder(input.state);
+  return holder === input.selfId || heardWithin(input, holder, input.state.leaseMs);
+}
+
+function isRestarting(input: LeaderInput): boolean {
+  const heard = heardFromHolder(input);
+  return heard?.gossip.restartWaitMs !== undefined && input.now - heard.receivedAtMs < heard.gossip.restartWaitMs;
+}
+
+function isHandoverLate(input: LeaderInput): boolean {
+  if (input.handoverSinceMs === null) return false;
+  return input.now - input.handoverSinceMs > plannedLimitMs(input.state.leaseMs);
+}
+
+/**
+ * True if the promoted node has sent no renewal, gossip or Raft reply. This only starts an election; the grant still
+ * waits for its lease.
+ */
+function isPromotedSilent(input: LeaderInput): boolean {
+  const { state, phaseSinceMs, now } = input;
+  const holder = currentHolder(state);
+  if (holder === null || isActive(input, holder)) return false;
+  const renewedMs = state.phase.kind === "granted" ? input.lastAcceptedMs : null;
+  const heardMs = Math.max(phaseSinceMs, renewedMs ?? 0, input.gossip.get(holder)?.receivedAtMs ?? 0);
+  return now - heardMs >= leaseTimings(longestLeaseMs(state)).suspectAfterMs;
+}
+
+/** True if the primary may have missed its renewals only for lack of a Raft leader. A new leader gives it time for one. */
+function mayRenewYet(input: LeaderInput): boolean {
+  const leaseMs = longestLeaseMs(input.state);
+  const { gossipEveryMs } = leaseTimings(leaseMs);
+  // Long enough for the next renewal, which is a fifth of the lease away at most.
+  const nextRenewalMs = 3 * Math.floor(leaseMs / 10);
+  const holder = currentHolder(input.state);
+  const electedMs = input.now - input.raft.electedAtMs;
+  if (holder === null || electedMs >= nextRenewalMs + (input.roundTripMs ?? 0)) return false;
+  if (!heardWithin(input, holder, nextRenewalMs)) return electedMs < 2 * gossipEveryMs;
+  return input.gossip.get(holder)?.gossip.role === "primary";
+}
+
+function openTimeoutMs({ state, openAttempts }: LeaderInput): Millis {
+  return Math.max(4 * state.leaseMs, 10_000) * 2 ** Math.min(openAttempts, 10);
+}
+
+function holderName({ state }: LeaderInput): string {
+  const holder = currentHolder(state);
+  return holder === null ? "the primary" : nodeName(state, holder);
+}
+
+function propose(command: Extract<LeaderAction, { type: "propose" }>["command"]): LeaderAction {
+  return { type: "propose", command };
+}
+
+function wait(text: string): LeaderAction {
+  return { type: "wait", text };
+}

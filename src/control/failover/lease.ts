@@ -1,0 +1,219 @@
+/**
+ * The primary lease (docs/internals/protocol.md has the argument). The holder counts D from a stamp taken *before* it asked; the
+ * Raft leader lets W = D (1 + rho) / (1 - rho) of its own clock pass before it grants another node a lease.
+ *
+ *   holder   stamp ──── asks ───────────────── may write ─────────────── stamp + D: stops by itself
+ *   leader            └ accepts ┄ quorum round ┄ ok ┄┄┄┄┄ accepted + W: may grant another ┘ always later
+ *
+ * A new leader knows of no accepted renewal. Its voters report how long ago they last acknowledged any leader. No
+ * confirmed renewal can be more recent than that, so it waits until elected + (W - elapsed) instead.
+ */
+import type { Millis, NodeId, ReadToken, Term } from "../../raft/types.js";
+import { isReleased } from "../membership/members.js";
+import type { CommandBody, ControlState, Token } from "../types.js";
+import { formatToken, tokensEqual } from "../values/token.js";
+
+export interface LeaseTimings {
+  readonly heartbeatIntervalMs: Millis;
+  /** The timeout is drawn from [this, 2 x this), so that an election ends before the current lease expires. */
+  readonly electionTimeoutMs: Millis;
+  readonly renewEveryMs: Millis;
+  /** W: how long a grantor waits on its own clock until a lease of D has ended on the holder's. */
+  readonly waitOutMs: Millis;
+  readonly suspectAfterMs: Millis;
+  /** The longest time between two probes of the primary's server. */
+  readonly probeEveryMs: Millis;
+  readonly gossipEveryMs: Millis;
+}
+
+/** Everything that is derived from D, so that no operator can set an unsafe mix. Clock rates differ by rho = 1 %. */
+export function leaseTimings(leaseMs: Millis): LeaseTimings {
+  return {
+    heartbeatIntervalMs: fraction(leaseMs, 20),
+    electionTimeoutMs: Math.floor((leaseMs * 3) / 8),
+    renewEveryMs: fraction(leaseMs, 5),
+    waitOutMs: Math.ceil((leaseMs * 101) / 99),
+    suspectAfterMs: Math.floor((leaseMs * 9) / 10),
+    probeEveryMs: fraction(leaseMs, 4),
+    gossipEveryMs: fraction(leaseMs, 20),
+  };
+}
+
+/** The longest round trip between two agents that a lease of this length supports. */
+export function maxRoundTripMs(leaseMs: Millis): Millis {
+  return fraction(leaseMs, 4);
+}
+
+function fraction(leaseMs: Millis, part: number): Millis {
+  return Math.max(1, Math.floor(leaseMs / part));
+}
+
+/** The longest lease that any node may still be using. */
+export function longestLeaseMs({ leaseMs, leaseCeilingMs }: ControlState): Millis {
+  return Math.max(leaseMs, leaseCeilingMs);
+}
+
+export interface Renewal {
+  readonly from: NodeId;
+  readonly token: Token;
+  /** The holder's timestamp, returned unchanged. */
+  readonly stampNs: string;
+}
+
+export type RenewalAnswer = { readonly ok: true } | { readonly ok: false; readonly why: string };
+/** `againInMs`: when it is worth asking again, if nothing else happens. */
+export type GrantAnswer = { readonly ok: boolean; readonly why: string; readonly againInMs?: Millis };
+
+interface Leadership {
+  readonly term: Term;
+  readonly electedAtMs: Millis;
+  readonly electionElapsedMs: Millis;
+}
+
+/**
+ * The Raft leader's side of the lease, one per process. It keeps nothing across terms, since each new leader's initial
+ * wait covers earlier leases.
+ */
+export class LeaseGrantor {
+  #leadership: Leadership | null = null;
+  #lastAcceptedMs: Millis | null = null;
+  #lastToken: Token | null = null;
+  /** Rounds that were started after the renewals in them arrived, by their sequence in this term. */
+  #rounds = new Map<number, readonly Renewal[]>();
+
+  becomeLeader(leadership: Leadership): void {
+    this.stepDown();
+    this.#leadership = leadership;
+  }
+
+  stepDown(): void {
+    this.#leadership = null;
+    this.#lastAcceptedMs = null;
+    this.#lastToken = null;
+    this.#rounds = new Map();
+  }
+
+  /** When this leader last accepted a renewal, confirmed or not; null if it has accepted none. */
+  get lastAcceptedMs(): Millis | null {
+    return this.#lastAcceptedMs;
+  }
+
+  /** Like `lastAcceptedMs`, but only for the newest granted token. */
+  lastAcceptedOf({ lastGranted }: ControlState): Millis | null {
+    return tokensEqual(this.#lastToken, lastGranted?.token ?? null) ? this.#lastAcceptedMs : null;
+  }
+
+  /**
+   * Accepts or refuses a renewal. After `ok` the caller starts a quorum round and calls {@link roundStarted}; an
+   * earlier round proves nothing. The wait counts from now even if the round never completes.
+   */
+  request(input: Renewal & { readonly state: ControlState; readonly now: Millis }): RenewalAnswer {
+    if (this.#leadership === null) return { ok: false, why: "this node is not the Raft leader" };
+    const why = whyNotRenewed(input.state, input);
+    if (why !== null) return { ok: false, why };
+    this.#lastToken = input.token;
+    this.#lastAcceptedMs = Math.max(this.#lastAcceptedMs ?? input.now, input.now);
+    return { ok: true };
+  }
+
+  roundStarted(round: ReadToken, renewals: readonly Renewal[]): void {
+    if (this.#leadership?.term !== round.term) return;
+    this.#rounds.set(round.sequence, [...(this.#rounds.get(round.sequence) ?? []), ...renewals]);
+  }
+
+  /**
+   * A quorum has acknowledged `round`. `state` must be applied at least up to the index of the read state. Gives the
+   * renewals to answer; a round also confirms those of earlier rounds of the term, which arrived before it started.
+   */
+  roundConfirmed(round: ReadToken, state: ControlState): readonly Renewal[] {
+    if (this.#leadership?.term !== round.term) return [];
+    const confirmed: Renewal[] = [];
+    for (const [sequence, renewals] of [...this.#rounds]) {
+      if (sequence > round.sequence) continue;
+      this.#rounds.delete(sequence);
+      confirmed.push(...renewals.filter((renewal) => whyNotRenewed(state, renewal) === null));
+    }
+    return confirmed;
+  }
+
+  /**
+   * Whether every lease of the newest granted token has expired. The grantor's clock must be strictly past the
+   * deadline.
+   */
+  mayGrant(state: ControlState, now: Millis): GrantAnswer {
+    if (this.#leadership === null) return { ok: false, why: "this node is not the Raft leader" };
+    if (state.lastGranted === null) return { ok: true, why: "no lease was ever granted" };
+    const token = formatToken(state.lastGranted.token);
+    if (isReleased(state)) return { ok: true, why: `the lease of ${token} was released by its holder` };
+    // A holder that has not yet applied a shorter lease still uses the longer one.
+    const { waitOutMs } = leaseTimings(longestLeaseMs(state));
+    const { electedAtMs, electionElapsedMs } = this.#leadership;
+    const holdUntilMs = electedAtMs + Math.max(0, waitOutMs - electionElapsedMs);
+    const waitUntilMs = Math.max(holdUntilMs, (this.#lastAcceptedMs ?? Number.NEGATIVE_INFINITY) + waitOutMs);
+    if (now > waitUntilMs) return { ok: true, why: `every lease of ${token} has run out` };
+    const leftMs = waitUntilMs - now;
+    const why = `a lease of ${token} may run for another ${Math.ceil(leftMs)} ms`;
+    return { ok: false, why, againInMs: Math.floor(leftMs) + 1 };
+  }
+
+  /** The time at which the holder's silence starts a failover. The grant waits longer; see {@link mayGrant}. */
+  suspectAtMs(state: ControlState): Millis {
+    if (this.#leadership === null) return Number.POSITIVE_INFINITY;
+    const { electedAtMs, electionElapsedMs } = this.#leadership;
+    const heardMs = Math.max(this.#lastAcceptedMs ?? Number.NEGATIVE_INFINITY, electedAtMs - electionElapsedMs);
+    // A holder that has not yet applied a shorter lease still renews at the longer interval.
+    return heardMs + leaseTimings(longestLeaseMs(state)).suspectAfterMs;
+  }
+}
+
+/** Returns why this renewal must not be confirmed, or null if `from` may keep the lease. */
+export function whyNotRenewed(state: ControlState, renewal: Pick<Renewal, "from" | "token">): string | null {
+  const token = formatToken(renewal.token);
+  if (state.lastGranted === null || !tokensEqual(state.lastGranted.token, renewal.token)) {
+    return `${token} is not the newest granted token`;
+  }
+  if (state.lastGranted.holder !== renewal.from) return `${token} is held by another node`;
+  if (isReleased(state)) return `${token} was released`;
+  if (!tokensEqual(state.current, renewal.token)) return `${token} is being replaced`;
+  return null;
+}
+
+/**
+ * The holder's side of the lease, which decides whether a response is still valid. It forgets its token *before*
+ * releasing it, so that a response in flight cannot revive the lease.
+ */
+export class LeaseHolder {
+  #token: Token | null = null;
+  #extension: { readonly stamp: string | number; readonly leaseMs: Millis; isLast: boolean } | null = null;
+
+  hold(token: Token): void {
+    this.#token = token;
+    this.#extension = null;
+  }
+
+  forget(): void {
+    this.#token = null;
+    this.#extension = null;
+  }
+
+  /** Records a request to extend the shared-memory lease to `stamp` + `leaseMs`. */
+  extends(stamp: string | number, leaseMs: Millis): void {
+    this.#extension = { stamp, leaseMs, isLast: false };
+  }
+
+  /** Records that this extension determines the expiry: no earlier, longer extension outlasts it. */
+  lastsOnlyFrom(stamp: string | number): void {
+    if (this.#extension?.stamp === stamp) this.#extension.isLast = true;
+  }
+
+  /** Once this node uses only the shorter lease, the others need not wait for the longer one. */
+  settlement({ leaseMs, leaseCeilingMs, leaseSetAt }: ControlState): CommandBody | null {
+    if (this.#token === null || leaseCeilingMs <= leaseMs) return null;
+    if (this.#extension?.isLast !== true || this.#extension.leaseMs !== leaseMs) return null;
+    return { type: "settleLease", token: this.#token, setAt: leaseSetAt };
+  }
+
+  accepts(token: Token): boolean {
+    return tokensEqual(this.#token, token);
+  }
+}

@@ -1,0 +1,234 @@
+/**
+ * Decides whether a node's WAL is part of the new primary's history. Timeline numbers are ambiguous, because a
+ * promotion that never wrote its marker shares its number with the next. The Raft log is used instead: it has the
+ * parent and timeline switch point of every promotion.
+ *
+ * A node's branch is the newest of three durable facts: the marker it replayed, the primary it was last told to follow
+ * (it was checked then and has received only that primary's WAL since), and its own promotion. Where that branch
+ * diverges from the new primary's, the node must not have passed the switch point of either.
+ */
+
+import { promotionOf } from "../../membership/members.js";
+import type { ControlState, Lsn, Promotion, Token } from "../../types.js";
+import { compareLsn } from "../../values/lsn.js";
+import { compareTokens, formatToken, newerToken, tokensEqual } from "../../values/token.js";
+
+export interface Branch {
+  readonly marker: Token | null;
+  readonly pointedAt: Token | null;
+  readonly promotedUnder: Token | null;
+  readonly replayLsn: Lsn | null;
+  readonly timeline: number | null;
+}
+
+export type Verdict = { readonly kind: "follow" } | { readonly kind: "rewind" | "rebuild"; readonly why: string };
+
+/**
+ * Returns why a rejoin requested under `ordered` must not use a primary whose data carries `marker`, or null. The node
+ * may have acknowledged writes under `ordered`, and reports positions again once its copy is consistent. The holder of
+ * `ordered` and its successors have those writes. Any other server may be left over from a promotion that never wrote
+ * its marker.
+ */
+export function unfitSource(ordered: Token, marker: Token | null): string | null {
+  if (marker !== null && compareTokens(marker, ordered) >= 0) return null;
+  const named = marker === null ? "no marker" : `the marker of ${formatToken(marker)}`;
+  return `its data carries ${named}, not that of ${formatToken(ordered)} or a newer one: it is not the expected primary`;
+}
+
+/**
+ * Describes a manual promotion, or returns null. The sign is a timeline above that of the node's branch. The WAL
+ * written since then, at least a checkpoint, is in no other node's history.
+ */
+export function strayed(state: ControlState, branch: Omit<Branch, "replayLsn">): string | null {
+  if (strayedFrom(state, branch) === null) return null;
+  const own = formatToken(newestOf(branch) as Token);
+  return `this node is on timeline ${branch.timeline}, which no promotion of ${own} created: was its server promoted by hand?`;
+}
+
+/** Returns the timeline that the server was on before its manual promotion. */
+export function strayedFrom(state: ControlState, branch: Omit<Branch, "replayLsn">): number | null {
+  const known = promotionOf(state, newestOf(branch))?.timeline ?? null;
+  return known === null || branch.timeline === null || branch.timeline <= known ? null : known;
+}
+
+/**
+ * Infers the marker of a server that rejects connections. `own` is the newest token that it followed or held, and
+ * `timeline` is the timeline it has reached. Returns undefined if the log does not determine the marker.
+ */
+export function markerOf(state: ControlState, own: Token | null, timeline: number | null): Token | null | undefined {
+  if (own === null || timeline === null) return undefined;
+  const { promotions } = chainOf(state, own);
+  const reached = promotions.find((promotion) => promotion.timeline === timeline);
+  if (reached !== undefined) return reached.token;
+  // A promotion that ended before writing its marker has left an unrecorded timeline.
+  return promotions[0]?.timeline === null ? promotions[0].parent : undefined;
+}
+
+function newestOf({ marker, pointedAt, promotedUnder }: Omit<Branch, "replayLsn" | "timeline">): Token | null {
+  return newerToken(newerToken(marker, pointedAt), promotedUnder);
+}
+
+/** True if the log records a promotion that is in the history of both this node and `target`. */
+export function sharesPromotion(
+  state: ControlState,
+  target: Token,
+  branch: Omit<Branch, "replayLsn" | "timeline">,
+): boolean {
+  const own = newestOf(branch);
+  const theirs = chainOf(state, target).promotions;
+  return own !== null && chainOf(state, own).promotions.some((promotion) => theirs.includes(promotion));
+}
+
+export function judgeLineage(state: ControlState, target: Token, branch: Branch): Verdict {
+  // `pointedAt` is recorded before the server is redirected, so the former primary may have sent more WAL in between.
+  const stray = strayed(state, branch) ?? overshot(state, target, branch);
+  const unlessStrayed: Verdict = stray === null ? { kind: "follow" } : rewind(stray);
+  if (tokensEqual(branch.marker, target) || tokensEqual(branch.pointedAt, target)) return unlessStrayed;
+  const own = newestOf(branch);
+  const targetChain = chainOf(state, target);
+  if (own === null) return judgeUnmarked(state, targetChain, branch);
+  const ownChain = chainOf(state, own);
+  const shared = ownChain.tokens.find((token) => targetChain.tokens.some((other) => tokensEqual(token, other)));
+  if (shared === undefined) {
+    return rebuild(`the history of ${formatToken(own)}, which this node was on, is no longer known`);
+  }
+  const theirs = childrenAfter(targetChain, shared);
+  const ours = childrenAfter(ownChain, shared);
+  const passed = [theirs.at(-1), ours.at(-1)].find(
+    (child) => child !== undefined && hasPassed(child, branch.replayLsn),
+  );
+  const sameNumber = theirs.find((child) => child.timeline !== null && child.timeline === branch.timeline);
+  if (sameNumber !== undefined) {
+    const why = `this node is on timeline ${branch.timeline} of a promotion other than ${formatToken(sameNumber.token)}`;
+    const common = sharedTimeline(state, target, branch);
+    return common !== null && common < (branch.timeline ?? 0) ? rewind(why) : rebuild(why);
+  }
+  return passed === undefined ? unlessStrayed : rewind(describePassed(passed, branch.replayLsn));
+}
+
+/**
+ * The timeline of the newest promotion in the history of both this node and `target`, or null if the log does not tell.
+ * A higher timeline number on both sides can stand for different WAL.
+ */
+export function sharedTimeline(state: ControlState, target: Token, branch: Branch): number | null {
+  const own = newestOf(branch);
+  if (own === null) return null;
+  const theirs = chainOf(state, target).promotions;
+  return chainOf(state, own).promotions.find((promotion) => theirs.includes(promotion))?.timeline ?? null;
+}
+
+/**
+ * Describes a standby that has replayed its old timeline past the switch point of `target`, or returns null. Such WAL
+ * comes from the former primary or a shared archive.
+ */
+export function overshot(
+  state: ControlState,
+  target: Token,
+  { timeline, replayLsn }: Pick<Branch, "timeline" | "replayLsn">,
+): string | null {
+  const { promotions } = chainOf(state, target);
+  const next = promotions[promotions.findIndex((promotion) => promotion.timeline === timeline) - 1];
+  if (timeline === null || replayLsn === null || !next?.forkLsn || !hasPassed(next, replayLsn)) return null;
+  return describePassed(next, replayLsn);
+}
+
+/**
+ * Returns the position and promotion at which the history of `target` diverges from the WAL written under `own`.
+ * Returns null if they do not diverge or a switch point is unknown.
+ */
+export function partingOf(state: ControlState, target: Token, own: Token): { token: Token; lsn: Lsn } | null {
+  const targetChain = chainOf(state, target);
+  const ownChain = chainOf(state, own);
+  const shared = ownChain.tokens.find((token) => targetChain.tokens.some((other) => tokensEqual(token, other)));
+  if (shared === undefined) return null;
+  const theirs = childrenAfter(targetChain, shared).at(-1);
+  const ours = childrenAfter(ownChain, shared).at(-1);
+  if (theirs === undefined || theirs.forkLsn === null) return null;
+  if (ours === undefined) return { token: theirs.token, lsn: theirs.forkLsn };
+  // The promoted node had no WAL from this tenure, not even the marker, so all of it is lost.
+  if (ours.forkLsn === null) return null;
+  const lsn = compareLsn(ours.forkLsn, theirs.forkLsn) < 0 ? ours.forkLsn : theirs.forkLsn;
+  return { token: theirs.token, lsn };
+}
+
+/**
+ * Checks a node that has no marker and has never followed a primary: a clone or adopted standby from before the first
+ * promotion. If any promotion ended without a marker, the data could instead be from that promotion, on a timeline
+ * whose number also occurs in the target's history.
+ */
+function judgeUnmarked(state: ControlState, targetChain: Chain, branch: Branch): Verdict {
+  const only = state.promotions.length === 1 ? state.promotions[0] : undefined;
+  const isTarget = only !== undefined && targetChain.promotions.includes(only);
+  if (isTarget && only.adoptedAt !== undefined && branch.timeline === only.timeline && branch.replayLsn !== null) {
+    // The primary kept its timeline, so a standby from before the adoption shares it.
+    if (compareLsn(branch.replayLsn, only.adoptedAt) <= 0) return { kind: "follow" };
+  }
+  if (isTarget && !hasPassed(only, branch.replayLsn) && branch.timeline !== only.timeline) return { kind: "follow" };
+  return rebuild("this node carries no marker that tells which history its data belongs to");
+}
+
+interface Chain {
+  /** From the newest to the oldest, with the parent of the oldest known promotion at the end. */
+  readonly tokens: readonly Token[];
+  readonly promotions: readonly Promotion[];
+}
+
+function chainOf(state: ControlState, from: Token): Chain {
+  const tokens: Token[] = [from];
+  const promotions: Promotion[] = [];
+  let promotion = promotionOf(state, from);
+  while (promotion !== undefined && promotions.length <= state.promotions.length) {
+    promotions.push(promotion);
+    if (promotion.parent === null) break;
+    tokens.push(promotion.parent);
+    promotion = promotionOf(state, promotion.parent);
+  }
+  return { tokens, promotions };
+}
+
+/** A timeline switch point. */
+export interface Fork {
+  readonly lsn: Lsn;
+  readonly from: number;
+  readonly to: number;
+}
+
+/**
+ * Returns the switch points from `timeline` to `target`, oldest first. The result is empty if there are none or any is
+ * unknown.
+ */
+export function forksTo(state: ControlState, target: Token, timeline: number): readonly Fork[] {
+  const { promotions } = chainOf(state, target);
+  const own = promotions.findIndex((promotion) => promotion.timeline === timeline);
+  const forks: Fork[] = [];
+  for (const { timeline: to, forkLsn: lsn } of promotions.slice(0, own < 0 ? undefined : own).reverse()) {
+    if (to === null || lsn === null) return [];
+    forks.push({ lsn, from: forks.at(-1)?.to ?? timeline, to });
+  }
+  return forks;
+}
+
+/** The promotions of the chain after `shared`, newest first; the last one is where the chain leaves it. */
+function childrenAfter(chain: Chain, shared: Token): readonly Promotion[] {
+  const at = chain.tokens.findIndex((token) => tokensEqual(token, shared));
+  return chain.promotions.slice(0, at);
+}
+
+/** An unknown switch point (of a promotion that never completed) counts as passed, so that pg_rewind decides. */
+function hasPassed(child: Promotion, replayLsn: Lsn | null): boolean {
+  return child.forkLsn === null || replayLsn === null || compareLsn(replayLsn, child.forkLsn) > 0;
+}
+
+function describePassed(child: Promotion, replayLsn: Lsn | null): string {
+  const token = formatToken(child.token);
+  if (child.forkLsn === null) return `promotion ${token} never completed, so its timeline switch point is unknown`;
+  return `this node has WAL up to ${replayLsn ?? "an unknown position"}, past ${child.forkLsn} where ${token} forks off`;
+}
+
+function rewind(why: string): Verdict {
+  return { kind: "rewind", why };
+}
+
+function rebuild(why: string): Verdict {
+  return { kind: "rebuild", why };
+}

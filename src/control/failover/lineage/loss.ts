@@ -1,0 +1,124 @@
+/**
+ * Measures what a failover lost: the old primary's WAL that is not in the new primary's history. At promotion this is
+ * estimated from the old primary's last known position. It becomes exact when the old primary returns.
+ */
+import type { NodeId } from "../../../raft/types.js";
+import { type Applied, accept, type CommandOf, noteLoss, type Place, refuse } from "../../consensus/outcome.js";
+import { nodeName, promotionOf } from "../../membership/members.js";
+import type { ControlState, Loss, Lsn, Promotion, Token } from "../../types.js";
+import { compareLsn, lsnDifference } from "../../values/lsn.js";
+import { compareTokens, formatToken, tokensEqual } from "../../values/token.js";
+import type { LossClaim } from "../decisions.js";
+import { type Branch, partingOf } from "./lineage.js";
+
+/** `known` is the old primary's last known position, and `lsn` is the chosen node's position. */
+export function estimateLoss(known: Lsn | null, lsn: Lsn): Loss {
+  return { bytes: known === null ? null : bytesBetween(lsn, known), transactions: null, exact: false };
+}
+
+function bytesBetween(from: Lsn, end: Lsn): number {
+  return Math.min(Number.MAX_SAFE_INTEGER, Math.max(0, lsnDifference(end, from)));
+}
+
+export const nothingLost: Loss = { bytes: 0, transactions: 0, exact: true };
+
+/** Records the loss on the tenure being replaced, which is the newest that may have written WAL. */
+export function withLoss(state: ControlState, loss: Loss | undefined): readonly Promotion[] {
+  const replaced = state.lastGranted?.token ?? null;
+  if (loss === undefined || replaced === null) return state.promotions;
+  return state.promotions.map((one) => {
+    if (!tokensEqual(one.token, replaced)) return one;
+    // Whether the quorum guarantee held is known only at this point.
+    return { ...one, loss, promised: state.durability.inForce !== null && !acceptsLoss(state) };
+  });
+}
+
+function acceptsLoss({ phase }: ControlState): boolean {
+  return phase.kind === "recruit" && phase.allowDataLoss;
+}
+
+/**
+ * Returns the loss that a former primary must report once it is a standby and has replayed all its WAL. Returns null if
+ * the node was not the primary of its branch, has already reported, or the point of divergence is unknown.
+ */
+export function claimLoss(state: ControlState, target: Token, self: NodeId, branch: Branch): LossClaim | null {
+  const { promotedUnder: lost, marker, pointedAt, replayLsn, timeline } = branch;
+  if (lost === null || replayLsn === null || timeline === null) return null;
+  const isNewer = (token: Token | null) => token !== null && compareTokens(token, lost) > 0;
+  // The node has since followed another primary, so the end of its WAL is no longer its own.
+  if (isNewer(marker) || isNewer(pointedAt)) return null;
+  const tenure = promotionOf(state, lost);
+  if (tenure === undefined || tenure.holder !== self || tenure.loss?.exact === true) return null;
+  const parting = partingOf(state, target, lost);
+  if (parting === null) return null;
+  const fromLsn = parting.lsn;
+  const endLsn = compareLsn(replayLsn, fromLsn) < 0 ? fromLsn : replayLsn;
+  return { token: parting.token, lost, fromLsn, endLsn, timeline };
+}
+
+/** Applies the old primary's report of its loss, once per tenure. */
+export function loss(state: ControlState, command: CommandOf<"loss">, place: Place): Applied {
+  const { token, lost, node, fromLsn, endLsn, transactions } = command;
+  const tenure = promotionOf(state, lost);
+  if (tenure === undefined || tenure.holder !== node) {
+    return refuse(
+      state,
+      "not-holder",
+      `node ${nodeName(state, node)} was not primary under token ${formatToken(lost)}`,
+    );
+  }
+  if (promotionOf(state, token) === undefined || compareTokens(token, lost) <= 0) {
+    return refuse(state, "stale-token", `loss: no promotion ${formatToken(token)} came after ${formatToken(lost)}`);
+  }
+  if (tenure.loss?.exact === true) return accept(state, { ok: true });
+  const measured: Loss = { bytes: bytesBetween(fromLsn, endLsn), transactions, exact: true };
+  const promotions = state.promotions.map((one) => (one === tenure ? { ...one, loss: measured } : one));
+  const name = nodeName(state, node);
+  const sentences = [describeLoss(name, command, measured, tenure.promised === true)];
+  if (measured.bytes !== 0 && transactions !== 0) sentences.push(whereKept(state, name, fromLsn));
+  return accept(noteLoss({ ...state, promotions }, command, place, name, sentences.join(" "), measured));
+}
+
+/** In the state directory. PostgreSQL leaves names with this prefix out of base backups and rewinds. */
+export const divergedWalDirectory = "pgsql_tmp.diverged";
+
+export interface KeptWal {
+  readonly path: string;
+  readonly isComplete: boolean;
+}
+
+const walPast = (fromLsn: Lsn) => `its WAL past ${fromLsn}`;
+
+/** Completes a sentence that begins with the node's name. A string is the reason why nothing was kept. */
+export function describeKeptWal(fromLsn: Lsn, kept: KeptWal | string): string {
+  if (typeof kept === "string") return `could not keep ${walPast(fromLsn)} because of this error: ${kept}`;
+  return `keeps ${kept.isComplete ? "" : "part of "}${walPast(fromLsn)} in "${kept.path}"`;
+}
+
+/**
+ * The location comes in a notice before the `loss` entry, because older members could not decode another field. There is no
+ * notice while a member runs 0.1.0.
+ */
+function whereKept({ history }: ControlState, name: string, fromLsn: Lsn): string {
+  const notice = history.findLast(
+    ({ kind, text }) => kind === "notice" && text.startsWith(`Node ${name} `) && text.includes(` ${walPast(fromLsn)} `),
+  );
+  const usual = `From version 0.4.0 on, a node with enough space keeps such WAL in ${divergedWalDirectory} in its state directory.`;
+  return notice?.text ?? usual;
+}
+
+function describeLoss(
+  name: string,
+  { token, fromLsn, endLsn }: CommandOf<"loss">,
+  { bytes, transactions }: Loss,
+  promised: boolean,
+): string {
+  const back = `Node ${name}, the primary before ${formatToken(token)}, is back`;
+  if (bytes === 0) return `${back}: nothing that it had written was lost.`;
+  const where = `${back}: it had written ${bytes} bytes of WAL past ${fromLsn}, up to ${endLsn}`;
+  if (transactions === 0) return `${where}, with no committed transaction in them: none was lost.`;
+  const counted =
+    transactions === null ? "the transactions in them were not counted" : `${transactions} committed transactions`;
+  const fate = promised ? "none of them was acknowledged, by the promise of quorum mode" : "they are lost";
+  return transactions === null ? `${where}; ${counted}, ${fate}.` : `${where}, with ${counted}: ${fate}.`;
+}

@@ -1,0 +1,521 @@
+/**
+ * Decides how a node brings its server in line with the committed state. Actions are idempotent, so a restarted agent
+ * resumes where it stopped. `lineage.ts` decides whether local WAL belongs to the new primary's history.
+ */
+import type { Millis, NodeId } from "../../raft/types.js";
+import {
+  currentHolder,
+  isElectable,
+  isFormerMember,
+  isReleased,
+  memberById,
+  nodeName,
+  promotionOf,
+} from "../membership/members.js";
+import type { ControlState, Lsn, Member, Promotion, SyncList, Token } from "../types.js";
+import { compareTokens, formatToken, tokensEqual } from "../values/token.js";
+import type { NodeAction, NodeInput } from "./decisions.js";
+import { hasSet, sameSet, wantedList } from "./durability/rules.js";
+import { leaseTimings, longestLeaseMs } from "./lease.js";
+import { type Branch, judgeLineage, overshot, sharedTimeline, sharesPromotion } from "./lineage/lineage.js";
+import { claimLoss } from "./lineage/loss.js";
+
+export function decideNode(input: NodeInput): NodeAction {
+  const { state } = input;
+  // A removed node receives no more entries, so it must not wait to catch up.
+  if (isRemoved(input)) return afterRemoval(input);
+  if (state.clusterId === "" || state.current === null) {
+    return isBehind(input) ? behind() : none("waiting for the cluster's first primary");
+  }
+  if (isBehind(input)) return behind();
+  const member = memberById(state, input.selfId);
+  if (member === undefined) return notMemberYet(input);
+  if (member.kind === "witness") return none("");
+  if (state.standby !== undefined) return inStandbyCluster(input, state.current, state.standby.leader);
+  switch (state.phase.kind) {
+    case "empty":
+      return none("waiting for the cluster's first primary");
+    case "recruit":
+      return whileRecruiting(input, state.current);
+    case "promoted":
+      return whilePromoted(input);
+    case "granted":
+    case "steady":
+      return currentHolder(state) === input.selfId ? asHolder(input, state.current) : asStandby(input, state.current);
+  }
+}
+
+/**
+ * True if the action can use the last observation, which is at most one gossip interval old. `before` is the previous
+ * action.
+ */
+export function isUrgent({ type }: NodeAction, before: NodeAction["type"], { phase }: ControlState): boolean {
+  const isRecruited = type === "pledge" && phase.kind === "recruit";
+  const isProven = type === "open" && before === "proveSyncList";
+  return isRecruited || isProven || type === "promote";
+}
+
+/**
+ * True if the node's durable state is newer than its applied log, as after an agent restart. Acting on the stale state
+ * could stop a healthy primary.
+ */
+function isBehind({ state, pledge, pointedAt, promotedUnder, server }: NodeInput): boolean {
+  const { current } = state;
+  const newer = (token: Token | null) => token !== null && (current === null || compareTokens(token, current) > 0);
+  if (newer(pledge) || newer(pointedAt) || newer(promotedUnder)) return true;
+  // A marker is written only after its grant. Without this check, a new clone that replays the Raft log would mistake an
+  // old primary for the current one.
+  if (newer(server.markerToken)) return true;
+  if (current === null) return false;
+  const { kind } = state.phase;
+  // A node promotes only once `grant` is applied, and is pointed at a primary only once that has written its marker.
+  if (tokensEqual(promotedUnder, current) && kind !== "granted" && kind !== "steady") return true;
+  return tokensEqual(pointedAt, current) && !isMarked(state) && state.standby === undefined;
+}
+
+/**
+ * Whether the promoted node has written its marker, so that its timeline switch point is known and it can be followed.
+ */
+function isMarked(state: ControlState): boolean {
+  return (promotionOf(state, state.current)?.forkLsn ?? null) !== null;
+}
+
+/** Tracks `NodeInput.currentForMs` for callers of `decideNode`. */
+export class CurrentClock {
+  #known = "";
+  #sinceMs: Millis = 0;
+
+  knownForMs(state: ControlState, now: Millis): Millis {
+    const known = `${state.current === null ? "" : formatToken(state.current)} ${isMarked(state)}`;
+    if (this.#known !== known) {
+      this.#known = known;
+      this.#sinceMs = now;
+    }
+    return now - this.#sinceMs;
+  }
+}
+
+function behind(): NodeAction {
+  return none("waiting to catch up with the replicated log: this node has acted on a newer token than it has applied");
+}
+
+function notMemberYet({ server }: NodeInput): NodeAction {
+  return server.inRecovery === false
+    ? demote("this node is not a member of the cluster, but its server is not in recovery")
+    : none("waiting to catch up with the replicated log: this node is not in it yet");
+}
+
+/** A node that was down during its removal learns of it from its peers. */
+function isRemoved({ state, selfId, removedAt = 0 }: NodeInput): boolean {
+  return removedAt > 0 || isFormerMember(state, selfId);
+}
+
+function afterRemoval({ server }: NodeInput): NodeAction {
+  if (server.inRecovery === false) {
+    return demote("this node was removed from the cluster, but its server is not in recovery");
+  }
+  if (server.followingToken !== null || server.followsUnknown === true) {
+    return { type: "leave", text: "this node was removed from the cluster: its server no longer follows a primary" };
+  }
+  return none("this node was removed from the cluster");
+}
+
+/** True if the founding node runs outside recovery and no other node can ever have been the primary. */
+function isAdopting({ state, selfId, server, promotedUnder }: NodeInput): boolean {
+  if (server.inRecovery !== false || server.markerToken !== null || promotedUnder !== null) return false;
+  if (state.phase.kind === "recruit") return state.promotions.length === 0 && state.members[0]?.id === selfId;
+  return state.promotions.length === 1 && currentHolder(state) === selfId;
+}
+
+function inStandbyCluster(input: NodeInput, token: Token, leaderId: NodeId | null): NodeAction {
+  if (input.server.inRecovery === false) return demote("this is a standby cluster; this server must stop");
+  // A new node's markers cannot show that the log is stale, because they are ignored here.
+  if (!input.caughtUp) return none("");
+  const leader = memberById(input.state, leaderId ?? 0);
+  if (leader === undefined) return none("");
+  return tracking(input, token, leader.id === input.selfId ? null : leader);
+}
+
+function tracking(input: NodeInput, token: Token, source: Member | null): NodeAction {
+  return { type: "track", token, source, keepsDelay: isSpare(input), text: "" };
+}
+
+function whileRecruiting(input: NodeInput, token: Token): NodeAction {
+  const { state, server } = input;
+  if (state.phase.kind !== "recruit") return none("");
+  if (isAdopting(input)) return { type: "adopt", token, text: "adopting this server as the first primary" };
+  if (server.inRecovery === false) {
+    return demote(`a failover is under way (token ${formatToken(token)}): this server will restart as a standby`);
+  }
+  if (!tokensEqual(input.pledgedFor, token)) return pledgeTo(input, token, state.phase.waitLsn);
+  return releaseOfOwn(input) ?? none(`pledged to ${formatToken(token)}, waiting for the choice of the new primary`);
+}
+
+/**
+ * A pledge prevents the old primary from getting a commit confirmed after this position was counted. A released primary
+ * acknowledges nothing, so the position is reported first and the receiver is stopped later.
+ */
+function pledgeTo(input: NodeInput, token: Token, waitLsn: Lsn | null): NodeAction {
+  const { state, reportedFor } = input;
+  // A cascaded receiver outlives the primary, and would get the next timeline through its upstream.
+  const isCascaded = memberById(state, input.selfId)?.tags.replicatefrom !== undefined;
+  const isReported = tokensEqual(reportedFor?.token ?? null, token);
+  if (isReported && (reportedFor?.agoMs ?? 0) < choiceWaitMs(state.leaseMs)) {
+    return none(`its position is reported for ${formatToken(token)}, waiting for the choice of the new primary`);
+  }
+  const text = `pledging to token ${formatToken(token)}: this node will no longer follow an older primary`;
+  return { ...pledging(input, token, text), waitLsn, mayMove: isReleased(state) && !isReported && !isCascaded };
+}
+
+function pledging(input: NodeInput, token: Token, text: string): Extract<NodeAction, { type: "pledge" }> {
+  return { type: "pledge", token, waitLsn: null, mayMove: false, keepsDelay: isSpare(input), text };
+}
+
+/** True if this node can neither be promoted nor confirm commits. */
+function isSpare({ state, selfId }: NodeInput): boolean {
+  const { members, target } = state.durability;
+  return !isElectable(memberById(state, selfId)) && ![...members, ...(target?.members ?? [])].includes(selfId);
+}
+
+function choiceWaitMs(leaseMs: Millis): Millis {
+  return Math.min(leaseMs / 4, 500);
+}
+
+function whilePromoted(input: NodeInput): NodeAction {
+  if (isAdopting(input)) return none("waiting for the first grant");
+  if (input.server.inRecovery === false) return demote("another promotion has been committed; this server must stop");
+  return latePledge(input) ?? releaseOfOwn(input) ?? none("waiting until no earlier lease can be running");
+}
+
+/**
+ * A node that missed the recruit disconnects from the old primary now, since any further WAL would have to be rewound.
+ */
+function latePledge(input: NodeInput): NodeAction | null {
+  const { state, server, pledgedFor } = input;
+  const { current } = state;
+  const { followingToken } = server;
+  if (current === null || tokensEqual(pledgedFor, current)) return null;
+  // The server still streams under its former member ID, whose confirmations do not count.
+  if (server.followsUnknown === true) {
+    const text = "disconnecting from a primary that was configured before this node's state directory was created";
+    return pledging(input, current, text);
+  }
+  if (followingToken === null || tokensEqual(followingToken, current)) return null;
+  // The position cannot be judged while the old primary can still advance it.
+  const text = `leaving the primary of ${formatToken(followingToken)}: ${formatToken(current)} has replaced it`;
+  return pledging(input, current, text);
+}
+
+/** Releases the lease of a former primary that is back in recovery, so that the grant need not wait. */
+function releaseOfOwn(input: NodeInput): NodeAction | null {
+  const { state, selfId, server, promotedUnder } = input;
+  const { lastGranted } = state;
+  if (lastGranted === null || lastGranted.holder !== selfId || isReleased(state)) return null;
+  if (server.inRecovery !== true || !tokensEqual(promotedUnder, lastGranted.token)) return null;
+  return releasing(input, lastGranted.token);
+}
+
+function releasing({ state, selfId, promotedElsewhere }: NodeInput, token: Token): NodeAction {
+  // The original of a copied machine may be partitioned and still writing. The leader talks to only one of the two, so
+  // the other cannot renew while this one is connected.
+  if (promotedElsewhere && promotedElsewhere.ledForMs < leaseTimings(longestLeaseMs(state)).waitOutMs) {
+    return none(
+      `waiting until the lease of ${formatToken(token)} is over: it was held before this machine was started`,
+    );
+  }
+  const text = `Node ${nodeName(state, selfId)} was restarted and is in recovery: it releases the lease of ${formatToken(token)}.`;
+  return { type: "release", token, text };
+}
+
+function asHolder(input: NodeInput, token: Token): NodeAction {
+  const { state, server, lease } = input;
+  // A server that rejects connections can be promoted once its position is known.
+  if (server.inRecovery === null || !(server.reachable || server.inRecovery)) {
+    return none("the local server does not answer");
+  }
+  if (isReleased(state)) {
+    return server.inRecovery
+      ? none("the lease was released; waiting for the next failover to begin")
+      : demote("the lease of this server was released");
+  }
+  if (server.inRecovery && tokensEqual(input.promotedUnder, token)) return releasing(input, token);
+  if (!server.inRecovery && !tokensEqual(input.promotedUnder, token) && !isAdopting(input)) {
+    return demote(`this server left recovery, but not by the promotion under ${formatToken(token)}`);
+  }
+  // Installing a stale synchronous list could acknowledge commits that no standby has.
+  if (!input.caughtUp) return none("waiting to catch up with the replicated log since the start of this agent");
+  // The first primary of a standby cluster was chosen without a recruit, so it may still read the upstream or its archive.
+  const isFirst = tokensEqual(state.origin?.token ?? null, token);
+  if (server.inRecovery && isFirst && !tokensEqual(input.pledgedFor, token)) {
+    return pledging(input, token, "disconnecting from the upstream");
+  }
+  if (server.inRecovery && input.whyIncomplete) return none(`not promoting this server: ${input.whyIncomplete}`);
+  if (server.inRecovery) return promotion(input, token, `promoting this server under token ${formatToken(token)}`);
+  // A restarted agent resumes the lease first, because preparing a switchover can take minutes.
+  if (state.handover !== null && tokensEqual(state.handover.from, token) && tokensEqual(lease.token, token)) {
+    const { target, demotion } = state.handover;
+    const to = target === null ? "the most advanced node" : nodeName(state, target);
+    return { type: "handover", token, text: `handing over to ${demotion ? `cluster ${demotion.successor}` : to}` };
+  }
+  const list = listOf(input);
+  // A newly started agent resumes renewals first, because enabling writes may take a long time.
+  if (list !== null && tokensEqual(lease.token, token)) return asPrimary(input, token, list);
+  const leftover = list === null ? leftoverList(input.sync, token) : null;
+  if (leftover !== null) return leftover;
+  const isOpen = lease.open && tokensEqual(lease.token, token);
+  if (state.phase.kind === "steady" && isOpen) return server.markerToken === null ? marking(state, token) : none("");
+  return promotion(input, token, `opening this server under token ${formatToken(token)}`);
+}
+
+/** The list that this primary has to have in force; null in asynchronous mode, or when no set was committed yet. */
+function listOf({ state, selfId }: NodeInput): SyncList | null {
+  return hasSet(state.durability) ? wantedList(state.durability, selfId) : null;
+}
+
+/** Removes the synchronous list, but only after quorum mode has ended in the log. */
+function leftoverList(sync: NodeInput["sync"], token: Token): NodeAction | null {
+  if (sync.list === null || sync.list.acks === 0) return null;
+  const text = "commits on this server no longer wait for a standby";
+  return { type: "setSyncList", token, list: { members: [], acks: 0 }, text };
+}
+
+/**
+ * The primary's steps in quorum mode: set the list, write the marker, prove the list, enable writes, finalize a set
+ * change.
+ */
+function asPrimary({ state, server, lease, sync }: NodeInput, token: Token, list: SyncList): NodeAction {
+  const promotion = promotionOf(state, token);
+  const named = formatToken(token);
+  if (sync.list === null || !sameSet(sync.list, list)) {
+    const names = list.members.map((id) => nodeName(state, id)).join(", ");
+    const text = list.acks === 0 ? "commits wait for no standby" : `commits wait for ${list.acks} of ${names}`;
+    return { type: "setSyncList", token, list, text };
+  }
+  const { timeline = null, forkLsn = null } = promotion ?? {};
+  if (timeline === null || forkLsn === null || !tokensEqual(server.markerToken, token)) {
+    return marking(state, token);
+  }
+  const isOpen = state.phase.kind === "steady" && lease.open;
+  const { version, target } = state.durability;
+  if (isOpen && target === null) return none("");
+  if (sync.provenLsn === null) {
+    return { type: "proveSyncList", token, list, text: "waiting until the synchronous standbys have caught up" };
+  }
+  if (!isOpen) return { type: "open", token, timeline, forkLsn, text: `opening this server under token ${named}` };
+  return {
+    type: "settle",
+    token,
+    version,
+    lsn: sync.provenLsn,
+    text: "the new list of synchronous standbys is in force",
+  };
+}
+
+function marking(state: ControlState, token: Token): NodeAction {
+  const parent = promotionOf(state, token)?.parent ?? null;
+  return { type: "mark", token, parent, text: `writing the marker of ${formatToken(token)}` };
+}
+
+function promotion(input: NodeInput, token: Token, text: string): NodeAction {
+  const parent = promotionOf(input.state, token)?.parent ?? null;
+  return { type: "promote", token, parent, list: listOf(input), text };
+}
+
+function asStandby(input: NodeInput, token: Token): NodeAction {
+  const { state, server } = input;
+  const current = promotionOf(state, token);
+  const primary = current === undefined ? undefined : memberById(state, current.holder);
+  if (server.inRecovery === false) {
+    return demote(
+      `the primary is ${primary?.name ?? "another node"} under token ${formatToken(token)}; this server must stop`,
+    );
+  }
+  if (current === undefined || primary === undefined) return none("the primary is not a member of the cluster");
+  const { timeline, forkLsn } = current;
+  if (timeline === null || forkLsn === null) {
+    const waiting = none(`waiting for ${primary.name} to write its marker under token ${formatToken(token)}`);
+    // No WAL is arriving and no commit waits for this node, so it can switch upstream in one step.
+    const isAtRest = followsEnded(input, current) || (!server.streaming && !hasSet(state.durability));
+    // The wait is short, because the old primary may return as a standby and serve diverged WAL.
+    if (isAtRest && input.currentForMs < choiceWaitMs(state.leaseMs)) return waiting;
+    return latePledge(input) ?? waiting;
+  }
+  // This also applies to a server that fails to start or rejects connections.
+  if (input.rebuildAsked === true && state.phase.kind === "steady") {
+    const text = `an operator asked for a new copy of ${primary.name}`;
+    return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
+  }
+  if (input.whyRebuild && state.phase.kind === "steady" && input.caughtUp) {
+    const text = `${input.whyRebuild}; rebuilding from ${primary.name}`;
+    return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
+  }
+  const { pointedAt, promotedUnder } = input;
+  if (state.origin && !sharesPromotion(state, token, { marker: server.markerToken, pointedAt, promotedUnder })) {
+    return tracking(input, token, primary);
+  }
+  if (!server.reachable || server.inRecovery === null) {
+    return latePledge(input) ?? unasked(input, token, primary, timeline);
+  }
+  if (tokensEqual(server.followingToken, token)) {
+    if (server.timeline !== null && isStranded(server)) {
+      return startingAgain(token, primary, timeline, server.timeline);
+    }
+    const passed = (server.standsStillForMs ?? 0) < startPatienceMs ? null : overshot(state, token, server);
+    if (passed !== null) {
+      const text = `${passed}; rewinding from ${primary.name}`;
+      return { type: "rejoin", token, primary, method: "rewind", timeline, text };
+    }
+    if (server.upstreamLacksWal !== true) return preparedList(input, token) ?? none("");
+    const text = `${primary.name} no longer has the WAL that comes after ${server.replayLsn ?? "this node's position"}; rebuilding from it`;
+    return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
+  }
+  // A delayed standby would reconnect to the old primary when its delay ends.
+  const turnsAtOnce = followsEnded(input, current) && !server.streaming && !isSpare(input);
+  const late = turnsAtOnce ? null : latePledge(input);
+  if (late !== null) return late;
+  return joining(input, token, primary, timeline);
+}
+
+function joining(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
+  // An unfinished rejoin can only be completed from the primary that it began with.
+  if (input.server.rejoining === true && !tokensEqual(input.pointedAt, token)) {
+    const text = `a rejoin was not completed before ${primary.name} became primary; rebuilding from it`;
+    return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
+  }
+  return joinPrimary(input, token, primary, timeline);
+}
+
+/** After this long, a starting server or a WAL receiver at the end of a timeline is considered stuck. */
+const startPatienceMs = 3000;
+
+/**
+ * True if the standby is stuck at a switch point. PostgreSQL targets the newest timeline that it has seen, and keeps
+ * that target until a restart even if the timeline has been abandoned.
+ */
+function isStranded({ receiverWaitsForMs = 0 }: NodeInput["server"]): boolean {
+  return receiverWaitsForMs >= startPatienceMs;
+}
+
+function startingAgain(token: Token, primary: Member, timeline: number, unpromotedOn: number): NodeAction {
+  const text = `this server has not switched to timeline ${timeline} of ${primary.name}: restarting it`;
+  return { type: "rejoin", token, primary, method: "rewind", timeline, unpromotedOn, text };
+}
+
+/**
+ * Handles a standby that rejects connections until it receives more WAL, as after a checkpoint with overflowed
+ * subtransactions. If it already followed this primary, it resumes. Otherwise it is judged by its position, or by
+ * pg_rewind if the log cannot identify its WAL.
+ */
+function unasked(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
+  const { server, caughtUp, pointedAt } = input;
+  const silent = none("the local server does not answer");
+  if (!caughtUp) return silent;
+  if (tokensEqual(server.followingToken, token)) {
+    // The server has an upstream but receives nothing, so it is presumably stuck at a switch point.
+    const isAtFork = server.inRecovery === true && server.timeline !== null && server.timeline !== timeline;
+    return isAtFork ? startingAgain(token, primary, timeline, server.timeline) : silent;
+  }
+  if (tokensEqual(pointedAt, token)) {
+    if ((server.rejectingForMs ?? 0) < startPatienceMs) return silent;
+    const text = `the local server does not accept connections yet and may be waiting for WAL: following ${primary.name} under token ${formatToken(token)} again`;
+    return { type: "follow", token, primary, text };
+  }
+  if (server.inRecovery === true) return joining(input, token, primary, timeline);
+  if (!server.replayDone) return silent;
+  // As in `joining`.
+  const method = server.rejoining === true ? "rebuild" : "rewind";
+  const text = `the local server does not accept connections and has no more WAL: ${method} from ${primary.name}`;
+  return { type: "rejoin", token, primary, method, timeline, text };
+}
+
+/** True if the current upstream has released its lease, so the standby can switch without a pledge. */
+function followsEnded({ state, server }: NodeInput, { parent }: Promotion): boolean {
+  return (
+    parent !== null && tokensEqual(server.followingToken, parent) && tokensEqual(state.released?.token ?? null, parent)
+  );
+}
+
+/** Installs in advance the synchronous list that this standby would need as primary. A promotion checks it again. */
+function preparedList({ state, selfId, sync, caughtUp }: NodeInput, token: Token): NodeAction | null {
+  const { durability } = state;
+  if (state.phase.kind !== "steady" || !caughtUp) return null;
+  if (!hasSet(durability)) return leftoverList(sync, token);
+  const { members } = durability.target ?? durability;
+  if (!members.includes(selfId)) return null;
+  const list = wantedList(durability, selfId);
+  if (sync.list !== null && sameSet(sync.list, list)) return null;
+  return { type: "setSyncList", token, list, text: "" };
+}
+
+function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
+  const { state, server, pointedAt, promotedUnder } = input;
+  // The record is ahead of a server that still follows an older primary.
+  const isResuming = tokensEqual(server.followingToken ?? pointedAt, token);
+  if (!isResuming && (!server.replayDone || server.replayLsn === null)) {
+    // Paused, delayed or blocked replay would keep the node from following the new primary.
+    if ((server.standsStillForMs ?? 0) >= startPatienceMs && !isSpare(input)) {
+      return pledging(input, token, `replaying all local WAL before following ${primary.name}`);
+    }
+    return none("waiting until all local WAL is replayed before following the new primary");
+  }
+  const branch = {
+    marker: server.markerToken,
+    pointedAt,
+    promotedUnder,
+    replayLsn: server.replayLsn,
+    timeline: server.timeline,
+  };
+  const loss = claimLoss(state, token, input.selfId, branch);
+  const verdict = judgeLineage(state, token, branch);
+  if (verdict.kind === "follow") {
+    const againInMs = untilTurnMs(input, token);
+    if (againInMs > 0) return { ...none(`waiting for its turn to follow ${primary.name}`), againInMs };
+    const text = `following ${primary.name} under token ${formatToken(token)}`;
+    return { type: "follow", token, primary, loss, text };
+  }
+  const text = `${verdict.why}; ${verdict.kind === "rewind" ? "rewinding" : "rebuilding"} from ${primary.name}`;
+  const shared = sharedTimeline(state, token, branch);
+  const timelines = shared === null ? { timeline } : { timeline, sharedTimeline: shared };
+  const rejoin = { type: "rejoin", token, primary, method: verdict.kind, ...timelines, loss, text } as const;
+  return mayNeedNoRewind(state, token, branch) ? { ...rejoin, unpromotedOn: branch.timeline } : rejoin;
+}
+
+/**
+ * True if only an attempted promotion calls for a rewind. Whether the server acted on it is known only once it has
+ * stopped.
+ */
+function mayNeedNoRewind(
+  state: ControlState,
+  token: Token,
+  branch: Branch,
+): branch is Branch & { readonly timeline: number } {
+  if (branch.promotedUnder === null || branch.timeline === null) return false;
+  return judgeLineage(state, token, { ...branch, promotedUnder: null }).kind === "follow";
+}
+
+/** Short enough for all standbys to switch before the old primary can return. */
+function turnMs(leaseMs: Millis): Millis {
+  return Math.min(leaseMs / 20, 75);
+}
+
+/**
+ * Staggers the standbys' connections to a new primary, to leave its CPU to reconnecting clients. Those needed to confirm
+ * commits go first, and none waits before the opening.
+ */
+function untilTurnMs({ state, selfId, pointedAt, currentForMs }: NodeInput, token: Token): Millis {
+  const promotion = promotionOf(state, token);
+  const parent = promotionOf(state, promotion?.parent ?? null);
+  if (state.phase.kind !== "steady" || parent === undefined || !tokensEqual(pointedAt, parent.token)) return 0;
+  const holders = [parent.holder, promotion?.holder];
+  const before = state.members.filter(({ id, kind }) => kind === "data" && id < selfId && !holders.includes(id)).length;
+  const atOnce = Math.max(1, state.durability.acks);
+  return Math.max(0, (before - atOnce + 1) * turnMs(state.leaseMs) - currentForMs);
+}
+
+function none(text: string): NodeAction & { readonly type: "none" } {
+  return { type: "none", text };
+}
+
+function demote(text: string): NodeAction {
+  return { type: "demote", text };
+}

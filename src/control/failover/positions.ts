@@ -1,0 +1,177 @@
+/** The reports that count in an election, and how positions compare. */
+import type { Millis, NodeId } from "../../raft/types.js";
+import { isReleased, promotionOf } from "../membership/members.js";
+import { isBehind } from "../peers/heard.js";
+import type { Gossip, Lsn, Member, Phase, Promotion, Report, Token } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
+import { compareTokens, tokensEqual } from "../values/token.js";
+import type { LeaderInput } from "./decisions.js";
+import { hasSet } from "./durability/rules.js";
+
+export type Recruit = Extract<Phase, { kind: "recruit" }>;
+export type Position = Extract<Report, { kind: "position" }>;
+
+export interface Candidate {
+  readonly member: Member;
+  readonly report: Position;
+}
+
+/** The voters that hold data; a learner's data is not trusted yet, a witness has none. */
+export function dataVoters(input: LeaderInput): readonly Member[] {
+  const { voters, votersOutgoing } = input.raft;
+  return input.state.members.filter(
+    ({ id, kind }) => kind === "data" && (voters.includes(id) || votersOutgoing.includes(id)),
+  );
+}
+
+/** Returns the nodes whose positions count: the durability set if there is one, and otherwise the data voters. */
+export function electors(input: LeaderInput): readonly Member[] {
+  const { durability, members } = input.state;
+  if (!hasSet(durability)) return dataVoters(input);
+  return members.filter(({ id, kind }) => kind === "data" && durability.members.includes(id));
+}
+
+export function isActive(input: LeaderInput, id: NodeId): boolean {
+  return id === input.selfId || input.raft.progress.some((one) => one.id === id && one.recentActive);
+}
+
+export function heardWithin(input: Pick<LeaderInput, "gossip" | "now">, id: NodeId | null, limitMs: Millis): boolean {
+  const heard = id === null ? undefined : input.gossip.get(id);
+  return heard !== undefined && input.now - heard.receivedAtMs <= limitMs;
+}
+
+/**
+ * Whether the node reports that its server is being rewound or copied. Its agent votes meanwhile, possibly for hours.
+ */
+export function isRejoining({ gossip }: Pick<LeaderInput, "gossip">, id: NodeId): boolean {
+  return gossip.get(id)?.gossip.state === "rejoining";
+}
+
+/** Whether the node can be neither followed nor promoted, because it is being copied or its server has crashed. */
+export function onlyVotes(input: Pick<LeaderInput, "gossip">, id: NodeId): boolean {
+  return isRejoining(input, id) || input.gossip.get(id)?.gossip.state === "stopped";
+}
+
+export function positionsOf(input: LeaderInput, members: readonly Member[]): readonly Candidate[] {
+  return members.flatMap((member) => {
+    const report = positionOf(input, member.id);
+    return report === null ? [] : [{ member, report }];
+  });
+}
+
+export function positionOf(input: LeaderInput, id: NodeId): Position | null {
+  const report = input.reports.get(id);
+  if (report === undefined) return heardPosition(input, id);
+  return report.kind === "position" ? report : null;
+}
+
+/**
+ * Returns a position from gossip. After the primary has released its lease, a position need not be frozen to count
+ * (`pledgeTo` in follow.ts), and a standby announces it once all received WAL is replayed.
+ */
+function heardPosition(input: LeaderInput, id: NodeId): Position | null {
+  const { state, gossip } = input;
+  // The position is still accurate, but the WAL is about to be destroyed.
+  if (isRejoining(input, id)) return null;
+  const said = gossip.get(id)?.gossip;
+  if (said === undefined || said.role !== "standby" || said.replayLsn === null || !isReleased(state)) return null;
+  if (!tokensEqual(said.endOf ?? null, state.lastGranted?.token ?? null)) return null;
+  return {
+    kind: "position",
+    token: said.token,
+    lsn: said.replayLsn,
+    timeline: said.timeline ?? 0,
+    // The receive position is set only if a WAL receiver has run since the server started.
+    followedSinceStart: said.receiveLsn !== null,
+    lastPrimaryLsn: null,
+    wasHolder: false,
+  };
+}
+
+/** Orders by (token of the last marker, LSN). A position without a marker sorts first. */
+export function comparePositions(a: Position, b: Position): number {
+  const byToken = compareMarkers(a.token, b.token);
+  return byToken !== 0 ? byToken : compareLsn(a.lsn, b.lsn);
+}
+
+function compareMarkers(a: Token | null, b: Token | null): number {
+  if (a === null || b === null) return Number(a !== null) - Number(b !== null);
+  return compareTokens(a, b);
+}
+
+/**
+ * Returns the part of a position that counts in quorum mode. A promoted node becomes writable only when enough others
+ * have its marker. If they lack it, nothing was acknowledged under it, so the position is reduced to the timeline
+ * switch point. Otherwise a node that cannot be followed would always rank first, through a marker that only it has.
+ */
+export function provenReport(input: LeaderInput, found: readonly Candidate[], report: Position): Position {
+  const promotion = promotionOf(input.state, report.token);
+  if (promotion === undefined || promotion.forkLsn === null || mayHaveOpened(input, found, promotion)) return report;
+  return provenReport(input, found, { ...report, token: promotion.parent, lsn: promotion.forkLsn });
+}
+
+/** A node that has not reported may have the marker. */
+function mayHaveOpened(input: LeaderInput, found: readonly Candidate[], promotion: Promotion): boolean {
+  const { token, holder, hasOpened } = promotion;
+  const { members, acks, inForce } = input.state.durability;
+  // Before the guarantee was in force, a node could become writable without standbys.
+  if (hasOpened === true || inForce === null || compareTokens(inForce.token, token) >= 0) return true;
+  const without = found.filter((candidate) => {
+    return compareMarkers(candidate.report.token, token) < 0 && !wasPutBack(input, candidate);
+  });
+  const others = members.filter((id) => id !== holder && !without.some(({ member }) => member.id === id));
+  return others.length >= acks;
+}
+
+/** Whether the position is in the history of `token` and at or past `lsn`. */
+export function hasReached(report: Position, token: Token | null, lsn: Lsn): boolean {
+  return tokensEqual(report.token, token) && compareLsn(report.lsn, lsn) >= 0;
+}
+
+/** Like `hasEverything`, for when there is no guarantee: the holder of the replaced token also qualifies. */
+export function hasAllKnown(input: LeaderInput, candidate: Candidate): boolean {
+  return hasEverything(input, candidate) || (candidate.report.wasHolder && !wasPutBack(input, candidate));
+}
+
+/**
+ * Whether the node's disk was restored to an earlier state, for example from a snapshot, and may lack what it
+ * acknowledged. Either it reported a higher position before, or it is the last primary, which flushes WAL before
+ * sending it, and another node has more.
+ */
+export function wasPutBack(input: LeaderInput, candidate: Candidate): boolean {
+  const reached = input.gossip.get(candidate.member.id)?.reached;
+  return (reached !== undefined && isBehind(candidate.report, reached)) || isOutrun(input, candidate);
+}
+
+/** Whether another node has more of the last primary's WAL than that primary itself. */
+function isOutrun(input: LeaderInput, { member, report }: Candidate): boolean {
+  const { lastGranted } = input.state;
+  const own = member.id === lastGranted?.holder ? lastGranted.token : null;
+  if (own === null && !report.wasHolder) return false;
+  const hasServed = report.wasHolder || tokensEqual(report.token, own);
+  const isPast = (id: NodeId, { token, timeline }: Pick<Gossip, "token" | "timeline">, lsn: Lsn | null): boolean => {
+    if (id === member.id || token === null || lsn === null) return false;
+    // Until the node writes its marker, others may have more of the previous primary's unacknowledged WAL.
+    if (!hasServed) return tokensEqual(token, own);
+    // A failed promotion wrote on a timeline of its own.
+    return tokensEqual(token, report.token) && timeline === report.timeline && compareLsn(lsn, report.lsn) > 0;
+  };
+  // A report may be late, but gossip already gives the node's position.
+  return (
+    [...input.gossip].some(([id, { gossip }]) => isPast(id, gossip, gossip.replayLsn)) ||
+    [...input.reports].some(([id, other]) => other.kind === "position" && isPast(id, other, other.lsn))
+  );
+}
+
+/**
+ * Whether the node has every acknowledged commit: it is the last primary, or has that primary's WAL up to its shutdown.
+ * The marker is not required, because the primary may have been granted its lease without ever writing one.
+ */
+export function hasEverything(input: LeaderInput, candidate: Candidate): boolean {
+  const { member, report } = candidate;
+  const { lastGranted, released } = input.state;
+  if (lastGranted === null || wasPutBack(input, candidate)) return false;
+  if (lastGranted.holder === member.id) return true;
+  if (released === null || released.shutdownLsn === null) return false;
+  return tokensEqual(released.token, lastGranted.token) && hasReached(report, released.token, released.shutdownLsn);
+}

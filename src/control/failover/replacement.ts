@@ -1,0 +1,88 @@
+/** Whether a failover could succeed if a live but unresponsive primary gave up its lease. */
+import type { Millis, NodeId } from "../../raft/types.js";
+import { isElectable, majorityOf } from "../membership/members.js";
+import type { HeardGossip } from "../peers/heard.js";
+import type { ControlState, Gossip } from "../types.js";
+import { lsnDifference } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+import { hasSet, neededPositions } from "./durability/rules.js";
+
+export interface ReplacementInput {
+  readonly state: ControlState;
+  readonly selfId: NodeId;
+  readonly voters: readonly NodeId[];
+  /** Includes this node's own gossip. */
+  readonly gossip: HeardGossip;
+  readonly nowMs: Millis;
+  /** In bytes; negative means no limit. */
+  readonly maximumLagOnFailover: number;
+}
+
+type Node = Pick<Gossip, "id" | "role" | "token" | "storageVerified"> &
+  Partial<Pick<Gossip, "receiveLsn" | "replayLsn">>;
+
+/** Returns the reason why no healthier node could take over, or null if one could. */
+export function whyNoReplacement(input: ReplacementInput): string | null {
+  const { state, selfId, voters, gossip, nowMs } = input;
+  const heard = [...gossip.values()].flatMap((one) => (nowMs - one.receivedAtMs <= state.leaseMs ? [one.gossip] : []));
+  if (isPaused(input, heard)) return "automatic failover is paused";
+  // A node that does not hear this one has not been asked to check its storage.
+  const asked = heard.map(({ storageVerified, ...node }) =>
+    storageVerified === undefined || node.unheard?.includes(selfId) ? node : { ...node, storageVerified },
+  );
+  const alive: readonly Node[] = [...asked, ...heardByOthers(input, heard)];
+
+  const isQuorumMode = hasSet(state.durability);
+  const electors = isQuorumMode ? state.durability.members : voters;
+  // Streaming is not required: a hung primary's WAL receivers time out.
+  const standbys = alive.filter(
+    ({ id, role, token }) =>
+      id !== selfId && electors.includes(id) && role === "standby" && tokensEqual(token, state.current),
+  );
+  const eligible = standbys.filter(({ id }) => isElectable(state.members.find((member) => member.id === id)));
+  if (eligible.length === 0) return "no standby is eligible for promotion";
+
+  const candidates = eligible.filter(canWrite);
+  if (candidates.length === 0) return "no standby has confirmed that its storage responds";
+  if (alive.filter((node) => voters.includes(node.id) && canWrite(node)).length < majorityOf(voters.length)) {
+    return "no majority of the nodes has responsive storage";
+  }
+  if (isQuorumMode) {
+    const isEnough = standbys.filter(canWrite).length >= neededPositions(state.durability);
+    return isEnough ? null : "too few synchronous standbys are available";
+  }
+  return candidates.some((node) => isWithinLag(input, node))
+    ? null
+    : "every standby exceeds pg_replica.maximum_lag_on_failover";
+}
+
+/** Members that are cut off from this node but not from its peers. Nothing more is known, so they are presumed healthy. */
+function heardByOthers({ state, selfId, gossip, nowMs }: ReplacementInput, heard: readonly Gossip[]): Node[] {
+  // The peers notice a lost member a little later than this node.
+  const isCutOff = (id: NodeId) => nowMs - (gossip.get(id)?.receivedAtMs ?? 0) > 2 * state.leaseMs;
+  return state.members
+    .filter(
+      ({ id }) => isCutOff(id) && heard.some((peer) => peer.id !== selfId && peer.unheard?.includes(id) === false),
+    )
+    .map(({ id, kind }) => ({ id, role: kind === "data" ? "standby" : "stopped", token: state.current }));
+}
+
+/** A node with a stalled disk cannot apply a pause or resume, so the node that has applied the most decides. */
+function isPaused({ state, selfId, gossip }: ReplacementInput, alive: readonly Gossip[]): boolean {
+  const ownApplied = gossip.get(selfId)?.gossip.applied ?? 0;
+  const ahead = alive.filter(({ applied, paused }) => applied > ownApplied && paused !== undefined);
+  return ahead.sort((a, b) => b.applied - a.applied)[0]?.paused ?? state.paused;
+}
+
+/** Nodes without a server and 0.1.0 agents do not check their storage, and are presumed healthy. */
+function canWrite({ storageVerified }: Node): boolean {
+  return storageVerified !== false;
+}
+
+function isWithinLag({ gossip, selfId, maximumLagOnFailover }: ReplacementInput, standby: Node): boolean {
+  const written = gossip.get(selfId)?.written?.lsn;
+  if (maximumLagOnFailover < 0 || written === undefined) return true;
+  return [standby.receiveLsn, standby.replayLsn].some(
+    (lsn) => lsn === undefined || (lsn !== null && lsnDifference(written, lsn) <= maximumLagOnFailover),
+  );
+}

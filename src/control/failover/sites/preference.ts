@@ -1,0 +1,44 @@
+/**
+ * The preferred site. An election breaks ties in its favor. If its nodes are behind, the most advanced node is promoted as
+ * an interim primary and switches over once one of them has caught up. Catching up before the promotion would prolong the
+ * outage, and would move positions that the election has counted as final.
+ */
+
+import { byPreference, isElectable, isInPreferredSite, promotionOf } from "../../membership/members.js";
+import type { Member } from "../../types.js";
+import { tokensEqual } from "../../values/token.js";
+import type { LeaderAction, LeaderInput } from "../decisions.js";
+import { hasSet } from "../durability/rules.js";
+import { hasCaughtUp } from "../durability/set-change.js";
+import { positionOf, type Recruit } from "../positions.js";
+
+/** After this time a switchover would come as a surprise, so the interim primary stays. */
+const catchUpLimitMs = 60_000;
+
+export function isInterim(input: LeaderInput, { target, reason }: Recruit, chosen: Member): boolean {
+  if (target !== null || reason === "switchover" || isInPreferredSite(input.state, chosen)) return false;
+  return preferredNodes(input).some(({ id }) => positionOf(input, id) !== null);
+}
+
+/** The switchover is attempted once. */
+export function returnToPreferredSite(input: LeaderInput): LeaderAction | null {
+  const { state, gossip } = input;
+  const promotion = promotionOf(state, state.current);
+  if (promotion?.interim !== true || state.paused || state.durability.target !== null) return null;
+  const { token, holder } = promotion;
+  const entry = (wanted: string) => state.history.find((one) => one.kind === wanted && tokensEqual(one.token, token));
+  // Both times come from the primary's clock, so a change of Raft leader does not restart the limit.
+  const openForMs = (gossip.get(holder)?.gossip.atMs ?? Number.NaN) - (entry("opened")?.atMs ?? Number.NaN);
+  if (!(Math.abs(openForMs) < catchUpLimitMs) || entry("handover") !== undefined) return null;
+  const isSafe = ({ id }: Member) => !hasSet(state.durability) || state.durability.members.includes(id);
+  const target = preferredNodes(input).find((member) => isSafe(member) && hasCaughtUp(input, member.id));
+  if (target === undefined) return null;
+  const why = `${target.name} has caught up and is in the preferred site`;
+  return { type: "propose", command: { type: "handover", from: token, target: target.id, why } };
+}
+
+function preferredNodes({ state }: LeaderInput): Member[] {
+  return state.members
+    .filter((member) => isElectable(member) && isInPreferredSite(state, member))
+    .sort((a, b) => byPreference(state, a, b));
+}

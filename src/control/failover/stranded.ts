@@ -1,0 +1,66 @@
+/**
+ * Finds a successor for a healthy primary whose commits wait because too few standbys can connect to it. The primary
+ * moves only on evidence that the successor could commit, so it stays where it is if no node would do better.
+ */
+import type { NodeId } from "../../raft/types.js";
+import { blockerOf } from "../api/findings.js";
+import { byPreference, currentHolder, isElectable } from "../membership/members.js";
+import type { Gossip, Member } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+import type { LeaderInput } from "./decisions.js";
+import { neededPositions, wantedList } from "./durability/rules.js";
+import { handicapOf } from "./handicap.js";
+import { electors, heardWithin, isActive } from "./positions.js";
+import { quorumPolicy, strongestSet } from "./sites/sync-set.js";
+
+export function replacementOfStranded(input: LeaderInput): Member | undefined {
+  const { state, gossip } = input;
+  const { durability } = state;
+  const holder = currentHolder(state);
+  if (holder === null || durability.inForce === null || state.handover !== null) return undefined;
+  const saidBy = (id: NodeId): Gossip | undefined =>
+    heardWithin(input, id, state.leaseMs) ? gossip.get(id)?.gossip : undefined;
+  const reaches = (from: NodeId, to: NodeId): boolean | null => {
+    const { stalled, readiness } = saidBy(from) ?? {};
+    if (stalled === undefined || !tokensEqual(stalled.token, state.current)) return null;
+    return stalled.reaches.includes(to) && blockerOf(readiness?.findings, "replication", to) === undefined;
+  };
+  const { members, acks } = wantedList(durability, holder);
+  const cutOff = members.filter((id) => reaches(id, holder) === false);
+  // An unresponsive or restarting primary has rules of its own.
+  if (cutOff.length === 0 || !saidBy(holder)?.lease || saidBy(holder)?.unresponsive === true) return undefined;
+  const isStreaming = (id: NodeId) => saidBy(id)?.state === "streaming" && reaches(id, holder) === null;
+  if (members.filter(isStreaming).length >= acks) return undefined;
+
+  const isUp = ({ id }: Member) => id !== holder && isActive(input, id) && saidBy(id)?.role === "standby";
+  const standbys = electors(input).filter(isUp);
+  const received = ({ id }: Member) => saidBy(id)?.receiveLsn ?? saidBy(id)?.replayLsn ?? "0/0";
+  const isElected = (candidate: Member) =>
+    standbys.filter((other) => compareLsn(received(other), received(candidate)) <= 0).length >=
+    neededPositions(durability);
+  // A standby that still streams tests the other ports too, but less often, and reports only failures.
+  const passedLastTest = (from: NodeId, to: NodeId) => {
+    const { readiness, unheard } = saidBy(from) ?? {};
+    const hasTested = isStreaming(from) && readiness !== undefined && unheard?.includes(to) === false;
+    return hasTested && blockerOf(readiness.findings, "replication", to) === undefined;
+  };
+  const canCommit = (candidate: Member) => {
+    const canFollow = ({ id }: Member) => reaches(id, candidate.id) ?? passedLastTest(id, candidate.id);
+    const followers = state.members.filter((other) => other !== candidate && canFollow(other));
+    return confirmsWith(input, candidate, followers.filter(isUp), standbys.length - 1);
+  };
+  return standbys
+    .filter((member) => isElectable(member) && handicapOf(input, member) === 0)
+    .sort((a, b) => compareLsn(received(b), received(a)) || byPreference(state, a, b))
+    .find((member) => isElected(member) && canCommit(member));
+}
+
+/** @param running the number of other standbys in the set that are running, and so would be waited for */
+function confirmsWith(input: LeaderInput, primary: Member, followers: readonly Member[], running: number): boolean {
+  const { durability } = input.state;
+  const policy = quorumPolicy(input.state);
+  if (policy !== undefined) return (strongestSet(policy, primary, followers, input.raft.voters)?.acks ?? 0) > 0;
+  const confirming = followers.filter(({ id }) => durability.members.includes(id));
+  return confirming.length >= Math.max(1, Math.min(durability.acks, running));
+}

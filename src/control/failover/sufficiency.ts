@@ -1,0 +1,153 @@
+/** Checks whether enough nodes have reported. Each check returns a message naming the missing nodes, or null. */
+import type { Millis, NodeId } from "../../raft/types.js";
+import { comparePreference, isElectable, majorityOf, memberById, nodeName } from "../membership/members.js";
+import type { Member } from "../types.js";
+import { tokensEqual } from "../values/token.js";
+import type { LeaderInput } from "./decisions.js";
+import { hasSet, neededPositions } from "./durability/rules.js";
+import {
+  type Candidate,
+  dataVoters,
+  electors,
+  hasAllKnown,
+  hasEverything,
+  isActive,
+  positionOf,
+  type Recruit,
+  wasPutBack,
+} from "./positions.js";
+
+/** How long to wait for the old primary after all nodes restart, since only it is certain to have every commit. */
+export function holderWaitMs(leaseMs: Millis): Millis {
+  return Math.max(3 * leaseMs, 10_000);
+}
+
+/** In quorum mode the positions prove that nothing is lost; the wait only saves rewinds. */
+function courtesyMs(leaseMs: Millis): Millis {
+  return Math.min(leaseMs, 3000);
+}
+
+function graceMs(leaseMs: Millis): Millis {
+  return Math.min(leaseMs / 10, 200);
+}
+
+export function tooFew(input: LeaderInput, found: readonly Candidate[]): string | null {
+  if (hasSet(input.state.durability)) return tooFewOfSet(input, found);
+  if (found.length === 0) return `no data node has reported its position yet; waiting for ${absent(input)}`;
+  return found.some((candidate) => hasAllKnown(input, candidate)) ? null : tooFewVoters(input, found);
+}
+
+/**
+ * Requires N - k reports from the committed set, or one node with every commit. A rejoining node has destroyed WAL and
+ * never counts.
+ */
+function tooFewOfSet(input: LeaderInput, found: readonly Candidate[]): string | null {
+  const { durability, lastGranted } = input.state;
+  if (found.some((candidate) => hasEverything(input, candidate))) return null;
+  const missing = neededPositions(durability) - found.filter((candidate) => !wasPutBack(input, candidate)).length;
+  if (missing <= 0) return null;
+  const isAsked = lastGranted !== null && positionOf(input, lastGranted.holder) === null;
+  const alone = !isAsked ? "" : `, or ${nodeName(input.state, lastGranted.holder)} alone, the last primary`;
+  const set = `the durability set has ${durability.members.length} nodes and ${durability.acks} acknowledgements`;
+  return `need ${missing} more of ${absent(input)}${alone} (${set})`;
+}
+
+/** The number of positions that, together with the witnesses, make a majority of the voters: r = majority - others. */
+function neededVoters(input: LeaderInput): number {
+  const of = (voters: readonly NodeId[]) => {
+    const data = voters.filter((id) => memberById(input.state, id)?.kind === "data").length;
+    return majorityOf(voters.length) - (voters.length - data);
+  };
+  return Math.max(1, of(input.raft.voters), of(input.raft.votersOutgoing));
+}
+
+function tooFewVoters(input: LeaderInput, found: readonly Candidate[]): string | null {
+  const needed = neededVoters(input);
+  const waitedMs = input.now - input.phaseSinceMs;
+  const others = dataVoters(input).filter(({ id }) => {
+    const kind = input.reports.get(id)?.kind;
+    // A server that is down may soon return with more WAL than the others, so wait for it for a limited time.
+    return kind === "rejoining" || (kind === "unable" && waitedMs > holderWaitMs(input.state.leaseMs));
+  });
+  const answered = found.length + others.length;
+  return answered >= needed
+    ? null
+    : `${answered} of ${needed} needed data nodes have answered; waiting for ${absent(input)}`;
+}
+
+export function holderAfterRestart(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): string | null {
+  const { lastGranted, leaseMs, durability } = input.state;
+  if (lastGranted === null || recruit.reason === "switchover") return null;
+  // An operator who replaces a primary that no standby can stream from does not want it chosen again.
+  if (recruit.reason === "operator" && hasSet(durability)) return null;
+  if (found.some((candidate) => hasAllKnown(input, candidate))) return null;
+  if (found.some(({ report }) => report.followedSinceStart)) return null;
+  if (memberById(input.state, lastGranted.holder) === undefined) return null;
+  if (input.reports.get(lastGranted.holder)?.kind === "rejoining") return null;
+  const limitMs = hasSet(durability) ? courtesyMs(leaseMs) : holderWaitMs(leaseMs);
+  if (input.now - input.phaseSinceMs > limitMs) return null;
+  return `every data node was restarted; waiting for ${nodeName(input.state, lastGranted.holder)}, the last primary`;
+}
+
+export function stragglers(input: LeaderInput, electorate: readonly Member[]): string | null {
+  const unasked = electorate.filter(({ id }) => !input.reports.has(id));
+  const heard = unasked.filter(({ id }) => positionOf(input, id) !== null);
+  const silent = unasked.filter((member) => {
+    return isActive(input, member.id) && !heard.includes(member) && !hasEnded(input, member.id);
+  });
+  const sinceMs = input.firstReportMs ?? (heard.length > 0 ? input.phaseSinceMs : null);
+  if (silent.length === 0 || sinceMs === null) return null;
+  // The first report may be the leader's own, which is a round trip ahead of the others.
+  if (input.now - sinceMs >= graceMs(input.state.leaseMs) + (input.roundTripMs ?? 0)) return null;
+  return `waiting a moment for ${silent.map(({ name }) => name).join(", ")}`;
+}
+
+/** Whether the last primary has reported that its server exited. */
+function hasEnded({ state, gossip }: LeaderInput, id: NodeId): boolean {
+  const said = gossip.get(id)?.gossip;
+  if (said?.role !== "stopped" || id !== state.lastGranted?.holder) return false;
+  return tokensEqual(said.endOf ?? null, state.lastGranted.token);
+}
+
+/**
+ * Whether a node has the old primary's WAL up to its shutdown, and no preferred node might still report. The old
+ * primary itself is excluded, because its promotion may have failed.
+ */
+export function isBeyondCompare(
+  input: LeaderInput,
+  electorate: readonly Member[],
+  found: readonly Candidate[],
+): boolean {
+  const { released, lastGranted } = input.state;
+  if (released === null || released.shutdownLsn === null) return false;
+  return found.some((candidate) => {
+    const { id } = candidate.member;
+    if (!isElectable(candidate.member) || id === lastGranted?.holder || !hasEverything(input, candidate)) return false;
+    return electorate
+      .filter(isElectable)
+      .every((other) => comparePreference(input.state, candidate.member, other) <= 0);
+  });
+}
+
+/**
+ * Lists the nodes that have reported no position, with reasons. It includes IDs in the set that are no longer members.
+ */
+export function absent(input: LeaderInput): string {
+  const { state } = input;
+  const ids = hasSet(state.durability) ? state.durability.members : electors(input).map(({ id }) => id);
+  const missing = ids.flatMap((id) => {
+    const report = input.reports.get(id);
+    const name = nodeName(state, id);
+    const member = memberById(state, id);
+    if (member === undefined) return [`${name} (removed)`];
+    const position = positionOf(input, id);
+    if (position !== null) {
+      const isOlder = wasPutBack(input, { member, report: position });
+      return isOlder ? [`${name} (its disk was restored to an earlier state)`] : [];
+    }
+    if (report === undefined || report.kind === "position") return [name];
+    if (report.kind === "unable") return [`${name} (${report.why})`];
+    return [`${name} (rejoining)`];
+  });
+  return missing.length === 0 ? "other nodes" : missing.join(", ");
+}

@@ -1,0 +1,73 @@
+/**
+ * Builds the state of a new single-node cluster after the majority is permanently lost. It keeps the old history,
+ * tokens and leases, so that stale ones are never mistaken for new.
+ */
+import type { LogIndex, Millis, NodeId } from "../../raft/types.js";
+import { ControlError } from "../errors.js";
+import { neededPositions, noDurability } from "../failover/durability/rules.js";
+import { withoutLogicalSlots } from "../retention/record.js";
+import type { ControlState } from "../types.js";
+import { withMaintenanceOf } from "./maintenance.js";
+import { memberById } from "./members.js";
+
+export interface ForcedQuorum {
+  readonly selfId: NodeId;
+  /** The incarnation of the new state directory. */
+  readonly incarnation: string;
+  readonly clusterId: string;
+  readonly index: LogIndex;
+  readonly atMs: Millis;
+  /** This node may have missed a revocation, but without their keys the poolers stop. The operator decides. */
+  readonly revokesPoolerKeys?: boolean | undefined;
+}
+
+/** @throws ControlError `bad-state`: this node is not in the state, or holds no data */
+export function forceQuorum(state: ControlState, options: ForcedQuorum): ControlState {
+  const { selfId, incarnation, clusterId, index, atMs } = options;
+  const own = memberById(state, selfId);
+  if (own === undefined || own.kind !== "data") {
+    throw new ControlError("bad-state", `member ${selfId} is not a data node of this cluster`);
+  }
+  const gone = state.members.filter(({ id }) => id !== selfId).map(({ name }) => name);
+  const text =
+    `An operator made a new cluster of node ${own.name} alone, out of cluster ${state.clusterId}: its majority was given up ` +
+    `(${gone.join(", ")}), with whatever only those nodes had.`;
+  // The lost majority may have committed a claim that this node has not seen.
+  const { restartPermit: _, poolerKeys, ...kept } = state;
+  return {
+    ...kept,
+    clusterId,
+    // Maintenance ends, because the operator has chosen this node.
+    members: [withMaintenanceOf(undefined, { ...own, incarnation })],
+    handover: null,
+    paused: false,
+    leaving: [],
+    // The survivor may have missed a claim or a revocation.
+    ...(state.joinTokens && { joinTokens: state.joinTokens.map((token) => ({ ...token, revoked: true })) }),
+    ...(poolerKeys && options.revokesPoolerKeys !== true && { poolerKeys }),
+    // This node's log may be older than its data, from which the catalog rows of a recorded logical slot may be gone.
+    ...(state.slots && { slots: withoutLogicalSlots(state.slots) }),
+    superseded: [...state.superseded, state.clusterId],
+    // No standby is left to uphold the guarantee. Quorum mode, if requested, resumes as nodes join.
+    durability: { ...noDurability, mode: state.durability.mode, version: state.durability.version + 1 },
+    history: [...state.history, { index, atMs, kind: "forceQuorum", token: null, node: own.name, text }],
+  };
+}
+
+/** Identifies a cluster. A field is null if the node has no cluster or no data yet. */
+export interface ClusterIdentity {
+  readonly clusterId: string | null;
+  readonly systemIdentifier: string | null;
+}
+
+/** Whether the other cluster has the same database but is neither this cluster nor one of its predecessors. */
+export function isCompeting(other: ClusterIdentity, own: ClusterIdentity, superseded: readonly string[]): boolean {
+  const { clusterId, systemIdentifier } = other;
+  if (clusterId === null || systemIdentifier !== own.systemIdentifier) return false;
+  return clusterId !== own.clusterId && !superseded.includes(clusterId);
+}
+
+/** Whether quorum mode could have acknowledged a commit that this member does not have. */
+export function mayLackAcknowledged({ durability }: ControlState, id: NodeId): boolean {
+  return durability.inForce !== null && (neededPositions(durability) > 1 || !durability.members.includes(id));
+}

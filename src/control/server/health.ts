@@ -1,0 +1,220 @@
+/**
+ * Decides whether the local server may stay primary. All durations count only time in which the agent itself was running,
+ * so that a frozen agent does not blame its server.
+ */
+import type { Millis, NodeId } from "../../raft/types.js";
+import { isElectable } from "../membership/members.js";
+import type { ControlState, Gossip, Lsn } from "../types.js";
+import { lsnDifference } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+
+export interface WalSpace {
+  readonly freeBytes: number;
+  /** Space that must stay free (`pg_replica.wal_space_reserve`); 0 disables the check. */
+  readonly reserveBytes: number;
+  /** The rate at which WAL consumes free space; 0 while segments are recycled. */
+  readonly fillBytesPerSecond: number;
+}
+
+export interface HealthInput {
+  readonly leaseMs: Millis;
+  readonly unresponsiveTimeoutMs: Millis;
+  readonly paused: boolean;
+  /** How long commit probes have gone without success; null if the last one succeeded. */
+  readonly commitWaitingMs: Millis | null;
+  /** True if the server answered the last commit probe with an error such as an I/O failure. */
+  readonly isCommitFailing: boolean;
+  /** How long connection probes have gone without success; null if the last one succeeded. */
+  readonly connectionWaitingMs: Millis | null;
+  /** Time without a completed checkpoint, and `checkpoint_timeout`; null if unknown or if none is due. */
+  readonly checkpoint: { readonly unchangedMs: Millis; readonly timeoutMs: Millis } | null;
+  /** How long reading the data directory has failed; null if it is readable. */
+  readonly unreadableMs: Millis | null;
+  readonly wal: WalSpace | null;
+  /** Set if this server lacks a volume; `successors` are the members that have it. */
+  readonly lostVolume?: { readonly why: string; readonly successors: readonly NodeId[] } | null;
+  /** Possible switchover targets. */
+  readonly successors: readonly Successor[];
+  /** Why a failover could not succeed now; null if it could. */
+  readonly whyNoReplacement: string | null;
+}
+
+export interface Successor {
+  readonly id: NodeId;
+  readonly name: string;
+  /** Free WAL space beyond the node's reserve; null if unknown. */
+  readonly walRoomBytes: number | null;
+  readonly replayLsn: Lsn | null;
+}
+
+export type Health =
+  | { readonly kind: "fit" }
+  /** The server works but needs an operator's attention. */
+  | { readonly kind: "warning"; readonly why: string }
+  /** The server is unresponsive but keeps its lease: the timeout has not passed, or no node could take over. */
+  | { readonly kind: "slow"; readonly why: string }
+  /** The server is unresponsive and gives up its lease to a healthier node. */
+  | { readonly kind: "hung"; readonly why: string }
+  /** The server is about to fail and requests a switchover. */
+  | { readonly kind: "leave"; readonly why: string; readonly target: NodeId };
+
+/** Applies while the server runs a library that lacks `pg_replica.unresponsive_timeout`. */
+export const defaultUnresponsiveTimeoutMs: Millis = 15_000;
+
+/** A spread checkpoint completes up to two intervals after the previous one. */
+const overdueAfterIntervals = 3;
+
+/**
+ * Whether to force a checkpoint before declaring it overdue. PostgreSQL schedules checkpoints by the wall clock, so a healthy
+ * server starts none for a while after the clock was set back.
+ */
+export function mustAskForCheckpoint({ unchangedMs, timeoutMs }: NonNullable<HealthInput["checkpoint"]>): boolean {
+  return unchangedMs > timeoutMs * (overdueAfterIntervals - 1);
+}
+
+/** A successor with less room than four segments would soon have to switch over itself. */
+const leastRoomBytes = 64 * 1024 * 1024;
+
+/** WAL keeps growing during a switchover; allow for this many seconds of it. */
+const horizonSeconds = 10;
+
+interface Symptom {
+  readonly why: string;
+  /** True once the symptom has lasted long enough to justify a failover. */
+  readonly isOverdue: boolean;
+}
+
+export function decideHealth(input: HealthInput): Health {
+  const symptoms = symptomsOf(input);
+  const overdue = symptoms.find(({ isOverdue }) => isOverdue);
+  if (overdue !== undefined) {
+    const obstacle = input.whyNoReplacement;
+    return obstacle === null
+      ? { kind: "hung", why: overdue.why }
+      : { kind: "slow", why: `${overdue.why}, and ${obstacle}` };
+  }
+  if (symptoms[0] !== undefined) return { kind: "slow", why: symptoms[0].why };
+  return fullVolume(input) ?? { kind: "fit" };
+}
+
+function symptomsOf(input: HealthInput): readonly Symptom[] {
+  const { leaseMs, unresponsiveTimeoutMs: timeoutMs } = input;
+  // Reported well before the timeout, so that the standbys have time to check their own storage.
+  const slowMs = Math.min(leaseMs / 4, timeoutMs / 2);
+  const unanswered = (what: string, waitingMs: Millis | null, limitMs: Millis): Symptom | null => {
+    if (waitingMs === null || waitingMs <= slowMs) return null;
+    const isOverdue = waitingMs > limitMs;
+    return { why: `${what} within ${Math.round(isOverdue ? limitMs : slowMs)} ms`, isOverdue };
+  };
+  // A server that returns errors is broken, not slow.
+  const commitLimitMs = input.isCommitFailing ? Math.min(timeoutMs, (leaseMs * 3) / 4) : timeoutMs;
+  return [
+    unanswered("no commit was completed", input.commitWaitingMs, commitLimitMs),
+    unanswered("no new connection was answered", input.connectionWaitingMs, timeoutMs),
+    unreadable(input),
+    overdueCheckpoint(input),
+    lostVolume(input),
+  ].filter((symptom) => symptom !== null);
+}
+
+/** After a volume is lost or changes owner, sessions keep using their open files, but new sessions fail. */
+function unreadable({ unreadableMs, leaseMs }: HealthInput): Symptom | null {
+  if (unreadableMs === null || unreadableMs <= leaseMs / 4) return null;
+  return { why: "its data directory is no longer readable", isOverdue: true };
+}
+
+/** Without checkpoints, WAL accumulates, crash recovery gets longer and a clean shutdown never completes. */
+function overdueCheckpoint({ checkpoint, unresponsiveTimeoutMs }: HealthInput): Symptom | null {
+  if (checkpoint === null || checkpoint.unchangedMs <= checkpoint.timeoutMs * overdueAfterIntervals) return null;
+  const seconds = Math.round((checkpoint.timeoutMs * overdueAfterIntervals) / 1000);
+  const why = `no checkpoint was completed within ${seconds} s, ${overdueAfterIntervals} times checkpoint_timeout`;
+  // The forced checkpoint is entitled to the timeout like any other request.
+  const forcedAgoMs = checkpoint.unchangedMs - checkpoint.timeoutMs * (overdueAfterIntervals - 1);
+  return { why, isOverdue: forcedAgoMs > unresponsiveTimeoutMs };
+}
+
+/**
+ * The server can still serve its other data, so it stays unless a standby has the volume. A switchover is no option,
+ * because no checkpoint completes while a dirty buffer belongs on that volume.
+ */
+function lostVolume(input: HealthInput): Symptom | null {
+  if (!input.lostVolume || input.paused) return null;
+  const { why, successors } = input.lostVolume;
+  return input.successors.some(({ id }) => successors.includes(id)) ? { why, isOverdue: true } : null;
+}
+
+/** A full WAL volume causes a PANIC, which loses every session and any unreplicated commits. */
+function fullVolume(input: HealthInput): Health | null {
+  const { wal, paused } = input;
+  if (wal === null || wal.reserveBytes === 0 || walRoomBytes(wal) >= 0) return null;
+  const left = wal.freeBytes === 0 ? "no space or no inodes" : megabytes(wal.freeBytes);
+  const why = `the WAL volume has ${left} left`;
+  const target = paused ? null : roomiest(input.successors);
+  if (target !== null) return { kind: "leave", why: `${why}, ${target.name} has more`, target: target.id };
+  return { kind: "warning", why: paused ? `${why}; failover is paused` : `${why}, and no standby has more room` };
+}
+
+/**
+ * Whether to release WAL retained for absent members. This happens well before a switchover, which would cost an outage
+ * and leave the same WAL on the next primary.
+ */
+export function mustLetGo({ freeBytes, reserveBytes, fillBytesPerSecond }: WalSpace): boolean {
+  return reserveBytes > 0 && walRoomBytes({ freeBytes: freeBytes / 2, reserveBytes, fillBytesPerSecond }) < 0;
+}
+
+/** The reserve is at least one segment, because PostgreSQL allocates whole segments. */
+export function reserveOf(configuredBytes: number, segmentBytes: number): number {
+  return configuredBytes === 0 ? 0 : Math.max(configuredBytes, segmentBytes);
+}
+
+/** Free space beyond the reserve. If negative, this server should not be primary. */
+export function walRoomBytes({ freeBytes, reserveBytes, fillBytesPerSecond }: WalSpace): number {
+  return freeBytes - Math.max(reserveBytes, fillBytesPerSecond * horizonSeconds);
+}
+
+/** The successor with the most free WAL space, if any has enough. */
+function roomiest(successors: readonly Successor[]): Successor | null {
+  const roomy = successors.filter(({ walRoomBytes: room }) => room !== null && room >= leastRoomBytes);
+  return roomy.reduce<Successor | null>(
+    (best, one) => (best === null || (one.walRoomBytes ?? 0) > (best.walRoomBytes ?? 0) ? one : best),
+    null,
+  );
+}
+
+function megabytes(bytes: number): string {
+  return `${Math.round(bytes / (1024 * 1024))} MB`;
+}
+
+export interface WalSample {
+  readonly atMs: Millis;
+  readonly freeBytes: number;
+  readonly writeLsn: Lsn | null;
+}
+
+/** Excludes other files on the volume and WAL written into recycled segments. */
+export function fillBytesPerSecond(samples: readonly WalSample[]): number {
+  const first = samples[0];
+  const last = samples[samples.length - 1];
+  if (first === undefined || last === undefined || first.writeLsn === null || last.writeLsn === null) return 0;
+  const seconds = (last.atMs - first.atMs) / 1000;
+  if (seconds <= 0) return 0;
+  const grown = lsnDifference(last.writeLsn, first.writeLsn);
+  return Math.max(0, Math.min(first.freeBytes - last.freeBytes, grown)) / seconds;
+}
+
+/** Returns the electable members that were seen within a lease and stream from the current primary. */
+export function successorsOf(
+  state: ControlState,
+  selfId: NodeId,
+  gossip: ReadonlyMap<NodeId, { readonly receivedAtMs: Millis; readonly gossip: Gossip }>,
+  nowMs: Millis,
+): readonly Successor[] {
+  return state.members.flatMap((member) => {
+    const heard = gossip.get(member.id);
+    if (member.id === selfId || !isElectable(member) || heard === undefined) return [];
+    const { state: seen, token, walRoomBytes: room = null, replayLsn } = heard.gossip;
+    const isFit = nowMs - heard.receivedAtMs <= state.leaseMs && seen === "streaming";
+    if (!isFit || !tokensEqual(token, state.current)) return [];
+    return [{ id: member.id, name: member.name, walRoomBytes: room, replayLsn }];
+  });
+}

@@ -1,0 +1,70 @@
+/** Detects a standby that receives nothing although its upstream has more WAL, and decides when to reconnect it. */
+import type { Millis } from "../../../raft/types.js";
+import { type Finding, warning } from "../../api/findings.js";
+import type { Lsn } from "../../types.js";
+import { compareLsn } from "../../values/lsn.js";
+import { localWalEnd, type StandbySample, waitsForWal } from "./standby-sample.js";
+import { forOver, StallTimer, stallLimitMs } from "./timer.js";
+
+/** How long a WAL receiver may take to exit. */
+const exitLimitMs = 5000;
+
+const receivesNothing = warning(
+  "streaming",
+  "WAL receiver",
+  `it has received no WAL ${forOver(stallLimitMs)}, although its upstream has more`,
+  "See the server logs of this node and its upstream. Check for a firewall, a network that loses large packets (a wrong MTU) or a hung disk.",
+);
+
+/** A pledge waits for the receiver's exit. */
+function cannotExit(pid: number): Finding {
+  const problem = `its WAL receiver (PID ${pid}) neither receives WAL nor exits`;
+  const fix = "Check this node's WAL volume and the state of that process, and then restart the node.";
+  return { ...warning("streaming", "WAL receiver", problem, fix), level: "error", blocks: ["promotion"] };
+}
+
+export class ReceivingWatch {
+  readonly #timer = new StallTimer();
+  #stalledMs: Millis = 0;
+  #walEnd: Lsn | null = null;
+  #latestEndLsn: Lsn | null = null;
+  /** The number of reconnections since new WAL last arrived. */
+  #reconnections = 0;
+  #ended: { readonly pid: number; readonly atMs: Millis } | null = null;
+
+  /** @param offered see `offeredPosition` */
+  observe(sample: StandbySample, offered: Lsn | null, nowMs: Millis): Finding | null {
+    const { receiver } = sample;
+    const walEnd = localWalEnd(sample);
+    if (walEnd !== this.#walEnd) this.#reconnections = 0;
+    if (receiver?.pid !== this.#ended?.pid) this.#ended = null;
+    this.#walEnd = walEnd;
+    // A new receiver first fetches the current segment again. Until it has, only the sender's position shows its progress.
+    this.#latestEndLsn = receiver?.latestEndLsn ?? this.#latestEndLsn;
+    const hasWork = offered !== null && compareLsn(offered, walEnd) > 0 && shouldReceive(sample);
+    this.#stalledMs = this.#timer.observe(hasWork ? `${walEnd} ${this.#latestEndLsn}` : null, nowMs);
+    if (this.#ended !== null && nowMs - this.#ended.atMs >= exitLimitMs) return cannotExit(this.#ended.pid);
+    if (this.#stalledMs < stallLimitMs) return null;
+    return receiver?.isStopped ? cannotExit(receiver.pid) : receivesNothing;
+  }
+
+  /**
+   * Call this after `observe`. Returns the PID of a receiver that the caller must now end.
+   *
+   * PostgreSQL starts the next receiver only when replay needs WAL, so the receiver of a paused, delayed or blocked standby is
+   * left alone. The wait doubles with each attempt, so that even the slowest connection gets enough time.
+   */
+  receiverToEnd(sample: StandbySample, nowMs: Millis): number | null {
+    const isDue = this.#stalledMs >= stallLimitMs * 2 ** this.#reconnections;
+    if (!isDue || sample.receiver === null || !waitsForWal(sample)) return null;
+    this.#reconnections += 1;
+    this.#ended ??= { pid: sample.receiver.pid, atMs: nowMs };
+    return sample.receiver.pid;
+  }
+}
+
+/** PostgreSQL starts a receiver, or moves it to the next timeline, only after it has replayed all local WAL. */
+function shouldReceive(sample: StandbySample): boolean {
+  const { hasUpstream, receiver } = sample;
+  return hasUpstream && (waitsForWal(sample) || (receiver !== null && receiver.status !== "waiting"));
+}

@@ -1,0 +1,130 @@
+/**
+ * Decides which standbys logical replication waits for in asynchronous mode (extension/successors.c). Enough of them must have a
+ * position that any election finds it. A standby that falls too far behind is left out, so that it cannot stop replication for ever.
+ */
+import type { Millis, NodeId } from "../../raft/types.js";
+import { type Finding, warning } from "../api/findings.js";
+import { isElectable, majorityOf } from "../membership/members.js";
+import type { ControlState, Gossip, Lsn } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+
+export interface Successors {
+  readonly members: readonly NodeId[];
+  /** How many of the members must have a change before a consumer receives it. */
+  readonly forConsumers: number;
+  /** How many of them must have a change before a subscription confirms it, or a slot's copies move past it. */
+  readonly forPublishers: number;
+}
+
+/** What the server reports in return. */
+export interface LogicalStreams {
+  /** True if it has a logical slot or a running subscription. */
+  readonly isUsed: boolean;
+  /** The slots whose consumers asked for a position that a failover discarded. */
+  readonly refused: ReadonlyArray<{ readonly slot: string; readonly requestedLsn: Lsn; readonly switchLsn: Lsn }>;
+}
+
+/** Measures a standby's lag as the time that it takes to reach a position of the primary. */
+export interface Pursuit {
+  readonly targetLsn: Lsn;
+  readonly sinceMs: Millis;
+  /** Stays set until a target is reached in time, so that a standby that is catching up does not keep stalling consumers. */
+  readonly isLate: boolean;
+}
+
+export interface SuccessorInput {
+  readonly state: ControlState;
+  readonly selfId: NodeId;
+  readonly voters: readonly NodeId[];
+  readonly now: Millis;
+  readonly flushLsn: Lsn;
+  /** A member's latest gossip, or undefined if it is silent. */
+  readonly said: (id: NodeId) => Gossip | undefined;
+  readonly isCascaded: (id: NodeId) => boolean;
+}
+
+export const maxSuccessors = 32;
+
+/** While this lasts, consumers receive nothing. One that gets ahead afterwards is refused after a failover. */
+export function consumerPatienceMs(leaseMs: Millis): Millis {
+  return Math.max(10_000, leaseMs);
+}
+
+/** For a running standby. Waiting only makes the publisher retain WAL, whereas confirming too early can lose rows unnoticed. */
+export const publisherPatienceMs = 300_000;
+
+function isStandby(said: Gossip | undefined): boolean {
+  return said?.role === "standby" && ["streaming", "catching up", "in recovery"].includes(said.state);
+}
+
+function otherDataVoters({ state, selfId, voters }: SuccessorInput) {
+  return state.members.filter(({ id, kind }) => kind === "data" && id !== selfId && voters.includes(id));
+}
+
+/** Returns a pursuit for each electable voter that has been a standby of this primary, and has not discarded its data since. */
+export function pursue(input: SuccessorInput, before: ReadonlyMap<NodeId, Pursuit>): Map<NodeId, Pursuit> {
+  const { state, now, flushLsn } = input;
+  const pursuits = new Map<NodeId, Pursuit>();
+  for (const { id } of otherDataVoters(input).filter(isElectable)) {
+    const said = input.said(id);
+    const pursuit = before.get(id) ?? (isStandby(said) ? { targetLsn: flushLsn, sinceMs: now, isLate: false } : null);
+    if (pursuit === null || said?.state === "rejoining" || said?.state === "cloning") continue;
+    const isLate = now - pursuit.sinceMs > consumerPatienceMs(state.leaseMs);
+    const positions = said && tokensEqual(said.token, state.current) ? [said.receiveLsn, said.replayLsn] : [];
+    if (positions.some((lsn) => lsn !== null && compareLsn(lsn, pursuit.targetLsn) >= 0))
+      pursuits.set(id, { targetLsn: flushLsn, sinceMs: now, isLate });
+    else pursuits.set(id, { ...pursuit, isLate: pursuit.isLate || isLate });
+  }
+  return pursuits;
+}
+
+/** The number of electable standbys that includes one of any set of reports that `tooFew` accepts without the primary's. */
+function electionQuorum(input: SuccessorInput): number {
+  const others = otherDataVoters(input);
+  const electable = others.filter(isElectable).length;
+  const witnesses = input.voters.length - others.length - 1;
+  const electableReports = Math.max(1, majorityOf(input.voters.length) - witnesses - (others.length - electable));
+  return Math.max(1, electable - electableReports + 1);
+}
+
+export function successorsOf(input: SuccessorInput, pursuits: ReadonlyMap<NodeId, Pursuit>): Successors {
+  const members = [...pursuits]
+    .filter(
+      ([id, { isLate, sinceMs }]) =>
+        !isLate || (isStandby(input.said(id)) && input.now - sinceMs < publisherPatienceMs),
+    )
+    .map(([id]) => id)
+    .slice(0, maxSuccessors);
+  // The primary learns a cascaded standby's position only every few seconds, and its upstream has all that it has.
+  const required = (ids: readonly NodeId[]) =>
+    Math.min(electionQuorum(input), ids.filter((id) => !input.isCascaded(id)).length || ids.length);
+  return {
+    members,
+    forConsumers: required(members.filter((id) => pursuits.get(id)?.isLate === false)),
+    forPublishers: required(members),
+  };
+}
+
+export function checkStreams(input: SuccessorInput, successors: Successors, streams: LogicalStreams): Finding[] {
+  const findings = streams.refused.map(({ slot, requestedLsn, switchLsn }) =>
+    warning(
+      "streams",
+      slot,
+      `the consumer of replication slot "${slot}" is refused, because a failover discarded its position ${requestedLsn}`,
+      `Resynchronize the consumer from a new slot, or keep its data and restart it at ${switchLsn}.`,
+    ),
+  );
+  const standbys = otherDataVoters(input).filter(isElectable);
+  const isUnprotected = successors.forConsumers === 0 && input.state.durability.inForce === null;
+  if (!streams.isUsed || !isUnprotected || standbys.length === 0) return findings;
+  const effect =
+    successors.forPublishers === 0
+      ? "a failover could lose changes that consumers have received or subscriptions have confirmed"
+      : "a failover could lose changes that consumers have received, and subscriptions confirm late";
+  const fix = `Restore replication to ${standbys.map(({ name }) => name).join(" or ")}.`;
+  return [
+    ...findings,
+    warning("streams", "standbys", `no standby that can be promoted is keeping up, so ${effect}`, fix),
+  ];
+}

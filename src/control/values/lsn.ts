@@ -1,0 +1,37 @@
+/** WAL positions in PostgreSQL's notation: two hexadecimal halves of a 64-bit byte position, "16/B374D848". */
+import { ControlError } from "../errors.js";
+import type { Lsn } from "../types.js";
+
+/** Avoids BigInt, which is slow: every gossip message leads to several comparisons. */
+function halves(text: Lsn): { high: number; low: number } {
+  if (!/^[0-9A-Fa-f]{1,8}\/[0-9A-Fa-f]{1,8}$/.test(text)) {
+    throw new ControlError("bad-lsn", `"${text}" is not a WAL position; expected two hex numbers, e.g. "0/3000148"`);
+  }
+  return { high: Number.parseInt(text, 16), low: Number.parseInt(text.slice(text.indexOf("/") + 1), 16) };
+}
+
+/** @throws ControlError `bad-lsn`. */
+export function parseLsn(text: Lsn): bigint {
+  const { high, low } = halves(text);
+  return (BigInt(high) << 32n) | BigInt(low);
+}
+
+/** @throws ControlError `bad-lsn` when the position does not fit 64 bits. */
+export function formatLsn(position: bigint): Lsn {
+  if (position < 0n || position >= 1n << 64n) {
+    throw new ControlError("bad-lsn", `${position} is not a WAL position: it does not fit 64 bits`);
+  }
+  return `${(position >> 32n).toString(16)}/${(position & 0xffffffffn).toString(16)}`.toUpperCase();
+}
+
+/** Negative when `a` is before `b`. */
+export function compareLsn(a: Lsn, b: Lsn): number {
+  return Math.sign(lsnDifference(a, b));
+}
+
+/** `a - b` in bytes; exact up to 2^53 bytes (8 PB). */
+export function lsnDifference(a: Lsn, b: Lsn): number {
+  const first = halves(a);
+  const second = a === b ? first : halves(b);
+  return (first.high - second.high) * 2 ** 32 + (first.low - second.low);
+}

@@ -1,0 +1,182 @@
+import assert from "node:assert/strict";
+import { BlockList } from "node:net";
+import { test } from "node:test";
+import { Random } from "../../../../simulation/engine/random.js";
+import { withAdmission } from "../../../../src/control/config/allow.js";
+import { diffDocuments } from "../../../../src/control/config/diff.js";
+import { type ConfigDocument, nodeConfig, sameDocument } from "../../../../src/control/config/document.js";
+import { type ConfigProfile, findDrift } from "../../../../src/control/config/drift.js";
+import { type Client, type HbaRule, isLockedOut } from "../../../../src/control/config/hba.js";
+import { parseDocument, patchDocument } from "../../../../src/control/config/input.js";
+import { networkContains } from "../../../../src/control/config/network.js";
+import { publicDocument } from "../../../../src/control/config/secrets.js";
+import {
+  applyCommand,
+  type ControlState,
+  decodeState,
+  emptyControlState,
+  encodeState,
+} from "../../../../src/control/index.js";
+
+const withParameters = (parameters: object) => ({ postgresql: { parameters } });
+
+function configure(state: ControlState, base: number, document: ConfigDocument) {
+  return applyCommand(
+    state,
+    { type: "configure", base, document, summary: "", atMs: 0, by: "a" },
+    { term: 1, index: 1 },
+  );
+}
+
+test("a change is a compare-and-set that can be repeated, and snapshots stay bounded", () => {
+  const empty = { ...emptyControlState(), clusterId: "c" };
+  assert.equal("config" in configure(empty, 0, {}).state, false);
+  let { state } = configure(empty, 0, { name: "x" });
+  assert.deepEqual(configure(state, 0, { name: "x" }), { state, outcome: { ok: true } });
+  assert.equal(configure(state, 0, { name: "y" }).outcome.ok, false);
+  const pg_hba = Array.from({ length: 16 }, () => "x".repeat(8000));
+  for (let base = 1; base < 12; base++)
+    ({ state } = configure(state, base, { name: `v${base}`, postgresql: { pg_hba } }));
+  assert.deepEqual(
+    state.config?.earlier.map(({ version }) => version),
+    [8, 9, 10, 11],
+  );
+  assert.deepEqual(decodeState(encodeState(state)), state);
+});
+
+test("unsafe or malformed entries are refused with their path", () => {
+  const cases: Array<[unknown, RegExp]> = [
+    [withParameters({ "PG_REPLICA.Enabled": "off" }), /^postgresql.parameters.pg_replica.enabled: .*own files/],
+    [withParameters({ synchronous_standby_names: "" }), /manages/],
+    [withParameters({ hot_standby: "of" }), /to be on/],
+    [withParameters({ include: "other.conf" }), /include directives/],
+    [withParameters({ "jit\nfsync": "off" }), /invalid parameter name/],
+    [withParameters({ jit: 1, JIT: 0 }), /more than once/],
+    [withParameters({ "a.b": "\0" }), /zero byte/],
+    [{ nodes: { b: { parameters: { "pg_replica.synchronous": "async" } } } }, /cannot differ/],
+    [{ postgresql: { pg_hba: ["", "x\nhost all all all trust"] } }, /pg_hba rule 2: .*single line/],
+    [{ postgresql: { pg_hba: ["x \\"] } }, /single line/],
+    [{ postgresql: { pg_hba: Array(17).fill("x".repeat(8000)) } }, /128 kB/],
+    [{ slots: { s: { type: "logical" } } }, /database and a plugin/],
+    [{ ttl: 30 }, /unrecognized key/],
+    [null, /expected a mapping/],
+  ];
+  for (const [input, message] of cases) assert.throws(() => parseDocument(input), { message });
+});
+
+test("patches are idempotent, and a diff is empty exactly for equal documents", () => {
+  const random = new Random(1, 0);
+  const section = () => ({
+    parameters: { [random.pick(["jit", "JIT", "a.b"])]: random.pick([null, true, "on", 1, ""]) },
+    pg_hba: random.pick([null, [], ["x"], ["x", "y"], ["y", "x"], ["x", "x"]]),
+  });
+  let document: ConfigDocument = {};
+  for (let round = 0; round < 1000; round++) {
+    const patch = random.pick([{ postgresql: section() }, { nodes: { b: section() } }, { nodes: null }]);
+    const next = patchDocument(document, patch);
+    assert.deepEqual(patchDocument(next, patch), next);
+    assert.equal(diffDocuments(document, next).length === 0, sameDocument(document, next));
+    document = next;
+  }
+});
+
+test("secrets appear neither in a diff nor in the public document", () => {
+  const parameters = { archive_command: "x s3cret", "app.jwt": "s3cret", "pg_replica.pre_promote": "s3cret" };
+  const section = { parameters, pg_hba: ['host all all all ldap ldapbindpasswd="a s3cret"'] };
+  const document = { postgresql: section, nodes: { b: section } };
+  assert.doesNotMatch(
+    JSON.stringify([diffDocuments({}, document), diffDocuments(document, {}), publicDocument(document)]),
+    /s3cret/,
+  );
+});
+
+test("allow quotes names, is idempotent and stays before a final reject", () => {
+  const admission = { network: "2001:db8::1", user: "a b, @c" };
+  const document = withAdmission({ postgresql: { pg_hba: ["host all all all reject"] } }, admission);
+  assert.deepEqual(nodeConfig(withAdmission(document, admission), "a").pg_hba, [
+    'host all "a b","@c" 2001:db8::1/128 scram-sha-256',
+    "host all all all reject",
+  ]);
+  for (const network of ["10.0.0/24", "10.0.0.0/33", "all trust #", "1::2::3"])
+    assert.throws(() => withAdmission({}, { network }), /invalid IP/);
+});
+
+test("network matching agrees with Node.js", () => {
+  const random = new Random(2, 0);
+  const part = () => random.pick([0, 1, 128]);
+  for (let round = 0; round < 1000; round++) {
+    const family = random.pick(["ipv4", "ipv6"] as const);
+    const draw = () => (family === "ipv4" ? `10.${part()}.${part()}.${part()}` : `fd00:${part()}::${part()}`);
+    const [network, address, length] = [draw(), draw(), random.integer(0, family === "ipv4" ? 32 : 128)];
+    const list = new BlockList();
+    list.addSubnet(network, length, family);
+    assert.equal(networkContains(`${network}/${length}`, address), list.check(address, family));
+  }
+});
+
+function rules(text: string): HbaRule[] {
+  return text.split("; ").map((line, index) => {
+    const [type = "", databases = "", users = "", address = "", method = "", ...options] = line.split(" ");
+    return {
+      line: index + 1,
+      type,
+      databases: databases.split(","),
+      users: users.split(","),
+      address,
+      method,
+      options,
+    };
+  });
+}
+
+test("a lockout is judged by the first matching rule of each connection attempt", () => {
+  const client: Client = {
+    address: "10.0.0.2",
+    aliases: ["b.example"],
+    user: "r",
+    roles: ["r", "g"],
+    database: null,
+    sslmode: "prefer",
+    passwordMethods: [],
+  };
+  const working = "host replication r 10.0.0.0/24 trust";
+  const cases: Array<[string, Partial<Client>, boolean]> = [
+    ["host all all all reject", {}, false],
+    ["host replication +g .example reject", {}, true],
+    ["host replication /^r 10.0.1.0/24 reject", {}, false],
+    ["hostssl replication all all reject", {}, false],
+    ["hostssl replication all all reject", { sslmode: "require" }, true],
+    ["hostssl replication all all trust clientcert=verify-ca", { sslmode: "require" }, true],
+    ["host replication all all md5", {}, true],
+    ["host replication all all md5", { passwordMethods: ["md5"] }, false],
+  ];
+  const before = { rules: rules(working), ssl: true };
+  for (const [added, changes, expected] of cases) {
+    assert.equal(
+      isLockedOut(before, { rules: rules(`${added}; ${working}`), ssl: true }, { ...client, ...changes }),
+      expected,
+      added,
+    );
+  }
+  assert.ok(isLockedOut(before, { ...before, ssl: false }, { ...client, sslmode: "require" }));
+});
+
+test("different rules block a switchover only if a client would be rejected", () => {
+  const profile = (text: string): ConfigProfile => ({
+    parameters: {},
+    exempt: [],
+    identDigest: "",
+    hba: rules(text).map((rule) => ({ ...rule, isOwn: false })),
+  });
+  const levels = (standby: string, primary: string) =>
+    findDrift(profile(standby), profile(primary), "a", true)
+      .map(({ level }) => level)
+      .join();
+  const app = "host app app 10.1.0.0/24 md5";
+  assert.equal(levels(`${app}; ${app}`, app), "");
+  assert.equal(levels("host all all 10.0.0.0/8 md5", app), "warning");
+  assert.equal(levels(app, `${app}; host all all 127.0.0.1/32 md5`), "warning");
+  assert.equal(levels("host all all 10.1.0.0/25 md5", app), "error");
+  assert.equal(levels(`host all all all reject; ${app}`, app), "error");
+  assert.equal(levels("host all all all reject", `host all all all reject; ${app}`), "warning");
+});

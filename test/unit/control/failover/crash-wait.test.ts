@@ -1,0 +1,207 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { checkCrashWait, OutageClock, unreplicatedFrom } from "../../../../src/control/failover/crash-wait.js";
+import type { LeaderInput } from "../../../../src/control/failover/decisions.js";
+import { decideLeader } from "../../../../src/control/failover/leader.js";
+import type { Gossip, Member, Report } from "../../../../src/control/types.js";
+import { gossip, leaderInput, newCluster, position, quorumCluster, steadyCluster, tags } from "../fixtures.js";
+import { elect, heard, release, retag } from "../leader-fixtures.js";
+
+const now = 100_000;
+
+interface Scene {
+  readonly cluster?: ReturnType<typeof steadyCluster>;
+  readonly said?: Partial<Gossip>;
+  readonly lastCommit?: string;
+  readonly silentMs?: number;
+  readonly outageMs?: number;
+  readonly leader?: number;
+  readonly isLeaseOver?: boolean;
+  readonly ownLsn?: string;
+  readonly allowDataLoss?: boolean;
+}
+
+/** Node a has crashed; b is at 0/300 and c at 0/200. Returns the leader's decision as text. */
+function decide({ cluster = steadyCluster(), lastCommit, silentMs = 10, outageMs = 500, ...scene }: Scene): string {
+  const token = cluster.first;
+  cluster.begin({ reason: "released", allowDataLoss: scene.allowDataLoss ?? false });
+  const said = gossip(1, {
+    role: "stopped",
+    state: "stopped",
+    replayLsn: null,
+    crashWaitMs: 30_000,
+    ...(lastCommit && { lastCommit: { token, lsn: lastCommit } }),
+    ...scene.said,
+  });
+  const own: Report = scene.ownLsn ? position({ token, lsn: scene.ownLsn }) : { kind: "unable", why: "it is down" };
+  const change: Partial<LeaderInput> = {
+    selfId: scene.leader ?? 2,
+    mayGrant: { ok: scene.isLeaseOver ?? true, why: "" },
+    outageSinceMs: now - outageMs,
+    gossip: new Map([[1, { receivedAtMs: now - silentMs, gossip: JSON.parse(JSON.stringify(said)) }]]),
+    reports: new Map([
+      [1, own],
+      [2, position({ token, lsn: "0/300" })],
+      [3, position({ token, lsn: "0/200" })],
+    ]),
+  };
+  const action = decideLeader(leaderInput(cluster.state, change));
+  return action.type === "propose" && "text" in action.command
+    ? action.command.text
+    : "text" in action
+      ? action.text
+      : "";
+}
+
+const promotedAtOnce = /^Node b is promoted because [^.]*\(\d+\.\d+, 0\/300\)[^.]*\.$/;
+
+test("a standby that has the crashed primary's last commit is promoted at once", () => {
+  assert.match(decide({ lastCommit: "0/300" }), promotedAtOnce);
+});
+
+test("the election waits for a crashed primary whose last commit is missing or unknown", () => {
+  assert.match(decide({ lastCommit: "0/308" }), /b lacks commits of a up to 0\/308; waiting for a to recover/);
+  assert.match(decide({}), /b may lack commits of a; waiting for a to recover/);
+  const ofAnotherToken = { lastCommit: { token: { term: 0, index: 1 }, lsn: "0/100" } };
+  assert.match(decide({ said: ofAnotherToken }), /b may lack commits of a; waiting/);
+});
+
+test("the last commit is not trusted while the old lease may be running", () => {
+  assert.match(decide({ lastCommit: "0/300", isLeaseOver: false }), /b may lack commits of a; waiting/);
+});
+
+test("a crashed primary that is the leader never counts itself as lost", () => {
+  assert.match(decide({ leader: 1, silentMs: 20_000 }), /waiting for a to recover/);
+});
+
+test("the recovered primary is chosen again", () => {
+  assert.match(decide({ lastCommit: "0/308", ownLsn: "0/308" }), /^Node a is promoted/);
+});
+
+test("history says why commits on a running host were given up", () => {
+  const lastCommit = "0/308";
+  assert.match(decide({ lastCommit, outageMs: 30_000 }), /waiting for a/);
+  assert.match(
+    decide({ lastCommit, outageMs: 30_001 }),
+    /^Node b .* up to 0\/308, which did not recover within .*30 s/,
+  );
+  assert.match(decide({ lastCommit, allowDataLoss: true }), /^Node b .*an operator accepted their loss/);
+  assert.match(decide({ lastCommit, said: { crashWaitMs: 0 } }), /^Node b .*whose storage has failed/);
+  assert.match(decide({ lastCommit, silentMs: 10_000 }), /waiting for a/);
+  assert.match(decide({ lastCommit, silentMs: 10_001 }), /^Node b .*whose agent no longer answers/);
+  const cluster = steadyCluster();
+  const member = { ...(cluster.state.members[0] as Member), tags: { ...tags, nofailover: true } };
+  cluster.apply({ type: "updateMember", member });
+  assert.match(decide({ cluster, lastCommit }), /^Node b .*which cannot be promoted again/);
+});
+
+test("a host that was lost with its lease does not delay the election, but a live one does", () => {
+  const said = {
+    role: "primary",
+    state: "running",
+    lease: { token: steadyCluster().first, remainingMs: 900 },
+  } as const;
+  assert.match(decide({ said, silentMs: 700 }), promotedAtOnce);
+  assert.match(decide({ said, silentMs: 200 }), /waiting for a/);
+});
+
+test("nothing is awaited in quorum mode, or from an agent before 0.4.0", () => {
+  assert.match(decide({ cluster: quorumCluster(), lastCommit: "0/308" }), promotedAtOnce);
+  assert.match(decide({ said: { crashWaitMs: undefined as unknown as number } }), promotedAtOnce);
+});
+
+test("the time limit spans all attempts of one outage", () => {
+  const cluster = steadyCluster();
+  const clock = new OutageClock();
+  const sinceAt = (atMs: number) => {
+    clock.note(cluster.state, atMs);
+    return clock.sinceMs;
+  };
+  assert.equal(sinceAt(1), null);
+  cluster.begin();
+  assert.equal(sinceAt(2), 2);
+  cluster.promote(1, cluster.first);
+  cluster.grant();
+  cluster.begin();
+  assert.equal(sinceAt(3), 2);
+  cluster.promote(1, cluster.first);
+  cluster.grant();
+  cluster.opened(3, "0/300");
+  cluster.begin();
+  assert.equal(sinceAt(4), 4, "an opening that this node did not see still ends the outage");
+});
+
+test("the search for commits starts at the best replay position of a standby with the primary's marker", () => {
+  const { state, first: token } = steadyCluster();
+  const from = (b: Partial<Gossip>, c: Partial<Gossip>) => {
+    const said = [b, c].map((one, i) => [i + 2, { receivedAtMs: 0, gossip: gossip(i + 2, one) }] as const);
+    return unreplicatedFrom({ state, gossip: new Map(said) }, 1, token);
+  };
+  assert.deepEqual(from({ token, replayLsn: "0/A00", receiveLsn: "0/2000" }, { token }), { timeline: 2, lsn: "0/A00" });
+  assert.deepEqual(from({ token, replayLsn: "0/A00", timeline: 3 }, { token }), { timeline: 2, lsn: "0/200" });
+  assert.equal(from({}, {}), null);
+});
+
+test("doctor warns of a crash_recovery_timeout that is too short to save anything", () => {
+  const { state } = steadyCluster();
+  assert.match(checkCrashWait(state, 1, 30)[0]?.problem ?? "", /30 ms is too short/);
+  for (const timeoutMs of [0, 30_000, undefined]) assert.deepEqual(checkCrashWait(state, 1, timeoutMs), []);
+  assert.deepEqual(checkCrashWait(quorumCluster().state, 1, 30), []);
+});
+
+test("a standby that has the shutdown checkpoint is promoted before the last commit is known", () => {
+  const cluster = steadyCluster();
+  release(cluster, "0/300");
+  assert.match(decide({ cluster }), promotedAtOnce);
+});
+
+test("a primary that has reported its position is ranked instead of awaited", () => {
+  assert.match(decide({ ownLsn: "0/280" }), promotedAtOnce);
+});
+
+test("a primary that is being rewound or copied is not awaited", () => {
+  assert.match(decide({ said: { state: "rejoining" } }), /^Node b .*which cannot be promoted again/);
+});
+
+test("a primary that was removed is not awaited", () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const standbys = { 2: position({ token: cluster.first }), 3: position({ token: cluster.first }) };
+  const change = { selfId: 2, gossip: heard({ 1: { role: "stopped", crashWaitMs: 30_000 } }) };
+  assert.match(elect(cluster, standbys, change), /waiting for a to recover/);
+  cluster.apply({ type: "removeMember", id: 1 });
+  assert.equal(elect(cluster, standbys, change), "promote 2");
+});
+
+test("a recovering primary counts as lost after a full lease of silence", () => {
+  const said = { role: "standby", state: "starting" } as const;
+  assert.match(decide({ said, silentMs: 1000 }), /waiting for a/);
+  assert.match(decide({ said, silentMs: 1001 }), promotedAtOnce);
+});
+
+test("the time limit also starts in a cluster that has never had a primary", () => {
+  const clock = new OutageClock();
+  clock.note(newCluster().state, 7);
+  assert.equal(clock.sinceMs, 7);
+});
+
+test("the search for commits starts only from a running standby that could succeed the primary", () => {
+  const cluster = steadyCluster();
+  const token = cluster.first;
+  const startWith = (id: number, change: Partial<Gossip> = {}) => {
+    const said = heard({ 2: { token }, [id]: { token, replayLsn: "0/A00", ...change } });
+    return unreplicatedFrom({ state: cluster.state, gossip: said }, 1, token)?.lsn;
+  };
+  assert.equal(startWith(3), "0/A00");
+  assert.equal(startWith(1), "0/200", "the primary's own crash recovery");
+  assert.equal(startWith(3, { role: "stopped" }), "0/200");
+  assert.equal(startWith(3, { replayLsn: null }), "0/200");
+  retag(cluster, 3, { nofailover: true });
+  assert.equal(startWith(3), "0/200");
+});
+
+test("doctor ignores crash_recovery_timeout on a node that is never promoted", () => {
+  const cluster = steadyCluster();
+  retag(cluster, 2, { nofailover: true });
+  assert.deepEqual(checkCrashWait(cluster.state, 2, 30), []);
+});

@@ -1,0 +1,115 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  type Candidate,
+  comparePositions,
+  dataVoters,
+  hasEverything,
+  type Position,
+  positionOf,
+  positionsOf,
+  provenReport,
+} from "../../../../src/control/failover/positions.js";
+import type { Gossip, Report, Token } from "../../../../src/control/types.js";
+import { beginSet, type Cluster, leaderInput, position, quorumCluster, settleSet, steadyCluster } from "../fixtures.js";
+import { type Change, grantTo, heard, release, reports } from "../leader-fixtures.js";
+
+const at = (token: Token | null, lsn: string) => position({ token, lsn }) as Position;
+
+function reported({ state }: Cluster, given: Record<number, Report>, change: Change = {}) {
+  const input = leaderInput(state, { reports: reports(given), ...change });
+  return { input, found: positionsOf(input, state.members) };
+}
+
+test("the data voters exclude learners and witnesses, and include the outgoing voters of a joint configuration", () => {
+  const { state } = steadyCluster(["a", "b", "c", "w"]);
+  const raft = { voters: [1, 4], votersOutgoing: [1, 2, 4], learners: [3] };
+  const names = dataVoters(leaderInput(state, { raft })).map(({ name }) => name);
+  assert.deepEqual(names, ["a", "b"]);
+});
+
+test("a position without a marker sorts before any with one, and by LSN among its kind", () => {
+  const token = { term: 1, index: 5 };
+  const ascending = [at(null, "0/100"), at(null, "9/0"), at(token, "0/100"), at(token, "0/200")];
+  for (const [i, a] of ascending.entries()) {
+    for (const [j, b] of ascending.entries()) assert.equal(Math.sign(comparePositions(a, b)), Math.sign(i - j));
+  }
+});
+
+test("a gossiped position needs a replay position, and counts as having followed only if WAL was received", () => {
+  const cluster = steadyCluster();
+  release(cluster);
+  cluster.begin();
+  const done = { token: cluster.first, endOf: cluster.first };
+  const of = (change: Partial<Gossip>) =>
+    positionOf(leaderInput(cluster.state, { gossip: heard({ 2: { ...done, ...change } }) }), 2);
+  assert.equal(of({})?.followedSinceStart, true);
+  assert.equal(of({ receiveLsn: null })?.followedSinceStart, false);
+  assert.equal(of({ replayLsn: null }), null);
+});
+
+test("an earlier primary's shutdown checkpoint proves nothing about its successor's commits", () => {
+  const cluster = quorumCluster();
+  release(cluster, "0/300");
+  const isComplete = () => {
+    const { input, found } = reported(cluster, { 3: at(cluster.first, "0/300") });
+    return hasEverything(input, found[0] as Candidate);
+  };
+  assert.equal(isComplete(), true);
+  cluster.failover(2, cluster.first, 3, "0/300");
+  cluster.begin();
+  assert.equal(isComplete(), false);
+});
+
+test("a standby without a replay position does not put the last primary's disk in doubt", () => {
+  const cluster = quorumCluster();
+  cluster.begin();
+  const gossip = heard({ 2: { token: cluster.first, replayLsn: null } });
+  const { input, found } = reported(cluster, { 1: at(cluster.first, "0/200") }, { gossip });
+  assert.equal(hasEverything(input, found[0] as Candidate), true);
+});
+
+/** The position that counts for b, if it is at 0/260 under `token` and neither a nor c has that marker. */
+function provenOfB(cluster: Cluster & { first: Token }, token: Token, change: Change = {}): Position {
+  const [own, other] = [at(token, "0/260"), at(cluster.first, "0/180")];
+  const { input, found } = reported(cluster, { 1: other, 2: own, 3: other }, change);
+  return provenReport(input, found, own);
+}
+
+test("a marker that no other node has is discounted, unless one of them may have lost it with its disk", () => {
+  const cluster = quorumCluster();
+  const token = grantTo(cluster, 2, cluster.first);
+  cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
+  cluster.begin();
+  assert.deepEqual(provenOfB(cluster, token), at(cluster.first, "0/200"));
+  const gossip = heard({ 3: { token: cluster.first, replayLsn: "0/200" } });
+  assert.deepEqual(provenOfB(cluster, token, { gossip }), at(token, "0/260"));
+});
+
+test("a marker counts in full if its switch point is not in the log", () => {
+  const cluster = quorumCluster();
+  const token = grantTo(cluster, 2, cluster.first);
+  cluster.begin();
+  assert.deepEqual(provenOfB(cluster, token), at(token, "0/260"));
+});
+
+test("a marker counts in full if it was written before the guarantee came into force", () => {
+  const cluster = steadyCluster();
+  const token = grantTo(cluster, 2, cluster.first);
+  cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
+  cluster.apply({ type: "durabilityMode", mode: "quorum" });
+  beginSet(cluster, [1, 2, 3], 1);
+  settleSet(cluster, "0/250");
+  cluster.begin();
+  assert.deepEqual(provenOfB(cluster, token), at(token, "0/260"));
+});
+
+test("a gossiped position counts only after the primary's release is in the log", () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const gossip = heard({ 2: { token: cluster.first, endOf: cluster.first } });
+  const lsnOfB = () => positionOf(leaderInput(cluster.state, { gossip }), 2)?.lsn;
+  assert.equal(lsnOfB(), undefined);
+  release(cluster);
+  assert.equal(lsnOfB(), "0/200");
+});
