@@ -1,6 +1,6 @@
 /** The command line of `bench/failover.sh`. */
 import { parseArgs } from "node:util";
-import { findBindir } from "../../src/cli/setup/bindir.js";
+import { findBindir } from "../../src/cli/node/bindir.js";
 import { type Conditions, causes } from "./result.js";
 import type { Programs } from "./run.js";
 

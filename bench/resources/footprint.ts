@@ -12,7 +12,7 @@ import Table from "cli-table3";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { findBindir } from "../../src/cli/setup/bindir.js";
+import { findBindir } from "../../src/cli/node/bindir.js";
 import { describeError } from "../../src/control/errors.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import { machine } from "../lib/machine.js";

@@ -2,7 +2,7 @@
 
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
-import { findBindir } from "../../src/cli/setup/bindir.js";
+import { findBindir } from "../../src/cli/node/bindir.js";
 import { describeError } from "../../src/control/errors.js";
 import { enterLab, labProblem } from "../../test/lab/enter.js";
 import { Network } from "../../test/lab/network.js";

@@ -1,7 +1,7 @@
 /** Options and reporting shared by the throughput benchmarks. */
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
-import { findBindir } from "../../src/cli/setup/bindir.js";
+import { findBindir } from "../../src/cli/node/bindir.js";
 import { type Machine, machine } from "../lib/machine.js";
 import { note, wholeNumber } from "../lib/run.js";
 import { round } from "../lib/statistics.js";

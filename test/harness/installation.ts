@@ -5,7 +5,7 @@ import { tmpdir, userInfo } from "node:os";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { serverAccount } from "../../src/cli/demo/demo-cluster.js";
-import { findBindir } from "../../src/cli/setup/bindir.js";
+import { findBindir } from "../../src/cli/node/bindir.js";
 
 /** PG_CONFIG selects the installation. The default is the one that the pg_replica command would use. */
 export const pgConfigPath = process.env.PG_CONFIG ?? join(findBindir(undefined), "pg_config");

@@ -17,8 +17,8 @@ import { maxLargeFileBytes, readBytes, readTextSync } from "../../storage/limite
 import { findAgent, readView } from "../client/agent-client.js";
 import { missingAfter, type Predicate } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
+import { findBindir } from "../node/bindir.js";
 import { ownProgram, standalone } from "../run.js";
-import { findBindir } from "../setup/bindir.js";
 import { freePorts } from "./free-ports.js";
 
 /** Where a node runs. */

@@ -15,11 +15,11 @@ import { parseSecretFile, parseTokenFile } from "../../transport/secret-text.js"
 import { findAgent } from "../client/agent-client.js";
 import { standbyDrift } from "../config/standby-drift.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
+import { findBindir } from "../node/bindir.js";
+import { isNeverPromoted } from "../node/first-node.js";
+import { isLoopback, nodeId, type Peer, parsePeers } from "../node/peers.js";
 import { formatted, parseFormat, prettyTable, type Rows } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
-import { findBindir } from "../setup/bindir.js";
-import { isNeverPromoted } from "../setup/first-node.js";
-import { isLoopback, nodeId, type Peer, parsePeers } from "../setup/peers.js";
 import { freshFindings } from "./doctor.js";
 
 export interface Finding {

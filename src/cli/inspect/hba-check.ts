@@ -5,7 +5,7 @@
 import { type ConnectionOptions, withConnection } from "../../postgres/client/connection.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { LoginError } from "../../postgres/client/login-error.js";
-import { hbaLine } from "../setup/node-options.js";
+import { hbaLine } from "../node/node-options.js";
 
 export interface ClosedNode {
   readonly name: string;

@@ -5,9 +5,9 @@ import { availableParallelism, tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { isSystemRuntime } from "../../postgres/server/runtime.js";
 import { CliError, exitCodes } from "../errors.js";
+import { findBindir } from "../node/bindir.js";
 import type { Terminal } from "../output/terminal.js";
 import { standalone, version } from "../run.js";
-import { findBindir } from "../setup/bindir.js";
 import { checkToolchain, toolchainHint } from "./toolchain.js";
 
 export interface InstallFlags {

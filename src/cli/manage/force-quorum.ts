@@ -28,8 +28,8 @@ import {
 } from "../../storage/index.js";
 import { requireDirectory } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
+import { findBindir } from "../node/bindir.js";
 import { confirm, type Terminal } from "../output/terminal.js";
-import { findBindir } from "../setup/bindir.js";
 import { describeLosses, describePoolerKeys, findSurvivors, refuseOthers } from "./survivors.js";
 
 const agentPatienceMs = 5000;

@@ -4,10 +4,10 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseDocument } from "../../control/config/input.js";
 import { maxTokenLifetimeSeconds, maxTokenUses } from "../../control/membership/join-tokens.js";
 import { describeError } from "../errors.js";
-import type { SetupFlags } from "../machine/flags.js";
+import { setting } from "../node/node-options.js";
+import { nodeId, siteName } from "../node/peers.js";
 import type { Terminal } from "../output/terminal.js";
-import { setting } from "../setup/node-options.js";
-import { nodeId, siteName } from "../setup/peers.js";
+import type { SetupFlags } from "../setup/flags.js";
 import { agentOf, type TargetFlags, withChange, withFormat, withTarget } from "./options.js";
 import { absolutePath } from "./paths.js";
 import { copyRate, seconds, wholeNumber } from "./values.js";
@@ -27,7 +27,7 @@ export function addMachineCommands(program: Command, terminal: Terminal): void {
 export function withMachineDefaults(program: Command): Command {
   return program.hook("preSubcommand", async (_, command) => {
     if (command.options.length + command.commands.length === 0 || !existsSync("/etc/pg_replica/setup.json")) return;
-    (await import("../machine/defaults.js")).applyMachineDefaults(command, program.args.slice(1));
+    (await import("../setup/defaults.js")).applyMachineDefaults(command, program.args.slice(1));
   });
 }
 
@@ -64,13 +64,11 @@ function addSetup(program: Command, terminal: Terminal): void {
       "after",
       '\nRun "pg_replica setup" as root on the first machine. It prints the command for the others.',
     );
-  withChange(setup).action(async (flags: SetupFlags) =>
-    (await import("../machine/setup.js")).runSetup(flags, terminal),
-  );
+  withChange(setup).action(async (flags: SetupFlags) => (await import("../setup/setup.js")).runSetup(flags, terminal));
   program
     .command("setup-step", { hidden: true })
     .description("run one step as the server's user (started by setup)")
-    .action(async () => (await import("../machine/steps.js")).runStep(terminal));
+    .action(async () => (await import("../setup/steps.js")).runStep(terminal));
 }
 
 function clusterName(name: string): string {
@@ -96,10 +94,10 @@ function addTokenCommands(token: Command, terminal: Terminal): void {
     });
   withTarget(withFormat(token.command("list").description("show the tokens, without their secrets"))).action(
     async (flags: TargetFlags) =>
-      (await import("../machine/tokens.js")).runTokenList(await agentOf(flags), flags.format ?? "pretty", terminal),
+      (await import("../setup/tokens.js")).runTokenList(await agentOf(flags), flags.format ?? "pretty", terminal),
   );
   withTarget(token.command("revoke <id>").description("revoke a token, given its ID or its text")).action(
     async (id: string, flags: TargetFlags) =>
-      (await import("../machine/tokens.js")).runTokenRevoke(await agentOf(flags), id, terminal),
+      (await import("../setup/tokens.js")).runTokenRevoke(await agentOf(flags), id, terminal),
   );
 }

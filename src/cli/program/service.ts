@@ -3,10 +3,10 @@
 import { type Command, Option } from "commander";
 import { exitCodes } from "../errors.js";
 import type { ForceQuorumFlags } from "../manage/force-quorum.js";
+import { nodeId, normalizePeers, siteName } from "../node/peers.js";
 import type { Terminal } from "../output/terminal.js";
 import { ownProgram } from "../run.js";
 import type { WitnessFlags } from "../service/witness.js";
-import { nodeId, normalizePeers, siteName } from "../setup/peers.js";
 import { configFileOption, type PrepareFlags, withChange, withDataDirectory } from "./options.js";
 import { bytes, copyRate, isEnabledInEnvironment, keyword, milliseconds, wholeNumber } from "./values.js";
 
@@ -55,7 +55,7 @@ export async function superviseNode(flags: {
 }): Promise<void> {
   const [{ supervise }, { findBindir }] = await Promise.all([
     import("../service/supervise.js"),
-    import("../setup/bindir.js"),
+    import("../node/bindir.js"),
   ]);
   process.exitCode = await supervise({
     pgdata: flags.pgdata,

@@ -2,11 +2,11 @@
 
 import { resolve } from "node:path";
 import type { Command } from "commander";
+import type { DiscoverFlags } from "../node/discover.js";
+import type { JoinFlags } from "../node/join.js";
+import { addNodeOptions, authMethod, type NodeFlags } from "../node/node-options.js";
+import { nodeId } from "../node/peers.js";
 import type { Terminal } from "../output/terminal.js";
-import type { DiscoverFlags } from "../setup/discover.js";
-import type { JoinFlags } from "../setup/join.js";
-import { addNodeOptions, authMethod, type NodeFlags } from "../setup/node-options.js";
-import { nodeId } from "../setup/peers.js";
 import { withDataDirectory } from "./options.js";
 import { superviseNode } from "./service.js";
 import { withUpstream } from "./standby.js";
@@ -25,7 +25,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
     .option("--pwfile <file>", "file containing the superuser's password")
     .option(superviseFlag, superviseText)
     .action(async (flags: NodeFlags & SuperviseFlag) => {
-      await (await import("../setup/init.js")).runInit(flags, terminal);
+      await (await import("../node/init.js")).runInit(flags, terminal);
       if (startsAfterwards(flags)) await superviseNode({ ...flags, log: defaultLog(flags) });
     });
   addNodeOptions(
@@ -44,7 +44,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
     .option("--wait <seconds>", "how long to retry if the cluster is not available yet", seconds(0, 86_400), 0)
     .option(superviseFlag, superviseText)
     .action(async (flags: JoinFlags & SuperviseFlag) => {
-      await (await import("../setup/join.js")).runJoin(flags, terminal);
+      await (await import("../node/join.js")).runJoin(flags, terminal);
       if (startsAfterwards(flags)) await superviseNode({ ...flags, log: defaultLog(flags) });
     });
   program
@@ -60,7 +60,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
     .option("--tls-cert-file <file>", "certificate for connections between agents")
     .option("--tls-key-file <file>", "private key for --tls-cert-file")
     .option("--tls-ca-file <file>", "CA certificate that signed the node certificates")
-    .action(async (flags: DiscoverFlags) => (await import("../setup/discover.js")).runDiscover(flags, terminal));
+    .action(async (flags: DiscoverFlags) => (await import("../node/discover.js")).runDiscover(flags, terminal));
 }
 
 const superviseFlag = "--supervise";

@@ -3,7 +3,7 @@ import { InvalidArgumentError, Option } from "commander";
 import { parseBytes, parseDurationMs } from "../../control/values/quantity.js";
 import { parseBoolean, parseList } from "../../postgres/checks/settings.js";
 import { CliError } from "../errors.js";
-import { parseRate, rateAdvice } from "../setup/rate.js";
+import { parseRate, rateAdvice } from "../node/rate.js";
 
 type NumberParser = (text: string) => number;
 

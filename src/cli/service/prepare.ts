@@ -11,11 +11,11 @@ import { readSavedNode, startConfigFile } from "../../postgres/prepare/saved-nod
 import { errorCode } from "../../storage/errors.js";
 import { chooseStartSettings } from "../config/before-start.js";
 import { CliError, exitCodes } from "../errors.js";
+import { findBindir } from "../node/bindir.js";
+import { configuredRate } from "../node/rate.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
 import type { PrepareFlags } from "../program/options.js";
-import { findBindir } from "../setup/bindir.js";
-import { configuredRate } from "../setup/rate.js";
 import { requestCopyIfEmptied } from "./emptied.js";
 import { preparePrimaryStart } from "./primary-start.js";
 import { noteTablespaces, requireWalVolume } from "./volumes.js";

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { startConfigFile } from "../../postgres/prepare/saved-node.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError, exitCodes } from "../errors.js";
-import { configOption } from "../setup/node-options.js";
+import { configOption } from "../node/node-options.js";
 
 export interface SuperviseOptions {
   readonly pgdata: string;

@@ -2,7 +2,7 @@
 import { resolve } from "node:path";
 import type { AgentConfig } from "../../control/types.js";
 import { CliError } from "../errors.js";
-import { parsePeers } from "../setup/peers.js";
+import { parsePeers } from "../node/peers.js";
 
 export interface WitnessFlags {
   readonly stateDir: string;

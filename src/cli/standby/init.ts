@@ -14,14 +14,14 @@ import { upstreamFile, upstreamProblem } from "../../postgres/standby/input.js";
 import { dropSlot, inspectServer, keepSlot } from "../../postgres/standby/remote.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { CliError, exitCodes } from "../errors.js";
+import { describeSecret, makeSecret } from "../node/cluster-secret.js";
+import { useOwnPaths } from "../node/copied-paths.js";
+import { inheritedSettings } from "../node/inherited-settings.js";
+import { raiseLimits, requireUnusedState } from "../node/new-copy.js";
+import { hbaLines, type NodeFlags, nodeSettings, stateDirectory } from "../node/node-options.js";
+import { requireEmpty, requireValidSettings, serverMajor } from "../node/preconditions.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
-import { describeSecret, makeSecret } from "../setup/cluster-secret.js";
-import { useOwnPaths } from "../setup/copied-paths.js";
-import { inheritedSettings } from "../setup/inherited-settings.js";
-import { raiseLimits, requireUnusedState } from "../setup/new-copy.js";
-import { hbaLines, type NodeFlags, nodeSettings, stateDirectory } from "../setup/node-options.js";
-import { requireEmpty, requireValidSettings, serverMajor } from "../setup/preconditions.js";
 import type { UpstreamFlags } from "./flags.js";
 
 export type StandbyInitFlags = NodeFlags &

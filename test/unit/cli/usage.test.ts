@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { isNeverPromoted } from "../../../src/cli/node/first-node.js";
 import { formatEta } from "../../../src/cli/output/progress.js";
 import type { Terminal } from "../../../src/cli/output/terminal.js";
 import { buildProgram } from "../../../src/cli/program.js";
 import { runProgram } from "../../../src/cli/run.js";
-import { isNeverPromoted } from "../../../src/cli/setup/first-node.js";
 
 for (const [command, advice] of [
   ["edit-config", /hint: Use "pg_replica config edit"/],

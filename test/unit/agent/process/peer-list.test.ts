@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { updatedPeerList } from "../../../../src/agent/process/provisioning/peer-list.js";
-import { parsePeers } from "../../../../src/cli/setup/peers.js";
+import { parsePeers } from "../../../../src/cli/node/peers.js";
 import type { Member } from "../../../../src/control/types.js";
 
 function update(peers: string, names: readonly string[], superseded: readonly string[] = []): string | null {

@@ -6,8 +6,8 @@ import { type ClusterFacts, credentialFiles } from "../../agent/process/provisio
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { isLocked } from "../../storage/index.js";
+import { configOption } from "../node/node-options.js";
 import { ownProgram } from "../run.js";
-import { configOption } from "../setup/node-options.js";
 import { cleanEnvironment, queryProgram, runSystemCommand, serverAccount } from "./host.js";
 import { formatEnvironment, logFile, nodeEnvironmentFile, type Plan, witnessEnvironmentFile } from "./layout.js";
 import { peerList } from "./node-flags.js";

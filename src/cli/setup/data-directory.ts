@@ -11,10 +11,10 @@ import { readSetting, writeIncludedSettings } from "../../postgres/config/settin
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
 import { findAgent, readView } from "../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
+import { runInit } from "../node/init.js";
+import { runJoin } from "../node/join.js";
+import { holdsServer } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
-import { runInit } from "../setup/init.js";
-import { runJoin } from "../setup/join.js";
-import { holdsServer } from "../setup/preconditions.js";
 import type { Plan } from "./layout.js";
 import { credentialFlags, initialHba, nodeFlags, withReplicationRules } from "./node-flags.js";
 

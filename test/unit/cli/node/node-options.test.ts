@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type ClusterInfo, checkJoin } from "../../../../src/cli/setup/join.js";
+import { type ClusterInfo, checkJoin } from "../../../../src/cli/node/join.js";
 import {
   hbaLines,
   type NodeFlags,
   nodeSettings,
   requireReachable,
   stateDirectory,
-} from "../../../../src/cli/setup/node-options.js";
-import { nodeId, parsePeers } from "../../../../src/cli/setup/peers.js";
+} from "../../../../src/cli/node/node-options.js";
+import { nodeId, parsePeers } from "../../../../src/cli/node/peers.js";
 
 const flags: NodeFlags = {
   pgdata: "/data",

@@ -8,7 +8,7 @@ import { hostname, networkInterfaces } from "node:os";
 import { splitAddress } from "../../control/api/view.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { CliError, exitCodes } from "../errors.js";
-import { isLoopback } from "../setup/peers.js";
+import { isLoopback } from "../node/peers.js";
 import { serverUser } from "./layout.js";
 
 export interface Account {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ownPaths } from "../../../../src/cli/setup/copied-paths.js";
+import { ownPaths } from "../../../../src/cli/node/copied-paths.js";
 
 const own = {
   data_directory: "/data/b",

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import fc from "fast-check";
-import { formatEnvironment, parseEnvironment } from "../../../../src/cli/machine/layout.js";
-import { withReplicationRules } from "../../../../src/cli/machine/node-flags.js";
+import { formatEnvironment, parseEnvironment } from "../../../../src/cli/setup/layout.js";
+import { withReplicationRules } from "../../../../src/cli/setup/node-flags.js";
 import { withHbaLines } from "../../../../src/postgres/config/settings.js";
 
 test("values in an environment file are read back unchanged, also by a shell", () => {

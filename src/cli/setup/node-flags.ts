@@ -3,7 +3,7 @@ import { type ClusterFacts, credentialFiles as files } from "../../agent/process
 import { bracketed } from "../../control/api/view.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
 import { withHbaLines } from "../../postgres/config/settings.js";
-import type { NodeFlags } from "../setup/node-options.js";
+import type { NodeFlags } from "../node/node-options.js";
 import { type Plan, serverUser } from "./layout.js";
 
 export const credentialFlags = {

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { checkStartup } from "../../postgres/config/startup-check.js";
 import type { TokenContents } from "../../transport/join-token.js";
 import { CliError } from "../errors.js";
-import { serverMajor } from "../setup/preconditions.js";
+import { serverMajor } from "../node/preconditions.js";
 import { checkToken } from "./credentials.js";
 import type { OwnCertificates } from "./inputs.js";
 import type { Plan } from "./layout.js";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
-import { createServerDirectory } from "../../../../src/cli/machine/server-directory.js";
+import { createServerDirectory } from "../../../../src/cli/setup/server-directory.js";
 
 const skip = process.getuid?.() !== 0 && "NOT TESTED: this test must run as root";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { configuredRate, parseRate } from "../../../../src/cli/setup/rate.js";
+import { configuredRate, parseRate } from "../../../../src/cli/node/rate.js";
 
 describe("a transfer rate", () => {
   it("accepts units and defaults to kilobytes", () => {

@@ -17,7 +17,7 @@ import {
 } from "../../transport/pki.js";
 import { refusalExitCode } from "../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
-import { serverMajor } from "../setup/preconditions.js";
+import { serverMajor } from "../node/preconditions.js";
 import type { OwnCertificates } from "./inputs.js";
 import { type Plan, serverUser } from "./layout.js";
 
