@@ -4,8 +4,12 @@ const names = (folder: string, list: string) => list.split(" ").map((name) => `s
 
 export const guards: Readonly<Record<string, readonly string[]>> = {
   promotion: [
-    ...names("control", "ahead crash-wait election failover handover heard lease positions sufficiency tenure-end"),
-    ...names("control", "configuration force-quorum maintenance schedule sites/preference surrendered-vote"),
+    ...names("control/consensus", "ahead"),
+    ...names("control/failover", "crash-wait election leader handover lease positions sufficiency tenure-end"),
+    ...names("control/peers", "heard"),
+    ...names("control/membership", "voters force-quorum maintenance surrendered-vote"),
+    ...names("control/failover", "schedule"),
+    ...names("control/failover/sites", "preference"),
     ...names("agent/failover", "exit-notice exit-proof last-commit leader-loop lease node-record pledge promote"),
     ...names("agent/failover", "reconciler server-exit"),
     ...names("agent", "commands/preflight commands/primary-health commands/switchover membership/split-brain"),
@@ -15,20 +19,27 @@ export const guards: Readonly<Record<string, readonly string[]>> = {
     ...names("agent/standby", "commands compare plan tracker"),
   ],
   restart: [
-    ...names("control", "health replacement restart-conditions restart-permit restart-turn route shutdown-watch"),
+    ...names("control/server", "health restart-conditions restart-permit restart-turn shutdown-watch"),
+    ...names("control/failover", "replacement"),
+    ...names("control/api", "route"),
     ...names("agent/server", "health restart-in-place restart-schedule shutdown"),
     ...names("agent", "commands/restart failover/switchover api/poolers"),
   ],
   deletion: [
-    ...names("control", "clone-source follow lineage retention/apply retention/slot-rules"),
+    ...names("control/failover/lineage", "clone-source lineage"),
+    ...names("control/failover", "node"),
+    ...names("control/retention", "apply slot-rules"),
     ...names("agent", "failover/follow failover/rejoin commands/node commands/remove server/slots"),
     ...names("agent/retention", "archive-keeper copy-validity local-slots retention slot-copier slot-recorder"),
   ],
   durability: [
-    ...names("control", "durability durability-mode set-change sites/sync-set state successors"),
+    ...names("control/failover/durability", "rules mode set-change"),
+    ...names("control/failover/sites", "sync-set"),
+    ...names("control/consensus", "state"),
+    ...names("control/server", "successors"),
     ...names("agent/server", "successors sync-standbys"),
   ],
-  configuration: [...names("control/cluster-config", "revisions"), ...names("agent/config", "applier change")],
+  configuration: [...names("control/config", "revisions"), ...names("agent/config", "applier change")],
 };
 
 export const guardFiles: readonly string[] = Object.values(guards).flat();

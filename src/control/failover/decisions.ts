@@ -1,6 +1,6 @@
 /**
- * Inputs and outputs of the two decision functions of the control plane. Both are pure: `decideLeader` (failover.ts)
- * says what the Raft leader should propose next, `decideNode` (follow.ts) says what a node should do to its local
+ * Inputs and outputs of the two decision functions of the control plane. Both are pure: `decideLeader` (leader.ts)
+ * says what the Raft leader should propose next, `decideNode` (node.ts) says what a node should do to its local
  * PostgreSQL to converge on the committed state.
  */
 import type { ConfChange, LogIndex, Millis, NodeId, Term } from "../../raft/types.js";

@@ -67,7 +67,7 @@ export function positionOf(input: LeaderInput, id: NodeId): Position | null {
 
 /**
  * Returns a position from gossip. After the primary has released its lease, a position need not be frozen to count
- * (`pledgeTo` in follow.ts), and a standby announces it once all received WAL is replayed.
+ * (`pledgeTo` in node.ts), and a standby announces it once all received WAL is replayed.
  */
 function heardPosition(input: LeaderInput, id: NodeId): Position | null {
   const { state, gossip } = input;

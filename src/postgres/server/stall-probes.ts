@@ -1,4 +1,4 @@
-/** Reads the state of the server's WAL receiver, startup process and archiver, for the checks in control/stalls. */
+/** Reads the state of the server's WAL receiver, startup process and archiver, for the checks in control/server/stalls. */
 import type { ArchiverSample } from "../../control/server/stalls/archiving.js";
 import type { RecoveryConflict } from "../../control/server/stalls/replay.js";
 import type { ProcessSample, StandbySample } from "../../control/server/stalls/standby-sample.js";
