@@ -2,9 +2,12 @@
  * Decides whether the local server may stay primary. All durations count only time in which the agent itself was running,
  * so that a frozen agent does not blame its server.
  */
+
 import type { Millis, NodeId } from "../../raft/types.js";
+import { handicapOf } from "../failover/handicap.js";
 import { isElectable } from "../membership/members.js";
-import type { ControlState, Gossip, Lsn } from "../types.js";
+import type { HeardGossip } from "../peers/heard.js";
+import type { ControlState, Lsn } from "../types.js";
 import { lsnDifference } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 
@@ -45,6 +48,8 @@ export interface Successor {
   /** Free WAL space beyond the node's reserve; null if unknown. */
   readonly walRoomBytes: number | null;
   readonly replayLsn: Lsn | null;
+  /** True if only an operator may switch over to it: it sorts text differently, or is not expected to serve as the primary. */
+  readonly needsConsent: boolean;
 }
 
 export type Health =
@@ -151,7 +156,10 @@ function fullVolume(input: HealthInput): Health | null {
   const why = `the WAL volume has ${left} left`;
   const target = paused ? null : roomiest(input.successors);
   if (target !== null) return { kind: "leave", why: `${why}, ${target.name} has more`, target: target.id };
-  return { kind: "warning", why: paused ? `${why}; failover is paused` : `${why}, and no standby has more room` };
+  if (paused) return { kind: "warning", why: `${why}; failover is paused` };
+  const unfit = input.successors.find(hasRoom);
+  const others = unfit ? `a switchover to ${unfit.name} needs an operator's consent` : "no standby has more room";
+  return { kind: "warning", why: `${why}, and ${others}` };
 }
 
 /**
@@ -172,9 +180,13 @@ export function walRoomBytes({ freeBytes, reserveBytes, fillBytesPerSecond }: Wa
   return freeBytes - Math.max(reserveBytes, fillBytesPerSecond * horizonSeconds);
 }
 
+function hasRoom({ walRoomBytes: room }: Successor): boolean {
+  return room !== null && room >= leastRoomBytes;
+}
+
 /** The successor with the most free WAL space, if any has enough. */
 function roomiest(successors: readonly Successor[]): Successor | null {
-  const roomy = successors.filter(({ walRoomBytes: room }) => room !== null && room >= leastRoomBytes);
+  const roomy = successors.filter((one) => hasRoom(one) && !one.needsConsent);
   return roomy.reduce<Successor | null>(
     (best, one) => (best === null || (one.walRoomBytes ?? 0) > (best.walRoomBytes ?? 0) ? one : best),
     null,
@@ -206,7 +218,7 @@ export function fillBytesPerSecond(samples: readonly WalSample[]): number {
 export function successorsOf(
   state: ControlState,
   selfId: NodeId,
-  gossip: ReadonlyMap<NodeId, { readonly receivedAtMs: Millis; readonly gossip: Gossip }>,
+  gossip: HeardGossip,
   nowMs: Millis,
 ): readonly Successor[] {
   return state.members.flatMap((member) => {
@@ -215,6 +227,7 @@ export function successorsOf(
     const { state: seen, token, walRoomBytes: room = null, replayLsn } = heard.gossip;
     const isFit = nowMs - heard.receivedAtMs <= state.leaseMs && seen === "streaming";
     if (!isFit || !tokensEqual(token, state.current)) return [];
-    return [{ id: member.id, name: member.name, walRoomBytes: room, replayLsn }];
+    const needsConsent = handicapOf({ state, gossip, now: nowMs }, member) > 0;
+    return [{ id: member.id, name: member.name, walRoomBytes: room, replayLsn, needsConsent }];
   });
 }

@@ -10,6 +10,7 @@ import { tokensEqual } from "../../values/token.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
 import { hasSet } from "../durability/rules.js";
 import { hasCaughtUp } from "../durability/set-change.js";
+import { handicapOf } from "../handicap.js";
 import { positionOf, type Recruit } from "../positions.js";
 
 /** After this time a switchover would come as a surprise, so the interim primary stays. */
@@ -31,7 +32,8 @@ export function returnToPreferredSite(input: LeaderInput): LeaderAction | null {
   const openForMs = (gossip.get(holder)?.gossip.atMs ?? Number.NaN) - (entry("opened")?.atMs ?? Number.NaN);
   if (!(Math.abs(openForMs) < catchUpLimitMs) || entry("handover") !== undefined) return null;
   const isSafe = ({ id }: Member) => !hasSet(state.durability) || state.durability.members.includes(id);
-  const target = preferredNodes(input).find((member) => isSafe(member) && hasCaughtUp(input, member.id));
+  const isFit = (member: Member) => hasCaughtUp(input, member.id) && handicapOf(input, member) === 0;
+  const target = preferredNodes(input).find((member) => isSafe(member) && isFit(member));
   if (target === undefined) return null;
   const why = `${target.name} has caught up and is in the preferred site`;
   return { type: "propose", command: { type: "handover", from: token, target: target.id, why } };

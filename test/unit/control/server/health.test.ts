@@ -14,7 +14,7 @@ import { heard as heardFrom, now, retag } from "../leader-fixtures.js";
 
 const megabyte = 1024 * 1024;
 const leaseMs = 3000;
-const b = { id: 2, name: "b", walRoomBytes: 1000 * megabyte, replayLsn: "0/100" };
+const b = { id: 2, name: "b", walRoomBytes: 1000 * megabyte, replayLsn: "0/100", needsConsent: false };
 const fit: HealthInput = {
   leaseMs,
   paused: false,
@@ -81,7 +81,7 @@ test("a checkpoint is overdue after three intervals: an ordinary one may be two 
 
 test("a WAL volume below its reserve makes the primary hand over to the standby with the most room", () => {
   const wal = { freeBytes: 63 * megabyte, reserveBytes: 64 * megabyte, fillBytesPerSecond: 0 };
-  const c = { id: 3, name: "c", walRoomBytes: 2000 * megabyte, replayLsn: "0/100" };
+  const c = { ...b, id: 3, name: "c", walRoomBytes: 2000 * megabyte };
   const health = decideHealth({ ...fit, wal, successors: [b, c] });
   assert.deepEqual(health, { kind: "leave", why: "the WAL volume has 63 MB left, c has more", target: 3 });
   assert.equal(kind({ wal: { ...wal, freeBytes: 64 * megabyte } }), "fit");
@@ -102,6 +102,19 @@ test("low space causes no switchover to an equally full node, while paused, or w
   assert.match(why({ wal, paused: true }), /paused/);
   assert.equal(kind({ wal: { ...wal, reserveBytes: 0 } }), "fit");
   assert.deepEqual([reserveOf(0, 64), reserveOf(64, 16), reserveOf(64, 1024)], [0, 64, 1024]);
+});
+
+test("low space causes no switchover to a node with another collation version", () => {
+  const cluster = steadyCluster();
+  const said = (version: string, walRoomBytes: number) =>
+    ({ state: "streaming", token: cluster.first, collations: { libc: version }, walRoomBytes }) as const;
+  const wal = { freeBytes: 10 * megabyte, reserveBytes: 64 * megabyte, fillBytesPerSecond: 0 };
+  const reason = (third: string) => {
+    const all = heardFrom({ 1: said("2.36", 0), 2: said("2.41", 900 * megabyte), 3: said(third, 500 * megabyte) });
+    return why({ wal, successors: successorsOf(cluster.state, 1, all, now) });
+  };
+  assert.match(reason("2.36"), /c has more$/);
+  assert.match(reason("2.41"), /a switchover to b needs an operator's consent$/);
 });
 
 test("WAL retained for absent members is released at twice the switchover threshold", () => {

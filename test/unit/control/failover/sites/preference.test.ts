@@ -64,12 +64,12 @@ function withInterim(cluster: ReturnType<typeof steadyCluster>): Cluster {
 }
 
 /** The target of the switchover that is proposed when both standbys have caught up with node 2, or null. */
-function returnsTo({ state }: Cluster): number | null {
+function returnsTo({ state }: Cluster, preferredLibc = "2.36"): number | null {
   const token = state.current;
   const gossip = heard({
     1: { token },
-    2: { role: "primary", state: "running", token, writeLsn: "0/200" },
-    3: { token },
+    2: { role: "primary", state: "running", token, writeLsn: "0/200", collations: { libc: "2.36" } },
+    3: { token, collations: { libc: preferredLibc } },
   });
   const action = returnToPreferredSite(leaderInput(state, { gossip }));
   if (action === null) return null;
@@ -82,6 +82,10 @@ test("only an interim primary switches over to the preferred site", () => {
   const cluster = preferringThird(steadyCluster());
   cluster.failover(2, cluster.first, 3, "0/200");
   assert.equal(returnsTo(cluster), null);
+});
+
+test("an interim primary stays if the preferred node has another collation version", () => {
+  assert.equal(returnsTo(withInterim(steadyCluster()), "2.41"), null);
 });
 
 test("an interim primary stays while automatic failover is paused", () => {
