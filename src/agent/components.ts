@@ -15,6 +15,7 @@ import {
   whyNotRenewed,
 } from "../control/index.js";
 import type { HeardGossip } from "../control/peers/heard.js";
+import { lacksVolume } from "../control/server/volumes/findings.js";
 import type { AgentConfig, CommandBody, ControlState, NodeView, Outcome } from "../control/types.js";
 import type { LocalServer } from "../postgres/types.js";
 import { createRaftNode } from "../raft/index.js";
@@ -505,6 +506,7 @@ export class Components implements NodeContext {
       isAuthenticated: this.network.isAuthenticated(),
       isAlive: (id) => this.peerStatus.isAlive(id),
       hasCaughtUp: (id) => hasCaughtUp({ state: this.state(), gossip: this.gossip, now: this.clock.now() }, id),
+      lacksVolume: (id) => lacksVolume(this.gossip.get(id)?.gossip.readiness?.findings),
       mayLive: (id) => this.peerStatus.mayLive(id),
       submit: this.submit,
       command: (name, args) => this.#agent.command(name, args),

@@ -17,6 +17,8 @@ export interface GuestContext {
   readonly mayLive: (id: NodeId) => boolean;
   /** True for a standby that streams and has the current marker, so that a new node can copy it. */
   readonly hasCaughtUp?: (id: NodeId) => boolean;
+  /** True if a copy of the member would be incomplete. */
+  readonly lacksVolume?: (id: NodeId) => boolean;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
   readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
 }
@@ -98,7 +100,7 @@ function livingNamesake(
   return others.find(({ id }) => id === selfId || mayLive(id)) ?? null;
 }
 
-function clusterInfo({ state, selfId, isAlive, hasCaughtUp }: GuestContext): unknown {
+function clusterInfo({ state, selfId, isAlive, hasCaughtUp, lacksVolume }: GuestContext): unknown {
   const holder = state.members.find(
     (member) => member.id === (state.standby ? state.standby.leader : state.lastGranted?.holder),
   );
@@ -118,6 +120,7 @@ function clusterInfo({ state, selfId, isAlive, hasCaughtUp }: GuestContext): unk
         dsn,
         alive: id === selfId || isAlive(id),
         ...(site && { site, caughtUp: hasCaughtUp?.(id) }),
+        ...(lacksVolume?.(id) && { lacksVolume: true }),
       };
     }),
   };

@@ -8,6 +8,7 @@ import type { NodeAction } from "../../control/failover/decisions.js";
 import { inSameSite } from "../../control/failover/sites/policy.js";
 import { formatToken } from "../../control/index.js";
 import { describeProcesses, type ShutdownPurpose, ShutdownWatch } from "../../control/server/shutdown-watch.js";
+import { lacksVolume } from "../../control/server/volumes/findings.js";
 import type { ControlState, Lsn, Report, Token } from "../../control/types.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";
 import type { RejoinIntent, ServerObservation } from "../../postgres/types.js";
@@ -102,10 +103,12 @@ export class Shutdown {
     unfinished: Token | null,
     cloneSource?: string,
   ): Promise<void> {
-    const { selfId, store } = this.#options;
+    const { selfId, store, gossip } = this.#options;
     const state = this.#options.state();
     const { primary } = action;
-    const others = state.members.filter(({ kind, id }) => kind === "data" && id !== selfId && id !== primary.id);
+    const others = state.members
+      .filter(({ kind, id }) => kind === "data" && id !== selfId && id !== primary.id)
+      .filter(({ id }) => !lacksVolume(gossip.get(id)?.gossip.readiness?.findings));
     const nearby = [...state.members.filter(({ id }) => id === primary.id), ...others]
       .filter((one) => inSameSite(one, this.#options.config()))
       .map(({ name }) => name);

@@ -64,6 +64,7 @@ const clusterInfoSchema = v.object({
       alive: v.boolean(),
       site: v.optional(v.string()),
       caughtUp: v.optional(v.boolean()),
+      lacksVolume: v.optional(v.boolean()),
     }),
   ),
 });
@@ -135,6 +136,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   await requireValidSettings(flags, { bindir, settings }, terminal);
   await requireUnusedState(flags);
   const source = (isHalfClone(flags.pgdata) ? null : await nearbyStandby(flags, info, terminal)) ?? primary;
+  if (flags.cloneCommand === undefined || flags.cloneFallback === true) requireWholeSource(source.name, info);
   const how = flags.cloneCommand === undefined ? "" : " with the clone command";
   if (flags.dryRun === true) {
     if (flags.cloneCommand === undefined) await requireReplicationLogin(primary);
@@ -190,7 +192,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
 async function nearbyStandby(flags: JoinFlags, info: ClusterInfo, terminal: Terminal): Promise<ClusterInfo["primary"]> {
   if (!flags.site || flags.cloneCommand !== undefined) return null;
   const nearby = info.members.filter(({ site, name }) => site === flags.site && name !== flags.nodeId);
-  const standby = nearby.find(({ caughtUp }) => caughtUp);
+  const standby = nearby.find(({ caughtUp, lacksVolume }) => caughtUp && !lacksVolume);
   if (standby === undefined || nearby.some(({ name }) => name === info.primary?.name)) return null;
   try {
     await requireReplicationLogin(standby);
@@ -199,6 +201,13 @@ async function nearbyStandby(flags: JoinFlags, info: ClusterInfo, terminal: Term
     terminal.note(`warning: cannot copy node "${standby.name}" in the same site: ${describeError(error)}`);
     return null;
   }
+}
+
+/** The new node could not tell that its tablespace is incomplete, and might be promoted for having it. */
+export function requireWholeSource(source: string, { members }: ClusterInfo): void {
+  if (!members.some(({ name, lacksVolume }) => name === source && lacksVolume)) return;
+  const hint = 'Run "pg_replica doctor" to see which. Mount the volume or drop the tablespace, and join again.';
+  throw new CliError("not-copyable", `node "${source}" lacks a volume, so its copy would be incomplete`, hint);
 }
 
 /** Makes the connection that pg_basebackup would make. */

@@ -77,6 +77,11 @@ scenario("a primary that loses a tablespace hands over to the only standby that 
     return (code !== 0 && out.includes(`tablespace ${oid}`) && out.includes("reinit b")) || out;
   };
   await waitFor("doctor to report the tablespace", isReported, deadlineMs);
+  const isRefused = async () => {
+    const { err } = await pgReplica(cluster, "c", "reinit", "c", "--source", "b", "--dry-run");
+    return err.includes('node "b" lacks a volume') || err;
+  };
+  await waitFor("reinit to refuse b as its source", isRefused, deadlineMs);
 
   unmount(a);
   await cluster.waitForPrimary(["b", "c"]);

@@ -1,5 +1,6 @@
 /** Where a node gets a full copy from. */
 
+import { lacksVolume } from "../../server/volumes/findings.js";
 import type { Lsn, NodeView } from "../../types.js";
 import { compareLsn } from "../../values/lsn.js";
 
@@ -74,6 +75,9 @@ export function whyNotCloneSource(
     ({ name, role, state }) => name !== node && role === "standby" && state === "streaming",
   );
   if (requested === "standby" && standbys.length === 0) return "no other standby is streaming";
+  const meant = standbys.filter(({ name }) => requested === "standby" || requested === name);
+  if (meant[0] !== undefined && meant.every(({ findings }) => lacksVolume(findings)))
+    return `node "${meant[0].name}" lacks a volume, so its copy would be incomplete`;
   if (keywords.includes(requested) || requested === primary || standbys.some(({ name }) => name === requested))
     return null;
   if (requested === node) return `node "${node}" cannot be copied from itself`;

@@ -10,6 +10,11 @@ const lowShare = 0.05;
 
 type Named = Pick<VolumeRecord, "id" | "path">;
 
+/** True if the node with these findings would give an incomplete copy, which would then count as intact. */
+export function lacksVolume(findings: readonly Finding[] | undefined): boolean {
+  return findings?.some(({ check, level }) => check === volumeCheck && level === "error") === true;
+}
+
 export function volumeName({ id }: Pick<Named, "id">): string {
   if (isTablespace(id)) return `tablespace ${id}`;
   return id === fixedVolumes.wal ? "the WAL directory" : "the data directory";

@@ -2,11 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Rejoiner } from "../../../../src/agent/failover/rejoin.js";
 import { Shutdown } from "../../../../src/agent/server/shutdown.js";
+import type { Finding } from "../../../../src/control/api/findings.js";
 import type { LossClaim, NodeAction } from "../../../../src/control/failover/decisions.js";
+import { unresponsiveFinding } from "../../../../src/control/server/volumes/findings.js";
 import type { Token } from "../../../../src/control/types.js";
 import { formatToken } from "../../../../src/control/values/token.js";
 import type { RejoinIntent } from "../../../../src/postgres/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
+import { heard } from "../../control/leader-fixtures.js";
 import { bodyOfType, FakeSupervisor } from "../fakes.js";
 import { failWith, hang, ScriptedNode, systemError } from "./scripted-node.js";
 
@@ -25,13 +28,14 @@ class FormerPrimary extends ScriptedNode {
   isUrgent = false;
   postponedMs = 0;
 
-  constructor({ wasGivenUp = false } = {}) {
+  constructor({ wasGivenUp = false, gossip = new Map() } = {}) {
     const cluster = steadyCluster();
     super(cluster, 1);
     this.token = cluster.failover(2, cluster.first, 3, "0/200");
     this.loss = { token: this.token, lost: cluster.first, fromLsn: "0/200", endLsn: "0/300", timeline: 2 };
     const shutdown = new Shutdown({
       ...this.context,
+      gossip,
       lease: { forget: () => undefined },
       link: new FakeSupervisor().link,
       postmaster: { stop: () => void this.step("stop"), waitForShutdownCheckpoint: hang, endBackends: () => 0 },
@@ -89,6 +93,21 @@ test("an urgent action ends the check of the source without stopping the server 
   node.isUrgent = true;
   await node.rejoin();
   assert.deepEqual([node.steps, node.log.lines, node.postponedMs], [[], [], 0]);
+});
+
+test("a standby that lacks a volume is not offered as the source of a copy", async () => {
+  for (const [findings, expected] of [
+    [[], ["c"]],
+    [[unresponsiveFinding()], []],
+  ]) {
+    const readiness = { findings: findings as Finding[], hbaRevision: 0 };
+    const node = new FormerPrimary({ gossip: new Map(heard({ 3: { readiness } })) });
+    await node.rejoin({ method: "rebuild" });
+    assert.deepEqual(
+      node.intent?.candidates?.map((one) => one.node),
+      expected,
+    );
+  }
 });
 
 test("in a standby cluster, the source need not be a primary", async () => {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type ClusterInfo, checkJoin } from "../../../../src/cli/node/join.js";
+import { type ClusterInfo, checkJoin, requireWholeSource } from "../../../../src/cli/node/join.js";
 import {
   hbaLines,
   type NodeFlags,
@@ -86,6 +86,12 @@ test("join refuses another major version and the name of a running node", () => 
   assert.throws(() => checkJoin({ nodeId: "a" }, info, 15), /node "a" is already running at 10\.0\.0\.1:7400/);
   checkJoin({ nodeId: "b" }, info, 15);
   checkJoin({ nodeId: "c" }, info, 15);
+});
+
+test("join refuses to copy a node that lacks a volume", () => {
+  const members = info.members.map((member) => ({ ...member, lacksVolume: member.name === "a" }));
+  assert.throws(() => requireWholeSource("a", { ...info, members }), /node "a" lacks a volume/);
+  requireWholeSource("b", { ...info, members });
 });
 
 test("join refuses a cluster that has none of the nodes in --peers", () => {

@@ -7,6 +7,7 @@ import {
   describeCloneSource,
   whyNotCloneSource,
 } from "../../../../../src/control/failover/lineage/clone-source.js";
+import { unresponsiveFinding } from "../../../../../src/control/server/volumes/findings.js";
 import type { MemberView } from "../../../../../src/control/types.js";
 import { fakeMember, primaryView } from "../../../http/fake-view.js";
 
@@ -95,4 +96,10 @@ test("each kind of source has its own description", () => {
     "pg_replica.clone_command",
     'node "b"',
   ]);
+});
+
+test("a standby that lacks a volume cannot be requested as the source", () => {
+  const incomplete = { b: { findings: [unresponsiveFinding()] } };
+  for (const requested of ["b", "standby"]) assert.match(whyNot(requested, incomplete) ?? "", /"b" lacks a volume/);
+  assert.equal(whyNot("primary", incomplete), null);
 });
