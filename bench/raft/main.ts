@@ -8,7 +8,7 @@ import { cpus, loadavg, tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describeError } from "../../src/control/errors.js";
-import { leaseTimings } from "../../src/control/index.js";
+import { leaseTimings } from "../../src/control/failover/lease.js";
 import { note, unlessStopped } from "../lib/run.js";
 import { percentile, round } from "../lib/statistics.js";
 import { bareAppends, fileSystemOf } from "./bare-disk.js";

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { compactEvery } from "../../src/agent/consensus/raft-settings.js";
-import { leaseTimings } from "../../src/control/index.js";
+import { leaseTimings } from "../../src/control/failover/lease.js";
 import { percentile, round } from "../lib/statistics.js";
 import { bareAppends, bareMajorityAppends } from "./bare-disk.js";
 import { RaftCluster } from "./cluster.js";

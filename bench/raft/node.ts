@@ -10,7 +10,7 @@ import { raftSettings, reconnectDelays, tickIntervalMs } from "../../src/agent/c
 import type { StateMachine } from "../../src/agent/consensus/state-machine.js";
 import { systemClock } from "../../src/agent/process/system-clock.js";
 import { describeError } from "../../src/control/errors.js";
-import { leaseTimings } from "../../src/control/index.js";
+import { leaseTimings } from "../../src/control/failover/lease.js";
 import { createRaftNode } from "../../src/raft/index.js";
 import type { Message } from "../../src/raft/types.js";
 import { type Disk, realDisk } from "../../src/storage/disk.js";

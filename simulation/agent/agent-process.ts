@@ -5,8 +5,9 @@ import type { AgentHandle, Environment, HookCall, Network } from "../../src/agen
 import { AgentError, CommandError } from "../../src/agent/errors.js";
 import { noServer } from "../../src/agent/process/no-server.js";
 import { sleep, withTimeout } from "../../src/agent/runtime/clock.js";
-import { emptyControlState, formatToken } from "../../src/control/index.js";
+import { emptyControlState } from "../../src/control/consensus/state.js";
 import type { AgentConfig, CommandBody, ControlState, Member, PromotionWait } from "../../src/control/types.js";
+import { formatToken } from "../../src/control/values/token.js";
 import type { LocalServer } from "../../src/postgres/types.js";
 import { spokenProtocol } from "../../src/transport/handshake.js";
 import type { GuestResponse, Transport, TransportEvents } from "../../src/transport/types.js";

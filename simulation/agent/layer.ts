@@ -1,15 +1,10 @@
 /** Runs the real agent on every node, and checks what it does. */
 
-import { longestLeaseMs } from "../../src/control/failover/lease.js";
-import {
-  compareTokens,
-  encodeState,
-  leaseTimings,
-  memberById,
-  parseToken,
-  tokensEqual,
-} from "../../src/control/index.js";
+import { encodeState } from "../../src/control/consensus/codec.js";
+import { leaseTimings, longestLeaseMs } from "../../src/control/failover/lease.js";
+import { memberById } from "../../src/control/membership/members.js";
 import type { Token } from "../../src/control/types.js";
+import { compareTokens, parseToken, tokensEqual } from "../../src/control/values/token.js";
 import type { NodeId, RaftNode } from "../../src/raft/types.js";
 import type { AppMessage } from "../../src/transport/types.js";
 import { startClients } from "../cluster/clients.js";

@@ -1,7 +1,7 @@
 /** The lifecycle of an agent process: start, reloads, commands and exit. All of its I/O goes through an `Environment`. */
 
 import { describeError } from "../control/errors.js";
-import { isStranded } from "../control/index.js";
+import { isStranded } from "../control/failover/durability/set-change.js";
 import { surrendersVote } from "../control/membership/surrendered-vote.js";
 import type { AgentConfig, ControlState, NodeView, Token } from "../control/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";

@@ -1,21 +1,14 @@
 /** A running node: its components, and the two events that drive them, the Raft driver's tick and a newly applied state. */
 
+import { bracketed } from "../control/api/view.js";
 import { describeError } from "../control/errors.js";
 import { hasCaughtUp } from "../control/failover/durability/set-change.js";
-import {
-  bracketed,
-  compareTokens,
-  formatToken,
-  isMissed,
-  leaseTimings,
-  maxRoundTripMs,
-  memberById,
-  newerToken,
-  parseToken,
-  whyNotRenewed,
-} from "../control/index.js";
+import { leaseTimings, maxRoundTripMs, whyNotRenewed } from "../control/failover/lease.js";
+import { memberById } from "../control/membership/members.js";
+import { isMissed } from "../control/membership/missed.js";
 import type { HeardGossip } from "../control/peers/heard.js";
 import type { AgentConfig, CommandBody, ControlState, NodeView, Outcome } from "../control/types.js";
+import { compareTokens, formatToken, newerToken, parseToken } from "../control/values/token.js";
 import type { LocalServer } from "../postgres/types.js";
 import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";

@@ -1,8 +1,9 @@
 /** The JSON bodies, in Patroni's shape: /patroni (also the body of every health check), /cluster, /history. */
 
 import { standbyLeaderOf } from "../control/api/progress.js";
-import { formatToken, lsnDifference, tokensEqual } from "../control/index.js";
 import type { Lsn, MemberView, NodeView, ServerState, Token } from "../control/types.js";
+import { lsnDifference } from "../control/values/lsn.js";
+import { formatToken, tokensEqual } from "../control/values/token.js";
 import { isStandbyLeader, isWritablePrimary, ownMember, patroniTags, replicationState } from "./health.js";
 
 /** Hides software versions from unauthenticated callers. */

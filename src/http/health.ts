@@ -2,8 +2,9 @@
  * The health checks: which node answers 200 to which path. Paths, parameters and codes are Patroni's, so that load
  * balancers and monitoring that are configured for it keep working.
  */
-import { lsnDifference } from "../control/index.js";
+
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
+import { lsnDifference } from "../control/values/lsn.js";
 import type { HealthQuery } from "./query.js";
 
 export type HealthCheck = (view: NodeView, query: HealthQuery) => boolean;

@@ -3,8 +3,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { Random } from "../../simulation/engine/random.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
-import { compareTokens } from "../../src/control/index.js";
 import type { Token } from "../../src/control/types.js";
+import { compareTokens } from "../../src/control/values/token.js";
 import { waitFor } from "../harness/wait.js";
 import { names } from "../support/checks.js";
 import type { Load } from "../support/load.js";

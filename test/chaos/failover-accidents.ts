@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { compareTokens, parseToken } from "../../src/control/index.js";
+import { compareTokens, parseToken } from "../../src/control/values/token.js";
 import { readFileIfThere } from "../../src/storage/durable-file.js";
 import { Authority } from "../certificates.js";
 import { own } from "../harness/installation.js";

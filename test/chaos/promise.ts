@@ -1,5 +1,5 @@
 // Which acknowledged transactions must be there, given the mode, its changes and the faults of a round. Pure.
-import { compareTokens, parseToken } from "../../src/control/index.js";
+import { compareTokens, parseToken } from "../../src/control/values/token.js";
 import { expectRows } from "../support/checks.js";
 import type { Acknowledged } from "../support/session-writer.js";
 import type { FaultName } from "./plan.js";

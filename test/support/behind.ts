@@ -1,7 +1,7 @@
 // Makes the standbys lag behind the primary, with agents that know the lag.
 
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
-import { compareLsn, lsnDifference } from "../../src/control/index.js";
+import { compareLsn, lsnDifference } from "../../src/control/values/lsn.js";
 import { waitFor } from "../harness/wait.js";
 import { ask, names } from "./checks.js";
 import { type FrozenReceivers, freezeReceivers } from "./freeze.js";

@@ -5,7 +5,7 @@ import type pg from "pg";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { compareTokens, parseToken } from "../../src/control/index.js";
+import { compareTokens, parseToken } from "../../src/control/values/token.js";
 import { waitFor } from "../harness/wait.js";
 import type { Load } from "./load.js";
 import type { Acknowledged } from "./session-writer.js";

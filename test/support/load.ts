@@ -3,7 +3,7 @@
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { compareTokens, parseToken } from "../../src/control/index.js";
+import { compareTokens, parseToken } from "../../src/control/values/token.js";
 import { waitFor } from "../harness/wait.js";
 import { type Acknowledged, SessionWriter } from "./session-writer.js";
 

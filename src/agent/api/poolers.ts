@@ -9,8 +9,9 @@ import {
   type ServerAddress,
 } from "../../control/api/route.js";
 import { splitAddress } from "../../control/api/view.js";
-import { currentHolder, isReleased, memberById, tokensEqual } from "../../control/index.js";
+import { currentHolder, isReleased, memberById } from "../../control/membership/members.js";
 import type { Member, SwitchoverProgress } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import type { Args } from "../commands/context.js";
 import { revokedKey } from "../commands/pooler.js";

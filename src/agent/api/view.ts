@@ -1,21 +1,13 @@
 /** Builds the status for users (`NodeView`) and for peers (`Gossip`) from the agent's components. Pure. */
 
 import type { Readiness } from "../../control/api/findings.js";
+import { memberViews, primaryPosition } from "../../control/api/view.js";
 import { reportedProgress } from "../../control/failover/handover.js";
 import { mayHaveDiverged, mayHoldOwnCommits } from "../../control/failover/lineage/divergence.js";
 import type { Branch } from "../../control/failover/lineage/lineage.js";
-import {
-  formatToken,
-  lsnDifference,
-  memberViews,
-  nodeName,
-  primaryPosition,
-  promotionOf,
-  tokensEqual,
-  type WalSpace,
-  walRoomBytes,
-} from "../../control/index.js";
+import { nodeName, promotionOf } from "../../control/membership/members.js";
 import { type HeardGossip, hear } from "../../control/peers/heard.js";
+import { type WalSpace, walRoomBytes } from "../../control/server/health.js";
 import type {
   AgentConfig,
   ControlState,
@@ -28,6 +20,8 @@ import type {
   SwitchoverProgress,
   Token,
 } from "../../control/types.js";
+import { lsnDifference } from "../../control/values/lsn.js";
+import { formatToken, tokensEqual } from "../../control/values/token.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import type { ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId, Status } from "../../raft/types.js";

@@ -3,7 +3,7 @@
 import type { Finding } from "../../control/api/findings.js";
 import { candidateHint, whyNotPromoted } from "../../control/api/progress.js";
 import { ruleThatNeeds } from "../../control/failover/sites/sync-set.js";
-import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/index.js";
+import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/membership/members.js";
 import type {
   CommandBody,
   ControlState,

@@ -2,8 +2,8 @@
 
 import { diagnose } from "../../control/api/diagnosis.js";
 import { healthyPrimary } from "../../control/api/progress.js";
-import { formatToken } from "../../control/index.js";
 import type { NodeView, Token } from "../../control/types.js";
+import { formatToken } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import { historyRow } from "../api/history-row.js";
 import { CommandError } from "../errors.js";

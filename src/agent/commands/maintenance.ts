@@ -1,6 +1,6 @@
 /** Starts and ends a node's maintenance. */
 
-import { maintenanceRisks } from "../../control/index.js";
+import { maintenanceRisks } from "../../control/membership/maintenance.js";
 import type { ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";

@@ -4,7 +4,7 @@ import { poolerKeyId, poolerRoleName } from "../../control/api/pooler-keys.js";
 import { nodeConfig } from "../../control/config/document.js";
 import { lookupRule, type PoolerLookup, poolerMethods } from "../../control/config/pooler-rules.js";
 import { describeError } from "../../control/errors.js";
-import { currentHolder, memberById } from "../../control/index.js";
+import { currentHolder, memberById } from "../../control/membership/members.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { CommandError } from "../errors.js";
 import { type Args, accepted, type CommandContext, requireCaughtUp } from "./context.js";

@@ -3,7 +3,7 @@
  * back. Only a failed check refuses an operation; a node that cannot be checked does not.
  */
 import { blockerOf, describeFinding, type Finding, skipped } from "../../control/api/findings.js";
-import { isElectable, memberById } from "../../control/index.js";
+import { isElectable, memberById } from "../../control/membership/members.js";
 import type { Member } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { parseFindings } from "../../transport/schemas.js";

@@ -1,6 +1,6 @@
 /** The `remove` command, which takes a node out of the cluster. */
 
-import { majorityOf, memberById, nodeName } from "../../control/index.js";
+import { majorityOf, memberById, nodeName } from "../../control/membership/members.js";
 import type { ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";

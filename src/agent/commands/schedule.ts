@@ -1,6 +1,7 @@
 /** Schedules a switchover, cancels it, and starts it when it is due. */
 
-import { dueSwitchover, nodeName } from "../../control/index.js";
+import { dueSwitchover } from "../../control/failover/schedule.js";
+import { nodeName } from "../../control/membership/members.js";
 import type { CommandBody, Outcome } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";

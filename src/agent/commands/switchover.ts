@@ -1,5 +1,5 @@
 /** Starts a switchover with its drain options, cancels it, and waits for its outcome. */
-import { currentHolder, isReleased, memberById, nodeName } from "../../control/index.js";
+import { currentHolder, isReleased, memberById, nodeName } from "../../control/membership/members.js";
 import type { ControlState, DrainOptions, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { CommandError } from "../errors.js";

@@ -10,7 +10,7 @@ import { type PoolerLookup, withLookupRules } from "../../control/config/pooler-
 import { revisionsOf } from "../../control/config/revisions.js";
 import { describeError } from "../../control/errors.js";
 import { policyProblems } from "../../control/failover/sites/refusal.js";
-import { currentHolder, memberById } from "../../control/index.js";
+import { currentHolder, memberById } from "../../control/membership/members.js";
 import type { Member } from "../../control/types.js";
 import type { Objection, Validation } from "../../postgres/cluster-config/types.js";
 import { accepted, type CommandContext } from "../commands/context.js";

@@ -5,8 +5,9 @@
 
 import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { promotionOf, tokensEqual } from "../../control/index.js";
+import { promotionOf } from "../../control/membership/members.js";
 import type { Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { DatabaseState, MarkerDatabase } from "../../postgres/replication/marker-database.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";

@@ -1,7 +1,7 @@
 /** Keeps a command out of the log until every member's version understands it. */
 
+import { type CommandVersions, commandVersions, notUnderstood } from "../../control/consensus/command-versions.js";
 import type { Refusal } from "../../control/consensus/outcome.js";
-import { type CommandVersions, commandVersions, notUnderstood } from "../../control/index.js";
 import type { Command, ControlState } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { spokenProtocol } from "../../transport/handshake.js";

@@ -4,7 +4,7 @@
  */
 
 import type { Refusal } from "../../control/consensus/outcome.js";
-import { ControlError } from "../../control/index.js";
+import { ControlError } from "../../control/errors.js";
 import type { Command, ControlState, Outcome } from "../../control/types.js";
 import type {
   ConfChange,

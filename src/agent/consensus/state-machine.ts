@@ -2,14 +2,9 @@
  * The state machine that the Raft log is applied to. The agent uses the control state; the Raft benchmark has a smaller
  * one.
  */
-import {
-  applyCommand,
-  decodeCommand,
-  decodeState,
-  emptyControlState,
-  encodeCommand,
-  encodeState,
-} from "../../control/index.js";
+
+import { decodeCommand, decodeState, encodeCommand, encodeState } from "../../control/consensus/codec.js";
+import { applyCommand, emptyControlState } from "../../control/consensus/state.js";
 import type { Command, ControlState, Outcome } from "../../control/types.js";
 import type { LogIndex, Term } from "../../raft/types.js";
 

@@ -3,8 +3,8 @@
 import { describeError } from "../../control/errors.js";
 import type { LossClaim } from "../../control/failover/decisions.js";
 import { describeKeptWal } from "../../control/failover/lineage/loss.js";
-import { formatToken } from "../../control/index.js";
 import type { Token } from "../../control/types.js";
+import { formatToken } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import { Problems } from "../runtime/logger.js";

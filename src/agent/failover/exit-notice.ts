@@ -5,8 +5,9 @@
  */
 
 import { answerPatienceMs, countUnanswered } from "../../control/failover/tenure-end.js";
-import { currentHolder, promotionOf, tokensEqual } from "../../control/index.js";
+import { currentHolder, promotionOf } from "../../control/membership/members.js";
 import type { Gossip, Lsn, Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Cancellation } from "../runtime/cancellation.js";

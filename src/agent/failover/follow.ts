@@ -1,8 +1,10 @@
 /** Points the local standby at its upstream, and detects when the upstream no longer has the WAL that it needs. */
 
 import { type Fork, forksTo } from "../../control/failover/lineage/lineage.js";
-import { compareLsn, memberById, promotionOf, tokensEqual } from "../../control/index.js";
+import { memberById, promotionOf } from "../../control/membership/members.js";
 import type { Lsn, Token } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
+import { tokensEqual } from "../../control/values/token.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { ServerError } from "../../postgres/errors.js";
 import { receiverConninfo } from "../../postgres/replication/follow.js";

@@ -5,21 +5,20 @@
  * One action runs at a time. Every proposal is a compare-and-set, so a duplicate or late one is rejected when applied.
  */
 
+import { promoteAhead, stateAhead } from "../../control/consensus/ahead.js";
+import { applyCommand } from "../../control/consensus/state.js";
 import { OutageClock } from "../../control/failover/crash-wait.js";
 import type { LeaderAction, LeaderInput } from "../../control/failover/decisions.js";
-import { giveWayAfterMs, toBetterConnected } from "../../control/failover/give-way.js";
-import { reportedProgress } from "../../control/failover/handover.js";
 import {
-  applyCommand,
-  decideLeader,
-  LeaseGrantor,
   noneUnsynced,
-  promoteAhead,
-  stateAhead,
   trackUnsynced,
   type Unsynced,
   whyCommitsWait,
-} from "../../control/index.js";
+} from "../../control/failover/durability/set-change.js";
+import { giveWayAfterMs, toBetterConnected } from "../../control/failover/give-way.js";
+import { reportedProgress } from "../../control/failover/handover.js";
+import { decideLeader } from "../../control/failover/leader.js";
+import { LeaseGrantor } from "../../control/failover/lease.js";
 import { isReleased } from "../../control/membership/members.js";
 import type { Command, CommandBody, ControlState, Outcome, Report, Token } from "../../control/types.js";
 import { compareTokens, formatToken } from "../../control/values/token.js";

@@ -1,6 +1,6 @@
 /** The last steps of an agent whose server has exited: keep running while needed, then transfer Raft leadership. */
 
-import { successorOf } from "../../control/index.js";
+import { successorOf } from "../../control/membership/members.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import { type Clock, waitUntil } from "../runtime/clock.js";

@@ -9,9 +9,9 @@
  */
 
 import { describeError } from "../../control/errors.js";
-import { longestLeaseMs } from "../../control/failover/lease.js";
-import { LeaseHolder, leaseTimings, tokensEqual } from "../../control/index.js";
+import { LeaseHolder, leaseTimings, longestLeaseMs } from "../../control/failover/lease.js";
 import type { CommandBody, ControlState, Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { NodeContext, Outbox } from "../context.js";
 import type { LeaseWord, Link } from "../process/supervisor-link.js";
 import { type ClockReadings, fastestElapsedMs, readClocks, withTimeout } from "../runtime/clock.js";

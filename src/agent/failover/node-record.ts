@@ -3,8 +3,8 @@
  * section 7).
  */
 
-import { compareTokens, formatToken, newerToken, parseToken, tokensEqual } from "../../control/index.js";
 import type { Token } from "../../control/types.js";
+import { compareTokens, formatToken, newerToken, parseToken, tokensEqual } from "../../control/values/token.js";
 import type { NodeState } from "../../storage/types.js";
 import type { StateStore } from "../environment.js";
 

@@ -6,8 +6,9 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { type Branch, strayed, strayedFrom } from "../../control/failover/lineage/lineage.js";
-import { isElectable, lastFollowable, memberById, tokensEqual } from "../../control/index.js";
+import { isElectable, lastFollowable, memberById } from "../../control/membership/members.js";
 import type { Lsn, Report, Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import { replayedAll } from "../../postgres/server/observe.js";
 import type { LocalServer, PledgeResult, ServerObservation } from "../../postgres/types.js";
 import type { NodeContext, Outbox } from "../context.js";

@@ -5,8 +5,9 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
-import { formatToken, promotionOf, tokensEqual } from "../../control/index.js";
+import { promotionOf } from "../../control/membership/members.js";
 import type { CommandBody, Lsn, PromotionWait, SyncList, Token } from "../../control/types.js";
+import { formatToken, tokensEqual } from "../../control/values/token.js";
 import { ServerError } from "../../postgres/errors.js";
 import { adoptionFile, type LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";

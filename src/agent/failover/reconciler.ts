@@ -14,7 +14,7 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
-import { CurrentClock, decideNode, isUrgent } from "../../control/index.js";
+import { CurrentClock, decideNode, isUrgent } from "../../control/failover/node.js";
 import { isTurnToRestart } from "../../control/server/restart-turn.js";
 import type { CommandBody, Member, PromotionWait } from "../../control/types.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";

@@ -2,8 +2,9 @@
 
 import { describeError } from "../../control/errors.js";
 import type { LossClaim, NodeAction } from "../../control/failover/decisions.js";
-import { compareLsn, formatToken, tokensEqual } from "../../control/index.js";
 import type { CommandBody, Member, Token } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
+import { formatToken, tokensEqual } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { isFullDisk } from "../../storage/index.js";
 import type { NodeContext } from "../context.js";

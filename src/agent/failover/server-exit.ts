@@ -1,6 +1,9 @@
 /** After the server has exited, the agent releases the lease and keeps voting until the next agent takes over. */
-import { currentHolder, leaseTimings, tokensEqual } from "../../control/index.js";
+
+import { leaseTimings } from "../../control/failover/lease.js";
+import { currentHolder } from "../../control/membership/members.js";
 import type { Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { Components } from "../components.js";
 import { provenEnd } from "./exit-proof.js";
 import { passLeadership, stayOn } from "./leadership-transfer.js";

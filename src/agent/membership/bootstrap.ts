@@ -10,10 +10,11 @@
  */
 
 import * as v from "valibot";
+import { bracketed } from "../../control/api/view.js";
 import { checkUpstream } from "../../control/consensus/codec.js";
 import { describeError } from "../../control/errors.js";
-import { bracketed, formatToken } from "../../control/index.js";
 import type { AgentConfig, Member, Token, Upstream } from "../../control/types.js";
+import { formatToken } from "../../control/values/token.js";
 import { parseConninfo, secretsIn, withoutSecrets, withParameters } from "../../postgres/client/conninfo.js";
 import { upstreamFile } from "../../postgres/standby/input.js";
 import { checkMeta } from "../../storage/index.js";

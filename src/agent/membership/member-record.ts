@@ -2,7 +2,8 @@
 
 import { declaredSettings } from "../../control/config/parameters.js";
 import { checkTags } from "../../control/consensus/codec.js";
-import { currentHolder, modeDisagreement, wantedMode } from "../../control/index.js";
+import { modeDisagreement, wantedMode } from "../../control/failover/durability/mode.js";
+import { currentHolder } from "../../control/membership/members.js";
 import type { AgentConfig, CommandBody } from "../../control/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";

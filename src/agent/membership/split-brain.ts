@@ -6,7 +6,7 @@
  * A first node that lost its disk also creates a second cluster if its peers are down. So a cluster of one polls the
  * peers that have not joined it, and steps down if they run a cluster that has this node as a member.
  */
-import { isCompeting } from "../../control/index.js";
+import { isCompeting } from "../../control/membership/force-quorum.js";
 import type { AgentConfig, ControlState, MemberView, NodeView } from "../../control/types.js";
 
 export type Claim = Pick<NodeView, "clusterId" | "systemIdentifier"> & {

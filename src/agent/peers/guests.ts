@@ -1,6 +1,7 @@
 /** Answers requests from non-members: joining nodes and remote command-line clients. */
-import { formatToken } from "../../control/index.js";
+
 import type { CommandBody, ControlState, Member, Outcome } from "../../control/types.js";
+import { formatToken } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { GuestPeer, GuestRequest, GuestResponse } from "../../transport/types.js";
 import { changingCommands } from "../commands/dispatch.js";

@@ -2,7 +2,7 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { describeError } from "../../control/errors.js";
-import { formatToken } from "../../control/index.js";
+import { formatToken } from "../../control/values/token.js";
 import type { HookCall } from "../environment.js";
 
 /** How long to wait for a killed hook to exit. */

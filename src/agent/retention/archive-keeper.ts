@@ -2,8 +2,9 @@
 
 import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { compareLsn, currentHolder } from "../../control/index.js";
+import { currentHolder } from "../../control/membership/members.js";
 import type { ControlState, Lsn, Token } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import { Problems } from "../runtime/logger.js";
 import { type LocalSlots, report } from "./local-slots.js";

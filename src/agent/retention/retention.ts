@@ -2,7 +2,7 @@
 
 import { type Finding, skipped, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { compareLsn, currentHolder, memberById, tokensEqual } from "../../control/index.js";
+import { currentHolder, memberById } from "../../control/membership/members.js";
 import type { SlotState } from "../../control/retention/record.js";
 import { segmentStart } from "../../control/retention/room.js";
 import {
@@ -15,7 +15,8 @@ import {
   walGuard,
 } from "../../control/retention/slot-rules.js";
 import type { Lsn, Token } from "../../control/types.js";
-import { formatLsn, parseLsn } from "../../control/values/lsn.js";
+import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";

@@ -2,7 +2,7 @@
 
 import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { compareLsn, currentHolder, mustLetGo, type WalSpace } from "../../control/index.js";
+import { currentHolder } from "../../control/membership/members.js";
 import type { SlotState } from "../../control/retention/record.js";
 import {
   floorFor,
@@ -21,8 +21,9 @@ import {
   slotNamed,
   walGuard,
 } from "../../control/retention/slot-rules.js";
+import { mustLetGo, type WalSpace } from "../../control/server/health.js";
 import type { Lsn, Token } from "../../control/types.js";
-import { lsnDifference } from "../../control/values/lsn.js";
+import { compareLsn, lsnDifference } from "../../control/values/lsn.js";
 import { compareTokens } from "../../control/values/token.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";

@@ -3,8 +3,9 @@
  * so the archive never gets two timelines with one number, and a restore never prefers an abandoned promotion.
  */
 import { describeError } from "../../control/errors.js";
-import { promotionOf, tokensEqual } from "../../control/index.js";
+import { promotionOf } from "../../control/membership/members.js";
 import type { Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import { Problems } from "../runtime/logger.js";

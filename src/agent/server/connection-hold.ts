@@ -5,8 +5,9 @@
  */
 
 import { expectedSuccessor } from "../../control/failover/handover.js";
-import { currentHolder, tokensEqual } from "../../control/index.js";
+import { currentHolder } from "../../control/membership/members.js";
 import type { Gossip, Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Link } from "../process/supervisor-link.js";

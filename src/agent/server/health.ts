@@ -1,8 +1,8 @@
 /** Probes the local server and carries out the verdict of `decideHealth`: keep the lease, give it up, or switch over. */
 import { describeError } from "../../control/errors.js";
 import { whyNoReplacement } from "../../control/failover/replacement.js";
+import { currentHolder } from "../../control/membership/members.js";
 import {
-  currentHolder,
   decideHealth,
   defaultUnresponsiveTimeoutMs,
   fillBytesPerSecond,
@@ -13,7 +13,7 @@ import {
   successorsOf,
   type WalSample,
   type WalSpace,
-} from "../../control/index.js";
+} from "../../control/server/health.js";
 import type { Gossip, Lsn } from "../../control/types.js";
 import { ServerError } from "../../postgres/errors.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";

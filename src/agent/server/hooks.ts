@@ -3,8 +3,8 @@
  * switchover. `pg_replica.on_role_change` is notified at every start and role change.
  */
 
-import { tokensEqual } from "../../control/index.js";
 import type { Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { NodeContext } from "../context.js";
 import type { Environment } from "../environment.js";
 

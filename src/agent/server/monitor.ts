@@ -1,10 +1,10 @@
 /** The latest observation of the local server, and how long each observed condition has lasted. */
 
 import { markerOf } from "../../control/failover/lineage/lineage.js";
-import { compareLsn, lsnDifference, tokensEqual } from "../../control/index.js";
 import { ownMarker } from "../../control/standby/origin.js";
 import type { Lsn, Token } from "../../control/types.js";
-import { newerToken } from "../../control/values/token.js";
+import { compareLsn, lsnDifference } from "../../control/values/lsn.js";
+import { newerToken, tokensEqual } from "../../control/values/token.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { NodeRecord } from "../failover/node-record.js";

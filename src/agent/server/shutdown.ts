@@ -6,9 +6,9 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { inSameSite } from "../../control/failover/sites/policy.js";
-import { formatToken } from "../../control/index.js";
 import { describeProcesses, type ShutdownPurpose, ShutdownWatch } from "../../control/server/shutdown-watch.js";
 import type { ControlState, Lsn, Report, Token } from "../../control/types.js";
+import { formatToken } from "../../control/values/token.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";
 import type { RejoinIntent, ServerObservation } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";

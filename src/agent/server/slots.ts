@@ -1,8 +1,10 @@
 /** Maintains a slot for every other data node, so that this server retains the WAL that they need. */
 
 import { describeError } from "../../control/errors.js";
-import { currentHolder, memberById, mustLetGo, newerToken, tokensEqual } from "../../control/index.js";
+import { currentHolder, memberById } from "../../control/membership/members.js";
+import { mustLetGo } from "../../control/server/health.js";
 import type { Lsn, Token } from "../../control/types.js";
+import { newerToken, tokensEqual } from "../../control/values/token.js";
 import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";

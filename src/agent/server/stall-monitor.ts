@@ -1,13 +1,15 @@
 /** Checks that receiving, replay, archiving and the slot copies advance, and reconnects a WAL receiver that does not. */
 
 import { describeFinding, type Finding } from "../../control/api/findings.js";
+import { primaryPosition } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
-import { memberById, primaryPosition, tokensEqual } from "../../control/index.js";
+import { memberById } from "../../control/membership/members.js";
 import { ArchivingWatch } from "../../control/server/stalls/archiving.js";
 import { ReceivingWatch } from "../../control/server/stalls/receiving.js";
 import { ReplayWatch, replayFinding } from "../../control/server/stalls/replay.js";
 import { SlotCopiesWatch } from "../../control/server/stalls/slot-copies.js";
 import { offeredPosition } from "../../control/server/stalls/standby-sample.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { SlotAccess } from "../../postgres/replication/slot-access-types.js";
 import type { StallProbes } from "../../postgres/server/stall-probes-types.js";
 import type { ServerObservation } from "../../postgres/types.js";

@@ -2,7 +2,7 @@
 
 import type { Finding } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { currentHolder } from "../../control/index.js";
+import { currentHolder } from "../../control/membership/members.js";
 import {
   checkStreams,
   type Pursuit,

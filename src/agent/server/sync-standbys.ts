@@ -4,7 +4,7 @@
  */
 
 import type { NodeInput } from "../../control/failover/decisions.js";
-import { hasSet, sameSet } from "../../control/index.js";
+import { hasSet, sameSet } from "../../control/failover/durability/rules.js";
 import type { ControlState, Lsn, SyncList } from "../../control/types.js";
 import { formatSyncList, parseSyncList } from "../../postgres/replication/sync-standbys.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";

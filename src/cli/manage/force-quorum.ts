@@ -2,14 +2,9 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
-import {
-  applyCommand,
-  decodeCommand,
-  decodeState,
-  emptyControlState,
-  encodeState,
-  forceQuorum,
-} from "../../control/index.js";
+import { decodeCommand, decodeState, encodeState } from "../../control/consensus/codec.js";
+import { applyCommand, emptyControlState } from "../../control/consensus/state.js";
+import { forceQuorum } from "../../control/membership/force-quorum.js";
 import type { ControlState } from "../../control/types.js";
 import { lastConfigFile, readStateDirectory } from "../../postgres/config/settings.js";
 import { serversIn } from "../../postgres/prepare/processes.js";

@@ -7,7 +7,7 @@ import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { decodeState } from "../../../src/control/index.js";
+import { decodeState } from "../../../src/control/consensus/codec.js";
 import { openRaftStorage, readMeta } from "../../../src/storage/index.js";
 import type { Meta } from "../../../src/storage/types.js";
 import { account, own } from "../../harness/installation.js";

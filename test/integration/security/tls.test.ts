@@ -15,7 +15,7 @@ import { fileURLToPath } from "node:url";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { compareTokens, parseToken } from "../../../src/control/index.js";
+import { compareTokens, parseToken } from "../../../src/control/values/token.js";
 import { encodeFrame, FrameReader } from "../../../src/transport/frames.js";
 import { Dialer } from "../../../src/transport/handshake.js";
 import type { PeerIdentity } from "../../../src/transport/types.js";

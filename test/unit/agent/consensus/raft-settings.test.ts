@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { tickIntervalMs } from "../../../../src/agent/consensus/raft-settings.js";
-import { leaseTimings } from "../../../../src/control/index.js";
+import { leaseTimings } from "../../../../src/control/failover/lease.js";
 
 test("a tick closely follows each heartbeat deadline, for any lease duration", () => {
   for (let leaseMs = 500; leaseMs <= 60_000; leaseMs += 10) {

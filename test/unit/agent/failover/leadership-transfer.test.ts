@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { passLeadership, stayOn } from "../../../../src/agent/failover/leadership-transfer.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
-import { successorOf } from "../../../../src/control/index.js";
+import { successorOf } from "../../../../src/control/membership/members.js";
 import type { Status } from "../../../../src/raft/types.js";
 
 const config = { voters: [1, 2, 3, 4], votersOutgoing: [], learners: [5], learnersNext: [], autoLeave: false };

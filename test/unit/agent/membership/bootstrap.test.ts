@@ -13,7 +13,7 @@ import {
 import { Invitation } from "../../../../src/agent/membership/invitation.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { systemStore } from "../../../../src/agent/process/system-store.js";
-import { splitAddress } from "../../../../src/control/index.js";
+import { splitAddress } from "../../../../src/control/api/view.js";
 import type { AgentConfig, Token } from "../../../../src/control/types.js";
 import { formatStateDir, readMeta, writeMeta } from "../../../../src/storage/index.js";
 import { guestRequest } from "../../../../src/transport/index.js";

@@ -11,7 +11,7 @@ import { saveVoteOnlyConfig } from "../../../../src/agent/process/vote-only-conf
 import { freePorts } from "../../../../src/cli/demo/free-ports.js";
 import { VoteOnlyAgent, voteWhileMissed } from "../../../../src/cli/service/vote-only.js";
 import { witnessConfig } from "../../../../src/cli/service/witness.js";
-import { encodeState } from "../../../../src/control/index.js";
+import { encodeState } from "../../../../src/control/consensus/codec.js";
 import { formatStateDir, openRaftStorage } from "../../../../src/storage/index.js";
 import { waitFor } from "../../../harness/wait.js";
 import { newCluster } from "../../control/fixtures.js";

@@ -10,13 +10,9 @@ import { type Client, type HbaRule, isLockedOut } from "../../../../src/control/
 import { parseDocument, patchDocument } from "../../../../src/control/config/input.js";
 import { networkContains } from "../../../../src/control/config/network.js";
 import { publicDocument } from "../../../../src/control/config/secrets.js";
-import {
-  applyCommand,
-  type ControlState,
-  decodeState,
-  emptyControlState,
-  encodeState,
-} from "../../../../src/control/index.js";
+import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
+import { applyCommand, emptyControlState } from "../../../../src/control/consensus/state.js";
+import type { ControlState } from "../../../../src/control/types.js";
 
 const withParameters = (parameters: object) => ({ postgresql: { parameters } });
 

@@ -1,14 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import {
-  applyCommand,
-  decodeCommand,
-  decodeState,
-  emptyControlState,
-  encodeCommand,
-  encodeState,
-} from "../../../../src/control/index.js";
+import { decodeCommand, decodeState, encodeCommand, encodeState } from "../../../../src/control/consensus/codec.js";
+import { applyCommand, emptyControlState } from "../../../../src/control/consensus/state.js";
 import type { CommandBody, ControlState } from "../../../../src/control/types.js";
 
 /** Passes every command and state through its encoding, as the log and snapshots do. Returns "ok" or the error code. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isMissed } from "../../../../src/control/index.js";
+import { isMissed } from "../../../../src/control/membership/missed.js";
 import type { ServerState } from "../../../../src/control/types.js";
 import { gossip } from "../fixtures.js";
 

@@ -7,7 +7,7 @@ import {
   mustLetGo,
   reserveOf,
   successorsOf,
-} from "../../../../src/control/index.js";
+} from "../../../../src/control/server/health.js";
 import type { Gossip } from "../../../../src/control/types.js";
 import { gossip, steadyCluster } from "../fixtures.js";
 import { heard as heardFrom, now, retag } from "../leader-fixtures.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decideNode } from "../../../../src/control/index.js";
+import { decideNode } from "../../../../src/control/failover/node.js";
 import {
   isLost,
   judgeVolumes,
