@@ -7,10 +7,10 @@ import { Marks } from "./engine/marks.js";
 import { integer, runProgram, UsageError } from "./runner/arguments.js";
 import { recordedSeeds } from "./runner/recorded-seeds.js";
 import { failing, failingScenario, gitCommit, replay, replayOptions, replayUsage } from "./runner/report.js";
-import { type Stack, stacks } from "./runner/stacks.js";
 import type { Failure, Progress, WorkOrder } from "./runner/worker.js";
 import { scenarios } from "./scenarios/index.js";
 import type { Scenario } from "./scenarios/script.js";
+import { type Stack, stacks } from "./stacks/stacks.js";
 
 interface Totals {
   schedules: number;

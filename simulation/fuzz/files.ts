@@ -8,8 +8,8 @@ import { decodeMeta } from "../../src/storage/meta.js";
 import { decodeNodeState, emptyNodeState } from "../../src/storage/node-state.js";
 import { recoverState } from "../../src/storage/recovery.js";
 import { decodeSnapshot, encodeSnapshot } from "../../src/storage/snapshot-file.js";
-import { type Layout, makeLayout, verdictOf } from "../disk/damaged-logs.js";
 import type { Random } from "../engine/random.js";
+import { type Layout, makeLayout, verdictOf } from "../world/disk/damaged-logs.js";
 import { damageBytes, randomBytes, splice } from "./mutations.js";
 import { FuzzFailure, type FuzzOutcome } from "./outcome.js";
 

@@ -4,11 +4,11 @@ import { fileURLToPath } from "node:url";
 import { type Injected, Injector } from "../engine/injector.js";
 import { disabledKnobs, type Knobs } from "../engine/knobs.js";
 import { Trace } from "../engine/trace.js";
-import { type ScheduleOptions, type ScheduleResult, simulate } from "../engine/world.js";
 import type { Scenario } from "../scenarios/script.js";
+import type { Stack } from "../stacks/stacks.js";
+import { type ScheduleOptions, type ScheduleResult, simulate } from "../world/machines/world.js";
 import { type Shrunk, shrink } from "./shrink.js";
 import { type Edit, formatEdit, parseEdit, unedited } from "./shrink-edit.js";
-import type { Stack } from "./stacks.js";
 
 /** A failing schedule of the product or of a mutant. */
 export interface Failing {

@@ -2,8 +2,8 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { Marks } from "../engine/marks.js";
 import { Random } from "../engine/random.js";
-import { simulate } from "../engine/world.js";
-import type { Stack } from "./stacks.js";
+import type { Stack } from "../stacks/stacks.js";
+import { simulate } from "../world/machines/world.js";
 
 export interface Schedule {
   readonly seed: number;

@@ -1,5 +1,5 @@
 import { tokensEqual } from "../../src/control/values/token.js";
-import { segmentSize } from "../postgres/slots.js";
+import { segmentSize } from "../world/postgres/slots.js";
 import type { Scenario } from "./script.js";
 
 export const timelineBetweenTenures: Scenario = {

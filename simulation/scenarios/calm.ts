@@ -1,8 +1,9 @@
 /** The knobs of a scenario: fast, healthy machines in asynchronous mode. The seed only varies their timing. */
-import type { ClusterKnobs } from "../cluster/knobs.js";
+
 import { Injector } from "../engine/injector.js";
 import { disabledKnobs, type Knobs } from "../engine/knobs.js";
-import type { ScheduleOptions } from "../engine/world.js";
+import type { ClusterKnobs } from "../world/conditions/knobs.js";
+import type { ScheduleOptions } from "../world/machines/world.js";
 
 const never = Number.POSITIVE_INFINITY;
 const leaseMs = 3000;

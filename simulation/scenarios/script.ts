@@ -6,14 +6,14 @@
 import { effectiveTags, memberById } from "../../src/control/membership/members.js";
 import type { ControlState, Tags } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
-import type { AgentProcess } from "../agent/agent-process.js";
-import type { AgentHost } from "../agent/host.js";
-import type { AgentLayer } from "../agent/layer.js";
-import type { Cluster } from "../cluster/cluster.js";
-import type { ClusterKnobs } from "../cluster/knobs.js";
-import { crash, pause } from "../engine/lifecycle.js";
 import { Violation } from "../engine/violation.js";
-import type { World } from "../engine/world.js";
+import type { AgentLayer } from "../stacks/agent-layer.js";
+import type { AgentProcess } from "../world/agent/agent-process.js";
+import type { AgentHost } from "../world/agent/host.js";
+import type { Cluster } from "../world/cluster/cluster.js";
+import type { ClusterKnobs } from "../world/conditions/knobs.js";
+import { crash, pause } from "../world/machines/lifecycle.js";
+import type { World } from "../world/machines/world.js";
 
 export interface Scenario {
   readonly name: string;

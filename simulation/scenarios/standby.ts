@@ -1,4 +1,4 @@
-import { remoteDsn } from "../standby/remote-site.js";
+import { remoteDsn } from "../world/cluster/remote-site.js";
 import type { Scenario, Script } from "./script.js";
 
 const never = Number.POSITIVE_INFINITY;

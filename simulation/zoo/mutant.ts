@@ -1,8 +1,9 @@
 /** What a mutant of the bug zoo is. */
-import type { ClusterKnobs } from "../cluster/knobs.js";
+
 import type { Knobs } from "../engine/knobs.js";
-import type { Stack } from "../runner/stacks.js";
 import type { Scenario } from "../scenarios/script.js";
+import type { Stack } from "../stacks/stacks.js";
+import type { ClusterKnobs } from "../world/conditions/knobs.js";
 import type { Patch } from "./patched-tree.js";
 
 /** One known way to get consensus, storage or the lease wrong. */

@@ -1,5 +1,5 @@
 /** Knobs that make the faults which expose a mutant frequent, and switch off unrelated ones. */
-import type { ClusterKnobs } from "../cluster/knobs.js";
+import type { ClusterKnobs } from "../world/conditions/knobs.js";
 import { leaseMs } from "./mutant.js";
 
 type Scenario = Partial<ClusterKnobs>;

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import { simulate } from "../../../simulation/engine/world.js";
-import type { Stack } from "../../../simulation/runner/stacks.js";
 import { clusterSize } from "../../../simulation/runner/worker.js";
+import type { Stack } from "../../../simulation/stacks/stacks.js";
+import { simulate } from "../../../simulation/world/machines/world.js";
 
 interface Case {
   readonly seed: number;
@@ -28,7 +28,7 @@ async function outcome(one: Case): Promise<number[]> {
 test("the same seeds give the same runs in another process, in another order", async () => {
   const here = [];
   for (const one of cases) here.push(await outcome(one));
-  const world = new URL("../../../simulation/engine/world.js", import.meta.url).href;
+  const world = new URL("../../../simulation/world/machines/world.js", import.meta.url).href;
   const program =
     `import { simulate } from ${JSON.stringify(world)};` +
     `const cases = ${JSON.stringify(cases)};` +

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { AgentLayer } from "../../../simulation/agent/layer.js";
-import { modelServer } from "../../../simulation/agent/local-server.js";
-import { Process } from "../../../simulation/agent/process.js";
-import { World } from "../../../simulation/engine/world.js";
+import type { AgentLayer } from "../../../simulation/stacks/agent-layer.js";
+import { Process } from "../../../simulation/world/agent/process.js";
+import { modelServer } from "../../../simulation/world/environment/local-server.js";
+import { World } from "../../../simulation/world/machines/world.js";
 import { checkContract, token } from "./local-server-contract.js";
 
 test("the modelled server meets the LocalServer contract", async (t) => {

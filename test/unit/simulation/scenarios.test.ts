@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { simulate } from "../../../simulation/engine/world.js";
 import { failingScenario, failureReport } from "../../../simulation/runner/report.js";
 import { scenarios } from "../../../simulation/scenarios/index.js";
 import type { Scenario } from "../../../simulation/scenarios/script.js";
+import { simulate } from "../../../simulation/world/machines/world.js";
 
 for (const scenario of scenarios) {
   test(`${scenario.name}: ${scenario.text}`, async () => {

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { runSchedule } from "../../../simulation/engine/world.js";
 import { failing, failureReport } from "../../../simulation/runner/report.js";
+import { runSchedule } from "../../../simulation/world/machines/world.js";
 
 async function runSeeds(nodes: number, from: number, count: number): Promise<void> {
   for (let seed = from; seed < from + count; seed++) {

@@ -1,7 +1,7 @@
 import { cp } from "node:fs/promises";
 import type { TestContext } from "node:test";
-import { crashImage, FaultyDiskFiles } from "../../../simulation/disk/faulty-disk-files.js";
 import { Random } from "../../../simulation/engine/random.js";
+import { crashImage, FaultyDiskFiles } from "../../../simulation/world/disk/faulty-disk-files.js";
 import { openRaftStorage } from "../../../src/storage/index.js";
 import { type Adapter, storageConformance } from "./conformance.js";
 import { temporaryDir } from "./helpers.js";

@@ -5,8 +5,8 @@
  */
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { crashImages, FaultyDiskFiles } from "../../../simulation/disk/faulty-disk-files.js";
 import { Random } from "../../../simulation/engine/random.js";
+import { crashImages, FaultyDiskFiles } from "../../../simulation/world/disk/faulty-disk-files.js";
 import type { PersistentState } from "../../../src/raft/types.js";
 import { openRaftStorage } from "../../../src/storage/index.js";
 import { data } from "./helpers.js";

@@ -1,8 +1,8 @@
 /** Rule 47, exhaustively: every byte of a log damaged in every way, and each verdict compared with the layout's. */
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { type Layout, makeLayout, verdictOf } from "../../../simulation/disk/damaged-logs.js";
 import { Random } from "../../../simulation/engine/random.js";
+import { type Layout, makeLayout, verdictOf } from "../../../simulation/world/disk/damaged-logs.js";
 import { encodeBatch } from "../../../src/storage/batch-codec.js";
 import { StorageError } from "../../../src/storage/errors.js";
 import { scanLog } from "../../../src/storage/log-scan.js";

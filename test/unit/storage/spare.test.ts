@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readdir } from "node:fs/promises";
 import { it } from "node:test";
-import { FaultyDiskFiles } from "../../../simulation/disk/faulty-disk-files.js";
+import { FaultyDiskFiles } from "../../../simulation/world/disk/faulty-disk-files.js";
 import { lockStateDir, openRaftStorage } from "../../../src/storage/index.js";
 import { keepSpare, useSpare } from "../../../src/storage/spare.js";
 import { config, data, temporaryDir } from "./helpers.js";

@@ -1,7 +1,7 @@
 // Real Retention components and the real state machine, over servers that exist only as lists of slots.
 
-import { logicalSlot } from "../../../../simulation/postgres/slots.js";
-import { fromLsn, toLsn as lsn } from "../../../../simulation/postgres/wal.js";
+import { logicalSlot } from "../../../../simulation/world/postgres/slots.js";
+import { fromLsn, toLsn as lsn } from "../../../../simulation/world/postgres/wal.js";
 import { Retention, type RetentionOptions } from "../../../../src/agent/retention/retention.js";
 import { blockerOf } from "../../../../src/control/api/findings.js";
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";

@@ -1,9 +1,9 @@
 /** Swarm: a fault that is always there hides the bugs that need its absence, one that never comes finds nothing. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { drawAgentSchedule } from "../../../../simulation/cluster/knobs.js";
-import { profileNames } from "../../../../simulation/cluster/profiles.js";
 import { disabledKnobs, drawKnobs, type Knobs } from "../../../../simulation/engine/knobs.js";
+import { profileNames } from "../../../../simulation/faults/cluster/profiles.js";
+import { drawAgentSchedule } from "../../../../simulation/world/conditions/knobs.js";
 
 const drawn = Array.from({ length: 1000 }, (_, seed) => drawKnobs(seed, 5));
 

@@ -1,0 +1,311 @@
+/** The safety invariants of the failover protocol. */
+
+import { hasSet } from "../../../src/control/failover/durability/rules.js";
+import { longestLeaseMs } from "../../../src/control/failover/lease.js";
+import { currentHolder, isReleased } from "../../../src/control/membership/members.js";
+import type { Command, ControlState, SyncList, Token } from "../../../src/control/types.js";
+import { compareTokens, formatToken, parseToken, tokensEqual } from "../../../src/control/values/token.js";
+import { historyForks } from "../../../src/postgres/prepare/wal-chain.js";
+import type { NodeId } from "../../../src/raft/types.js";
+import { Violation } from "../../engine/violation.js";
+import type { Cluster } from "../../world/cluster/cluster.js";
+import { checkCopies } from "../../world/conditions/sites.js";
+import type { Server } from "../../world/postgres/server.js";
+import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../../world/postgres/wal.js";
+
+/** A record that a client has read or had acknowledged. */
+interface Observed {
+  readonly branch: Branch;
+  readonly at: number;
+  readonly what: "write" | "read";
+}
+
+export class Checker {
+  readonly #cluster: Cluster;
+  /** The newest record that is promised to survive; every earlier one is in its history. */
+  #promised: Observed | null = null;
+  /** The newest acknowledged write, promised or not. */
+  #acknowledged: Observed | null = null;
+  /**
+   * The same without repairs before an opening, to which I45 does not apply. A successor that lacks such a repair
+   * cannot open until the operator repeats it, so it is never lost silently.
+   */
+  #acknowledgedWhileOpen: Observed | null = null;
+  #newestAckToken: Token | null = null;
+  readonly #holders = new Map<string, NodeId>();
+  /** Token of a switchover whose chosen node has everything up to the shutdown. */
+  #planned: Token | null = null;
+  readonly #pledged = new Map<NodeId, Token>();
+  #firstPrimary = 0;
+  acknowledgedSinceHeal = 0;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  // ---- leases
+
+  check(): void {
+    let live = 0;
+    for (const server of this.#cluster.servers) {
+      if (server === undefined || server.lease.deadlineMs === 0 || !server.isLive()) continue;
+      if (live !== 0) throw new Violation("two-leases", this.#bothLive(live, server.id));
+      live = server.id;
+    }
+  }
+
+  #checkLeasesEndWithin(limitMs: number, code: string): void {
+    const { servers, world } = this.#cluster;
+    const holder = servers.find(
+      (one) => one?.isLive() && one.lease.deadlineMs > one.machine.clock(world.nowMs) + limitMs,
+    );
+    if (holder !== undefined) throw new Violation(code, `the lease of node ${holder.id} has over ${limitMs} ms left`);
+  }
+
+  #bothLive(a: NodeId, b: NodeId): string {
+    const describe = (id: NodeId): string => {
+      const { lease, machine } = this.#cluster.servers[id] as Server;
+      const leftMs = lease.deadlineMs - machine.clock(this.#cluster.world.nowMs);
+      return `node ${id} (${show(lease.token)}${lease.open ? ", open" : ""}, ${leftMs.toFixed(3)} ms left)`;
+    };
+    return `at ${this.#cluster.world.nowMs.toFixed(3)} ms the lease is live on ${describe(a)} and ${describe(b)}`;
+  }
+
+  // ---- clients
+
+  acknowledged(server: Server, at: number): void {
+    const { token } = server.lease;
+    if (this.#newestAckToken !== null && token !== null && compareTokens(token, this.#newestAckToken) < 0) {
+      throw new Violation(
+        "late-acknowledgement",
+        `node ${server.id} acknowledges under ${show(token)} after ${show(this.#newestAckToken)} has acknowledged`,
+      );
+    }
+    this.#newestAckToken = token;
+    checkCopies(this.#cluster, server, at);
+    this.#cluster.swaps.acknowledged(server, at);
+    const told: Observed = { branch: server.branch, at, what: "write" };
+    if (this.#cluster.world.healed) this.acknowledgedSinceHeal++;
+    if (this.#cluster.truth.durability.inForce !== null) this.#promise(told, server);
+    const last = this.#acknowledged;
+    if (last !== null && last.branch === told.branch && last.at >= told.at) return;
+    this.#acknowledged = told;
+    if (server.lease.open) this.#acknowledgedWhileOpen = told;
+  }
+
+  /** A statement that reads what is visible, on a primary with a live and open lease. */
+  read(server: Server): void {
+    const last = this.#acknowledged;
+    if (last !== null && !holds(server.branch, server.visible, last.branch, last.at)) {
+      throw new Violation(
+        "stale-read",
+        `node ${server.id} serves a read under a live lease without the write acknowledged at ${last.at} by node ` +
+          `${last.branch.writer}; it sees ${server.visible}`,
+      );
+    }
+    if (this.#cluster.truth.durability.inForce !== null) {
+      this.#promise({ branch: server.branch, at: server.visible, what: "read" }, server);
+    }
+  }
+
+  #promise(told: Observed, server: Server): void {
+    const before = this.#promised;
+    if (before !== null && before.branch !== told.branch) {
+      if (!holds(server.branch, server.written, before.branch, before.at)) this.#lost(server, before);
+    }
+    if (before !== null && before.branch === told.branch && before.at >= told.at) return;
+    this.#cluster.marks.writePromised++;
+    this.#promised = told;
+  }
+
+  #lost(server: Server, told: Observed): never {
+    throw new Violation(
+      told.what === "write" ? "lost-write" : "lost-read",
+      `a ${told.what === "write" ? "write acknowledged" : "value read"} at ${told.at} of node ${told.branch.writer}'s ` +
+        `timeline ${told.branch.timeline} is not in the WAL of node ${server.id} (timeline ${server.branch.timeline}, ` +
+        `written ${server.written}); they part at ${commonEnd(server.branch, told.branch)}`,
+    );
+  }
+
+  // ---- primaries
+
+  reported(server: Server, token: Token): void {
+    this.#pledged.set(server.id, token);
+  }
+
+  /** A rolled-back state directory loses its pledge. */
+  rolledBack(id: NodeId): void {
+    this.#pledged.delete(id);
+  }
+
+  promoted(server: Server): void {
+    const { timeline } = server.branch;
+    this.#cluster.marks.promoted++;
+    if (historyForks(server.files?.historyOf(timeline) ?? "").some(({ lsn }) => lsn > server.branch.forkAt)) {
+      throw new Violation(
+        "wrong-history",
+        `the history of timeline ${timeline} claims WAL that node ${server.id} never had`,
+      );
+    }
+    for (const other of this.#cluster.servers) {
+      if (other === undefined || other === server || other.branch.timeline !== timeline) continue;
+      if (other.branch !== server.branch) this.#cluster.marks.sameTimelineTwice++;
+    }
+  }
+
+  marked(server: Server, token: Token): void {
+    const { markers } = server.branch;
+    const previous =
+      markers.length > 1 ? (markers.at(-2)?.token ?? null) : markerAt(server.branch, server.branch.forkAt);
+    if (previous !== null && compareTokens(previous, token) > 0) {
+      throw new Violation("marker-order", `node ${server.id} writes marker ${show(token)} after ${show(previous)}`);
+    }
+  }
+
+  settingList(server: Server, { acks }: SyncList): void {
+    const { durability } = this.#cluster.truth;
+    if (!server.mayWrite() || durability.inForce === null || acks >= durability.acks) return;
+    throw new Violation("weak-list", `node ${server.id} waits for ${acks} standbys instead of ${durability.acks}`);
+  }
+
+  /** Called when a server begins to accept writes. */
+  opening(server: Server): void {
+    const { token } = server.lease;
+    this.#cluster.swaps.opening(server);
+    this.#firstPrimary ||= server.id;
+    if (server.id !== this.#firstPrimary) this.#cluster.marks.scheduleWithFailover = 1;
+    const promoted = this.#cluster.truth.promotions.find((promotion) => tokensEqual(promotion.token, token));
+    if (promoted !== undefined && promoted.holder !== server.id) {
+      throw new Violation("wrong-holder", `node ${server.id} opens under ${show(token)} of node ${promoted.holder}`);
+    }
+    const { durability, current } = this.#cluster.truth;
+    const needsStandby = tokensEqual(current, token) && durability.inForce !== null && durability.acks > 0;
+    if (needsStandby && !tokensEqual(markerAt(server.branch, server.confirmed), token)) {
+      throw new Violation("open-unconfirmed", `node ${server.id} opens before any standby has its marker`);
+    }
+    const promised = this.#promised;
+    if (promised !== null && !holds(server.branch, server.written, promised.branch, promised.at)) {
+      this.#lost(server, promised);
+    }
+    const last = this.#acknowledged;
+    if (last === null || holds(server.branch, server.written, last.branch, last.at)) {
+      if (tokensEqual(token, this.#planned)) this.#cluster.marks.switchoverLostNothing++;
+      return;
+    }
+    if (tokensEqual(token, this.#planned)) {
+      throw new Violation("switchover-lost", `the switchover to node ${server.id} lost the write at ${last.at}`);
+    }
+    this.#cluster.marks.asyncLoss++;
+    this.#acknowledged = null;
+    this.#acknowledgedWhileOpen = null;
+  }
+
+  /** A node was told to stream from the primary of `token`: its WAL must be a part of that primary's history. */
+  pointed(server: Server, token: Token, primary: NodeId): void {
+    const pledge = this.#pledged.get(server.id) ?? null;
+    if (pledge !== null && compareTokens(pledge, token) > 0) {
+      throw new Violation(
+        "pledge-broken",
+        `node ${server.id} follows the primary of ${show(token)}, but its position was counted for ${show(pledge)}`,
+      );
+    }
+    const upstream = this.#cluster.servers[primary];
+    if (upstream === undefined || upstream.phase !== "primary" || !tokensEqual(upstream.lease.token, token)) return;
+    const common = commonEnd(server.branch, upstream.branch);
+    if (server.written <= common) return;
+    throw new Violation(
+      "wrong-follow",
+      `node ${server.id} follows node ${primary} under ${show(token)} with WAL up to ${server.written}, but they part at ${common}`,
+    );
+  }
+
+  // ---- the log
+
+  /** A committed command was applied for the first time. */
+  committed(command: Command, before: ControlState, state: ControlState): void {
+    checkSets(state);
+    if (command.type === "begin" && command.reason === "open-timeout") {
+      this.#cluster.promotionWaits.checkOpenTimeout(before, command.atMs);
+    }
+    if (command.type === "cancelHandover")
+      this.#cluster.switchoverWaits.checkCancellation(before, command.text, command.atMs);
+    if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
+    if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);
+    this.#cluster.crashes.committed(command, before, this.#acknowledgedWhileOpen);
+    if (command.type === "grant") this.#checkLeasesEndWithin(0, "early-grant");
+    if (command.type === "settleLease") this.#checkLeasesEndWithin(state.leaseMs, "early-settlement");
+    const was = before.durability;
+    const is = state.durability;
+    if (was.inForce === null && is.inForce !== null) {
+      this.#cluster.marks.promiseBegan++;
+      this.#promiseSince(is.inForce.token, fromLsn(is.inForce.lsn));
+    } else if (was.inForce !== null && is.inForce === null) {
+      if (command.type === "promote") this.#cluster.marks.acceptedLoss++;
+      else this.#cluster.marks.promiseEnded++;
+      this.#promised = null;
+    }
+  }
+
+  /** A set change can make the primary's own position necessary, so it must not begin after the primary has failed. */
+  #setChangeBegan(before: ControlState, atMs: number): void {
+    const { servers, world } = this.#cluster;
+    const server = servers[currentHolder(before) ?? 0];
+    // A suspended leader cannot measure the silence.
+    if (server === undefined || world.knobs.suspendChance > 0) return;
+    const silentMs = atMs - server.renewedAtMs;
+    if (silentMs > longestLeaseMs(before) * (1 + 2 * world.knobs.clockRateBound)) {
+      throw new Violation(
+        "changed-for-the-dead",
+        `a set change began ${silentMs.toFixed(0)} ms after node ${server.id} was last heard to hold the lease`,
+      );
+    }
+  }
+
+  #promoteCommitted(token: Token, node: NodeId, lsn: string, before: ControlState): void {
+    const key = formatToken(token);
+    const other = this.#holders.get(key);
+    if (other !== undefined && other !== node) {
+      throw new Violation("two-holders", `token ${key} was given to node ${other} and to node ${node}`);
+    }
+    this.#holders.set(key, node);
+    const { phase, durability } = before;
+    if (phase.kind !== "recruit") return;
+    const complete = phase.waitLsn !== null && fromLsn(lsn) >= fromLsn(phase.waitLsn);
+    if (phase.reason === "switchover" && complete && !phase.allowDataLoss) this.#planned = token;
+    const server = this.#cluster.servers[node];
+    // No pledge is needed after a release, and a rolled-back disk may have lost it.
+    const needsPledge = server !== undefined && !isReleased(before) && this.#cluster.world.marks.diskRolledBack === 0;
+    // An adopted server has no earlier primary to leave.
+    const isAdopted = this.#cluster.truth.promotions.at(-1)?.adoptedAt !== undefined;
+    if (needsPledge && !isAdopted && compareTokens(parseToken(server.nodeState.pledge), token) < 0) {
+      throw new Violation("no-pledge", `node ${node} was chosen without a pledge for ${key}`);
+    }
+    const promised = this.#promised;
+    if (promised === null || server === undefined || durability.inForce === null || phase.allowDataLoss) return;
+    if (!tokensEqual(this.#pledged.get(node) ?? null, token)) return;
+    if (!holds(server.branch, server.flushed, promised.branch, promised.at)) this.#lost(server, promised);
+  }
+
+  /** Since WAL is ordered, the promise covers everything before its first record. */
+  #promiseSince(token: Token, at: number): void {
+    for (const server of this.#cluster.servers) {
+      if (server === undefined || !tokensEqual(server.lease.token, token) || server.branch.end < at) continue;
+      this.#promised = { branch: server.branch, at, what: "write" };
+    }
+  }
+}
+
+/** The primary must belong to both the current and the target set (I26). */
+function checkSets(state: ControlState): void {
+  const { durability } = state;
+  const holder = currentHolder(state);
+  if (holder === null || !hasSet(durability)) return;
+  for (const { members } of durability.target === null ? [durability] : [durability, durability.target]) {
+    if (members.includes(holder)) continue;
+    throw new Violation("primary-outside-set", `node ${holder} is to be primary, but not in the set {${members}}`);
+  }
+}
+
+function show(token: Token | null): string {
+  return token === null ? "no token" : formatToken(token);
+}

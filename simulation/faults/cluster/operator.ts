@@ -1,0 +1,79 @@
+/** An operator who sends commands to random nodes and edits their settings. */
+import { currentHolder, effectiveTags, memberById } from "../../../src/control/membership/members.js";
+import type { AgentProcess } from "../../world/agent/agent-process.js";
+import type { Cluster } from "../../world/cluster/cluster.js";
+import { clearedTags, newMember } from "../../world/conditions/initial-state.js";
+
+export function startOperator(cluster: Cluster): void {
+  const { knobs, random, world } = cluster;
+  const repeat = (name: string, everyMs: number, act: (cluster: Cluster, agent: AgentProcess) => void) =>
+    cluster.repeatFault(name, everyMs, () => {
+      const agent = cluster.someAgent();
+      if (agent !== undefined) act(cluster, agent);
+    });
+  let added = 0;
+  repeat("operator", knobs.operatorEveryMs, operate);
+  repeat("tag", knobs.tagEveryMs, toggleTag);
+  repeat("reinit", knobs.reinitEveryMs, (_, agent) => agent.command("reinit", { node: agent.host.config.nodeId }));
+  repeat("leaseChange", knobs.leaseChangeEveryMs, (_, agent) => {
+    agent.reload({ failoverTimeoutMs: world.knobs.leaseMs * random.pick([1, 3]) });
+  });
+  repeat("membership", knobs.membershipEveryMs, (_, agent) => {
+    const { members, phase } = agent.state;
+    const intact = members.filter(({ id, kind }) => kind === "data" && cluster.servers[id]?.rejoin === null);
+    // Removing the last copies, or a node while others are lost, would destroy data without any bug.
+    const mayRemove = intact.length > 2 && phase.kind === "steady" && !knobs.diskFaults;
+    if (mayRemove && random.chance(0.5)) agent.command("remove", { node: random.pick(members).name });
+    else if (added < 2) agent.reserveId(newMember(100 + ++added, "data"));
+  });
+}
+
+function operate(cluster: Cluster, agent: AgentProcess): void {
+  const { random, knobs, processes } = cluster;
+  const target = random.chance(0.4) ? random.pick(agent.state.members) : undefined;
+  const dice = random.uniform();
+  if (dice < 0.15) agent.command(random.pick(["pause", "resume"]), {});
+  else if (dice < 0.35) toggleTag(cluster, agent);
+  else if (dice < 0.55 && knobs.changesMode) {
+    const synchronous = random.chance(0.6) ? "quorum" : "async";
+    for (const one of processes) one?.reload({ synchronous });
+  } else if (dice < 0.7) agent.command("failover", { target: target?.name, planned: true });
+  else if (dice < 0.85) agent.command("failover", { target: target?.name, allow_data_loss: random.chance(0.5) });
+  else forceFailover(agent, target?.id ?? null);
+}
+
+/** Skips the health check of the `failover` command, as if the primary had recovered just after it. */
+export function forceFailover(agent: AgentProcess, target: number | null): void {
+  const from = agent.state.current;
+  if (from === null) return;
+  agent.propose({ type: "begin", from, reason: "operator", target, waitLsn: null, allowDataLoss: false, text: "" });
+}
+
+function toggleTag({ random, knobs }: Cluster, agent: AgentProcess): void {
+  const member = memberById(agent.state, agent.id);
+  if (member?.kind !== "data") return;
+  const name = random.chance(knobs.nofailoverShare) ? "nofailover" : "nosync";
+  const tags = effectiveTags({ ...member.tags, [name]: !member.tags[name] });
+  agent.reload({ tags });
+  // The agent would announce the change only with its next periodic check.
+  agent.propose({ type: "updateMember", member: { ...member, tags } });
+}
+
+/**
+ * After the faults, clears the tags, removes members that have no machine, and accepts data loss if an election needs a
+ * node that will never return.
+ */
+export function repair({ disks, world }: Cluster, agent: AgentProcess): void {
+  const { state } = agent;
+  for (const member of state.members) {
+    if (member.id > world.maxNodes) agent.command("remove", { node: member.name });
+    if (member.tags.nofailover || member.tags.nosync !== clearedTags(member.tags).nosync)
+      agent.propose({ type: "updateMember", member: { ...member, tags: clearedTags(member.tags) } });
+  }
+  const isLost = (id: number) => memberById(state, id) === undefined || disks.isMissed(id);
+  const isBlocked =
+    state.phase.kind === "recruit"
+      ? !state.phase.allowDataLoss && state.durability.members.some(isLost)
+      : disks.isMissed(currentHolder(state) ?? 0);
+  if (isBlocked) agent.command("failover", { allow_data_loss: true });
+}

@@ -1,0 +1,213 @@
+/** An operator who swaps the roles of the two clusters, the faults of the other site, and the checks that span both. */
+import { CommandError } from "../../../src/agent/errors.js";
+import { isElectable, memberById } from "../../../src/control/membership/members.js";
+import type { ClusterRole } from "../../../src/control/standby/upstream.js";
+import { Random } from "../../engine/random.js";
+import { Violation } from "../../engine/violation.js";
+import type { AgentProcess } from "../../world/agent/agent-process.js";
+import type { Cluster } from "../../world/cluster/cluster.js";
+import { RemoteSite, remoteDsn } from "../../world/cluster/remote-site.js";
+import type { Server } from "../../world/postgres/server.js";
+import { type Branch, holds } from "../../world/postgres/wal.js";
+
+export interface SwapKnobs {
+  readonly startsAsStandby: boolean;
+  /** The following are in leases. */
+  readonly swapEvery: number;
+  readonly disasterEvery: number;
+  readonly remoteFailoverEvery: number;
+}
+
+const stream = 90;
+const never = Number.POSITIVE_INFINITY;
+/** The lag, in records, that is tolerated while clients keep writing. */
+const slack = 20;
+/** How long the operator waits for a server that rejects connections. */
+const patienceMs = 20_000;
+
+export function drawSwaps(seed: number, always = false): SwapKnobs | null {
+  const random = new Random(seed, stream);
+  if (!random.chance(0.1) && !always) return null;
+  return {
+    startsAsStandby: random.chance(0.5),
+    swapEvery: random.pick([0.5, 2, never]),
+    disasterEvery: random.pick([4, 8, never]),
+    remoteFailoverEvery: random.pick([1.5, 4, never]),
+  };
+}
+
+export class Swaps {
+  readonly remote: RemoteSite;
+  /** A scenario sets this while it takes the place of the operator. */
+  isScripted = false;
+  readonly #cluster: Cluster;
+  #lastWrite: { readonly branch: Branch; readonly at: number } | null = null;
+  /** True from a forced demotion until the simulated cluster's last lease has ended. */
+  #mayStillWrite = false;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    this.remote = new RemoteSite(cluster);
+  }
+
+  start(): void {
+    const { knobs, world, random, repeatFault, truth } = this.#cluster;
+    const { remote } = this;
+    const { leaseMs } = world.knobs;
+    if (knobs.swaps === null) return;
+    if (truth.standby !== undefined) remote.promote(random.pick([1, 50]));
+    world.repeat("remote write", knobs.writeEveryMs, () => remote.primary?.commit());
+    world.repeat("remote replication", leaseMs / 3, () => remote.replicate());
+    world.repeat("continue a swap", leaseMs / 2, () => this.#operate());
+    repeatFault("swap", knobs.swaps.swapEvery * leaseMs, () => this.#beginSwap());
+    repeatFault("disaster", knobs.swaps.disasterEvery * leaseMs, () => this.#disaster());
+    repeatFault("remoteFailover", knobs.swaps.remoteFailoverEvery * leaseMs, () => {
+      const { primary } = remote;
+      if (primary === undefined) return;
+      remote.stop(primary, random.between(0.5, 3) * leaseMs);
+      world.after(random.between(0, 0.4) * leaseMs, "remote promotion", () => {
+        if (remote.role === "primary" && remote.primary === undefined) remote.promote(1, random.chance(0.3));
+      });
+    });
+  }
+
+  #command(name: string, args: Record<string, unknown>): void {
+    this.#cluster.someAgent()?.command(name, args);
+  }
+
+  #beginSwap(): void {
+    const { truth, random, world, servers } = this.#cluster;
+    const { primary } = this.remote;
+    const isStreaming = servers.some(
+      (one) => one?.upstream?.upstream === primary && one?.timeline === primary?.timeline,
+    );
+    const downMs = random.between(0.1, 2) * world.knobs.leaseMs;
+    if (truth.standby === undefined) this.#command("demoteCluster", { upstream: remoteDsn });
+    else if (isStreaming) this.remote.demote(random.chance(0.2) ? "third" : truth.clusterId, downMs);
+  }
+
+  /** The link fails, and the standby cluster is promoted while the other keeps accepting writes. */
+  #disaster(): void {
+    const { truth, world } = this.#cluster;
+    const { remote } = this;
+    if (remote.isCutOff || remote.isSplit) return;
+    remote.isCutOff = true;
+    world.after(2 * world.knobs.leaseMs, "reconnect the sites", () => {
+      remote.isCutOff = false;
+    });
+    if (truth.standby !== undefined && remote.role === "primary")
+      this.#command("promoteCluster", { allow_data_loss: true });
+    else if (truth.standby === undefined && remote.role === "standby") {
+      remote.promote(1000);
+      remote.isSplit = remote.primary !== undefined;
+    }
+  }
+
+  /** Tries both promotions at any time, because they must be refused until they are safe, and ends any split. */
+  #operate(): void {
+    const { truth, processes, world, random } = this.#cluster;
+    const { remote } = this;
+    if (this.isScripted) return;
+    if (remote.role === "primary" && remote.primary === undefined) remote.promote(1);
+    if (truth.standby !== undefined) this.#command("promoteCluster", {});
+    if (remote.isCutOff) return;
+    for (const process of processes) if (process?.state.standby?.handedOver) this.askForHandover(process);
+    // Neither cluster may continue, because the role was given up, or went to a third one or to one that cannot take it.
+    const isOrphaned =
+      remote.handedOver === null
+        ? truth.standby?.handedOver === undefined
+        : remote.handedOver.to === "third" || this.#hasNoCandidate();
+    if (remote.role === "standby" && truth.standby !== undefined && isOrphaned && random.chance(0.3))
+      remote.promote(1000);
+    if (truth.standby !== undefined || remote.role !== "primary" || !(world.healed || random.chance(0.3))) return;
+    if (truth.origin?.planned === false && !remote.isSplit) remote.demote(null, 1);
+    else {
+      // A lease that was granted before the demotion may be used for the first time after it.
+      this.#mayStillWrite ||= remote.isSplit;
+      this.#command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });
+    }
+  }
+
+  /** The other cluster tries a planned promotion, and only this node answers it. */
+  askForHandover(process: AgentProcess): void {
+    const { remote } = this;
+    const { agent, host, id } = process;
+    const ask = async () => {
+      if (!host.reachable) return;
+      const cluster = (await agent.command("clusterRole", {})) as ClusterRole;
+      const role = { name: `n${id}`, inRecovery: host.phase !== "primary", cluster };
+      if (!remote.isCutOff && remote.promoteWithProof([role])) this.#remotePromoted();
+    };
+    process.later(0, "clusterRole", () =>
+      ask().catch((error: unknown) => error instanceof CommandError || this.#cluster.world.fail(error)),
+    );
+  }
+
+  /** True if every node needs a primary first: to be rewound, or for the WAL that lets it accept connections. */
+  #hasNoCandidate(): boolean {
+    const { truth, servers, world } = this.#cluster;
+    const { lastWrite } = this.remote;
+    return truth.members.filter(isElectable).every(({ id }) => {
+      const server = servers[id];
+      if (world.nowMs - (server?.rejectingSinceMs ?? never) > patienceMs) return true;
+      return server && lastWrite && !holds(lastWrite.branch, lastWrite.at + 1, server.branch, server.flushed);
+    });
+  }
+
+  #remotePromoted(): void {
+    const { primary } = this.remote;
+    const last = this.#lastWrite;
+    this.#cluster.world.marks.count("handedToRemote");
+    this.remote.isSplit = false;
+    if (primary !== undefined && last !== null && !holds(primary.branch, primary.flushed, last.branch, last.at)) {
+      throw new Violation("swap-lost", `the other cluster was promoted without the write at ${last.at}`);
+    }
+  }
+
+  acknowledged(server: Server, at: number): void {
+    const { truth, knobs } = this.#cluster;
+    if (knobs.swaps === null) return;
+    this.#lastWrite = { branch: server.branch, at };
+    const { role, handedOver } = this.remote;
+    const isForced = this.remote.isSplit || truth.origin?.planned === false;
+    if (truth.standby === undefined) this.#mayStillWrite = isForced;
+    if (this.#mayStillWrite || (truth.standby === undefined && role === "standby" && handedOver?.to !== "third"))
+      return;
+    throw new Violation("two-clusters", `node ${server.id} acknowledges ${at} although another cluster has the role`);
+  }
+
+  /** The first primary after a planned promotion must have everything that the other cluster acknowledged. */
+  opening(server: Server): void {
+    const { truth, world } = this.#cluster;
+    const { lastWrite } = this.remote;
+    if (truth.origin?.planned !== true || lastWrite === null || truth.history.some(({ text }) => /loss of/.test(text)))
+      return;
+    world.marks.count("openedAfterSwap");
+    if (holds(server.branch, server.written, lastWrite.branch, lastWrite.at)) return;
+    throw new Violation("swap-lost", `node ${server.id} opens without the other cluster's write at ${lastWrite.at}`);
+  }
+
+  /** For a standby cluster: one leader streams from the other site's primary, and all other nodes from it. */
+  whyNotFollowing(): string | null {
+    const { truth, servers } = this.#cluster;
+    const { primary, slotAt } = this.remote;
+    const leader = servers[memberById(truth, truth.standby?.leader ?? 0)?.id ?? 0];
+    if (primary === undefined || leader === undefined) return "there is no standby leader, or no primary to follow";
+    for (const { id, kind } of truth.members) {
+      const server = servers[id];
+      if (kind === "witness" || server === undefined) continue;
+      if (server.upstream?.upstream !== (server === leader ? primary : leader))
+        return `node ${id} does not stream from its source`;
+      if (server.flushed < primary.flushed - slack)
+        return `node ${id} is at ${server.flushed}, the upstream at ${primary.flushed}`;
+    }
+    return slotAt !== null && slotAt > primary.branch.forkAt ? null : "the slot on the upstream does not advance";
+  }
+
+  whyNotSettled(): string | null {
+    const { knobs, truth } = this.#cluster;
+    return knobs.swaps !== null && truth.standby === undefined && this.remote.role === "primary"
+      ? "both clusters have a primary"
+      : null;
+  }
+}

@@ -1,0 +1,95 @@
+/**
+ * Disks that are restored to an older image (R51). This is injected only where the product promises to detect it: all
+ * nodes are reachable, and the leader that counted the lost entries is still in office.
+ */
+import type { PersistentState } from "../../../src/raft/types.js";
+import { Violation } from "../../engine/violation.js";
+import type { Disk } from "../../world/disk/disk.js";
+import { tellPeers } from "../../world/machines/lifecycle.js";
+import type { SimulatedNode } from "../../world/machines/simulated-node.js";
+import type { World } from "../../world/machines/world.js";
+import { halt, mayLose } from "./replacement.js";
+
+/** For this long, a rolled-back node does not vote and no other fault begins. */
+export const detectionElectionTimeouts = 3;
+
+/** May roll the disk back before a restart. Returns true if it did. */
+export function rolledBack(world: World, node: SimulatedNode): boolean {
+  const { knobs, diskRandom } = world;
+  if (world.faultsPaused || !diskRandom.chance(knobs.rollbackChance)) return false;
+  const { older } = node.disk;
+  const leader = world.leader();
+  if (older === null || leader === null || !mayBeNoticed(world, node, leader)) return false;
+  if (!mayLose(world, node) || !world.injects("rollback", node.id)) return false;
+  world.marks.diskRolledBack++;
+  world.note(`the disk of node ${node.id} is rolled back`);
+  world.checker.rolledBack(node.id);
+  const forgotten = node.disk.read();
+  node.disk.rollBack(older);
+  world.layer.runner?.disks.rolledBack(node.id);
+  node.rolledBack = { leaderTerm: leader.term, forgotten };
+  world.network.unite();
+  world.faultsPausedUntilMs = world.nowMs + detectionElectionTimeouts * knobs.electionTimeoutMs;
+  world.after(world.faultsPausedUntilMs - world.nowMs, "check rollback", () => checkRollback(world, node));
+  return true;
+}
+
+/** True if the leader that counted the lost entries and all other nodes are running. */
+function mayBeNoticed(world: World, node: SimulatedNode, leader: SimulatedNode): boolean {
+  const { disk } = node;
+  const progress = leader.status?.progress.find(({ id }) => id === node.id);
+  const older = disk.older;
+  if (progress === undefined || older === null || leader.term !== disk.hardState.term) return false;
+  if (progress.match <= older.snapshot.index + older.entries.length) return false;
+  return world.nodes.every(
+    (other) =>
+      other === undefined || other === node || other.halted || (other.running && other.pausedUntilMs <= world.nowMs),
+  );
+}
+
+/** Halts a node that has detected its rollback. */
+export function stopRolledBack(world: World, node: SimulatedNode): void {
+  world.marks.rolledBackStopped++;
+  end(world, node);
+}
+
+function end(world: World, node: SimulatedNode): void {
+  node.die();
+  world.layer.runner?.nodeCrashed(node, "agent");
+  halt(world, node, "rolled back", "its disk was rolled back");
+  tellPeers(world, node.id);
+}
+
+/** Halts the node if the leader has changed or the node is about to vote. R51 does not cover these cases. */
+export function endIfUnproven(world: World, node: SimulatedNode): boolean {
+  if (node.rolledBack === null) return false;
+  const { leaderTerm } = node.rolledBack;
+  const { role, term, vote } = node.seen;
+  const { hardState } = node.disk;
+  const votes = term === hardState.term && vote !== hardState.vote;
+  const waits = role === "follower" && term <= leaderTerm && !votes;
+  if (waits && world.leader()?.term === leaderTerm) return false;
+  world.marks.rolledBackUnproven++;
+  end(world, node);
+  return true;
+}
+
+function checkRollback(world: World, node: SimulatedNode): void {
+  if (node.halted || node.rolledBack === null) return;
+  if (endIfUnproven(world, node)) return;
+  // Detection is impossible if the node was paused, or if late appends have restored its log.
+  if (node.pausedUntilMs > world.nowMs || holdsAgain(node.disk, node.rolledBack.forgotten)) {
+    world.marks.rolledBackUnproven++;
+    end(world, node);
+    return;
+  }
+  throw new Violation("rollback-unnoticed", `node ${node.id} still runs on a disk that was rolled back`);
+}
+
+function holdsAgain(disk: Disk, { hardState, snapshot, entries }: PersistentState): boolean {
+  const last = entries.at(-1) ?? snapshot;
+  return (
+    disk.hardState.term >= hardState.term &&
+    (disk.snapshot.index >= last.index || disk.termAt(last.index) === last.term)
+  );
+}

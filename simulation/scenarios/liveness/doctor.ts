@@ -1,0 +1,24 @@
+/** Runs the code of `pg_replica doctor` against a simulated agent. */
+import { examine } from "../../../src/agent/commands/examination.js";
+import { type Finding, skipped } from "../../../src/control/api/findings.js";
+import { failoverOutlook, type Outlook } from "../../../src/control/api/outlook.js";
+import type { NodeView } from "../../../src/control/types.js";
+import type { AgentProcess } from "../../world/agent/agent-process.js";
+import type { Script } from "../script.js";
+
+/** The command's own limit for one request. */
+const answerWithinMs = 30_000;
+
+/** Returns null if the agent does not answer. */
+export async function runDoctor(script: Script, process: AgentProcess): Promise<Outlook | null> {
+  const call = <T>(command: string, args = {}) =>
+    new Promise<T>((resolve, reject) => {
+      process.later(1, command, () =>
+        process.agent.command(command, args).then((result) => resolve(result as T), reject),
+      );
+      script.world.after(answerWithinMs, "give up", () => reject(new Error("no answer")));
+    });
+  const check = (node: string) =>
+    call<Finding[]>("check", { node }).catch((error: unknown) => [skipped("node", error)]);
+  return examine(() => call<NodeView>("view"), check).then(failoverOutlook, () => null);
+}

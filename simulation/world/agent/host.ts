@@ -1,0 +1,193 @@
+/** A modelled server, together with the files and faults of its machine that outlive an agent process. */
+
+import { unfitSource } from "../../../src/control/failover/lineage/lineage.js";
+import type { AgentConfig, ControlState, Member, Token } from "../../../src/control/types.js";
+import { formatToken, newerToken, parseToken } from "../../../src/control/values/token.js";
+import type { RejoinNote } from "../../../src/postgres/prepare/index.js";
+import type { RejoinIntent } from "../../../src/postgres/types.js";
+import { emptyNodeState } from "../../../src/storage/node-state.js";
+import type { Meta } from "../../../src/storage/types.js";
+import { chooseJoinMethod } from "../../faults/cluster/joins.js";
+import type { AgentKnobs, Outage } from "../conditions/agent-knobs.js";
+import { Server } from "../postgres/server.js";
+import { reserveBytes } from "../postgres/slots.js";
+import { branchAt, commonEnd } from "../postgres/wal.js";
+import { PrimaryStart } from "./primary-start.js";
+
+/** How long `prepare` looks for a source before it starts the server with its old data. */
+const findSourceMs = 5000;
+/** How long a node without data waits for a primary before it copies a node of a standby cluster. */
+const anyCopyAfterMs = 30_000;
+
+/** The node that an address or a connection string names. */
+export function hostOf(text: string): number {
+  return Number(/\bn(\d+)/.exec(text)?.[1]) || -1;
+}
+
+export class AgentHost extends Server {
+  config!: AgentConfig;
+  meta: Meta | null = null;
+  incarnation = "";
+  nodeState = emptyNodeState;
+  readonly stateFiles = new Map<string, string>();
+  readonly primaryStart: PrimaryStart = new PrimaryStart(this);
+  rejoinNote: RejoinNote | null = null;
+  primaryConninfo = "";
+  /** The last role passed to `on_role_change`. */
+  announcedRole = "";
+  readonly outageUntilMs: Partial<Record<Outage, number>> = {};
+  #intent: RejoinIntent | null = null;
+
+  /** A node that is not one of the first members still has to register. */
+  install({ name, kind, tags, incarnation }: Member, isFirst: boolean, knobs: AgentKnobs): void {
+    const { id, cluster } = this;
+    const { vetoChance, slowHookChance, quorum } = cluster.knobs;
+    this.incarnation = incarnation;
+    this.meta = {
+      format: 1,
+      nodeName: name,
+      incarnation,
+      clusterId: cluster.truth.clusterId,
+      systemIdentifier: "1",
+      raftId: isFirst ? id : 0,
+    };
+    const peers = Array.from({ length: cluster.world.maxNodes }, (_, i) => ({
+      name: i + 1 === id ? name : `peer${i + 1}`,
+      host: `n${i + 1}`,
+      port: 1,
+    }));
+    this.config = {
+      ...{ nodeId: name, kind, tags, peers, raftPort: 1, httpPort: 0, listenAddresses: "*", bootstrap: false },
+      ...{ secretFile: "", tlsCertFile: "", tlsKeyFile: "", tlsCaFile: "", httpTokenFile: "", httpProtectReads: false },
+      ...{
+        httpTlsCertFile: "",
+        httpTlsKeyFile: "",
+        httpTlsCaFile: "",
+        stateDir: "",
+        markerKey: "",
+        walSpaceReserve: cluster.knobs.retention ? reserveBytes : 0,
+      },
+      logLevel: "info",
+      advertiseDsn: `host=n${id}`,
+      synchronous: quorum ? "quorum" : "async",
+      failoverTimeoutMs: cluster.world.knobs.leaseMs,
+      unresponsiveTimeoutMs: knobs.unresponsiveTimeoutMs,
+      crashRecoveryTimeoutMs: knobs.crashRecoveryTimeoutMs,
+      maximumLagOnFailover: cluster.world.healed ? -1 : cluster.knobs.maximumLag,
+      httpConfigTokenFile: "",
+      connectionWaitMs: 1000,
+      takesSuccessors: cluster.knobs.retention,
+      onRoleChange: "notify",
+      prePromote: vetoChance + slowHookChance > 0 ? "fence" : "",
+      prePromoteTimeoutMs: 60_000,
+      server: {
+        ...{ pgdata: "", bindir: "", socketDirectory: "", configFile: "", port: 5432, postmasterPid: 0 },
+        ...{ versionNum: 150_000, systemIdentifier: "1", dataChecksums: true },
+      },
+    };
+    if (cluster.truth.clusterId === "") {
+      this.meta = null;
+      this.config = { ...this.config, bootstrap: true };
+    } else if (!isFirst) chooseJoinMethod(this);
+  }
+
+  /** The remaining duration of an outage; 0 if there is none. */
+  outageMs(kind: Outage): number {
+    const { healed, nowMs } = this.cluster.world;
+    return healed ? 0 : Math.max(0, (this.outageUntilMs[kind] ?? 0) - nowMs);
+  }
+
+  override continueFrom(old: AgentHost): void {
+    this.primaryConninfo = old.primaryConninfo;
+    this.primarySlotName = old.primarySlotName;
+    super.continueFrom(old);
+  }
+
+  requestRejoin(intent: RejoinIntent): void {
+    this.#intent = intent;
+    this.rejoin = { token: parseToken(intent.token), method: intent.method, phase: "due" };
+  }
+
+  reaches(other: Server): boolean {
+    const { cluster, id } = this;
+    return cluster.dataLinked(other.id, id) && cluster.dataLinked(id, other.id, false);
+  }
+
+  /** Models `pg_replica prepare`, or `pg_replica join` on a node without data. */
+  protected override prepare(sinceMs = this.cluster.world.nowMs): void {
+    const { cluster, rejoin } = this;
+    if (rejoin === null) return;
+    const isIntact = rejoin.phase === "due";
+    const primary = this.#intent?.inStandbyCluster
+      ? this.#namedSource(this.#intent)
+      : cluster.servers.find(
+          (one) =>
+            one?.phase === "primary" &&
+            this.reaches(one) &&
+            (rejoin.token === null ? one.mayWrite() : unfitSource(rejoin.token, one.markerToken) === null),
+        );
+    const needsAnyCopy = !isIntact && cluster.world.nowMs - sinceMs > anyCopyAfterMs;
+    const source = primary ?? (needsAnyCopy ? this.#standbySource(rejoin.token) : undefined);
+    if (isIntact && branchAt(this.branch, this.written).timeline <= (this.#intent?.unpromotedOn ?? 0)) {
+      this.files?.forgetAfter(branchAt(this.branch, this.written));
+      this.#finishRejoin("unchanged");
+    } else if (source !== undefined) {
+      if (isIntact) cluster.marks[rejoin.method === "rewind" ? "rewindStarted" : "rebuildStarted"]++;
+      rejoin.phase = "destroyed";
+      this.#truncate(rejoin.method === "rebuild" ? 0 : Math.min(this.written, commonEnd(this.branch, source.branch)));
+      this.#copy(source);
+    } else if (isIntact && cluster.world.nowMs - sinceMs > findSourceMs) this.#finishRejoin("given-up");
+    else {
+      cluster.marks.rejoinWaitedForSource++;
+      this.later(250, "prepare again", () => this.prepare(sinceMs));
+    }
+  }
+
+  /** In a standby cluster, `prepare` uses only the servers that the agent has named, and copies a standby if it must. */
+  #namedSource({ source, candidates = [], method }: RejoinIntent): Server | undefined {
+    const servers = [source, ...candidates].map(({ dsn }) => this.cluster.serverAt(hostOf(dsn)));
+    const isUsable = (one: Server, index: number) =>
+      one.phase === "primary" || (one.reachable && method === "rebuild" && index === 0);
+    return servers.find((one, index) => one !== undefined && isUsable(one, index) && this.reaches(one));
+  }
+
+  #standbySource(token: Token | null): Server | undefined {
+    const isFit = ({ standby, current }: ControlState) =>
+      standby !== undefined && newerToken(current, token) === current;
+    return this.cluster.processes.find((one) => one?.host.reachable && this.reaches(one.host) && isFit(one.state))
+      ?.host;
+  }
+
+  #copy(source: Server): void {
+    const { cluster } = this;
+    const { life, phase } = source;
+    this.later(1 + cluster.delay(cluster.knobs.copyMeanMs), "copy", () => {
+      // A copy starts with a checkpoint, so it includes the marker that made the source acceptable.
+      const hasMarker = phase !== "primary" || source.flushed >= (source.branch.markers[0]?.at ?? 0);
+      if (source.life !== life || source.phase !== phase || !this.reaches(source) || !hasMarker) return this.prepare();
+      const isJoin = this.rejoin?.token === null;
+      this.restore({ ...source.data(), listOnDisk: null });
+      this.#truncate(source.flushed);
+      this.slots.clear();
+      this.retained.copyFrom(source.retained);
+      if (isJoin && source.markerToken !== null)
+        this.nodeState = { ...this.nodeState, pointedAt: formatToken(source.markerToken) };
+      cluster.marks.rejoinDone++;
+      this.#finishRejoin("complete");
+    });
+  }
+
+  #truncate(end: number): void {
+    this.written = end;
+    this.flushed = end;
+    this.replayed = end;
+  }
+
+  #finishRejoin(ending: RejoinNote["ending"]): void {
+    const intent = this.#intent;
+    this.rejoinNote = intent && { ending, token: intent.token, unfinished: intent.unfinished ?? null };
+    this.rejoin = null;
+    this.phase = "down";
+    this.start();
+  }
+}

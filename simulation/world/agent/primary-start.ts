@@ -1,0 +1,109 @@
+/** Models the part of `prepare` and the extension that lets a server start outside recovery. */
+import type { Agent } from "../../../src/agent/agent.js";
+import type { Token } from "../../../src/control/types.js";
+import { tokensEqual } from "../../../src/control/values/token.js";
+import { adoptionFile, restartNoteFile } from "../../../src/postgres/types.js";
+import { Violation } from "../../engine/violation.js";
+import type { ServerData } from "../postgres/server.js";
+import { toLsn } from "../postgres/wal.js";
+import type { AgentHost } from "./host.js";
+
+export class PrimaryStart {
+  /** The host's `life` in which `prepare` finished, so that a machine crash voids the ticket. */
+  #preparedIn = -1;
+  #claimsIn = -1;
+  #hasTicket = false;
+  /** A copy of the stopped primary's disk, taken before its permit was claimed. */
+  #snapshot: { readonly data: ServerData; readonly note: string; readonly token: Token | null } | null = null;
+
+  constructor(readonly host: AgentHost) {}
+
+  get isClaiming(): boolean {
+    return this.host.phase === "preparing" && this.#claimsIn === this.host.life;
+  }
+
+  /** Decides how a start proceeds, and consumes the ticket. */
+  decide(): "claim" | "primary" | "standby" {
+    const { host } = this;
+    if (host.id === 1 && host.life === 0 && host.cluster.knobs.adoptsFirstNode) {
+      host.stateFiles.set(adoptionFile, toLsn(host.flushed));
+      return "primary";
+    }
+    if (this.#preparedIn === host.life) return this.#hasTicket ? this.#startAsPrimary() : "standby";
+    if (!host.machine.running) this.#maybeRollBack();
+    const mayClaim = host.stoppedAsPrimary && host.shutdownAt !== null && host.stateFiles.get(restartNoteFile);
+    // pg_ctl starts a server without running `prepare`.
+    if (!mayClaim || host.cluster.chance(0.05)) return "standby";
+    this.#claimsIn = host.life;
+    return "claim";
+  }
+
+  /** Call between the exit of the server's agent and the start of the vote-only agent. */
+  beforeClaim(): void {
+    if (!this.isClaiming) return;
+    this.#hasTicket = false;
+    this.#maybeRollBack();
+    this.#takeSnapshot();
+  }
+
+  /** Runs in the vote-only agent. Any fault, including a whole failover, can fall between the claim and the start. */
+  async claim(agent: Agent): Promise<void> {
+    const { host } = this;
+    const { cluster, life } = host;
+    const isClaimed = await agent.components?.inPlace.claim(toLsn(host.shutdownAt ?? 0), String(cluster.random.next()));
+    if (host.life !== life) return;
+    this.#hasTicket = isClaimed === true;
+    host.later(cluster.delay(cluster.knobs.claimToStartMeanMs), "ticket", () => {
+      if (!this.isClaiming) return;
+      if (this.#hasTicket && cluster.chance(0.1)) {
+        cluster.world.marks.count("crashAfterClaim");
+        cluster.crashHost(host.id);
+        return;
+      }
+      this.#claimsIn = -1;
+      // After a `reinit` during the claim, `prepare` starts over.
+      if (host.rejoin === null) this.#preparedIn = life;
+      host.phase = "down";
+      host.start();
+    });
+  }
+
+  #startAsPrimary(): "primary" {
+    const { id, branch, written, cluster, markerToken } = this.host;
+    if (written !== branch.end) {
+      const text = `node ${id} continues timeline ${branch.timeline} at ${written}, but it was written up to ${branch.end}`;
+      throw new Violation("timeline-rewritten", text);
+    }
+    cluster.world.marks.count(
+      tokensEqual(markerToken, cluster.truth.current) ? "restartedInPlace" : "restartedAfterFailover",
+    );
+    // A crash leaves the used permit as the newest one, for a rolled-back disk to claim again.
+    this.host.later(cluster.delay(cluster.world.knobs.leaseMs / 2), "crash", () => {
+      if (cluster.chance(cluster.knobs.permitRollbackChance)) cluster.crashHost(id);
+    });
+    return "primary";
+  }
+
+  #maybeRollBack(): void {
+    const { host } = this;
+    const { cluster } = host;
+    const { current, durability, handover } = cluster.truth;
+    const snapshot = this.#snapshot;
+    // A rollback loses acknowledged commits, so it must not happen while any are promised to survive.
+    const mayLose = durability.mode === "async" && !cluster.knobs.changesMode && handover === null;
+    if (!mayLose) return;
+    if (snapshot && tokensEqual(snapshot.token, current) && cluster.chance(cluster.knobs.permitRollbackChance)) {
+      cluster.world.marks.count("permitRolledBack");
+      host.restore(snapshot.data);
+      host.shutdownAt = host.flushed;
+      host.stoppedAsPrimary = true;
+      host.stateFiles.set(restartNoteFile, snapshot.note);
+    }
+  }
+
+  #takeSnapshot(): void {
+    const { host } = this;
+    if (tokensEqual(this.#snapshot?.token ?? null, host.markerToken) && host.cluster.random.chance(0.5)) return;
+    this.#snapshot = { data: host.data(), note: host.stateFiles.get(restartNoteFile) ?? "", token: host.markerToken };
+  }
+}

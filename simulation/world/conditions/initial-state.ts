@@ -1,0 +1,45 @@
+/** The replicated state that a simulated cluster starts with. */
+
+import { applyCommand, emptyControlState } from "../../../src/control/consensus/state.js";
+import { effectiveTags } from "../../../src/control/membership/members.js";
+import { asStandbyCluster } from "../../../src/control/standby/apply.js";
+import type { CommandBody, ControlState, Member, Tags } from "../../../src/control/types.js";
+import { remoteDsn } from "../cluster/remote-site.js";
+import type { ClusterKnobs } from "./knobs.js";
+import { withSite } from "./sites.js";
+
+export const defaultTags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
+export const system = { systemIdentifier: "1", serverMajor: 15 };
+
+export function newMember(id: number, kind: Member["kind"]): Omit<Member, "id"> {
+  const name = `n${id}`;
+  const addresses = { address: `${name}:1`, dsn: kind === "data" ? `host=${name}` : "", httpAddress: null };
+  return { name, incarnation: `disk ${id}`, ...addresses, kind, tags: defaultTags };
+}
+
+/** All voters are members, and there is no primary yet. A single voter starts empty and bootstraps the cluster itself. */
+export function initialState(voters: number, leaseMs: number, knobs: ClusterKnobs): ControlState {
+  let state = emptyControlState();
+  if (voters === 1) return state;
+  const apply = (command: CommandBody) => {
+    state = applyCommand(state, { ...command, atMs: 0, by: "" }, { term: 1, index: 1 }).state;
+  };
+  apply({ type: "bootstrap", clusterId: "c", ...system, leaseMs, member: newMember(1, "data") });
+  for (let id = 2; id <= voters; id++) {
+    apply({ type: "addMember", ...system, member: newMember(id, id > voters - knobs.witnesses ? "witness" : "data") });
+  }
+  if (knobs.sites !== null) {
+    for (const member of state.members) apply({ type: "updateMember", member: withSite(member, member.id) });
+    apply({ type: "configure", base: 0, document: knobs.sites.document, summary: "" });
+  }
+  if (knobs.swaps?.startsAsStandby) {
+    state = asStandbyCluster(state, { term: 1, index: 1 }, { dsn: remoteDsn, slot: "standby", restoreCommand: null });
+  }
+  if (knobs.quorum) apply({ type: "durabilityMode", mode: "quorum" });
+  return knobs.wasForced ? { ...state, superseded: ["old"] } : state;
+}
+
+/** Makes a node electable again. It keeps its site and its upstream. */
+export function clearedTags({ novote: _, ...tags }: Tags): Tags {
+  return effectiveTags({ ...tags, nofailover: false, nosync: false });
+}

@@ -1,0 +1,213 @@
+/** The parameters of a schedule with the real agent. Most times are multiples of the lease duration. */
+
+import type { Knobs } from "../../engine/knobs.js";
+import { Random } from "../../engine/random.js";
+import { drawProfile, pickProfile, stableRaftKnobs } from "../../faults/cluster/profiles.js";
+import { drawSwaps, type SwapKnobs } from "../../faults/cluster/swaps.js";
+import { drawRetention } from "../cluster/retention.js";
+import type { ScheduleOptions } from "../machines/world.js";
+import { type AgentKnobs, drawAgentKnobs } from "./agent-knobs.js";
+import { drawSites, type SiteKnobs } from "./sites.js";
+
+const never = Number.POSITIVE_INFINITY;
+
+/** The steps of an agent before which a crash can be injected. */
+const steps = [
+  "pledge",
+  "pledge is durable",
+  "end the receiver",
+  "prove the pledge",
+  "report is sent",
+  "token",
+  "promotion is durable",
+  "promotion",
+  "marker",
+  "marker is written",
+  "open",
+  "set the list",
+  "list is in force",
+  "write a record",
+  "settle",
+  "pointedAt is durable",
+  "point the receiver",
+  "rejoin intent",
+  "expire the lease",
+  "release",
+  "checkpoint",
+  "shutdown checkpoint",
+] as const;
+
+export type ClusterKnobs = Readonly<
+  ReturnType<typeof drawClusterKnobs> & AgentKnobs & { sites: SiteKnobs | null; swaps: SwapKnobs | null }
+>;
+
+/** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
+export function drawAgentSchedule(options: ScheduleOptions, drawn: Knobs) {
+  const { seed, set, clusterKnobs: given } = options;
+  const random = new Random(seed, 20);
+  const profile = given?.profile ?? pickProfile(seed, random, given === undefined);
+  const knobs: Knobs = {
+    ...drawn,
+    ...(profile === "" ? {} : stableRaftKnobs(profile, random, drawn)),
+    // These apply only if `diskFaults` is set.
+    diskLossChance: random.pick([0, 0.05, 0.2, 0.5]),
+    damageChance: random.pick([0, 0.05, 0.2, 0.5]),
+    rollbackChance: random.pick([0, 0, 0.3, 1]),
+    // TCP does not duplicate messages.
+    duplicateChance: 0,
+    ...set,
+  };
+  const { sites, swaps, retention } = drawFeatures(options, knobs);
+  const clusterKnobs: ClusterKnobs = {
+    ...drawClusterKnobs(random, knobs.initialVoters, knobs.leaseMs),
+    ...drawAgentKnobs(seed, knobs.leaseMs),
+    ...drawProfile(profile, random, knobs),
+    profile,
+    sites,
+    // The rules block writes by design once the nodes that they need are gone for good.
+    ...(sites && { diskFaults: false, membershipEveryMs: never, changesConfig: false, changesMode: false }),
+    // The model does not move slots along with a replaced or rolled-back data directory.
+    ...(retention && {
+      retention: true,
+      diskFaults: false,
+      permitRollbackChance: 0,
+      faultsMs: Math.max(10_000, 8 * knobs.leaseMs),
+    }),
+    swaps,
+    // The model of a new or replaced node copies only a primary of its own cluster.
+    ...(swaps && {
+      diskFaults: false,
+      membershipEveryMs: never,
+      permitRollbackChance: 0,
+      adoptsFirstNode: false,
+      drains: false,
+      faultsMs: 15 * knobs.leaseMs,
+    }),
+    ...(options.stack === "features" && { drains: true, changesConfig: true }),
+    ...given,
+    ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
+  };
+  return { knobs, clusterKnobs };
+}
+
+/** Most schedules of the agent stack have no feature, which keeps them fast. */
+function drawFeatures({ seed, stack, clusterKnobs: given }: ScheduleOptions, { initialVoters }: Knobs) {
+  const always = stack === "features";
+  const mayHaveSites = (always || Object.keys(given ?? {}).length === 0) && initialVoters >= 3;
+  const sites = given?.sites ?? (mayHaveSites ? drawSites(seed, always) : null);
+  const retention = always || (given === undefined && drawRetention(seed));
+  const maySwap = always || (given === undefined && sites === null && !retention);
+  return { sites, retention, swaps: given?.swaps ?? (maySwap ? drawSwaps(seed, always) : null) };
+}
+
+function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
+  const d = (low: number, high: number): number => leaseMs * random.between(low, high);
+  const sometimes = (chance: number, present: () => number, absent: number): number =>
+    random.chance(chance) ? present() : absent;
+  const witnesses = nodes <= 2 ? 0 : nodes === 3 ? Number(random.chance(0.25)) : sometimes(0.3, () => 2, 0);
+  return {
+    /** A name from profiles.ts, or empty if each knob is drawn independently. */
+    profile: "",
+    /** The servers have logical slots and an archive. */
+    retention: false,
+    witnesses: Math.min(witnesses, Math.max(nodes - 2, 0)),
+    faultsMs: random.chance(0.08) ? d(15, 30) : d(5, 9),
+    /** Faults begin when commits first wait for standbys, or at this time. */
+    warmUpMs: 0,
+    /** The open timeout may have doubled several times before the faults ended. */
+    recoveryLimitMs: 120_000,
+    quorum: random.chance(0.6),
+    /** The cluster came from force-quorum, and a lost node may answer as the only member of a competing cluster. */
+    wasForced: random.chance(0.1),
+    changesMode: random.chance(0.2),
+    /** Bytes that a candidate may be behind; -1: no limit. */
+    maximumLag: random.chance(0.15) ? random.integer(0, 4) : -1,
+
+    writeEveryMs: d(0.03, 0.3),
+    readEveryMs: sometimes(0.7, () => d(0.1, 0.6), never),
+    noiseEveryMs: sometimes(0.5, () => d(0.3, 2), never),
+    operatorEveryMs: sometimes(0.6, () => d(1, 8), never),
+    /** Tags that move nodes into and out of the durability set. */
+    tagEveryMs: sometimes(0.4, () => d(0.4, 3), never),
+    /** How many of the changed tags are nofailover. */
+    nofailoverShare: 0.25,
+    membershipEveryMs: sometimes(0.25, () => d(3, 12), never),
+    reinitEveryMs: sometimes(0.08, () => d(2, 6), never),
+    leaseChangeEveryMs: never,
+
+    flushMeanMs: random.pick([0.2, 2, leaseMs / 30]),
+    shipMeanMs: random.pick([0.5, 3, leaseMs / 20, leaseMs / 3]),
+    /** Records in one message, at most. */
+    shipRecords: random.pick([1000, 1000, 3, 1]),
+    standbyFlushMeanMs: random.pick([0, 1, leaseMs / 20]),
+    replayMeanMs: random.pick([0, 0, 5, leaseMs / 4, leaseMs * 2]),
+    reconnectMs: random.pick([100, leaseMs / 10, leaseMs / 3]),
+    reloadMeanMs: random.pick([1, 10, leaseMs / 5]),
+    stepMeanMs: random.pick([1, 5, leaseMs / 40, leaseMs / 8]),
+
+    stepCrashChance: sometimes(0.4, () => random.pick([0.003, 0.02, 0.06]), 0),
+    /** A step at which crashes are frequent. */
+    fatalStep: random.chance(0.5) ? random.pick(steps) : "",
+    fatalStepChance: random.pick([0.1, 0.4]),
+    /** Crashes and pauses that target the primary. */
+    primaryFaultEveryMs: sometimes(0.5, () => d(1, 5), never),
+    /** The share of those that always crash the whole machine. */
+    machineFaultShare: 0,
+    /** If no other fault has replaced the first primary by then, its machine is switched off. */
+    firstFailoverMs: sometimes(0.9, () => d(1, 3), never),
+    /** A primary stays down until its successor has failed too. */
+    doubleFailoverEveryMs: never,
+    contestedEveryMs: sometimes(0.3, () => d(2, 6), never),
+    /** An agent crashes after it has sent a proposal but before it has written it. */
+    proposerCrashChance: 0,
+    /** A crash of the primary's agent is soon followed by a crash of its machine. */
+    machineFollowsChance: 0,
+    machineFollowsMeanMs: 0,
+    postmasterCrashEveryMs: sometimes(0.5, () => d(2, 10), never),
+    /** The primary's server dies in one of several ways, on a host that stays up. */
+    processCrashEveryMs: never,
+    hostCrashEveryMs: sometimes(0.4, () => d(2, 10), never),
+    totalRestartEveryMs: sometimes(0.12, () => d(4, 15), never),
+    hangEveryMs: sometimes(0.2, () => d(3, 12), never),
+    hangMeanMs: d(0.5, 3),
+    /** With a fast restart, the last primary is often chosen again. */
+    serverRestartMeanMs: random.chance(0.5) ? d(0.05, 0.5) : d(1, 4),
+    maintenanceEveryMs: sometimes(0.2, () => d(2, 10), never),
+    recoveryMeanMs: random.pick([5, leaseMs / 10, leaseMs]),
+    orphansLinger: random.chance(0.3) ? 0.3 : 0,
+    orphanMs: d(0.2, 2),
+    slowStopChance: sometimes(0.3, () => 0.3, 0),
+    slowStopMs: d(0.3, 4),
+    hangingStopChance: sometimes(0.2, () => 0.15, 0),
+    promoteMeanMs: random.pick([5, leaseMs / 20, leaseMs / 2]),
+    hangingPromoteChance: sometimes(0.15, () => 0.2, 0),
+    promoteHangMs: d(2, 8),
+    vetoChance: sometimes(0.1, () => 0.3, 0),
+    copyMeanMs: d(0.1, 3),
+
+    /** Records in a WAL segment; 0 leaves segment and history files out of the model. */
+    segmentRecords: sometimes(0.3, () => random.pick([16, 64, 256]), 0),
+    /** After a crash, a standby rejects connections until it gets more WAL, as with overflowed subtransactions. */
+    rejectConnectionsChance: sometimes(0.12, () => random.pick([0.3, 1]), 0),
+    blockedMarkerChance: sometimes(0.05, () => random.pick([0.4, 0.8]), 0),
+    slowHookChance: sometimes(0.03, () => 0.3, 0),
+    /** Duration of a slow hook, and of the operator's reaction to a blocked marker. */
+    promotionWaitMs: random.chance(0.2) ? 15_000 : d(0.1, 2),
+
+    diskFaults: random.chance(0.25),
+    /** The shares of lost and of rolled-back state directories that take the data directory with them. */
+    dataLostShare: random.pick([0, 0.5, 1]),
+    dataRolledBackShare: random.pick([0, 0.5, 1]),
+    /** The shares of replacements that discard intact data, and that leave the standby running. */
+    emptiedShare: random.pick([0, 0.3, 1]),
+    keepRunningShare: random.pick([0, 0.5, 1]),
+    replaceAfterMeanMs: d(0.2, 4),
+    /** More disks may fail than quorum mode tolerates, so that the operator has to accept data loss. */
+    losesPromised: random.chance(0.2),
+
+    dataPartitionEveryMs: sometimes(0.3, () => d(1, 6), never),
+    dataPartitionForMs: d(0.5, 5),
+    /** WAL travels over the same network as the agents' messages. */
+    sharedNetwork: random.chance(0.6),
+  };
+}

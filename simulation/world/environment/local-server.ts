@@ -1,0 +1,230 @@
+/** `LocalServer` on the server model. Markers are read by the real `MarkerReader`. */
+
+import type { Lsn } from "../../../src/control/types.js";
+import { compareTokens, formatToken } from "../../../src/control/values/token.js";
+import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
+import { rejectingState, ServerError } from "../../../src/postgres/errors.js";
+import { receiverConninfo } from "../../../src/postgres/replication/follow.js";
+import { MarkerReader } from "../../../src/postgres/replication/marker-reader.js";
+import { memberSlotName } from "../../../src/postgres/replication/slots.js";
+import { formatSyncList } from "../../../src/postgres/replication/sync-standbys.js";
+import { unreachable } from "../../../src/postgres/server/observe.js";
+import type { FollowTarget, LocalServer, ServerObservation } from "../../../src/postgres/types.js";
+import { type AgentHost, hostOf } from "../agent/host.js";
+import type { Process } from "../agent/process.js";
+import { confirmedBy, endSession, listInForce, setList } from "../postgres/replication.js";
+import { forkFrom, fromLsn, toLsn } from "../postgres/wal.js";
+import { modelSlotAccess } from "./slot-access.js";
+import { modelUpstreamAccess } from "./upstream-access.js";
+
+const writeTimeoutMs = 10_000;
+const lockTimeoutMs = 250;
+
+export function modelServer(process: Process, onLineDisabled: (line: DisabledLine) => void): LocalServer {
+  const { host } = process;
+  const { cluster } = host;
+  const refusal = (message: string, sqlState: string) => new ServerError("SERVER_STATEMENT", message, { sqlState });
+  const connected =
+    <T>(effect: () => T) =>
+    (): T => {
+      if (!process.hasPostmaster || host.phase === "stopping") throw new ServerError("SERVER_UNREACHABLE", "no server");
+      if (host.outageMs("failedLogin") > 0) throw refusal("too many clients", "53300");
+      return effect();
+    };
+  const step = <T>(name: string, effect: () => T) =>
+    process.step(cluster.delay(cluster.knobs.stepMeanMs), name, connected(effect));
+  const query = <T>(name: string, effect: () => T) => process.askSupervisor(name, connected(effect));
+  const waitFor = async (isMet: () => boolean, timeoutMs: number, code: ServerError["code"]) => {
+    if (!(await process.until(connected(isMet), timeoutMs)))
+      throw new ServerError(code, `${code} after ${timeoutMs} ms`);
+  };
+  const requireRecovery = (wanted: boolean) => {
+    if ((host.phase !== "primary") !== wanted) throw new ServerError("SERVER_STATE", `the server is ${host.phase}`);
+  };
+
+  /** An invalid configuration line fails the operation until it can be disabled. */
+  function reload(): void {
+    if (host.outageMs("rejectedReload") === 0) return;
+    if (cluster.random.chance(0.8)) throw new ServerError("SERVER_STATE", "the reload was rejected");
+    host.outageUntilMs.rejectedReload = 0;
+    onLineDisabled({ file: "postgresql.conf", line: 1, error: "syntax error", backup: "postgresql.conf.bak" });
+  }
+
+  async function writeRecord(): Promise<Lsn> {
+    const at = await query("write a record", () => {
+      requireRecovery(false);
+      host.append();
+      host.flush(() => undefined);
+      return host.written;
+    });
+    await waitFor(() => host.flushed >= at, writeTimeoutMs, "SERVER_DEADLINE");
+    return toLsn(at);
+  }
+
+  const follow = (target: FollowTarget | null) =>
+    step("point the receiver", () => {
+      requireRecovery(true);
+      reload();
+      if (target === null) return host.point(0);
+      const conninfo = receiverConninfo(target);
+      if (host.conninfo !== 0 && conninfo === host.primaryConninfo && target.slotName === host.primarySlotName) return;
+      host.point(0);
+      if (target.receivedLsn !== undefined && target.receivedLsn !== receiveLsn(host)) {
+        throw new ServerError("NOT_POINTED", "received more WAL from the old primary");
+      }
+      cluster.checker.pointed(host, target.token, hostOf(target.dsn));
+      host.primaryConninfo = conninfo;
+      host.primarySlotName = target.slotName;
+      host.needsPrimary = false;
+      host.point(hostOf(target.dsn));
+    });
+
+  async function queryMarker<T>(): Promise<T[]> {
+    if (host.outageMs("catalogLock") > 0)
+      throw await process.call(lockTimeoutMs, "lock wait", () => refusal("lock timeout", "55P03"));
+    const token = await query("read the marker", () => host.markerToken);
+    return token === null ? [] : [{ description: `token ${formatToken(token)} after ` } as T];
+  }
+  const marker = new MarkerReader({ query: queryMarker }, () => undefined, process.clock.now);
+
+  return {
+    async observe(_isRoutine, expectedMarker) {
+      const seen = await process.askSupervisor("status", () =>
+        process.hasPostmaster ? observe(host) : unreachable("no server"),
+      );
+      if (!seen.reachable) return seen;
+      return marker.find({ timeline: seen.timeline ?? 0, inRecovery: seen.inRecovery === true }, expectedMarker).then(
+        (markerToken) => ({ ...seen, markerToken }),
+        () => unreachable("could not read the promotion marker"),
+      );
+    },
+    async pledge({ waitLsn, waitMs, deadlineMs, recorded, expectedMarker }) {
+      if (waitLsn !== null)
+        await process.until(
+          connected(() => host.replayed >= fromLsn(waitLsn)),
+          waitMs,
+        );
+      await step("pledge", () => requireRecovery(true));
+      await recorded;
+      const lastPrimaryLsn = host.upstream && toLsn(host.upstream.sent);
+      await step("end the receiver", () => {
+        reload();
+        host.point(0);
+      });
+      await waitFor(() => host.replayDone, deadlineMs, "PLEDGE_NOT_PROVEN");
+      const end = await step("prove the pledge", () => ({ lsn: toLsn(host.replayed), timeline: host.timeline }));
+      return { ...end, lastPrimaryLsn, markerToken: await marker.find({ ...end, inRecovery: true }, expectedMarker) };
+    },
+    async promote(deadlineMs, parentTimeline = null, newestTimeline = 1) {
+      await step("promotion", () => {
+        host.newestTimeline = Math.max(host.newestTimeline, newestTimeline);
+        if (host.phase === "recovery") host.files?.reserve(newestTimeline);
+        host.promote();
+      });
+      await waitFor(() => host.phase === "primary", deadlineMs, "PROMOTION_NOT_DONE");
+      return { timeline: host.branch.timeline, forkLsn: toLsn(forkFrom(host.branch, parentTimeline)) };
+    },
+    leftTimelineAt: (_timeline, earlier) => toLsn(forkFrom(host.branch, earlier)),
+    follow,
+    followUnasked: follow,
+    async setSyncList(list, deadlineMs) {
+      await step("set the list", () => {
+        reload();
+        cluster.checker.settingList(host, list);
+        setList(cluster, host, list);
+      });
+      await waitFor(() => listInForce(host), deadlineMs, "SYNC_LIST_NOT_PROVEN");
+      await step("list is in force", () => undefined);
+    },
+    async writeMarker({ token }) {
+      try {
+        const at = await step("marker", () => {
+          requireRecovery(false);
+          if (!host.isLive()) throw refusal("the lease has expired", "25006");
+          if (cluster.promotionWaits.blocksMarker(host)) throw refusal("lock timeout", "55P03");
+          if (compareTokens(host.markerToken ?? token, token) > 0)
+            throw new ServerError("MARKER_OUTDATED", "newer marker");
+          host.writeMarker(token);
+          return host.written;
+        });
+        await waitFor(() => host.flushed >= at, writeTimeoutMs, "SERVER_DEADLINE");
+        await step("marker is written", () => undefined);
+      } finally {
+        marker.invalidate();
+      }
+    },
+    writeRecord: () => process.step(0, "write a record", () => undefined).then(writeRecord),
+    switchWal: async () => void (await writeRecord()),
+    probeCommit: async () => void (await writeRecord()),
+    checkpoint: () => step("checkpoint", () => undefined).then(writeRecord),
+    // Slower than a real answer, because the agent polls this without backing off.
+    isFlushedBy: (list, lsn) =>
+      process.call(
+        15,
+        "flushed",
+        connected(() => (confirmedBy(host, list) ?? -1) >= fromLsn(lsn)),
+      ),
+    maintainSlots: ({ token, members, isChosen }) =>
+      query("slots", () => {
+        host.slots = new Set(members.map(({ id }) => memberSlotName(id, token)));
+        for (const session of host.downstreams.values()) {
+          const name = session.standby.primarySlotName;
+          if (isChosen && host.phase !== "primary" && !host.slots.has(name)) endSession(cluster, session);
+          else host.slots.add(name);
+        }
+      }),
+    ...(cluster.knobs.retention && { slotAccess: modelSlotAccess(process) }),
+    upstreamAccess: modelUpstreamAccess(process, (name, effect) =>
+      step(name, () => {
+        requireRecovery(true);
+        reload();
+        effect();
+      }),
+    ),
+    keepLogicalSlots: async () => ({ hasFailoverSlots: false, foreign: [] }),
+    probeConnection: () => process.askSupervisor("connect", () => undefined),
+    countCommits: (piece) => step("count commits", () => fromLsn(piece.endLsn) - fromLsn(piece.fromLsn)),
+    countClients: () => query("count clients", () => 0),
+    holdTransactions: () => query("hold transactions", () => undefined),
+    openTransactions: () => query("list transactions", () => []),
+    endSessions: () => process.askSupervisor("end sessions", () => undefined),
+    inspect: () => Promise.reject(refusal("the model runs no SQL", "0A000")),
+    close: async () => undefined,
+  };
+}
+
+function receiveLsn(host: AgentHost): Lsn | null {
+  return host.streamedInLife === host.life ? toLsn(host.flushed) : null;
+}
+
+function observe(host: AgentHost): ServerObservation {
+  const { phase, upstream, listOnDisk, timeline, replayDone } = host;
+  const inRecovery = phase !== "primary";
+  const primaryConninfo = host.conninfo === 0 ? "" : host.primaryConninfo;
+  if (phase === "stopping") return unreachable("the database system is shutting down");
+  if (!host.reachable) {
+    const seen = { ...unreachable("the database system is starting up", rejectingState), primaryConninfo };
+    return host.isReplayIdle ? { ...seen, inRecovery, replayDone, replayLsn: toLsn(host.replayed), timeline } : seen;
+  }
+  if (host.outageMs("failedLogin") > 0)
+    return { ...unreachable("too many clients", "53300"), inRecovery: inRecovery && null };
+  const waiting = host.receiverWaitsSinceMs === null ? null : { status: "waiting", latestEndLsn: null };
+  return {
+    ...unreachable(""),
+    reachable: true,
+    why: null,
+    inRecovery,
+    timeline,
+    replayDone,
+    primaryConninfo,
+    primarySlotName: host.primarySlotName,
+    replayLsn: inRecovery ? toLsn(host.replayed) : null,
+    receiveLsn: inRecovery ? receiveLsn(host) : null,
+    writeLsn: inRecovery ? null : toLsn(host.written),
+    flushLsn: inRecovery ? null : toLsn(host.flushed),
+    receiver: upstream === null ? waiting : { status: "streaming", latestEndLsn: toLsn(host.written) },
+    postmasterStartTime: String(host.life),
+    synchronousStandbyNames: listOnDisk === null ? "" : formatSyncList(listOnDisk),
+    requiredStandbys: listOnDisk?.acks ?? 0,
+  };
+}

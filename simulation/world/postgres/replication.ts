@@ -1,0 +1,214 @@
+/** Streaming replication and synchronous commit between modelled servers. */
+import { memberById } from "../../../src/control/membership/members.js";
+import type { SyncList } from "../../../src/control/types.js";
+import type { NodeId } from "../../../src/raft/types.js";
+import { Violation } from "../../engine/violation.js";
+import type { Cluster } from "../cluster/cluster.js";
+import type { Server } from "./server.js";
+import { acceptsStart, branchAt, commonEnd, nextFork } from "./wal.js";
+
+/** A walsender and its receiver. */
+export interface Session {
+  readonly upstream: Server;
+  readonly standby: Server;
+  /** The member as which the standby streams, by its connection string. */
+  readonly name: NodeId;
+  sent: number;
+  /** Flushed at the standby, as the walsender knows. */
+  flushed: number;
+  /** The WAL sender's own copy of the synchronous standby list. */
+  list: SyncList | null;
+  listGeneration: number;
+  inFlight: boolean;
+  alive: boolean;
+}
+
+/** Returns false if the standby cannot stream yet. */
+export function connect(cluster: Cluster, standby: Server): boolean {
+  const upstream = cluster.serverAt(standby.conninfo);
+  if (upstream === undefined || upstream === standby || !upstream.reachable) return false;
+  if (standby.needsPrimary && upstream.phase !== "primary") return false;
+  // Only a standby leader streams without a slot.
+  if (upstream === cluster.servers[upstream.id] && !upstream.slots.has(standby.primarySlotName)) return false;
+  if (!cluster.dataLinked(upstream.id, standby.id) || !cluster.dataLinked(standby.id, upstream.id, false)) return false;
+  // A removed member has no slot.
+  if (memberById(cluster.truth, standby.streamsAs) === undefined) return false;
+  // History files come over before the start is refused.
+  const timeline = branchAt(standby.branch, standby.written).timeline;
+  const accepted = acceptsStart(upstream.branch, upstream.flushed, timeline, standby.written);
+  standby.newestTimeline = Math.max(standby.newestTimeline, branchAt(upstream.branch, upstream.flushed).timeline);
+  if (!accepted) return false;
+  if (standby.written > commonEnd(standby.branch, upstream.branch)) {
+    throw new Violation(
+      "corrupt",
+      `node ${standby.id} streams from node ${upstream.id} on timeline ${timeline} at ${standby.written}, but its WAL is ` +
+        `no prefix of that server's: they part at ${commonEnd(standby.branch, upstream.branch)}`,
+    );
+  }
+  if (upstream.files !== null) standby.files?.fetchHistories(upstream.files);
+  standby.streamedInLife = standby.life;
+  if (!turnsTo(cluster, standby, upstream, standby.written)) return false;
+  if (upstream.phase === "recovery") cluster.marks.cascadeFromStandby++;
+  const session: Session = {
+    upstream,
+    standby,
+    name: standby.streamsAs,
+    sent: standby.written,
+    flushed: standby.flushed,
+    list: upstream.listOnDisk,
+    listGeneration: upstream.listGeneration,
+    inFlight: false,
+    alive: true,
+  };
+  standby.upstream = session;
+  upstream.confirmed = Math.max(upstream.confirmed, session.flushed);
+  upstream.downstreams.set(session.name, session);
+  ship(cluster, upstream);
+  cluster.later(upstream.id, cluster.delay(cluster.knobs.shipMeanMs), "first reply", () => acknowledged(session));
+  return true;
+}
+
+/** Returns false if the WAL after `position` is on a timeline that the standby does not expect. */
+function turnsTo(cluster: Cluster, standby: Server, upstream: Server, position: number): boolean {
+  const { files } = standby;
+  if (files === null || position >= upstream.flushed) return true;
+  const next = branchAt(upstream.branch, position + 1);
+  if (files.isOn(next)) return true;
+  files.retarget(position);
+  if (files.timelineAfter(position) < next.timeline) {
+    if (standby.receiverWaitsSinceMs === null) cluster.marks.standbyStranded++;
+    standby.receiverWaitsSinceMs ??= cluster.world.nowMs;
+    return false;
+  }
+  standby.receiverWaitsSinceMs = null;
+  files.turnTo(next, position);
+  return true;
+}
+
+/** Resends part of the segment in which the timeline begins. */
+function shipAgain(cluster: Cluster, session: Session): void {
+  const { standby, upstream } = session;
+  session.inFlight = true;
+  const meanMs = cluster.world.faultsPaused ? 1 : cluster.knobs.shipMeanMs;
+  cluster.later(standby.id, cluster.random.exponential(meanMs), "WAL again", () => {
+    session.inFlight = false;
+    if (!session.alive) return;
+    standby.files?.receiveAgain();
+    ship(cluster, upstream);
+  });
+}
+
+/** Sends the flushed WAL that has not been sent yet. */
+export function ship(cluster: Cluster, upstream: Server): void {
+  for (const session of upstream.downstreams.values()) {
+    if (session.inFlight || session.sent >= upstream.flushed) continue;
+    const { standby } = session;
+    if (!cluster.dataLinked(upstream.id, standby.id)) {
+      endSession(cluster, session);
+      continue;
+    }
+    if (!turnsTo(cluster, standby, upstream, session.sent)) {
+      endSession(cluster, session);
+      continue;
+    }
+    if ((standby.files?.missing ?? 0) > 0) {
+      shipAgain(cluster, session);
+      continue;
+    }
+    const { branch } = upstream;
+    const atMost = cluster.world.faultsPaused ? Number.POSITIVE_INFINITY : cluster.knobs.shipRecords;
+    const end = standby.files === null ? upstream.flushed : Math.min(upstream.flushed, nextFork(branch, session.sent));
+    const flushed = Math.min(end, session.sent + atMost);
+    session.inFlight = true;
+    session.sent = flushed;
+    cluster.later(standby.id, cluster.delay(cluster.knobs.shipMeanMs), "WAL", () => {
+      session.inFlight = false;
+      if (!session.alive) return;
+      standby.receive(branch, flushed, () => reply(cluster, session));
+      ship(cluster, upstream);
+    });
+  }
+}
+
+function reply(cluster: Cluster, session: Session): void {
+  const { upstream, standby } = session;
+  if (!session.alive) return;
+  if (!cluster.dataLinked(standby.id, upstream.id, false)) {
+    endSession(cluster, session);
+    return;
+  }
+  const { flushed } = standby;
+  cluster.later(upstream.id, cluster.delay(cluster.knobs.shipMeanMs), "reply", () => {
+    if (!session.alive || flushed <= session.flushed) return;
+    session.flushed = flushed;
+    upstream.confirmed = Math.max(upstream.confirmed, flushed);
+    acknowledged(session);
+  });
+}
+
+/** Releases the commits that are on enough standbys, according to this WAL sender's list. */
+function acknowledged(session: Session): void {
+  const { upstream, name, list } = session;
+  if (!session.alive || list === null || !list.members.includes(name)) return;
+  if (upstream.phase !== "primary" && upstream.phase !== "stopping") return;
+  const position = confirmedBy(upstream, list);
+  if (position !== null) upstream.release(position);
+}
+
+/** The position that `list.acks` members have flushed; null if too few are connected. */
+export function confirmedBy(upstream: Server, list: SyncList): number | null {
+  if (list.acks === 0) return upstream.flushed;
+  const positions: number[] = [];
+  for (const [id, session] of upstream.downstreams) if (list.members.includes(id)) positions.push(session.flushed);
+  if (positions.length < list.acks) return null;
+  positions.sort((a, b) => b - a);
+  return positions[list.acks - 1] as number;
+}
+
+/** Releases commits that began to wait after their confirmation had arrived. */
+export function releaseWaiters(upstream: Server): void {
+  for (const [id, { list }] of upstream.downstreams) {
+    if (list === null || !list.members.includes(id)) continue;
+    const position = confirmedBy(upstream, list);
+    if (position !== null) upstream.release(position);
+    if (upstream.waiters.length === 0) return;
+  }
+}
+
+export function endSession(cluster: Cluster, session: Session): void {
+  if (!session.alive) return;
+  session.alive = false;
+  const { upstream, standby } = session;
+  if (upstream.downstreams.get(session.name) === session) upstream.downstreams.delete(session.name);
+  standby.upstream = null;
+  standby.receiverEnded();
+  if (standby.phase === "recovery") standby.reconnect(cluster.knobs.reconnectMs);
+}
+
+/** Writes the list and reloads. The checkpointer and each WAL sender apply it at different times. */
+export function setList(cluster: Cluster, server: Server, list: SyncList): void {
+  server.listOnDisk = list.acks === 0 ? null : list;
+  const generation = ++server.listGeneration;
+  const taken = server.listOnDisk;
+  server.later(cluster.delay(cluster.knobs.reloadMeanMs), "checkpointer reloads", () => {
+    if (server.checkpointerGeneration >= generation) return;
+    server.checkpointerGeneration = generation;
+    server.waitsForStandbys = taken !== null;
+    // An empty list releases all waiting commits.
+    if (taken === null) server.release(Number.POSITIVE_INFINITY);
+  });
+  for (const session of server.downstreams.values()) {
+    server.later(cluster.delay(cluster.knobs.reloadMeanMs), "walsender reloads", () => {
+      if (!session.alive || session.listGeneration >= generation) return;
+      session.listGeneration = generation;
+      session.list = taken;
+      acknowledged(session);
+    });
+  }
+}
+
+export function listInForce(server: Server): boolean {
+  if (server.checkpointerGeneration < server.listGeneration) return false;
+  for (const session of server.downstreams.values()) if (session.listGeneration < server.listGeneration) return false;
+  return true;
+}

@@ -1,0 +1,653 @@
+/** A model of PostgreSQL with the extension: WAL, recovery, promotion, the fence, orphaned backends and restarts. */
+
+import type { SyncList, Token } from "../../../src/control/types.js";
+import { compareTokens, tokensEqual } from "../../../src/control/values/token.js";
+import type { NodeId } from "../../../src/raft/types.js";
+import { foreverMs } from "../../faults/cluster/profiles.js";
+import type { Cluster } from "../cluster/cluster.js";
+import type { SimulatedNode } from "../machines/simulated-node.js";
+import { connect, endSession, releaseWaiters, type Session, ship } from "./replication.js";
+import { Retained } from "./slots.js";
+import { Branch, branchAt, markerAt } from "./wal.js";
+import { WalFiles } from "./wal-files.js";
+
+export type ServerPhase = "down" | "preparing" | "starting" | "recovery" | "promoting" | "primary" | "stopping";
+
+/** The lease in shared memory. It outlives the agent, and the postmaster while orphans remain, but not a restart. */
+export interface SharedLease {
+  token: Token | null;
+  /** On the machine's boot clock. */
+  deadlineMs: number;
+  open: boolean;
+}
+
+export interface Rejoin {
+  readonly token: Token | null;
+  method: "rewind" | "rebuild";
+  /** The data is intact while the rejoin is only due. */
+  phase: "due" | "destroyed";
+}
+
+/** The contents of the data directory. */
+export interface ServerData {
+  readonly branch: Branch;
+  readonly written: number;
+  readonly flushed: number;
+  readonly newestTimeline: number;
+  readonly listOnDisk: SyncList | null;
+  readonly rejoin: Rejoin | null;
+  readonly files: WalFiles | null;
+}
+
+export abstract class Server {
+  // ---- on disk
+  branch: Branch;
+  /** The last record written. Records after `flushed` are lost if the machine crashes. */
+  written: number;
+  flushed: number;
+  /** The highest timeline that has a history file here. */
+  newestTimeline = 1;
+  listOnDisk: SyncList | null = null;
+  rejoin: Rejoin | null = null;
+  slots = new Set<string>();
+  readonly retained: Retained = new Retained(this);
+  primarySlotName = "";
+  /** Null if this schedule does not model WAL files. */
+  files: WalFiles | null;
+  /** End of the shutdown checkpoint, while pg_control says that the server was shut down. */
+  shutdownAt: number | null = null;
+  stoppedAsPrimary = false;
+  /** This machine has no server: a witness. */
+  readonly absent: boolean;
+  /** When a leader last received a renewal from this node, in true time. */
+  renewedAtMs = Number.NEGATIVE_INFINITY;
+  /** The machine is switched off until then. */
+  offUntilMs = 0;
+  /** True if the server never starts again, because its data is lost or belongs to a replacement. */
+  retired = false;
+  /** Until when a test write to the WAL volume was held up. Unlike `hungUntilMs`, it outlasts a restart. */
+  stalledUntilMs = Number.NEGATIVE_INFINITY;
+
+  // ---- in memory
+  phase: ServerPhase = "down";
+  /** Counts starts of the postmaster. */
+  life = 0;
+  /** The value of `life` when a WAL receiver last connected. */
+  streamedInLife = -1;
+  orphans = false;
+  /** Whether the backends of a dead postmaster exited in time; null while unknown. */
+  backendsGone: boolean | null = null;
+  lease: SharedLease = { token: null, deadlineMs: 0, open: false };
+  replayed: number;
+  conninfo: NodeId = 0;
+  /** The connection string has target_session_attrs=primary. */
+  needsPrimary = false;
+  /** The member named in the connection string. Differs from `id` if the state directory was replaced under a running server. */
+  streamsAs: NodeId;
+  upstream: Session | null = null;
+  readonly downstreams = new Map<NodeId, Session>();
+  /** Whether commits wait for standbys, according to the checkpointer. */
+  waitsForStandbys = false;
+  listGeneration = 0;
+  checkpointerGeneration = 0;
+  waiters: number[] = [];
+  hungUntilMs = 0;
+  /** The last record that queries can see. */
+  visible = 0;
+  /** The highest position that any standby has confirmed since the promotion. */
+  confirmed = 0;
+  /** Since when the receiver has been waiting at the end of a timeline. */
+  receiverWaitsSinceMs: number | null = null;
+  /** Since when the server has been rejecting connections in recovery; null if it accepts them. */
+  rejectingSinceMs: number | null = null;
+  /** When the server was last repointed or received WAL. */
+  #activeAtMs = 0;
+  #reconnecting = false;
+  #flushing = false;
+  #replaying = false;
+  /** The end of the last shutdown checkpoint that this server wrote. Unlike `shutdownAt`, it outlasts a start. */
+  #shutdownCheckpoint: { readonly branch: Branch; readonly at: number } | null = null;
+
+  constructor(
+    readonly cluster: Cluster,
+    readonly id: NodeId,
+    branch: Branch,
+    end: number,
+    absent: boolean,
+  ) {
+    this.branch = branch;
+    this.written = end;
+    this.flushed = end;
+    this.replayed = end;
+    this.absent = absent;
+    this.streamsAs = id;
+    const { segmentRecords } = cluster.knobs;
+    this.files = segmentRecords === 0 ? null : new WalFiles(segmentRecords, branch);
+  }
+
+  get machine(): SimulatedNode {
+    return this.cluster.world.nodes[this.id] as SimulatedNode;
+  }
+
+  get isHungForever(): boolean {
+    return this.hungUntilMs - this.cluster.world.nowMs > foreverMs / 2;
+  }
+
+  get alive(): boolean {
+    return this.phase !== "down" && this.phase !== "preparing";
+  }
+
+  /** Accepts connections. */
+  get reachable(): boolean {
+    if (this.rejectingSinceMs !== null) return false;
+    return this.phase === "recovery" || this.phase === "promoting" || this.phase === "primary";
+  }
+
+  /** True if the server rejects connections and has found no new WAL for a while. */
+  get isReplayIdle(): boolean {
+    const { nowMs, knobs } = this.cluster.world;
+    return (
+      this.rejectingSinceMs !== null && this.replayDone && nowMs - this.#activeAtMs >= Math.min(3000, knobs.leaseMs)
+    );
+  }
+
+  get timeline(): number {
+    return branchAt(this.branch, this.replayed).timeline;
+  }
+
+  get markerToken(): Token | null {
+    return markerAt(this.branch, this.replayed);
+  }
+
+  get replayDone(): boolean {
+    return this.phase === "recovery" && this.upstream === null && this.replayed === this.written;
+  }
+
+  /** Calls `run` later unless the server has died or started again in between. */
+  later(afterMs: number, name: string, run: () => void): void {
+    const { life } = this;
+    this.cluster.later(this.id, afterMs, name, () => {
+      if (this.life === life) run();
+    });
+  }
+
+  // ---- the fence
+
+  /** The lease as a backend reads it, by this machine's clock. */
+  isLive(): boolean {
+    if (this.lease.token === null || !(this.alive || this.orphans)) return false;
+    return this.lease.deadlineMs > this.machine.clock(this.cluster.world.nowMs);
+  }
+
+  mayWrite(): boolean {
+    const outOfRecovery = this.phase === "primary" || this.orphans;
+    return outOfRecovery && this.lease.open && this.isLive();
+  }
+
+  /** The supervisor rejects an older token. The same token leaves the lease unchanged. */
+  grantLease(token: Token): boolean {
+    const { lease } = this;
+    if (!this.alive) return false;
+    if (lease.token !== null && tokensEqual(lease.token, token)) return true;
+    if (lease.token !== null && compareTokens(token, lease.token) < 0) return false;
+    this.lease = { token, deadlineMs: 0, open: false };
+    return true;
+  }
+
+  extendLease(token: Token, deadlineMs: number): void {
+    if (!this.alive || !tokensEqual(this.lease.token, token)) return;
+    this.lease.deadlineMs = Math.max(this.lease.deadlineMs, deadlineMs);
+  }
+
+  openLease(token: Token): boolean {
+    if (!this.alive || !tokensEqual(this.lease.token, token)) return false;
+    this.lease.open = true;
+    this.cluster.checker.opening(this);
+    this.cluster.retention.opening(this);
+    return true;
+  }
+
+  expireLease(): void {
+    this.lease.deadlineMs = 0;
+    this.lease.open = false;
+  }
+
+  // ---- writing
+
+  /** Appends one record; it is not on disk yet. */
+  append(): number {
+    this.branch.end += 1;
+    this.written = this.branch.end;
+    this.replayed = this.written;
+    return this.written;
+  }
+
+  /** Flushes the written WAL and calls `then`. */
+  flush(then: () => void): void {
+    const upTo = this.written;
+    const hungMs = Math.max(0, this.hungUntilMs - this.cluster.world.nowMs);
+    this.later(hungMs + this.cluster.delay(this.cluster.knobs.flushMeanMs), "flush", () => {
+      if (this.flushed < upTo) this.flushed = upTo;
+      ship(this.cluster, this);
+      then();
+    });
+  }
+
+  /** A client's commit: checked at its execution and again before it is acknowledged. */
+  write(): void {
+    const { marks } = this.cluster;
+    if (!this.mayWrite()) {
+      marks.writeRefusedByFence++;
+      return;
+    }
+    if (this.orphans) marks.orphansWrote++;
+    const at = this.append();
+    this.branch.lastCommitAt = at;
+    this.flush(() => this.acknowledgeWhenConfirmed(at));
+  }
+
+  acknowledgeWhenConfirmed(at: number): void {
+    if (!this.waitsForStandbys) {
+      this.acknowledge(at);
+      return;
+    }
+    this.cluster.marks.writeWaitedForStandbys++;
+    this.waiters.push(at);
+    releaseWaiters(this);
+  }
+
+  acknowledge(at: number): void {
+    const { marks, checker } = this.cluster;
+    if (
+      !(this.phase === "primary" || this.phase === "stopping" || this.orphans) ||
+      !this.lease.open ||
+      !this.isLive()
+    ) {
+      marks.ackRefusedByFence++;
+      return;
+    }
+    marks.writeAcked++;
+    this.visible = Math.max(this.visible, at);
+    checker.acknowledged(this, at);
+  }
+
+  /** Acknowledges the waiting commits up to `upTo`. */
+  release(upTo: number): void {
+    const ready = this.waiters.filter((at) => at <= upTo);
+    if (ready.length === 0) return;
+    this.waiters = this.waiters.filter((at) => at > upTo);
+    for (const at of ready) this.acknowledge(at);
+  }
+
+  /** The marker may be written before the opening, and does not wait for standbys. */
+  writeMarker(token: Token): void {
+    const at = this.append();
+    this.branch.markers.push({ at, token });
+    this.cluster.checker.marked(this, token);
+    this.flush(() => {});
+  }
+
+  // ---- recovery
+
+  /** Replays the flushed WAL after a delay. */
+  replay(): void {
+    const { replayMeanMs } = this.cluster.knobs;
+    if (replayMeanMs === 0 || this.cluster.world.faultsPaused) {
+      this.replayed = this.flushed;
+      return;
+    }
+    if (this.#replaying) return;
+    this.#replaying = true;
+    this.later(this.cluster.delay(replayMeanMs), "replay", () => {
+      this.#replaying = false;
+      this.replayed = this.flushed;
+    });
+  }
+
+  promote(): void {
+    const { cluster } = this;
+    if (this.phase !== "recovery") return;
+    this.phase = "promoting";
+    this.#disconnect();
+    if (this.#lacksWal()) {
+      // PostgreSQL reads its last record again, does not find it, and panics.
+      this.#end(true);
+      return;
+    }
+    const finish = (): void => {
+      if (this.replayed < this.flushed) {
+        this.replay();
+        this.later(cluster.knobs.stepMeanMs + 1, "promotion waits for replay", finish);
+        return;
+      }
+      this.leaveRecovery();
+      if (hangsAfter) this.hungUntilMs = cluster.world.nowMs + foreverMs;
+    };
+    // At most one server hangs indefinitely, so that the cluster can still recover. Only an operator can replace the sole
+    // member of the durability set.
+    const isIrreplaceable = String(cluster.truth.durability.members) === String(this.id);
+    const isStuck = (one?: Server) => one && one !== this && (one.phase === "promoting" || one.isHungForever);
+    const mayHang = cluster.knobs.promoteHangMs < foreverMs || !(isIrreplaceable || cluster.servers.some(isStuck));
+    const hangs = mayHang && cluster.chance(cluster.knobs.hangingPromoteChance);
+    if (hangs) cluster.marks.promotionHung++;
+    // The disk hangs after the end of recovery, while the agent keeps renewing.
+    const hangsAfter = hangs && cluster.knobs.promoteHangMs >= foreverMs;
+    const takesMs = hangs && !hangsAfter ? cluster.knobs.promoteHangMs : cluster.delay(cluster.knobs.promoteMeanMs);
+    this.later(takesMs, "promotion", finish);
+  }
+
+  leaveRecovery(): void {
+    const { cluster } = this;
+    const timeline = (this.files?.newest ?? this.newestTimeline) + 1;
+    this.newestTimeline = timeline;
+    this.flushed = this.written;
+    // The received WAL may end before the upstream's newest branch.
+    this.branch = new Branch(branchAt(this.branch, this.written), this.written, timeline, this.id);
+    this.visible = this.written;
+    this.confirmed = 0;
+    if (this.files?.promoted(this.branch).namedUnreached === true) cluster.marks.unreachedParent++;
+    if (this.rejectingSinceMs !== null) cluster.marks.promotedRejecting++;
+    this.rejectingSinceMs = null;
+    this.phase = "primary";
+    this.conninfo = 0;
+    cluster.checker.promoted(this);
+    this.append();
+    this.flush(() => {});
+  }
+
+  /** True if the newest segment is still incomplete after the product's repair. */
+  #lacksWal(): boolean {
+    if (this.files === null || this.files.missing === 0) return false;
+    this.cluster.marks[this.phase === "promoting" ? "promotedInSegmentOfFork" : "endedInSegmentOfFork"]++;
+    this.files.complete();
+    return this.files.missing > 0;
+  }
+
+  // ---- stopping and starting
+
+  stop(mode: "fast" | "immediate"): void {
+    const { cluster } = this;
+    if (!this.alive) return;
+    if (mode === "immediate") {
+      this.#end(true);
+      return;
+    }
+    if (this.phase === "stopping") return;
+    const wasPrimary = this.phase === "primary";
+    this.phase = "stopping";
+    if (cluster.chance(cluster.knobs.hangingStopChance)) {
+      cluster.marks.stopHung++;
+      // An operator kills the server if the agent does not.
+      this.later(12 * cluster.world.knobs.leaseMs, "somebody kills it", () => this.stop("immediate"));
+      return;
+    }
+    const slow = cluster.chance(cluster.knobs.slowStopChance) ? cluster.delay(cluster.knobs.slowStopMs) : 0;
+    this.#disconnect();
+    this.later(cluster.delay(cluster.knobs.flushMeanMs) + slow, "shutdown checkpoint", () => {
+      if (wasPrimary) this.append();
+      this.flushed = this.written;
+      this.shutdownAt = this.flushed;
+      if (wasPrimary) this.#shutdownCheckpoint = { branch: this.branch, at: this.flushed };
+      this.stoppedAsPrimary = wasPrimary;
+      ship(cluster, this);
+      // WAL senders get some time to send the shutdown checkpoint.
+      this.later(cluster.delay(cluster.knobs.shipMeanMs) * 2 + 1, "postmaster ends", () => this.#end(true));
+    });
+  }
+
+  /** Kills the postmaster. A primary's backends keep running as orphans for a while. */
+  killPostmaster(): void {
+    const { cluster } = this;
+    if (!this.alive) return;
+    const mayWriteOn = this.phase === "primary";
+    this.#end(!mayWriteOn);
+    if (!mayWriteOn) return;
+    this.orphans = true;
+    const linger = cluster.chance(cluster.knobs.orphansLinger);
+    const { life } = this;
+    if (linger) cluster.marks.orphansOutlivedTheWait++;
+    const afterMs = linger ? cluster.delay(cluster.knobs.orphanMs) + 300 : cluster.delay(5);
+    // No server, and so no agent, can start on this machine until then.
+    cluster.world.effect(cluster.world.nowMs + afterMs);
+    cluster.later(this.id, afterMs, "orphans end", () => {
+      if (this.life !== life || !this.orphans) return;
+      this.expireLease();
+      this.orphans = false;
+      this.waiters = [];
+      this.backendsGone = !linger;
+    });
+  }
+
+  /** Crashes the machine, which loses the unflushed WAL. */
+  crashHost(): void {
+    const { cluster } = this;
+    if (this.flushed < this.written) {
+      cluster.marks.unflushedLost++;
+      this.written = this.flushed;
+      this.replayed = Math.min(this.replayed, this.flushed);
+    }
+    this.orphans = false;
+    this.#noteInterrupted();
+    if (this.alive) this.#end(true);
+    else {
+      this.life++;
+      this.phase = "down";
+      this.#scheduleStart();
+    }
+    this.backendsGone = null;
+    this.lease = { token: null, deadlineMs: 0, open: false };
+  }
+
+  #noteInterrupted(): void {
+    const { marks } = this.cluster;
+    if (this.rejoin === null) return;
+    if (this.rejoin.phase === "due") marks.rejoinInterruptedBefore++;
+    else marks.rejoinInterruptedDestroyed++;
+    // An interrupted rewind is followed by a full copy.
+    if (this.rejoin.phase === "destroyed") this.rejoin.method = "rebuild";
+  }
+
+  #end(gone: boolean): void {
+    const { cluster } = this;
+    this.#disconnect();
+    for (const session of [...this.downstreams.values()]) endSession(cluster, session);
+    this.phase = "down";
+    this.life++;
+    this.conninfo = 0;
+    this.rejectingSinceMs = null;
+    this.hungUntilMs = 0;
+    this.#reconnecting = false;
+    this.#flushing = false;
+    this.#replaying = false;
+    this.receiverWaitsSinceMs = null;
+    this.backendsGone = gone ? true : null;
+    if (gone) {
+      this.waiters = [];
+      this.expireLease();
+    }
+    this.#scheduleStart();
+  }
+
+  /** Models the service manager. */
+  #scheduleStart(): void {
+    const { cluster } = this;
+    const meanMs = cluster.world.healed ? 20 : cluster.knobs.serverRestartMeanMs;
+    this.later(1 + cluster.delay(meanMs), "start", () => this.start());
+  }
+
+  start(): void {
+    const { cluster } = this;
+    if (this.absent || this.retired || this.phase !== "down") return;
+    const offMs = cluster.world.healed ? 0 : this.offUntilMs - cluster.world.nowMs;
+    if (offMs > 0) {
+      this.later(offMs, "start", () => this.start());
+      return;
+    }
+    if (this.orphans) {
+      // The old shared memory is still in use.
+      this.later(20, "start", () => this.start());
+      return;
+    }
+    if (this.rejoin !== null) {
+      this.phase = "preparing";
+      this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "prepare", () => this.prepare());
+      return;
+    }
+    const mode = this.primaryStart.decide();
+    if (mode === "claim") {
+      this.phase = "preparing";
+      return;
+    }
+    this.life++;
+    this.phase = "starting";
+    const lacksWal = this.#lacksWal();
+    // After a clean shutdown, the data is consistent only at the former end of WAL.
+    const isInconsistent = lacksWal && this.shutdownAt !== null;
+    const { rejectConnectionsChance } = cluster.knobs;
+    const rejects = rejectConnectionsChance > 0 && this.#mayReject() && cluster.random.chance(rejectConnectionsChance);
+    this.written = Math.min(this.written, this.files?.end ?? this.written);
+    this.files?.started();
+    this.flushed = this.written;
+    this.shutdownAt = null;
+    this.backendsGone = null;
+    this.lease = { token: null, deadlineMs: 0, open: false };
+    this.waitsForStandbys = this.listOnDisk !== null && this.listOnDisk.acks > 0;
+    this.listGeneration = 1;
+    this.checkpointerGeneration = 1;
+    this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "recovery", () => {
+      if (isInconsistent) return;
+      if (mode === "primary") {
+        if (this.phase !== "starting") return;
+        // PostgreSQL writes WAL without a lease, for example to record changed parameters.
+        this.phase = "primary";
+        this.visible = this.written;
+        this.append();
+        this.flush(() => {});
+        return;
+      }
+      this.phase = "recovery";
+      if (rejects) cluster.marks.startedRejecting++;
+      this.rejectingSinceMs = rejects ? cluster.world.nowMs : null;
+      this.#activeAtMs = cluster.world.nowMs;
+      this.replayed = this.flushed;
+      this.reconnect(0);
+      // The agent may have set an upstream during a long start.
+      this.reconnect(0);
+    });
+  }
+
+  /** No transaction is open at a shutdown checkpoint, and the initial data ends with one. */
+  #mayReject(): boolean {
+    if (this.#shutdownCheckpoint?.branch === this.branch && this.#shutdownCheckpoint.at === this.written) return false;
+    return this.shutdownAt === null && this.timeline > 1 && !this.cluster.world.faultsPaused;
+  }
+
+  /** Stops the server permanently. */
+  retire(): void {
+    this.retired = true;
+    if (this.alive) this.#end(true);
+    this.life++;
+    this.phase = "down";
+    this.orphans = false;
+    this.waiters = [];
+    this.lease = { token: null, deadlineMs: 0, open: false };
+  }
+
+  data(): ServerData {
+    const { branch, written, flushed, newestTimeline, listOnDisk } = this;
+    const rejoin = this.rejoin === null ? null : { ...this.rejoin };
+    const files = this.files?.copy() ?? null;
+    return { files, branch, written, flushed, newestTimeline, listOnDisk, rejoin };
+  }
+
+  restore(data: ServerData): void {
+    Object.assign(this, data);
+    this.rejoin = data.rejoin === null ? null : { ...data.rejoin };
+    this.files = data.files?.copy() ?? null;
+    this.replayed = this.flushed;
+    this.shutdownAt = null;
+  }
+
+  /** Takes over the running server of a replaced member. It keeps streaming under the old name. */
+  continueFrom(old: Server): void {
+    this.life++;
+    this.phase = "recovery";
+    this.flushed = this.written;
+    this.replayed = old.replayed;
+    this.replay();
+    this.conninfo = old.conninfo;
+    this.streamsAs = old.streamsAs;
+    this.listGeneration = 1;
+    this.checkpointerGeneration = 1;
+    old.retire();
+    this.reconnect(0);
+  }
+
+  /** Carries out `rejoin` before a start. */
+  protected abstract prepare(): void;
+
+  abstract readonly primaryStart: { decide(): "claim" | "primary" | "standby" };
+
+  // ---- receiving
+
+  /** Points the receiver at a node, or stops it if `to` is 0. */
+  point(to: NodeId): void {
+    this.#activeAtMs = this.cluster.world.nowMs;
+    if (this.conninfo === to && this.streamsAs === this.id) return;
+    this.streamsAs = this.id;
+    this.conninfo = to;
+    this.receiverWaitsSinceMs = null;
+    this.#disconnect();
+    if (to !== 0) this.reconnect(0);
+  }
+
+  #disconnect(): void {
+    if (this.upstream !== null) endSession(this.cluster, this.upstream);
+  }
+
+  /** One attempt is scheduled at a time. */
+  reconnect(afterMs: number): void {
+    if (this.#reconnecting || this.conninfo === 0) return;
+    this.#reconnecting = true;
+    this.later(afterMs + 1, "receiver", () => {
+      this.#reconnecting = false;
+      if (this.phase !== "recovery" || this.conninfo === 0 || this.upstream !== null) return;
+      if (!connect(this.cluster, this)) this.reconnect(this.cluster.knobs.reconnectMs);
+    });
+  }
+
+  /** WAL has arrived. */
+  receive(branch: Branch, upTo: number, then: () => void): void {
+    this.branch = branch;
+    this.written = Math.max(this.written, upTo);
+    this.#activeAtMs = this.cluster.world.nowMs;
+    if (this.rejectingSinceMs !== null && this.cluster.random.chance(0.3)) this.rejectingSinceMs = null;
+    // A receiver has the history file of a timeline on disk before it asks for WAL of it.
+    this.newestTimeline = Math.max(this.newestTimeline, branchAt(branch, this.written).timeline);
+    const { standbyFlushMeanMs } = this.cluster.knobs;
+    const done = (): void => {
+      this.flushed = this.written;
+      this.replay();
+      ship(this.cluster, this);
+      then();
+    };
+    if (standbyFlushMeanMs === 0) {
+      done();
+      return;
+    }
+    if (this.#flushing) return;
+    this.#flushing = true;
+    this.later(this.cluster.delay(standbyFlushMeanMs), "standby flush", () => {
+      this.#flushing = false;
+      done();
+    });
+  }
+
+  /** A receiver flushes what it has written when it ends. */
+  receiverEnded(): void {
+    this.files?.retarget(this.written);
+    if (this.flushed === this.written) return;
+    this.flushed = this.written;
+    this.replay();
+  }
+}
