@@ -10,7 +10,7 @@ import { failing, failingScenario, gitCommit, replay, replayOptions, replayUsage
 import type { Failure, Progress, WorkOrder } from "./runner/worker.js";
 import { scenarios } from "./scenarios/index.js";
 import type { Scenario } from "./scenarios/script.js";
-import { type Stack, stacks } from "./stacks/stacks.js";
+import { type Stack, stacks } from "./stacks/options.js";
 
 interface Totals {
   schedules: number;

@@ -9,3 +9,8 @@ export class Violation extends Error {
     this.code = code;
   }
 }
+
+/** An exception out of the product is a broken invariant like any other. */
+export function threw(error: unknown): Violation {
+  return new Violation("threw", error instanceof Error ? (error.stack ?? error.message) : String(error));
+}

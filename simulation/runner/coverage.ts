@@ -45,7 +45,7 @@ session.connect();
 await session.post("Profiler.enable");
 await session.post("Profiler.startPreciseCoverage", { detailed: true });
 // Only code that is compiled after the profiler has started gets block counters.
-const { simulate } = await import("../world/machines/world.js");
+const { simulate } = await import("../schedule/simulate.js");
 for (let seed = 1; seed <= schedules; seed++) {
   const { violation } = await simulate({ seed, nodes: 3, stack: "agent" });
   if (violation !== null) throw new Error(`seed ${seed} failed`, { cause: violation });

@@ -1,7 +1,7 @@
 /** Reads simulation/seeds.txt, the schedules that once failed. */
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { stacks } from "../stacks/stacks.js";
+import { stacks } from "../stacks/options.js";
 import type { Schedule } from "./worker.js";
 
 /** Each line is "seed nodes [stack] # cause". The default stack is "raft". */

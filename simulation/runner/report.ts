@@ -5,8 +5,9 @@ import { type Injected, Injector } from "../engine/injector.js";
 import { disabledKnobs, type Knobs } from "../engine/knobs.js";
 import { Trace } from "../engine/trace.js";
 import type { Scenario } from "../scenarios/script.js";
-import type { Stack } from "../stacks/stacks.js";
-import { type ScheduleOptions, type ScheduleResult, simulate } from "../world/machines/world.js";
+import type { ScheduleOptions, ScheduleResult } from "../schedule/schedule.js";
+import { simulate } from "../schedule/simulate.js";
+import type { Stack } from "../stacks/options.js";
 import { type Shrunk, shrink } from "./shrink.js";
 import { type Edit, formatEdit, parseEdit, unedited } from "./shrink-edit.js";
 

@@ -4,7 +4,7 @@
  */
 import { type FaultKind, type Injected, Injector, type Kept } from "../engine/injector.js";
 import type { Knobs } from "../engine/knobs.js";
-import type { ScheduleResult } from "../world/machines/world.js";
+import type { ScheduleResult } from "../schedule/schedule.js";
 import { ddmin } from "./shrink-ddmin.js";
 import { type Edit, unedited } from "./shrink-edit.js";
 

@@ -2,8 +2,8 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { Marks } from "../engine/marks.js";
 import { Random } from "../engine/random.js";
-import type { Stack } from "../stacks/stacks.js";
-import { simulate } from "../world/machines/world.js";
+import { simulate } from "../schedule/simulate.js";
+import type { Stack } from "../stacks/options.js";
 
 export interface Schedule {
   readonly seed: number;

@@ -2,8 +2,9 @@
 
 import { Injector } from "../engine/injector.js";
 import { disabledKnobs, type Knobs } from "../engine/knobs.js";
+import type { StackOptions } from "../stacks/options.js";
 import type { ClusterKnobs } from "../world/conditions/knobs.js";
-import type { ScheduleOptions } from "../world/machines/world.js";
+import type { Scenario } from "./script.js";
 
 const never = Number.POSITIVE_INFINITY;
 const leaseMs = 3000;
@@ -67,15 +68,12 @@ class ClientsOnly extends Injector {
   }
 }
 
-/** Returns `options` unchanged unless they name a scenario. */
-export function calmIfScripted(options: ScheduleOptions): ScheduleOptions {
-  const { scenario, nodes } = options;
-  if (scenario === undefined) return options;
+/** The options that leave all faults to the scenario. */
+export function calmOptions({ nodes, set, clusterKnobs }: StackOptions, { knobs }: Scenario) {
   return {
-    ...options,
-    stack: "agent",
+    stack: "agent" as const,
     injector: new ClientsOnly(),
-    set: { ...machines, initialVoters: nodes, ...options.set },
-    clusterKnobs: { ...servers, ...scenario.knobs, ...options.clusterKnobs },
+    set: { ...machines, initialVoters: nodes, ...set },
+    clusterKnobs: { ...servers, ...knobs, ...clusterKnobs },
   };
 }

@@ -3,10 +3,13 @@
  * what every seed does. Clients write and read, but the only faults are those of the script. All invariants are checked,
  * and the cluster must recover after the last step.
  */
+
 import { effectiveTags, memberById } from "../../src/control/membership/members.js";
 import type { ControlState, Tags } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
+import type { Checker } from "../checks/cluster/checker.js";
 import { Violation } from "../engine/violation.js";
+import type { Swaps } from "../faults/cluster/swaps.js";
 import type { AgentLayer } from "../stacks/agent-layer.js";
 import type { AgentProcess } from "../world/agent/agent-process.js";
 import type { AgentHost } from "../world/agent/host.js";
@@ -31,15 +34,21 @@ type Found<T> = T | false | null | undefined;
 export class Script {
   readonly world: World;
   readonly cluster: Cluster;
+  readonly checker: Checker;
+  /** The operator of both clusters. */
+  readonly swaps: Swaps;
   /** The conditions of pending waits. Each returns true once it has resolved its promise. */
   #waits: Array<() => boolean> = [];
 
   constructor(world: World) {
     this.world = world;
-    this.cluster = (world.layer as AgentLayer).cluster;
+    const { cluster, checker, swaps } = world.layer as AgentLayer;
+    this.cluster = cluster;
+    this.checker = checker;
+    this.swaps = swaps;
   }
 
-  /** Called by the world after each event. Returns true if the script continues before the next one. */
+  /** Called after each event. Returns true if the script continues before the next one. */
   resumes(): boolean {
     const before = this.#waits.length;
     this.#waits = this.#waits.filter((isOver) => !isOver());

@@ -1,4 +1,4 @@
-import { remoteDsn } from "../world/cluster/remote-site.js";
+import { remoteDsn } from "../world/conditions/addresses.js";
 import type { Scenario, Script } from "./script.js";
 
 const never = Number.POSITIVE_INFINITY;
@@ -9,7 +9,7 @@ export const upstreamReusesTimeline: Scenario = {
   text: "A standby leader does not resume streaming from a source that was rewound to another timeline with the same number.",
   knobs: { swaps: quiet },
   async run(script) {
-    const { remote } = script.cluster.swaps;
+    const { remote } = script.cluster;
     const first = await script.until("a primary in the other cluster", () => remote.primary);
     const second = remote.servers.find((server) => server !== first)!;
     // The second server never learns of the first one's timeline.
@@ -41,7 +41,7 @@ export const handoverUsedOnce: Scenario = {
   text: "After a swap and its reversal, a node that missed the promotion cannot use the first handover again.",
   knobs: { swaps: quiet },
   async run(script) {
-    const { swaps } = script.cluster;
+    const { swaps } = script;
     swaps.isScripted = true;
     await following(script);
     await handOver(script);
@@ -65,7 +65,7 @@ export const handoverAfterForcedPromotion: Scenario = {
   text: "A cluster that was once promoted by force accepts a new handover, even if its upstream is set again meanwhile.",
   knobs: { swaps: quiet },
   async run(script) {
-    const { swaps } = script.cluster;
+    const { swaps } = script;
     swaps.isScripted = true;
     await following(script);
     swaps.remote.isCutOff = true;
@@ -91,7 +91,7 @@ export const handoverTakenBack: Scenario = {
   text: "A node that is cut off from its cluster cannot vouch for a handover, which that cluster may have taken back.",
   knobs: { swaps: { ...quiet, startsAsStandby: false } },
   async run(script) {
-    const { swaps } = script.cluster;
+    const { swaps } = script;
     swaps.isScripted = true;
     await script.steady();
     await demote(script);
@@ -115,12 +115,12 @@ export const handoverTakenBack: Scenario = {
 
 /** Waits until every node streams the WAL of the other cluster's primary. */
 async function following(script: Script): Promise<void> {
-  await script.until("every node to follow the other cluster", () => script.cluster.swaps.whyNotFollowing() === null);
+  await script.until("every node to follow the other cluster", () => script.checker.swaps.whyNotFollowing() === null);
 }
 
 /** Demotes the other cluster, and waits until every node has replayed its last WAL. */
 async function handOver(script: Script): Promise<void> {
-  const { remote } = script.cluster.swaps;
+  const { remote } = script.cluster;
   const last = remote.primary!;
   remote.demote(script.state.clusterId, 100);
   await script.until("the last WAL on every node", () => script.hosts.every((host) => host.replayed === last.flushed));
@@ -130,7 +130,7 @@ async function handOver(script: Script): Promise<void> {
 /** Hands over to the other cluster, and waits until the former primary is back. */
 async function demote(script: Script): Promise<void> {
   const primary = script.cluster.writable!;
-  script.cluster.swaps.remote.replicate();
+  script.cluster.remote.replicate();
   script.agent(primary.id).command("demoteCluster", { upstream: remoteDsn });
   await script.until("the demotion", () => script.state.standby?.handedOver);
   await script.sleep(2 * script.leaseMs);

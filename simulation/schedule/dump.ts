@@ -1,6 +1,5 @@
 /** Lines for the report of a failed schedule. */
 import { EventKind, eventNames } from "../engine/event-kind.js";
-import { Violation } from "../engine/violation.js";
 import type { SimulatedNode } from "../world/machines/simulated-node.js";
 import type { World } from "../world/machines/world.js";
 
@@ -37,11 +36,6 @@ function statusLine(node: SimulatedNode): string {
   } catch (error) {
     return `no status: ${String(error)}`;
   }
-}
-
-/** An exception out of the product is a broken invariant like any other. */
-export function threw(error: unknown): Violation {
-  return new Violation("threw", error instanceof Error ? (error.stack ?? error.message) : String(error));
 }
 
 function describe(payload: unknown): string {

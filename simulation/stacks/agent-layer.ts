@@ -1,35 +1,51 @@
-/** Runs the real agent on every node, and checks what it does. */
+/** Runs the real agent on every node, and connects the cluster to its faults and checks. */
 
 import { encodeState } from "../../src/control/consensus/codec.js";
 import { leaseTimings, longestLeaseMs } from "../../src/control/failover/lease.js";
 import { memberById } from "../../src/control/membership/members.js";
 import type { Token } from "../../src/control/types.js";
-import { compareTokens, parseToken, tokensEqual } from "../../src/control/values/token.js";
 import type { NodeId, RaftNode } from "../../src/raft/types.js";
 import type { AppMessage } from "../../src/transport/types.js";
+import { checkExitNotice, checkPledgeIsDurable, checkRelease } from "../checks/cluster/agents.js";
+import { Checker } from "../checks/cluster/checker.js";
+import { whyNotConverged } from "../checks/cluster/configuration.js";
 import { whyNotRecovered } from "../checks/cluster/recovery.js";
+import { whyVoteIsMissing } from "../checks/cluster/votes.js";
+import type { Scope } from "../engine/scope.js";
 import { Violation } from "../engine/violation.js";
+import { ConfigChanges } from "../faults/cluster/configuration.js";
+import { maybeCrashInStep, maybeCrashMachine, maybeCrashProposer } from "../faults/cluster/crash-points.js";
+import { Disks } from "../faults/cluster/disks.js";
+import { addCommand, chooseJoinMethod, drawWrongSettings } from "../faults/cluster/joins.js";
 import { repair, startOperator } from "../faults/cluster/operator.js";
-import { endMaintenance, startRestarts, whyVoteIsMissing } from "../faults/cluster/restarts.js";
-import { startFaults } from "../faults/cluster/servers.js";
+import { PromotionWaits } from "../faults/cluster/promotion-waits.js";
+import { endMaintenance, startRestarts } from "../faults/cluster/restarts.js";
+import { startRetentionFaults } from "../faults/cluster/retention.js";
+import { startServerFaults } from "../faults/cluster/servers.js";
+import { startSiteFaults } from "../faults/cluster/sites.js";
+import { Swaps } from "../faults/cluster/swaps.js";
+import { startDrains, withWaits } from "../faults/cluster/switchovers.js";
 import { AgentProcess } from "../world/agent/agent-process.js";
 import { AgentHost } from "../world/agent/host.js";
 import { startClients } from "../world/cluster/clients.js";
 import { Cluster } from "../world/cluster/cluster.js";
+import { Pooler } from "../world/cluster/pooler.js";
 import { clearedTags, newMember } from "../world/conditions/initial-state.js";
 import type { ClusterKnobs } from "../world/conditions/knobs.js";
-import { startSiteFaults } from "../world/conditions/sites.js";
-import { ConfigChanges } from "../world/environment/configuration.js";
-import type { AgentRunner, Layer, Scope } from "../world/machines/layer.js";
-import { start } from "../world/machines/lifecycle.js";
+import { modelEnvironment } from "../world/environment/environment.js";
+import type { AgentRunner, Layer } from "../world/machines/layer.js";
 import type { SimulatedNode } from "../world/machines/simulated-node.js";
+import { start } from "../world/machines/startup.js";
 import type { World } from "../world/machines/world.js";
 
 export class AgentLayer implements Layer, AgentRunner {
   readonly cluster: Cluster;
-  readonly disks: Cluster["disks"];
+  readonly checker: Checker;
+  readonly disks: Disks;
+  readonly swaps: Swaps;
   readonly runner = this;
   readonly #world: World;
+  readonly #pooler: Pooler;
   readonly #configChanges: ConfigChanges;
   /** For each node, the start of the server or of `prepare` that last launched an agent. */
   readonly #launchedBy: number[] = [];
@@ -42,9 +58,24 @@ export class AgentLayer implements Layer, AgentRunner {
     readonly knobs: ClusterKnobs,
   ) {
     this.#world = world;
-    this.cluster = new Cluster(world, knobs);
-    this.disks = this.cluster.disks;
-    this.#configChanges = new ConfigChanges(this.cluster);
+    const cluster = new Cluster(world, knobs);
+    const promotionWaits = new PromotionWaits(cluster);
+    this.cluster = cluster;
+    this.disks = new Disks(cluster);
+    this.swaps = new Swaps(cluster);
+    this.#pooler = new Pooler(cluster);
+    this.#configChanges = new ConfigChanges(cluster);
+    this.checker = new Checker(cluster, this.#pooler);
+    cluster.observer = this.checker;
+    cluster.faults = {
+      beforeStep: (machine, name) => maybeCrashInStep(cluster, machine, name),
+      proposed: (machine) => maybeCrashProposer(cluster, machine),
+      hookMs: () => promotionWaits.drawHookMs(),
+      blocksMarker: (server) => promotionWaits.blocksMarker(server),
+      setChangeBegan: (holder) => this.disks.setChangeBegan(holder),
+      withWaits: (process, server) => withWaits(cluster, process, server),
+      addNode: (process, context, args) => addCommand(cluster, process, context, args),
+    };
   }
 
   get recoveryLimitMs(): number {
@@ -56,16 +87,25 @@ export class AgentLayer implements Layer, AgentRunner {
   }
 
   begin(): Uint8Array | null {
-    startClients(this.cluster);
-    startOperator(this.cluster);
-    this.cluster.switchoverWaits.start();
-    startFaults(this.cluster);
-    startRestarts(this.cluster);
-    startSiteFaults(this.cluster);
-    this.cluster.swaps.start();
+    const { cluster, knobs } = this;
+    // These draw from shared random streams, so another order would change what every seed does.
+    startClients(cluster);
+    startOperator(cluster);
+    if (knobs.drains) {
+      startDrains(cluster);
+      this.#pooler.start();
+    }
+    startServerFaults(cluster, this.disks);
+    startRestarts(cluster);
+    startSiteFaults(cluster);
+    this.swaps.start();
     this.#configChanges.start();
-    this.cluster.retention.start();
-    return this.cluster.truth.clusterId === "" ? null : encodeState(this.cluster.truth);
+    if (knobs.retention) {
+      this.checker.streams.start();
+      cluster.retention.start();
+      startRetentionFaults(cluster);
+    }
+    return cluster.truth.clusterId === "" ? null : encodeState(cluster.truth);
   }
 
   #host(id: NodeId): AgentHost {
@@ -81,7 +121,10 @@ export class AgentLayer implements Layer, AgentRunner {
     if (!isFirst && !this.disks.inherit(host) && !host.absent)
       host.rejoin = { token: null, method: "rebuild", phase: "destroyed" };
     if (member === undefined) host.retire();
-    else host.install(member, isFirst, this.knobs);
+    else {
+      host.install(member, isFirst, this.knobs);
+      if (!isFirst && cluster.truth.clusterId !== "") chooseJoinMethod(cluster, host);
+    }
     this.#world.after(0, "first start", () => host.start());
   }
 
@@ -91,16 +134,20 @@ export class AgentLayer implements Layer, AgentRunner {
   }
 
   launch({ id }: SimulatedNode): void {
-    const process = new AgentProcess(this.#world, this.#world.nodes[id] as SimulatedNode, this.#host(id), this.knobs);
+    const host = this.#host(id);
+    const process = new AgentProcess(host, {
+      wrongSettings: drawWrongSettings(host),
+      environment: (owner, agent) => modelEnvironment(this.cluster, owner, agent),
+    });
     this.cluster.processes[id] = process;
-    this.#launchedBy[id] = launcherOf(process.host);
+    this.#launchedBy[id] = launcherOf(host);
     process.later(0, "start", () => process.start());
   }
 
   nodeCrashed(node: SimulatedNode, scope: Scope): void {
     this.cluster.processes[node.id] = undefined;
     if (scope === "machine") this.#host(node.id).crashHost();
-    else this.cluster.agentCrashed(node.id);
+    else maybeCrashMachine(this.cluster, node.id);
   }
 
   driverOf({ id }: SimulatedNode): ReturnType<AgentRunner["driverOf"]> {
@@ -117,7 +164,7 @@ export class AgentLayer implements Layer, AgentRunner {
 
   message(node: SimulatedNode, from: NodeId, message: AppMessage): void {
     if (message.kind === "renew") this.#host(from).renewedAtMs = this.#world.nowMs;
-    if (message.kind === "gossip") this.cluster.crashes.heard(from, node);
+    if (message.kind === "gossip") this.checker.crashes.heard(from, node);
     this.cluster.processes[node.id]?.events?.onApp(from, message);
   }
 
@@ -132,28 +179,16 @@ export class AgentLayer implements Layer, AgentRunner {
     const { pledgedFor } = components.reconciler.pledger;
     if (pledgedFor !== null && pledgedFor !== this.#pledges[id]) {
       this.#pledges[id] = pledgedFor;
-      process.later(0, "report is sent", () => this.cluster.crashInStep(node, "report is sent"));
-      this.cluster.checker.reported(host, pledgedFor);
-      process.require(
-        compareTokens(parseToken(host.nodeState.pledge), pledgedFor) >= 0,
-        "not-durable",
-        "reports a pledge that it has not recorded",
-      );
+      process.later(0, "report is sent", () => maybeCrashInStep(this.cluster, node, "report is sent"));
+      this.checker.reported(host, pledgedFor);
+      checkPledgeIsDurable(process, pledgedFor);
     }
-    const ended = components.exitNotice.token;
-    process.require(
-      ended === null ||
-        !this.cluster.servers.some(
-          (one) => one?.phase === "primary" && one.mayWrite() && tokensEqual(one.lease.token, ended),
-        ),
-      "ended-but-writable",
-      "reports its position as final while that primary accepts writes",
-    );
+    checkExitNotice(this.cluster, process, components.exitNotice.token);
     const { action } = components.reconciler;
     if (action !== process.lastAction && action !== "none") {
       world.marks.count(`action:${action}`);
       if (action === "release" || action === "settle")
-        process.later(0, action, () => this.cluster.crashInStep(node, action));
+        process.later(0, action, () => maybeCrashInStep(this.cluster, node, action));
     }
     process.lastAction = action;
     const wait = components.reconciler.promotionWait;
@@ -165,7 +200,7 @@ export class AgentLayer implements Layer, AgentRunner {
     node.core = core;
     node.applied = 0;
     node.seen.take(core);
-    world.checker.started(node.id, node.seen);
+    world.observer.started(node.id, node.seen);
     // A leader can commit an entry and change the voters in one event. The commit must be checked against the old voters.
     const proposeConfChange = core.proposeConfChange.bind(core);
     core.proposeConfChange = (...args) => {
@@ -186,20 +221,17 @@ export class AgentLayer implements Layer, AgentRunner {
       if (entry === undefined)
         throw new Violation("applied-before-sync", `node ${node.id} applies an entry that is not durable`);
       node.applied++;
-      this.#world.checker.applied(node.id, entry, 0);
+      this.#world.observer.applied(node.id, entry, 0);
       this.cluster.apply(entry);
     }
   }
 
   check(): void {
-    this.cluster.checker.check();
-    const { released } = this.cluster.truth;
+    this.checker.check();
     for (const node of this.#world.nodes) {
       if (node === undefined) continue;
       const host = this.#host(node.id);
-      if (released !== null && tokensEqual(host.lease.token, released.token) && host.mayWrite()) {
-        throw new Violation("released-while-writable", `node ${node.id} can write under a lease that it has released`);
-      }
+      checkRelease(this.cluster, host);
       if (node.running) this.cluster.processes[node.id]?.relayServerEvents();
       else if (this.#launchedBy[node.id] !== launcherOf(host)) start(this.#world, node);
     }
@@ -207,7 +239,7 @@ export class AgentLayer implements Layer, AgentRunner {
 
   heal(): void {
     this.cluster.dataPartition.clear();
-    this.cluster.promotionWaits.heal();
+    this.checker.waits.heal();
     for (const host of this.cluster.servers) {
       if (host?.config === undefined) continue;
       if (!host.isHungForever) host.hungUntilMs = 0;
@@ -224,14 +256,14 @@ export class AgentLayer implements Layer, AgentRunner {
   serve({ id }: SimulatedNode): void {
     const process = this.cluster.processes[id];
     const world = this.#world;
-    const { writable, checker } = this.cluster;
-    if (writable !== undefined) checker.read(writable);
+    const { writable } = this.cluster;
+    if (writable !== undefined) this.checker.read(writable);
     // A standby cluster renews no lease, so its nodes confirm reads only when they start.
     if (this.cluster.truth.standby !== undefined && process?.agent.components?.readBarrier.caughtUp)
       world.marks.readServed++;
     if (process === undefined || world.nowMs < this.#servedAtMs + 2 * world.knobs.leaseMs) return;
     this.#servedAtMs = world.nowMs;
-    repair(this.cluster, process);
+    repair(this.cluster, this.disks, process);
     endMaintenance(process);
     process.later(0, "resume", async () => {
       const outcome = await process.agent.components?.submit({ type: "pause", paused: false });
@@ -241,11 +273,11 @@ export class AgentLayer implements Layer, AgentRunner {
 
   whyNotRecovered(): string | null {
     return (
-      whyNotRecovered(this.cluster) ??
+      whyNotRecovered(this.cluster, this.checker, this.disks.missing()) ??
       whyVoteIsMissing(this.cluster) ??
-      this.cluster.switchoverWaits.whyNotRecovered() ??
-      this.#configChanges.whyNotConverged() ??
-      this.cluster.retention.whyNotRecovered()
+      this.checker.waits.whyNotRecovered() ??
+      whyNotConverged(this.cluster, this.#configChanges.acknowledged) ??
+      this.checker.retention.whyNotRecovered()
     );
   }
 

@@ -1,5 +1,5 @@
 /** Bugs in the failover protocol, found by schedules that run the real agent. */
-import { foreverMs } from "../faults/cluster/profiles.js";
+import { foreverMs } from "../world/conditions/knobs.js";
 import { bug, type Mutant } from "./mutant.js";
 import { contested, crashesAt, failovers, forks, isolated, lagging, never, setChanges, slowHook } from "./scenarios.js";
 

@@ -1,5 +1,5 @@
 /** Runs schedules against a mutant until a check fails. */
-import type { ScheduleOptions, ScheduleResult } from "../world/machines/world.js";
+import type { ScheduleOptions, ScheduleResult } from "../schedule/schedule.js";
 import type { Mutant } from "./mutant.js";
 import { withPatches } from "./patched-tree.js";
 

@@ -2,7 +2,7 @@
 
 import type { Knobs } from "../engine/knobs.js";
 import type { Scenario } from "../scenarios/script.js";
-import type { Stack } from "../stacks/stacks.js";
+import type { Stack } from "../stacks/options.js";
 import type { ClusterKnobs } from "../world/conditions/knobs.js";
 import type { Patch } from "./patched-tree.js";
 

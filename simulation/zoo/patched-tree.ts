@@ -24,9 +24,9 @@ export class PatchError extends Error {
   override readonly name = "PatchError";
 }
 
-type Simulator = typeof import("../world/machines/world.js");
+type Simulator = typeof import("../schedule/simulate.js");
 
-const entry = "simulation/world/machines/world.js";
+const entry = "simulation/schedule/simulate.js";
 const buildDirectory = fileURLToPath(new URL("../../", import.meta.url));
 const sources = new Map<string, string>();
 let copyDirectory: string | undefined;

@@ -1,12 +1,12 @@
 /** Bugs in standby clusters and in the swap of roles. */
 
-import type { SwapKnobs } from "../faults/cluster/swaps.js";
 import {
   handoverAfterForcedPromotion,
   handoverTakenBack,
   handoverUsedOnce,
   upstreamReusesTimeline,
 } from "../scenarios/standby.js";
+import type { SwapKnobs } from "../world/conditions/features.js";
 import { bug, exposedBy, leaseMs, type Mutant } from "./mutant.js";
 import { livePrimary, never } from "./scenarios.js";
 

@@ -1,4 +1,4 @@
-/** The safety invariants of the failover protocol. */
+/** The safety invariants of the failover protocol. It also passes events on to the checks of single features. */
 
 import { hasSet } from "../../../src/control/failover/durability/rules.js";
 import { longestLeaseMs } from "../../../src/control/failover/lease.js";
@@ -6,12 +6,21 @@ import { currentHolder, isReleased } from "../../../src/control/membership/membe
 import type { Command, ControlState, SyncList, Token } from "../../../src/control/types.js";
 import { compareTokens, formatToken, parseToken, tokensEqual } from "../../../src/control/values/token.js";
 import { historyForks } from "../../../src/postgres/prepare/wal-chain.js";
-import type { NodeId } from "../../../src/raft/types.js";
+import type { Configuration, NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
+import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
-import { checkCopies } from "../../world/conditions/sites.js";
+import type { ClusterObserver } from "../../world/cluster/observer.js";
+import type { Pooler } from "../../world/cluster/pooler.js";
 import type { Server } from "../../world/postgres/server.js";
 import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../../world/postgres/wal.js";
+import { CrashChecks } from "./crashes.js";
+import { RetentionChecks } from "./retention.js";
+import { checkCopies } from "./sites.js";
+import { StreamChecks } from "./streams.js";
+import { SwapChecks } from "./swaps.js";
+import { checkVoters } from "./votes.js";
+import { WaitChecks } from "./waits.js";
 
 /** A record that a client has read or had acknowledged. */
 interface Observed {
@@ -20,7 +29,12 @@ interface Observed {
   readonly what: "write" | "read";
 }
 
-export class Checker {
+export class Checker implements ClusterObserver {
+  readonly crashes: CrashChecks;
+  readonly retention: RetentionChecks;
+  readonly streams: StreamChecks;
+  readonly swaps: SwapChecks;
+  readonly waits: WaitChecks;
   readonly #cluster: Cluster;
   /** The newest record that is promised to survive; every earlier one is in its history. */
   #promised: Observed | null = null;
@@ -39,8 +53,13 @@ export class Checker {
   #firstPrimary = 0;
   acknowledgedSinceHeal = 0;
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: Cluster, pooler: Pooler) {
     this.#cluster = cluster;
+    this.crashes = new CrashChecks(cluster);
+    this.retention = new RetentionChecks(cluster);
+    this.streams = new StreamChecks(cluster);
+    this.swaps = new SwapChecks(cluster);
+    this.waits = new WaitChecks(cluster, pooler);
   }
 
   // ---- leases
@@ -83,7 +102,7 @@ export class Checker {
     }
     this.#newestAckToken = token;
     checkCopies(this.#cluster, server, at);
-    this.#cluster.swaps.acknowledged(server, at);
+    this.swaps.acknowledged(server, at);
     const told: Observed = { branch: server.branch, at, what: "write" };
     if (this.#cluster.world.healed) this.acknowledgedSinceHeal++;
     if (this.#cluster.truth.durability.inForce !== null) this.#promise(told, server);
@@ -168,10 +187,19 @@ export class Checker {
     throw new Violation("weak-list", `node ${server.id} waits for ${acks} standbys instead of ${durability.acks}`);
   }
 
-  /** Called when a server begins to accept writes. */
+  endingSessions(process: AgentProcess, checkpointAtMs: number, busyUntilMs: number): void {
+    this.waits.checkDrained(process, checkpointAtMs, busyUntilMs);
+  }
+
   opening(server: Server): void {
+    this.swaps.opening(server);
+    this.#checkOpening(server);
+    this.streams.opening(server);
+    this.retention.opening(server);
+  }
+
+  #checkOpening(server: Server): void {
     const { token } = server.lease;
-    this.#cluster.swaps.opening(server);
     this.#firstPrimary ||= server.id;
     if (server.id !== this.#firstPrimary) this.#cluster.marks.scheduleWithFailover = 1;
     const promoted = this.#cluster.truth.promotions.find((promotion) => tokensEqual(promotion.token, token));
@@ -221,17 +249,19 @@ export class Checker {
 
   // ---- the log
 
-  /** A committed command was applied for the first time. */
+  reconfigured(config: Configuration): void {
+    checkVoters(this.#cluster, config);
+  }
+
   committed(command: Command, before: ControlState, state: ControlState): void {
     checkSets(state);
     if (command.type === "begin" && command.reason === "open-timeout") {
-      this.#cluster.promotionWaits.checkOpenTimeout(before, command.atMs);
+      this.waits.checkOpenTimeout(before, command.atMs);
     }
-    if (command.type === "cancelHandover")
-      this.#cluster.switchoverWaits.checkCancellation(before, command.text, command.atMs);
+    if (command.type === "cancelHandover") this.waits.checkCancellation(before, command.text, command.atMs);
     if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
     if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);
-    this.#cluster.crashes.committed(command, before, this.#acknowledgedWhileOpen);
+    this.crashes.committed(command, before, this.#acknowledgedWhileOpen);
     if (command.type === "grant") this.#checkLeasesEndWithin(0, "early-grant");
     if (command.type === "settleLease") this.#checkLeasesEndWithin(state.leaseMs, "early-settlement");
     const was = before.durability;
@@ -244,6 +274,8 @@ export class Checker {
       else this.#cluster.marks.promiseEnded++;
       this.#promised = null;
     }
+    this.streams.committed(command, before);
+    this.retention.committed(command, before, state);
   }
 
   /** A set change can make the primary's own position necessary, so it must not begin after the primary has failed. */

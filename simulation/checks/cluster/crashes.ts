@@ -23,7 +23,7 @@ interface Contact {
   readonly lastMs: number;
 }
 
-export class Crashes {
+export class CrashChecks {
   readonly #cluster: Cluster;
   readonly #contacts = new Map<string, Contact>();
   /** When the first failover since the last opening was proposed. */

@@ -5,19 +5,22 @@ import { currentHolder } from "../../../src/control/membership/members.js";
 import type { ControlState } from "../../../src/control/types.js";
 import { tokensEqual } from "../../../src/control/values/token.js";
 import type { NodeId } from "../../../src/raft/types.js";
-import { foreverMs } from "../../faults/cluster/profiles.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
-import { mayStayOutside, sourceOf } from "../../world/conditions/sites.js";
+import { foreverMs } from "../../world/conditions/knobs.js";
 import type { Server } from "../../world/postgres/server.js";
+import type { Checker } from "./checker.js";
+import { mayStayOutside, sourceOf } from "./sites.js";
 
 /** The lag, in records, that is tolerated while clients keep writing. */
 const slack = 20;
 
-/** Returns the first unmet condition, or null. */
-export function whyNotRecovered(cluster: Cluster): string | null {
+/**
+ * Returns the first unmet condition, or null.
+ * @param notReplaced describes a halted member that still needs a replacement
+ */
+export function whyNotRecovered(cluster: Cluster, checker: Checker, notReplaced: string | null): string | null {
   const { truth } = cluster;
-  if (truth.standby !== undefined) return cluster.swaps.whyNotFollowing() ?? agentProblem(cluster);
-  const notReplaced = cluster.disks.missing();
+  if (truth.standby !== undefined) return checker.swaps.whyNotFollowing() ?? agentProblem(cluster);
   if (truth.phase.kind !== "steady") return `the phase is ${truth.phase.kind}: ${waiting(cluster)}`;
   if (truth.handover !== null) return "a switchover is still in progress";
   const holder = currentHolder(truth);
@@ -33,8 +36,8 @@ export function whyNotRecovered(cluster: Cluster): string | null {
     const problem = kind === "witness" || id === primary.id ? null : standbyProblem(cluster, primary, id);
     if (problem !== null) return problem;
   }
-  if (cluster.checker.acknowledgedSinceHeal === 0) return "no write was acknowledged";
-  return cluster.swaps.whyNotSettled() ?? promiseProblem(cluster) ?? agentProblem(cluster);
+  if (checker.acknowledgedSinceHeal === 0) return "no write was acknowledged";
+  return checker.swaps.whyNotSettled() ?? promiseProblem(cluster) ?? agentProblem(cluster);
 }
 
 function standbyProblem(cluster: Cluster, primary: Server, id: NodeId): string | null {

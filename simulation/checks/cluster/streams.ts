@@ -21,7 +21,7 @@ const routine: ReadonlySet<Command["type"]> = new Set([
   ...(["permitRestart", "claimRestart", "recordSlots", "recordArchive", "notice"] as const),
 ]);
 
-export class StreamModel {
+export class StreamChecks {
   readonly #cluster: Cluster;
   #healthySinceMs = Number.POSITIVE_INFINITY;
   #owed: { readonly primary: Server; readonly untilMs: number; readonly standbys: string } | null = null;

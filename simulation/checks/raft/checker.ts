@@ -2,6 +2,7 @@
  * The Raft invariants, looked at after every event. Everything is incremental: each entry is
  * compared once with global tables when it becomes durable and once when it is applied, never a whole log.
  */
+
 import type {
   ConfChange,
   Configuration,
@@ -17,8 +18,9 @@ import { configurationDigest, entryDigest } from "../../engine/digest.js";
 import type { Marks } from "../../engine/marks.js";
 import { mix } from "../../engine/random.js";
 import { Violation } from "../../engine/violation.js";
-import type { Disk, DiskWatcher } from "../../world/disk/disk.js";
+import type { Disk } from "../../world/disk/disk.js";
 import type { CoreView } from "../../world/machines/core-view.js";
+import type { RaftObserver } from "../../world/machines/observer.js";
 
 /** What the checker remembers of one node. */
 type Held = Pick<Disk, "snapshot" | "entries">;
@@ -37,7 +39,7 @@ interface Seen {
   lastConfigIndex: number;
 }
 
-export class RaftChecker implements DiskWatcher {
+export class RaftChecker implements RaftObserver {
   readonly #marks: Marks;
   readonly #disks: ReadonlyArray<Disk | undefined>;
   readonly #seen: Seen[] = [];

@@ -1,9 +1,7 @@
-/** Ends the schedule once the cluster has recovered. Deadlines count from the last effect of a fault. */
+/** The cluster must recover after the faults. Deadlines count from the last effect of a fault. */
 import type { NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
-import { leaveJointByHand } from "../../faults/raft/operations.js";
-import { haltedMembers, replaceHalted } from "../../faults/raft/replacement.js";
-import { start } from "../../world/machines/lifecycle.js";
+import { haltedMembers } from "../../world/machines/lifecycle.js";
 import type { SimulatedNode } from "../../world/machines/simulated-node.js";
 import type { World } from "../../world/machines/world.js";
 
@@ -12,30 +10,20 @@ const electionTimeoutsToServe = 30;
 /** A round trip and a write without faults. */
 const healedRoundTripMs = 2.5;
 const largestEntryBytes = 64;
-const probesPerElectionTimeout = 4;
 
-export class Liveness {
+export class RaftRecovery {
   readonly #world: World;
-  #leaderByMs = 0;
-  #recoveredByMs = 0;
+  readonly #leaderByMs: number;
+  readonly #recoveredByMs: number;
   #led = false;
   /** A voter that the faults leave deaf; 0: none. */
-  #deaf = 0;
-  #readsAtHeal = 0;
-  /** The first write that was acknowledged after the faults; 0: none yet. */
-  #wroteAt = 0;
+  readonly #deaf: NodeId;
+  readonly #readsAtHeal: number;
 
-  constructor(world: World) {
+  /** Call when the faults end. */
+  constructor(world: World, deaf: NodeId) {
     this.#world = world;
-  }
-
-  heal(): void {
-    const world = this.#world;
-    world.healed = true;
-    this.#deaf = this.#whoStaysDeaf();
-    world.network.heal(this.#deaf);
-    world.firewall.clear();
-    for (const node of world.nodes) if (node !== undefined && node.core === null) start(world, node);
+    this.#deaf = deaf;
     const fromMs = Math.max(world.nowMs, world.latestEffectMs);
     const { electionTimeoutMs, clockRateBound } = world.knobs;
     // Local timeouts run slower on a slow clock.
@@ -45,8 +33,6 @@ export class Liveness {
     this.#recoveredByMs =
       fromMs + backlogMs + Math.max(electionTimeoutsToServe * timeoutMs, world.layer.runner?.recoveryLimitMs ?? 0);
     this.#readsAtHeal = world.marks.readServed;
-    world.layer.runner?.heal();
-    this.#probeAgain();
   }
 
   /** The time that followers need to catch up. With small appends it can exceed an election. */
@@ -64,25 +50,8 @@ export class Liveness {
     return (appends * healedRoundTripMs) / knobs.maxInflightAppends;
   }
 
-  /** Often picks the leader, which the others must then replace although they still receive its messages. */
-  #whoStaysDeaf(): NodeId {
-    const { knobs, layer, nodes, operationsRandom: random } = this.#world;
-    const changes = Number.isFinite(Math.min(knobs.membershipEveryMs, knobs.jointSplitEveryMs));
-    const fixedMembers = !changes && !layer.runner;
-    if (!knobs.deafAfterFaults || !fixedMembers || knobs.initialVoters < 3) return 0;
-    // A deaf voter and a lost one could be a majority.
-    if (nodes.some((node) => node !== undefined && (node.halted || node.rolledBack !== null))) return 0;
-    this.#world.marks.deafAfterFaults++;
-    const leader = this.#world.leader();
-    return leader !== null && random.chance(0.5) ? leader.id : random.integer(1, knobs.initialVoters);
-  }
-
-  acknowledged(index: number): void {
-    if (this.#world.healed && this.#wroteAt === 0) this.#wroteAt = index;
-  }
-
   /** Returns true if the cluster has recovered. @throws Violation at the deadline */
-  probe(): boolean {
+  isComplete(): boolean {
     const world = this.#world;
     const missing = this.#missing();
     if (missing === null) return true;
@@ -91,20 +60,7 @@ export class Liveness {
       throw new Violation("no-leader", `no leader that commits within ${withinMs}`);
     }
     if (world.nowMs >= this.#recoveredByMs) throw new Violation(...missing);
-    leaveJointByHand(world);
-    replaceHalted(world);
-    const leader = world.leader();
-    if (leader?.status?.termCommitted === true) world.layer.serve(leader);
-    this.#probeAgain();
     return false;
-  }
-
-  #probeAgain(): void {
-    const world = this.#world;
-    const afterMs = world.knobs.electionTimeoutMs / probesPerElectionTimeout;
-    world.after(afterMs, "probe", () => {
-      world.isOver = this.probe();
-    });
   }
 
   /** Returns the unmet condition. Creating a Violation would cost a stack trace per probe. */
@@ -113,7 +69,7 @@ export class Liveness {
     const status = world.leader()?.status ?? null;
     if (status?.termCommitted !== true) return ["no-leader", "no leader after the faults"];
     this.#led = true;
-    if (this.#wroteAt === 0) return ["no-write", "no proposal was acknowledged after the faults"];
+    if (world.firstAfterFaults === 0) return ["no-write", "no proposal was acknowledged after the faults"];
     if (world.marks.readServed === this.#readsAtHeal) return ["no-read", "no read was served after the faults"];
     const { voters, votersOutgoing, learners } = status.config;
     if (votersOutgoing.length > 0) return ["joint-for-ever", "the configuration is still joint"];
@@ -131,7 +87,8 @@ export class Liveness {
   }
 
   #behind(node: SimulatedNode | undefined): string | null {
-    if (node === undefined || node.halted || (node.core !== null && node.applied >= this.#wroteAt)) return null;
-    return `member ${node.id} has applied ${node.applied}, a write after the faults is at ${this.#wroteAt}`;
+    const wroteAt = this.#world.firstAfterFaults;
+    if (node === undefined || node.halted || (node.core !== null && node.applied >= wroteAt)) return null;
+    return `member ${node.id} has applied ${node.applied}, a write after the faults is at ${wroteAt}`;
   }
 }

@@ -86,7 +86,7 @@ export class Disks {
     const server = servers[id];
     if (image === undefined || server === undefined) return;
     server.nodeState = image.nodeState;
-    this.#cluster.checker.rolledBack(id);
+    this.#cluster.observer.rolledBack(id);
     // The data directory of a running server is not rolled back.
     if (server.absent || server.phase !== "down" || !this.#cluster.random.chance(knobs.dataRolledBackShare)) return;
     marks.dataRolledBack++;

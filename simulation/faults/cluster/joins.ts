@@ -1,10 +1,13 @@
 /** The ways in which a new node finds its cluster, and the mistakes that an operator makes while adding it. */
+
 import { addNode } from "../../../src/agent/commands/add.js";
 import type { Args, CommandContext } from "../../../src/agent/commands/context.js";
 import type { AgentConfig } from "../../../src/control/types.js";
 import type { Candidate } from "../../../src/postgres/client/remote-server.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
-import { type AgentHost, hostOf } from "../../world/agent/host.js";
+import type { AgentHost } from "../../world/agent/host.js";
+import type { Cluster } from "../../world/cluster/cluster.js";
+import { hostOf } from "../../world/conditions/addresses.js";
 
 /** Each of these makes a server unfit for `add_node`. */
 const defects: ReadonlyArray<Partial<Candidate>> = [
@@ -18,13 +21,13 @@ const defects: ReadonlyArray<Partial<Candidate>> = [
 ];
 
 /** By default, `pg_replica join` has formatted the state directory and listed the peers. */
-export function chooseJoinMethod(host: AgentHost): void {
-  const { cluster, config } = host;
+export function chooseJoinMethod(cluster: Cluster, host: AgentHost): void {
+  const { config } = host;
   if (host.absent || !cluster.chance(0.8)) return;
   host.meta = null;
   if (cluster.random.chance(0.5)) {
     host.config = { ...config, peers: config.peers.filter(({ name }) => name === config.nodeId) };
-    invite(host, config.peers);
+    invite(cluster, host, config.peers);
   } else if (host.rejoin !== null && cluster.knobs.rejectConnectionsChance === 0) {
     // The first node's configuration file was copied with its data. The agent then joins only once it can read the marker.
     host.config = { ...config, bootstrap: cluster.random.chance(0.5) };
@@ -32,13 +35,13 @@ export function chooseJoinMethod(host: AgentHost): void {
 }
 
 /** Repeats `add_node` until the node has joined or the faults have ended, and then lists its peers. */
-function invite(host: AgentHost, peers: AgentConfig["peers"]): void {
-  const { world, processes, random } = host.cluster;
+function invite(cluster: Cluster, host: AgentHost, peers: AgentConfig["peers"]): void {
+  const { world, processes, random } = cluster;
   world.after(world.knobs.leaseMs / 4, "invite", () => {
     const { id } = host;
     const mistyped = ["", "port=5432", `host=n${id},n1`, `host=n${id} password=x`, `host='n${id}`, "host=n1"];
-    host.cluster.someAgent()?.command("add", { dsn: random.chance(0.2) ? random.pick(mistyped) : `host=n${id}` });
-    if (!world.healed && !processes[id]?.agent.components) return invite(host, peers);
+    cluster.someAgent()?.command("add", { dsn: random.chance(0.2) ? random.pick(mistyped) : `host=n${id}` });
+    if (!world.healed && !processes[id]?.agent.components) return invite(cluster, host, peers);
     host.config = { ...host.config, peers };
     processes[id]?.reload({});
   });
@@ -55,8 +58,12 @@ export function drawWrongSettings({ cluster, config, meta, id }: AgentHost): Par
 }
 
 /** The real `add` command, with a model of its SQL connection to the new server. */
-export function addCommand(process: AgentProcess, context: CommandContext, args: Args): Promise<unknown> {
-  const { cluster } = process.host;
+export function addCommand(
+  cluster: Cluster,
+  process: AgentProcess,
+  context: CommandContext,
+  args: Args,
+): Promise<unknown> {
   const defect = cluster.chance(0.4) ? cluster.random.pick(defects) : null;
   const connect = (dsn: string) =>
     process.call(1, "connect", () => {

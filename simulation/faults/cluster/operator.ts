@@ -1,8 +1,10 @@
 /** An operator who sends commands to random nodes and edits their settings. */
+
 import { currentHolder, effectiveTags, memberById } from "../../../src/control/membership/members.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import { clearedTags, newMember } from "../../world/conditions/initial-state.js";
+import type { Disks } from "./disks.js";
 
 export function startOperator(cluster: Cluster): void {
   const { knobs, random, world } = cluster;
@@ -63,7 +65,7 @@ function toggleTag({ random, knobs }: Cluster, agent: AgentProcess): void {
  * After the faults, clears the tags, removes members that have no machine, and accepts data loss if an election needs a
  * node that will never return.
  */
-export function repair({ disks, world }: Cluster, agent: AgentProcess): void {
+export function repair({ world }: Cluster, disks: Disks, agent: AgentProcess): void {
   const { state } = agent;
   for (const member of state.members) {
     if (member.id > world.maxNodes) agent.command("remove", { node: member.name });

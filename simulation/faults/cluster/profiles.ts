@@ -2,11 +2,9 @@
 
 import type { Knobs } from "../../engine/knobs.js";
 import { Random } from "../../engine/random.js";
-import type { ClusterKnobs } from "../../world/conditions/knobs.js";
+import { type ClusterKnobs, foreverMs } from "../../world/conditions/knobs.js";
 
 const never = Number.POSITIVE_INFINITY;
-/** Longer than the recovery limit. */
-export const foreverMs = 200_000;
 
 type Draw = (low: number, high: number) => number;
 

@@ -3,11 +3,6 @@
  * on every node until an operator finishes it.
  */
 import { hasSet } from "../../../src/control/failover/durability/rules.js";
-import { longestLeaseMs } from "../../../src/control/failover/lease.js";
-import { currentHolder } from "../../../src/control/membership/members.js";
-import type { ControlState } from "../../../src/control/types.js";
-import { tokensEqual } from "../../../src/control/values/token.js";
-import { Violation } from "../../engine/violation.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import type { Server } from "../../world/postgres/server.js";
 import { type Branch, holds } from "../../world/postgres/wal.js";
@@ -18,14 +13,9 @@ export class PromotionWaits {
   #block: { readonly repairAtMs: number; readonly repairs: Array<{ branch: Branch; at: number }> } | null = null;
   /** The servers that the operator is connected to, each with the start of the server that the session belongs to. */
   readonly #sessions = new Map<Server, number>();
-  #healedAtMs = Number.POSITIVE_INFINITY;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
-  }
-
-  heal(): void {
-    this.#healedAtMs = this.#cluster.world.nowMs;
   }
 
   /** Returns how long the next `pre_promote` hook runs; 0 if there is no slow hook. */
@@ -51,15 +41,6 @@ export class PromotionWaits {
     return true;
   }
 
-  /** On a healthy network, the leader must not time out a holder that has been reporting a wait. */
-  checkOpenTimeout(before: ControlState, decidedAtMs: number): void {
-    const agent = this.#cluster.processes[currentHolder(before) ?? 0];
-    const wait = agent?.promotionWait;
-    if (!wait || !agent.isLeaseLive || !tokensEqual(wait.token, before.current)) return;
-    if (decidedAtMs - Math.max(wait.sinceMs, this.#healedAtMs) < 2 * longestLeaseMs(before)) return;
-    throw new Violation("promotion-loop", `node ${agent.id} was replaced while it reported: ${wait.reason}`);
-  }
-
   #isBlocked(server: Server): boolean {
     return this.#block?.repairs.every(({ branch, at }) => !holds(server.branch, server.written, branch, at)) ?? false;
   }
@@ -81,7 +62,7 @@ export class PromotionWaits {
   }
 
   #finishPrepared(server: Server): void {
-    const { checker, marks } = this.#cluster;
+    const { observer, marks } = this.#cluster;
     marks.markerRepaired++;
     const at = server.append();
     this.#block?.repairs.push({ branch: server.branch, at });
@@ -90,7 +71,7 @@ export class PromotionWaits {
       const waits = hasSet(this.#cluster.truth.durability);
       if (!waits) {
         server.visible = Math.max(server.visible, at);
-        checker.acknowledged(server, at);
+        observer.acknowledged(server, at);
       } else if (server.lease.open) server.acknowledgeWhenConfirmed(at);
       else server.later(100, "repair waits for the opening", answer);
     };

@@ -1,7 +1,3 @@
-/** An operator who restarts the primary in place, and stops nodes for maintenance. */
-import { hasSet } from "../../../src/control/failover/durability/rules.js";
-import type { Configuration } from "../../../src/raft/types.js";
-import { Violation } from "../../engine/violation.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 
@@ -39,26 +35,4 @@ export function endMaintenance(agent: AgentProcess): void {
   for (const { id, maintenance } of agent.state.members) {
     if (maintenance !== undefined) agent.propose({ type: "maintenance", id, on: false });
   }
-}
-
-/** Call for each committed Raft configuration. */
-export function checkVoters(
-  { truth, world }: Cluster,
-  votersBefore: readonly number[],
-  { learners }: Configuration,
-): void {
-  const demoted = learners.find((id) => votersBefore.includes(id));
-  if (demoted === undefined) return;
-  world.marks.count("voteSurrendered");
-  // The novote tag withdraws a vote in either mode.
-  const isForMaintenance = truth.members.some(
-    ({ id, tags, maintenance }) => id === demoted && maintenance && !tags.novote,
-  );
-  if (isForMaintenance && hasSet(truth.durability))
-    throw new Violation("quorum-weakened", `node ${demoted} gives up its vote in quorum mode`);
-}
-
-export function whyVoteIsMissing({ truth, voters }: Cluster): string | null {
-  const member = truth.members.find(({ id, maintenance }) => maintenance !== undefined || !voters.includes(id));
-  return member === undefined ? null : `node ${member.id} is in maintenance or has no vote`;
 }

@@ -4,9 +4,10 @@ import type { Cluster } from "../../world/cluster/cluster.js";
 import type { Outage } from "../../world/conditions/agent-knobs.js";
 import { crash, pause } from "../../world/machines/lifecycle.js";
 import type { Server } from "../../world/postgres/server.js";
+import type { Disks } from "./disks.js";
 import { forceFailover } from "./operator.js";
 
-export function startFaults(cluster: Cluster): void {
+export function startServerFaults(cluster: Cluster, disks: Disks): void {
   const { world, knobs, random, servers, repeatFault } = cluster;
   const { leaseMs } = world.knobs;
   const someServer = () => servers[random.integer(1, servers.length - 1)] as Server;
@@ -44,7 +45,7 @@ export function startFaults(cluster: Cluster): void {
     const { id, machine } = someServer();
     if (machine.disk.older !== null || !machine.running) return;
     machine.disk.keepImage();
-    cluster.disks.keepImage(id);
+    disks.keepImage(id);
   });
   if (knobs.isolatesPrimary) repeatFault("isolation", 2 * leaseMs, () => isolatePrimary(cluster));
   for (const kind of knobs.outages) repeatFault(kind, knobs.outageEveryMs, () => startOutage(cluster, kind));

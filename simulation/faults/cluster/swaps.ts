@@ -1,53 +1,26 @@
-/** An operator who swaps the roles of the two clusters, the faults of the other site, and the checks that span both. */
+/** An operator who swaps the roles of the two clusters, and the faults of the other site. */
 import { CommandError } from "../../../src/agent/errors.js";
-import { isElectable, memberById } from "../../../src/control/membership/members.js";
+import { isElectable } from "../../../src/control/membership/members.js";
 import type { ClusterRole } from "../../../src/control/standby/upstream.js";
-import { Random } from "../../engine/random.js";
-import { Violation } from "../../engine/violation.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
-import { RemoteSite, remoteDsn } from "../../world/cluster/remote-site.js";
-import type { Server } from "../../world/postgres/server.js";
-import { type Branch, holds } from "../../world/postgres/wal.js";
+import type { RemoteSite } from "../../world/cluster/remote-site.js";
+import { remoteDsn } from "../../world/conditions/addresses.js";
+import { holds } from "../../world/postgres/wal.js";
 
-export interface SwapKnobs {
-  readonly startsAsStandby: boolean;
-  /** The following are in leases. */
-  readonly swapEvery: number;
-  readonly disasterEvery: number;
-  readonly remoteFailoverEvery: number;
-}
-
-const stream = 90;
 const never = Number.POSITIVE_INFINITY;
-/** The lag, in records, that is tolerated while clients keep writing. */
-const slack = 20;
 /** How long the operator waits for a server that rejects connections. */
 const patienceMs = 20_000;
-
-export function drawSwaps(seed: number, always = false): SwapKnobs | null {
-  const random = new Random(seed, stream);
-  if (!random.chance(0.1) && !always) return null;
-  return {
-    startsAsStandby: random.chance(0.5),
-    swapEvery: random.pick([0.5, 2, never]),
-    disasterEvery: random.pick([4, 8, never]),
-    remoteFailoverEvery: random.pick([1.5, 4, never]),
-  };
-}
 
 export class Swaps {
   readonly remote: RemoteSite;
   /** A scenario sets this while it takes the place of the operator. */
   isScripted = false;
   readonly #cluster: Cluster;
-  #lastWrite: { readonly branch: Branch; readonly at: number } | null = null;
-  /** True from a forced demotion until the simulated cluster's last lease has ended. */
-  #mayStillWrite = false;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
-    this.remote = new RemoteSite(cluster);
+    this.remote = cluster.remote;
   }
 
   start(): void {
@@ -122,8 +95,7 @@ export class Swaps {
     if (truth.standby !== undefined || remote.role !== "primary" || !(world.healed || random.chance(0.3))) return;
     if (truth.origin?.planned === false && !remote.isSplit) remote.demote(null, 1);
     else {
-      // A lease that was granted before the demotion may be used for the first time after it.
-      this.#mayStillWrite ||= remote.isSplit;
+      this.#cluster.observer.swaps.demotionForced();
       this.#command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });
     }
   }
@@ -136,7 +108,9 @@ export class Swaps {
       if (!host.reachable) return;
       const cluster = (await agent.command("clusterRole", {})) as ClusterRole;
       const role = { name: `n${id}`, inRecovery: host.phase !== "primary", cluster };
-      if (!remote.isCutOff && remote.promoteWithProof([role])) this.#remotePromoted();
+      if (remote.isCutOff || !remote.promoteWithProof([role])) return;
+      remote.isSplit = false;
+      this.#cluster.observer.swaps.remotePromoted();
     };
     process.later(0, "clusterRole", () =>
       ask().catch((error: unknown) => error instanceof CommandError || this.#cluster.world.fail(error)),
@@ -152,62 +126,5 @@ export class Swaps {
       if (world.nowMs - (server?.rejectingSinceMs ?? never) > patienceMs) return true;
       return server && lastWrite && !holds(lastWrite.branch, lastWrite.at + 1, server.branch, server.flushed);
     });
-  }
-
-  #remotePromoted(): void {
-    const { primary } = this.remote;
-    const last = this.#lastWrite;
-    this.#cluster.world.marks.count("handedToRemote");
-    this.remote.isSplit = false;
-    if (primary !== undefined && last !== null && !holds(primary.branch, primary.flushed, last.branch, last.at)) {
-      throw new Violation("swap-lost", `the other cluster was promoted without the write at ${last.at}`);
-    }
-  }
-
-  acknowledged(server: Server, at: number): void {
-    const { truth, knobs } = this.#cluster;
-    if (knobs.swaps === null) return;
-    this.#lastWrite = { branch: server.branch, at };
-    const { role, handedOver } = this.remote;
-    const isForced = this.remote.isSplit || truth.origin?.planned === false;
-    if (truth.standby === undefined) this.#mayStillWrite = isForced;
-    if (this.#mayStillWrite || (truth.standby === undefined && role === "standby" && handedOver?.to !== "third"))
-      return;
-    throw new Violation("two-clusters", `node ${server.id} acknowledges ${at} although another cluster has the role`);
-  }
-
-  /** The first primary after a planned promotion must have everything that the other cluster acknowledged. */
-  opening(server: Server): void {
-    const { truth, world } = this.#cluster;
-    const { lastWrite } = this.remote;
-    if (truth.origin?.planned !== true || lastWrite === null || truth.history.some(({ text }) => /loss of/.test(text)))
-      return;
-    world.marks.count("openedAfterSwap");
-    if (holds(server.branch, server.written, lastWrite.branch, lastWrite.at)) return;
-    throw new Violation("swap-lost", `node ${server.id} opens without the other cluster's write at ${lastWrite.at}`);
-  }
-
-  /** For a standby cluster: one leader streams from the other site's primary, and all other nodes from it. */
-  whyNotFollowing(): string | null {
-    const { truth, servers } = this.#cluster;
-    const { primary, slotAt } = this.remote;
-    const leader = servers[memberById(truth, truth.standby?.leader ?? 0)?.id ?? 0];
-    if (primary === undefined || leader === undefined) return "there is no standby leader, or no primary to follow";
-    for (const { id, kind } of truth.members) {
-      const server = servers[id];
-      if (kind === "witness" || server === undefined) continue;
-      if (server.upstream?.upstream !== (server === leader ? primary : leader))
-        return `node ${id} does not stream from its source`;
-      if (server.flushed < primary.flushed - slack)
-        return `node ${id} is at ${server.flushed}, the upstream at ${primary.flushed}`;
-    }
-    return slotAt !== null && slotAt > primary.branch.forkAt ? null : "the slot on the upstream does not advance";
-  }
-
-  whyNotSettled(): string | null {
-    const { knobs, truth } = this.#cluster;
-    return knobs.swaps !== null && truth.standby === undefined && this.remote.role === "primary"
-      ? "both clusters have a primary"
-      : null;
   }
 }

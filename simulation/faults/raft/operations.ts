@@ -1,9 +1,11 @@
 /** Operator actions on the Raft cluster, and faults that occur at random times. */
+
 import type { ConfOp, NodeId, Status } from "../../../src/raft/types.js";
-import { changeClockRate, crash, pause, peerLost } from "../../world/machines/lifecycle.js";
+import { changeClockRate, crash, haltedMembers, pause, peerLost } from "../../world/machines/lifecycle.js";
 import type { SimulatedNode } from "../../world/machines/simulated-node.js";
+import { addMachine } from "../../world/machines/startup.js";
 import type { World } from "../../world/machines/world.js";
-import { haltedMembers, replaceHalted } from "./replacement.js";
+import { replaceHalted } from "./replacement.js";
 
 /** A split along the halves of a joint configuration lasts this long, and on average as much again. */
 const splitElectionTimeouts = 3;
@@ -85,7 +87,7 @@ function replaceInSplit(world: World): void {
   const random = world.operationsRandom;
   const joining = learners[0];
   if (joining === undefined) {
-    const id = world.injects("jointSplit", leader.id) ? world.addMachine() : 0;
+    const id = world.injects("jointSplit", leader.id) ? addMachine(world) : 0;
     if (id !== 0) world.changeConfiguration(leader, { transition: "auto", ops: [{ type: "addLearner", id }] });
     return;
   }
@@ -118,7 +120,7 @@ function drawChange(world: World, status: Status): ConfOp[] {
     ];
   }
   if (dice < 0.45) {
-    const id = world.addMachine();
+    const id = addMachine(world);
     if (id !== 0) return [{ type: "addLearner", id }];
   }
   if (voters.length > 1 && dice < 0.7) return [{ type: "remove", id: random.pick(voters) }];

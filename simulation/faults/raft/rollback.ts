@@ -2,28 +2,27 @@
  * Disks that are restored to an older image (R51). This is injected only where the product promises to detect it: all
  * nodes are reachable, and the leader that counted the lost entries is still in office.
  */
+
 import type { PersistentState } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { Disk } from "../../world/disk/disk.js";
-import { tellPeers } from "../../world/machines/lifecycle.js";
+import { haltRolledBack } from "../../world/machines/lifecycle.js";
 import type { SimulatedNode } from "../../world/machines/simulated-node.js";
+import { detectionElectionTimeouts } from "../../world/machines/startup.js";
 import type { World } from "../../world/machines/world.js";
-import { halt, mayLose } from "./replacement.js";
-
-/** For this long, a rolled-back node does not vote and no other fault begins. */
-export const detectionElectionTimeouts = 3;
+import { type Committed, mayLose } from "./tolerance.js";
 
 /** May roll the disk back before a restart. Returns true if it did. */
-export function rolledBack(world: World, node: SimulatedNode): boolean {
+export function rolledBack(world: World, node: SimulatedNode, committed: Committed | undefined): boolean {
   const { knobs, diskRandom } = world;
   if (world.faultsPaused || !diskRandom.chance(knobs.rollbackChance)) return false;
   const { older } = node.disk;
   const leader = world.leader();
   if (older === null || leader === null || !mayBeNoticed(world, node, leader)) return false;
-  if (!mayLose(world, node) || !world.injects("rollback", node.id)) return false;
+  if (!mayLose(world, node, committed) || !world.injects("rollback", node.id)) return false;
   world.marks.diskRolledBack++;
   world.note(`the disk of node ${node.id} is rolled back`);
-  world.checker.rolledBack(node.id);
+  world.observer.rolledBack(node.id);
   const forgotten = node.disk.read();
   node.disk.rollBack(older);
   world.layer.runner?.disks.rolledBack(node.id);
@@ -47,19 +46,6 @@ function mayBeNoticed(world: World, node: SimulatedNode, leader: SimulatedNode):
   );
 }
 
-/** Halts a node that has detected its rollback. */
-export function stopRolledBack(world: World, node: SimulatedNode): void {
-  world.marks.rolledBackStopped++;
-  end(world, node);
-}
-
-function end(world: World, node: SimulatedNode): void {
-  node.die();
-  world.layer.runner?.nodeCrashed(node, "agent");
-  halt(world, node, "rolled back", "its disk was rolled back");
-  tellPeers(world, node.id);
-}
-
 /** Halts the node if the leader has changed or the node is about to vote. R51 does not cover these cases. */
 export function endIfUnproven(world: World, node: SimulatedNode): boolean {
   if (node.rolledBack === null) return false;
@@ -70,7 +56,7 @@ export function endIfUnproven(world: World, node: SimulatedNode): boolean {
   const waits = role === "follower" && term <= leaderTerm && !votes;
   if (waits && world.leader()?.term === leaderTerm) return false;
   world.marks.rolledBackUnproven++;
-  end(world, node);
+  haltRolledBack(world, node);
   return true;
 }
 
@@ -80,7 +66,7 @@ function checkRollback(world: World, node: SimulatedNode): void {
   // Detection is impossible if the node was paused, or if late appends have restored its log.
   if (node.pausedUntilMs > world.nowMs || holdsAgain(node.disk, node.rolledBack.forgotten)) {
     world.marks.rolledBackUnproven++;
-    end(world, node);
+    haltRolledBack(world, node);
     return;
   }
   throw new Violation("rollback-unnoticed", `node ${node.id} still runs on a disk that was rolled back`);

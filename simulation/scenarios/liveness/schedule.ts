@@ -12,9 +12,8 @@ import type { ControlState, Member } from "../../../src/control/types.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { Random } from "../../engine/random.js";
 import { Violation } from "../../engine/violation.js";
-import { drawSites } from "../../world/conditions/sites.js";
-import type { ScheduleOptions } from "../../world/machines/world.js";
-import type { Script } from "../script.js";
+import { drawSites } from "../../world/conditions/features.js";
+import type { Scenario, Script } from "../script.js";
 import { runDoctor } from "./doctor.js";
 import { applyLastingFaults } from "./faults.js";
 
@@ -26,8 +25,7 @@ const settledLeases = 7;
 /** How long to watch a cluster that need not recover. */
 const watchLeases = 5;
 
-export function withLastingFaults(options: ScheduleOptions): ScheduleOptions {
-  const { seed, nodes } = options;
+export function lastingFaults(seed: number, nodes: number): Scenario {
   const random = new Random(seed, stream);
   const sites = nodes >= 3 && random.chance(0.25) ? drawSites(seed, true) : null;
   const knobs = {
@@ -43,7 +41,7 @@ export function withLastingFaults(options: ScheduleOptions): ScheduleOptions {
     crashRecoveryTimeoutMs: 30_000,
   };
   const run = (script: Script) => runSchedule(script, random);
-  return { ...options, scenario: { name: "liveness", text: "", knobs, run } };
+  return { name: "liveness", text: "", knobs, run };
 }
 
 async function runSchedule(script: Script, random: Random): Promise<void> {

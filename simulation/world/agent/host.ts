@@ -5,11 +5,13 @@ import type { AgentConfig, ControlState, Member, Token } from "../../../src/cont
 import { formatToken, newerToken, parseToken } from "../../../src/control/values/token.js";
 import type { RejoinNote } from "../../../src/postgres/prepare/index.js";
 import type { RejoinIntent } from "../../../src/postgres/types.js";
+import type { NodeId } from "../../../src/raft/types.js";
 import { emptyNodeState } from "../../../src/storage/node-state.js";
 import type { Meta } from "../../../src/storage/types.js";
-import { chooseJoinMethod } from "../../faults/cluster/joins.js";
+import { hostOf } from "../conditions/addresses.js";
 import type { AgentKnobs, Outage } from "../conditions/agent-knobs.js";
-import { Server } from "../postgres/server.js";
+import type { SimulatedNode } from "../machines/simulated-node.js";
+import { Server, type ServerCluster } from "../postgres/server.js";
 import { reserveBytes } from "../postgres/slots.js";
 import { branchAt, commonEnd } from "../postgres/wal.js";
 import { PrimaryStart } from "./primary-start.js";
@@ -19,12 +21,20 @@ const findSourceMs = 5000;
 /** How long a node without data waits for a primary before it copies a node of a standby cluster. */
 const anyCopyAfterMs = 30_000;
 
-/** The node that an address or a connection string names. */
-export function hostOf(text: string): number {
-  return Number(/\bn(\d+)/.exec(text)?.[1]) || -1;
+export interface StepFaults {
+  /** The agent is about to take the named step. */
+  beforeStep(machine: SimulatedNode, name: string): void;
 }
 
-export class AgentHost extends Server {
+/** What a machine needs from its cluster. */
+export interface HostCluster extends ServerCluster {
+  readonly processes: ReadonlyArray<{ readonly host: Server; readonly state: ControlState } | undefined>;
+  readonly faults: StepFaults;
+  serverAt(id: NodeId): Server | undefined;
+  crashHost(id: NodeId): void;
+}
+
+export class AgentHost extends Server<HostCluster> {
   config!: AgentConfig;
   meta: Meta | null = null;
   incarnation = "";
@@ -88,7 +98,7 @@ export class AgentHost extends Server {
     if (cluster.truth.clusterId === "") {
       this.meta = null;
       this.config = { ...this.config, bootstrap: true };
-    } else if (!isFirst) chooseJoinMethod(this);
+    }
   }
 
   /** The remaining duration of an outage; 0 if there is none. */

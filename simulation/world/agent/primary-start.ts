@@ -1,12 +1,17 @@
 /** Models the part of `prepare` and the extension that lets a server start outside recovery. */
+
 import type { Agent } from "../../../src/agent/agent.js";
 import type { Token } from "../../../src/control/types.js";
 import { tokensEqual } from "../../../src/control/values/token.js";
 import { adoptionFile, restartNoteFile } from "../../../src/postgres/types.js";
+import type { NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
-import type { ServerData } from "../postgres/server.js";
+import type { Server, ServerCluster, ServerData } from "../postgres/server.js";
 import { toLsn } from "../postgres/wal.js";
-import type { AgentHost } from "./host.js";
+
+interface StartingHost extends Server<ServerCluster & { crashHost(id: NodeId): void }> {
+  readonly stateFiles: Map<string, string>;
+}
 
 export class PrimaryStart {
   /** The host's `life` in which `prepare` finished, so that a machine crash voids the ticket. */
@@ -16,7 +21,7 @@ export class PrimaryStart {
   /** A copy of the stopped primary's disk, taken before its permit was claimed. */
   #snapshot: { readonly data: ServerData; readonly note: string; readonly token: Token | null } | null = null;
 
-  constructor(readonly host: AgentHost) {}
+  constructor(readonly host: StartingHost) {}
 
   get isClaiming(): boolean {
     return this.host.phase === "preparing" && this.#claimsIn === this.host.life;

@@ -75,7 +75,7 @@ export class Process {
 
   /** A call before which the agent, the server or the machine may crash. */
   step<T>(ms: number, name: string, effect: () => T): Promise<T> {
-    if (this.isAlive) this.host.cluster.crashInStep(this.machine, name);
+    if (this.isAlive) this.host.cluster.faults.beforeStep(this.machine, name);
     return this.call(ms, name, effect);
   }
 

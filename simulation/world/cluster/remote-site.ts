@@ -1,16 +1,21 @@
 /** A model of the other cluster: two servers that fail over, follow the simulated cluster, and swap roles with it. */
+
 import { handoverFields } from "../../../src/agent/standby/view.js";
 import { type ClusterRole, judgePromotion, type RemoteRole } from "../../../src/control/standby/upstream.js";
 import type { HandedOver, Token } from "../../../src/control/types.js";
+import { remoteIds } from "../conditions/addresses.js";
 import { endSession, ship } from "../postgres/replication.js";
-import { Server } from "../postgres/server.js";
+import { Server, type ServerCluster } from "../postgres/server.js";
 import { Branch, branchAt, holds, markerAt, toLsn } from "../postgres/wal.js";
 import { WalFiles } from "../postgres/wal-files.js";
-import type { Cluster } from "./cluster.js";
 
-export const remoteIds = [30, 31];
-export const remoteDsn = `host=${remoteIds.map((id) => `n${id}`).join(",")}`;
 export const remoteClusterId = "remote";
+
+/** The simulated cluster, as the other site sees it. */
+interface LocalCluster extends ServerCluster {
+  readonly root: Branch;
+  readonly writable: Server | undefined;
+}
 
 /** Only its WAL senders are the real model's. `RemoteSite` sets everything else. */
 class RemoteServer extends Server {
@@ -56,11 +61,11 @@ export class RemoteSite {
   slotAt: number | null = null;
   /** The last write that this site acknowledged before it handed over. */
   lastWrite: { readonly branch: Branch; readonly at: number } | null = null;
-  readonly #cluster: Cluster;
+  readonly #cluster: LocalCluster;
   #term = 0;
   #newestTimeline = 1;
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: LocalCluster) {
     this.#cluster = cluster;
     this.servers = remoteIds.map((id) => new RemoteServer(cluster, id, cluster.root, cluster.root.end, false));
     for (const server of this.servers) server.phase = "recovery";

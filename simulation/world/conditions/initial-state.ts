@@ -4,9 +4,8 @@ import { applyCommand, emptyControlState } from "../../../src/control/consensus/
 import { effectiveTags } from "../../../src/control/membership/members.js";
 import { asStandbyCluster } from "../../../src/control/standby/apply.js";
 import type { CommandBody, ControlState, Member, Tags } from "../../../src/control/types.js";
-import { remoteDsn } from "../cluster/remote-site.js";
+import { remoteDsn, withSite } from "./addresses.js";
 import type { ClusterKnobs } from "./knobs.js";
-import { withSite } from "./sites.js";
 
 export const defaultTags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
 export const system = { systemIdentifier: "1", serverMajor: 15 };

@@ -1,15 +1,12 @@
 /** The parameters of a schedule with the real agent. Most times are multiples of the lease duration. */
 
-import type { Knobs } from "../../engine/knobs.js";
-import { Random } from "../../engine/random.js";
-import { drawProfile, pickProfile, stableRaftKnobs } from "../../faults/cluster/profiles.js";
-import { drawSwaps, type SwapKnobs } from "../../faults/cluster/swaps.js";
-import { drawRetention } from "../cluster/retention.js";
-import type { ScheduleOptions } from "../machines/world.js";
-import { type AgentKnobs, drawAgentKnobs } from "./agent-knobs.js";
-import { drawSites, type SiteKnobs } from "./sites.js";
+import type { Random } from "../../engine/random.js";
+import type { AgentKnobs } from "./agent-knobs.js";
+import type { SiteKnobs, SwapKnobs } from "./features.js";
 
 const never = Number.POSITIVE_INFINITY;
+/** Longer than the recovery limit. */
+export const foreverMs = 200_000;
 
 /** The steps of an agent before which a crash can be injected. */
 const steps = [
@@ -41,72 +38,13 @@ export type ClusterKnobs = Readonly<
   ReturnType<typeof drawClusterKnobs> & AgentKnobs & { sites: SiteKnobs | null; swaps: SwapKnobs | null }
 >;
 
-/** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
-export function drawAgentSchedule(options: ScheduleOptions, drawn: Knobs) {
-  const { seed, set, clusterKnobs: given } = options;
-  const random = new Random(seed, 20);
-  const profile = given?.profile ?? pickProfile(seed, random, given === undefined);
-  const knobs: Knobs = {
-    ...drawn,
-    ...(profile === "" ? {} : stableRaftKnobs(profile, random, drawn)),
-    // These apply only if `diskFaults` is set.
-    diskLossChance: random.pick([0, 0.05, 0.2, 0.5]),
-    damageChance: random.pick([0, 0.05, 0.2, 0.5]),
-    rollbackChance: random.pick([0, 0, 0.3, 1]),
-    // TCP does not duplicate messages.
-    duplicateChance: 0,
-    ...set,
-  };
-  const { sites, swaps, retention } = drawFeatures(options, knobs);
-  const clusterKnobs: ClusterKnobs = {
-    ...drawClusterKnobs(random, knobs.initialVoters, knobs.leaseMs),
-    ...drawAgentKnobs(seed, knobs.leaseMs),
-    ...drawProfile(profile, random, knobs),
-    profile,
-    sites,
-    // The rules block writes by design once the nodes that they need are gone for good.
-    ...(sites && { diskFaults: false, membershipEveryMs: never, changesConfig: false, changesMode: false }),
-    // The model does not move slots along with a replaced or rolled-back data directory.
-    ...(retention && {
-      retention: true,
-      diskFaults: false,
-      permitRollbackChance: 0,
-      faultsMs: Math.max(10_000, 8 * knobs.leaseMs),
-    }),
-    swaps,
-    // The model of a new or replaced node copies only a primary of its own cluster.
-    ...(swaps && {
-      diskFaults: false,
-      membershipEveryMs: never,
-      permitRollbackChance: 0,
-      adoptsFirstNode: false,
-      drains: false,
-      faultsMs: 15 * knobs.leaseMs,
-    }),
-    ...(options.stack === "features" && { drains: true, changesConfig: true }),
-    ...given,
-    ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
-  };
-  return { knobs, clusterKnobs };
-}
-
-/** Most schedules of the agent stack have no feature, which keeps them fast. */
-function drawFeatures({ seed, stack, clusterKnobs: given }: ScheduleOptions, { initialVoters }: Knobs) {
-  const always = stack === "features";
-  const mayHaveSites = (always || Object.keys(given ?? {}).length === 0) && initialVoters >= 3;
-  const sites = given?.sites ?? (mayHaveSites ? drawSites(seed, always) : null);
-  const retention = always || (given === undefined && drawRetention(seed));
-  const maySwap = always || (given === undefined && sites === null && !retention);
-  return { sites, retention, swaps: given?.swaps ?? (maySwap ? drawSwaps(seed, always) : null) };
-}
-
-function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
+export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
   const d = (low: number, high: number): number => leaseMs * random.between(low, high);
   const sometimes = (chance: number, present: () => number, absent: number): number =>
     random.chance(chance) ? present() : absent;
   const witnesses = nodes <= 2 ? 0 : nodes === 3 ? Number(random.chance(0.25)) : sometimes(0.3, () => 2, 0);
   return {
-    /** A name from profiles.ts, or empty if each knob is drawn independently. */
+    /** A name from faults/cluster/profiles.ts, or empty if each knob is drawn independently. */
     profile: "",
     /** The servers have logical slots and an archive. */
     retention: false,

@@ -12,8 +12,8 @@ import type { Batch } from "../../../src/storage/types.js";
 import { entryDigest } from "../../engine/digest.js";
 import type { Marks } from "../../engine/marks.js";
 import type { Random } from "../../engine/random.js";
+import type { Scope } from "../../engine/scope.js";
 import { Violation } from "../../engine/violation.js";
-import type { Scope } from "../machines/layer.js";
 import {
   type Damage,
   damaged,

@@ -10,8 +10,10 @@ import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import { formatSyncList } from "../../../src/postgres/replication/sync-standbys.js";
 import { unreachable } from "../../../src/postgres/server/observe.js";
 import type { FollowTarget, LocalServer, ServerObservation } from "../../../src/postgres/types.js";
-import { type AgentHost, hostOf } from "../agent/host.js";
+import type { AgentHost } from "../agent/host.js";
 import type { Process } from "../agent/process.js";
+import type { Cluster } from "../cluster/cluster.js";
+import { hostOf } from "../conditions/addresses.js";
 import { confirmedBy, endSession, listInForce, setList } from "../postgres/replication.js";
 import { forkFrom, fromLsn, toLsn } from "../postgres/wal.js";
 import { modelSlotAccess } from "./slot-access.js";
@@ -20,9 +22,12 @@ import { modelUpstreamAccess } from "./upstream-access.js";
 const writeTimeoutMs = 10_000;
 const lockTimeoutMs = 250;
 
-export function modelServer(process: Process, onLineDisabled: (line: DisabledLine) => void): LocalServer {
+export function modelServer(
+  cluster: Cluster,
+  process: Process,
+  onLineDisabled: (line: DisabledLine) => void,
+): LocalServer {
   const { host } = process;
-  const { cluster } = host;
   const refusal = (message: string, sqlState: string) => new ServerError("SERVER_STATEMENT", message, { sqlState });
   const connected =
     <T>(effect: () => T) =>
@@ -72,7 +77,7 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
       if (target.receivedLsn !== undefined && target.receivedLsn !== receiveLsn(host)) {
         throw new ServerError("NOT_POINTED", "received more WAL from the old primary");
       }
-      cluster.checker.pointed(host, target.token, hostOf(target.dsn));
+      cluster.observer.pointed(host, target.token, hostOf(target.dsn));
       host.primaryConninfo = conninfo;
       host.primarySlotName = target.slotName;
       host.needsPrimary = false;
@@ -130,7 +135,7 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
     async setSyncList(list, deadlineMs) {
       await step("set the list", () => {
         reload();
-        cluster.checker.settingList(host, list);
+        cluster.observer.settingList(host, list);
         setList(cluster, host, list);
       });
       await waitFor(() => listInForce(host), deadlineMs, "SYNC_LIST_NOT_PROVEN");
@@ -141,7 +146,7 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
         const at = await step("marker", () => {
           requireRecovery(false);
           if (!host.isLive()) throw refusal("the lease has expired", "25006");
-          if (cluster.promotionWaits.blocksMarker(host)) throw refusal("lock timeout", "55P03");
+          if (cluster.faults.blocksMarker(host)) throw refusal("lock timeout", "55P03");
           if (compareTokens(host.markerToken ?? token, token) > 0)
             throw new ServerError("MARKER_OUTDATED", "newer marker");
           host.writeMarker(token);
@@ -173,8 +178,8 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
           else host.slots.add(name);
         }
       }),
-    ...(cluster.knobs.retention && { slotAccess: modelSlotAccess(process) }),
-    upstreamAccess: modelUpstreamAccess(process, (name, effect) =>
+    ...(cluster.knobs.retention && { slotAccess: modelSlotAccess(cluster, process) }),
+    upstreamAccess: modelUpstreamAccess(cluster, process, (name, effect) =>
       step(name, () => {
         requireRecovery(true);
         reload();

@@ -1,14 +1,20 @@
 /** The supervisor, the postmaster and the state directory of a simulated agent. */
+
 import type { Environment, Postmaster, StateStore } from "../../../src/agent/environment.js";
 import { tokensEqual, ZERO_TOKEN } from "../../../src/control/values/token.js";
 import type { RejoinIntent } from "../../../src/postgres/types.js";
 import { Queue } from "../../../src/storage/queue.js";
 import type { Process } from "../agent/process.js";
+import type { Cluster } from "../cluster/cluster.js";
 import type { DiskWrite } from "../disk/disk.js";
 import { startWrite } from "../machines/node-loop.js";
 import { fromLsn, markerAt, toLsn } from "../postgres/wal.js";
 
-export function modelSupervisor(process: Process, log: Environment["link"]["log"]): Environment["link"] {
+export function modelSupervisor(
+  cluster: Cluster,
+  process: Process,
+  log: Environment["link"]["log"],
+): Environment["link"] {
   const { host, world, machine } = process;
   // Whole microseconds, so that the conversion back to milliseconds is exact enough.
   const toNs = (ms: number) => `${Math.round(ms * 1000)}000`;
@@ -18,7 +24,7 @@ export function modelSupervisor(process: Process, log: Environment["link"]["log"
       return effect();
     });
   const change = (name: string, effect: () => void) => {
-    if (name !== "renew" && process.isAlive) host.cluster.crashInStep(machine, name);
+    if (name !== "renew" && process.isAlive) cluster.faults.beforeStep(machine, name);
     return ask(name, () => {
       effect();
       const { token, deadlineMs, open } = host.lease;
@@ -46,7 +52,7 @@ export function modelSupervisor(process: Process, log: Environment["link"]["log"
           "open-without-marker",
           "opens before its marker is durable",
         );
-        if (host.isLive() && host.openLease(token)) host.cluster.marks.opened++;
+        if (host.isLive() && host.openLease(token)) cluster.marks.opened++;
       }),
     expire: () => change("expire the lease", () => host.expireLease()),
     // Modelled clients do not wait for connections, and the modelled operator needs no permission to repair.
@@ -98,10 +104,10 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
   };
 }
 
-export function modelStore(process: Process): StateStore {
+export function modelStore(cluster: Cluster, process: Process): StateStore {
   const { host, world, machine } = process;
   const write = (name: string, effect: () => unknown) =>
-    process.step(host.outageMs("storageStall") + host.cluster.delay(world.knobs.syncMeanMs), name, () => void effect());
+    process.step(host.outageMs("storageStall") + cluster.delay(world.knobs.syncMeanMs), name, () => void effect());
   const writeMeta: StateStore["writeMeta"] = (meta) => write("meta", () => Object.assign(host, { meta }));
   const persist = (batch: DiskWrite) =>
     new Promise<void>((done) => {
@@ -116,7 +122,7 @@ export function modelStore(process: Process): StateStore {
       process.later(host.outageMs("storageStall"), "write the log", () => {
         machine.job = { kind: "agent", done };
         startWrite(world, machine, batch);
-        if (machine.leads && batch.entries.length > 0) host.cluster.proposed(machine);
+        if (machine.leads && batch.entries.length > 0) cluster.faults.proposed(machine);
       });
     });
   const log = new Queue();

@@ -1,15 +1,17 @@
 /** `SlotAccess` on the server model. */
+
 import { walGuard } from "../../../src/control/retention/slot-rules.js";
 import { ServerError } from "../../../src/postgres/errors.js";
 import type { SlotAccess } from "../../../src/postgres/replication/slot-access-types.js";
-import { hostOf } from "../agent/host.js";
 import type { Process } from "../agent/process.js";
+import type { Cluster } from "../cluster/cluster.js";
+import { hostOf } from "../conditions/addresses.js";
 import { replicatedOn, segmentAt, segmentSize, segmentsBetween } from "../postgres/slots.js";
 import { branchAt, fromLsn, toLsn } from "../postgres/wal.js";
 
-export function modelSlotAccess(process: Process): SlotAccess {
+export function modelSlotAccess(cluster: Cluster, process: Process): SlotAccess {
   const { host } = process;
-  const { cluster, retained } = host;
+  const { retained } = host;
   const step = <T>(name: string, effect: () => T) =>
     process.step(cluster.delay(Math.min(cluster.knobs.stepMeanMs, 50)), name, () => {
       if (!process.hasPostmaster) throw new ServerError("SERVER_UNREACHABLE", "no server");

@@ -5,9 +5,9 @@ import type { ControlState } from "../../../src/control/types.js";
 import { parseHistory } from "../../../src/postgres/standby/remote.js";
 import type { UpstreamAccess } from "../../../src/postgres/standby/types.js";
 import { Violation } from "../../engine/violation.js";
-import { hostOf } from "../agent/host.js";
 import type { Process } from "../agent/process.js";
 import type { Cluster } from "../cluster/cluster.js";
+import { hostOf } from "../conditions/addresses.js";
 import type { Server } from "../postgres/server.js";
 import { type Branch, branchAt, commonEnd, fromLsn, holds, toLsn } from "../postgres/wal.js";
 
@@ -19,11 +19,11 @@ export function historyOf(branch: Branch): TimelineHistory {
 
 /** @param step runs a change of the local server, before which it may crash */
 export function modelUpstreamAccess(
+  cluster: Cluster,
   process: Process,
   step: (name: string, effect: () => void) => Promise<void>,
 ): UpstreamAccess {
   const { host } = process;
-  const { cluster } = host;
   const ask = <T>(dsn: string, name: string, read: (server: Server) => T) =>
     process.call(1 + cluster.delay(cluster.knobs.shipMeanMs), name, () => {
       const server = cluster.serverAt(hostOf(dsn));
@@ -33,7 +33,7 @@ export function modelUpstreamAccess(
   const roleOf = (server: Server): RemoteRole =>
     cluster.servers[server.id] === server
       ? { name: `n${server.id}:5432`, inRecovery: server.phase !== "primary", cluster: null }
-      : cluster.swaps.remote.roleOf(server);
+      : cluster.remote.roleOf(server);
   return {
     askRole: (dsn) => ask(dsn, "ask for the role", roleOf),
     inspect: (dsn) =>
@@ -42,7 +42,7 @@ export function modelUpstreamAccess(
         dsn,
         systemIdentifier: "1",
         major: 15,
-        isWritable: server === cluster.swaps.remote.primary || server === cluster.writable,
+        isWritable: server === cluster.remote.primary || server === cluster.writable,
         waitsForAnyStandby: false,
         history: { ...historyOf(branchAt(server.branch, server.replayed)), lsn: toLsn(server.replayed) },
         oldestLsn: toLsn(0),
@@ -51,7 +51,7 @@ export function modelUpstreamAccess(
       // The members may change before the statement runs.
       const state = cluster.processes[host.id]?.state ?? cluster.truth;
       return ask(dsn, "keep the slot", (server) => {
-        const { remote } = cluster.swaps;
+        const { remote } = cluster;
         if (server === host) return true;
         if (lsn !== null) checkSlot(cluster, state, server, fromLsn(lsn));
         const isNew = remote.slotAt === null;

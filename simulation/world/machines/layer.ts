@@ -1,14 +1,9 @@
-/**
- * The application on top of the simulated Raft nodes. The world owns processes, disks, clocks, the network and the Raft
- * checks. A layer adds clients, and its own faults and checks.
- */
+/** The application on top of the simulated Raft nodes. The world owns processes, disks, clocks and the network. */
 import type { RaftDriver } from "../../../src/agent/consensus/raft-driver.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import type { AppMessage } from "../../../src/transport/types.js";
+import type { Scope } from "../../engine/scope.js";
 import type { SimulatedNode } from "./simulated-node.js";
-
-/** The agent is the process that runs Raft. The machine, with PostgreSQL and its shared memory, outlives the agent. */
-export type Scope = "agent" | "machine";
 
 /** Why a node never runs again. */
 export type Halt = "lost" | "damaged" | "rolled back";

@@ -1,4 +1,5 @@
 /** Drives a core in the Raft-only stack, and performs the log writes of both stacks. */
+
 import type { RaftNode, ReadState, Ready } from "../../../src/raft/types.js";
 import { entryDigest } from "../../engine/digest.js";
 import { EventKind } from "../../engine/event-kind.js";
@@ -6,7 +7,7 @@ import { mix } from "../../engine/random.js";
 import { Violation } from "../../engine/violation.js";
 import type { DiskWrite } from "../disk/disk.js";
 import { crash } from "./lifecycle.js";
-import type { SimulatedNode } from "./simulated-node.js";
+import { readKey, type SimulatedNode } from "./simulated-node.js";
 import type { World } from "./world.js";
 
 const mostReadiesAtOnce = 10_000;
@@ -20,7 +21,7 @@ export function pump(world: World, node: SimulatedNode): void {
     if (ready.entries.length > 0) {
       // A commit may have caused these entries (a joint configuration left by itself): see it first.
       world.observe(node);
-      world.checker.appending(node.id, ready, node.seen);
+      world.observer.appending(node.id, ready, node.seen);
     }
     for (const message of ready.messages) world.sendRaft(message, node);
     if (ready.hardState !== undefined || ready.entries.length > 0 || ready.snapshot !== undefined) {
@@ -127,13 +128,13 @@ function finish(world: World, node: SimulatedNode, core: RaftNode, ready: Ready)
 }
 
 function apply(world: World, node: SimulatedNode, ready: Ready): void {
-  const { checker } = world;
+  const { observer } = world;
   if (ready.snapshot !== undefined) {
     world.marks.snapshotInstalled++;
     const { index, data } = ready.snapshot;
     node.applied = index;
     node.digest = decodeNumber(data);
-    checker.installed(node.id, index, node.digest);
+    observer.installed(node.id, index, node.digest);
   }
   for (const entry of ready.committedEntries) {
     if (entry.index !== node.applied + 1) {
@@ -141,7 +142,7 @@ function apply(world: World, node: SimulatedNode, ready: Ready): void {
     }
     node.applied = entry.index;
     node.digest = mix(node.digest, entryDigest(entry));
-    checker.applied(node.id, entry, node.digest);
+    observer.applied(node.id, entry, node.digest);
     const proposedIn = node.proposals.get(entry.index);
     if (proposedIn === undefined) continue;
     node.proposals.delete(entry.index);
@@ -165,29 +166,12 @@ function readReady(world: World, node: SimulatedNode, { token, index }: ReadStat
   }
 }
 
-/** The lease relies on this: a new leader never overestimates the age of a round that an earlier leader confirmed (R57). */
-export function checkLeaseHold(world: World, node: SimulatedNode): void {
-  const status = node.leads ? node.status : null;
-  if (status === null) return;
-  const claimedMs = node.now(world.nowMs) - status.electedAtMs + status.electionElapsedMs;
-  for (const [term, atMs] of world.confirmedReadMs) {
-    // The voter's and the leader's clocks are each rounded to a millisecond.
-    const ageMs = (world.nowMs - atMs) * (1 + world.knobs.clockRateBound) + 2;
-    if (term >= status.term || claimedMs <= ageMs) continue;
-    throw new Violation("short-hold", `node ${node.id} counts ${claimedMs} ms since a round that is ${ageMs} ms old`);
-  }
-}
-
 export function encodeNumber(value: number): Uint8Array {
   return new TextEncoder().encode(String(value).padEnd(25));
 }
 
 export function decodeNumber(data: Uint8Array): number {
   return Number(String.fromCharCode(...data));
-}
-
-export function readKey(term: number, sequence: number): string {
-  return `${term}.${sequence}`;
 }
 
 function compact(world: World, node: SimulatedNode, core: RaftNode): void {

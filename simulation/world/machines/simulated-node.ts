@@ -119,3 +119,7 @@ export class SimulatedNode {
     this.reads.clear();
   }
 }
+
+export function readKey(term: number, sequence: number): string {
+  return `${term}.${sequence}`;
+}

@@ -1,16 +1,65 @@
 /** Streaming replication and synchronous commit between modelled servers. */
+
 import { memberById } from "../../../src/control/membership/members.js";
 import type { SyncList } from "../../../src/control/types.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
-import type { Cluster } from "../cluster/cluster.js";
-import type { Server } from "./server.js";
-import { acceptsStart, branchAt, commonEnd, nextFork } from "./wal.js";
+import type { Conditions } from "../conditions/conditions.js";
+import { acceptsStart, type Branch, branchAt, commonEnd, nextFork } from "./wal.js";
+import type { WalFiles } from "./wal-files.js";
+
+export type ServerPhase = "down" | "preparing" | "starting" | "recovery" | "promoting" | "primary" | "stopping";
+
+/** A server as WAL senders and receivers see it. */
+export interface Peer {
+  readonly id: NodeId;
+  readonly life: number;
+  readonly phase: ServerPhase;
+  readonly reachable: boolean;
+  readonly branch: Branch;
+  readonly written: number;
+  readonly flushed: number;
+  readonly files: WalFiles | null;
+  later(afterMs: number, name: string, run: () => void): void;
+
+  // ---- sending
+  readonly slots: ReadonlySet<string>;
+  readonly downstreams: Map<NodeId, Session>;
+  readonly waiters: readonly number[];
+  listOnDisk: SyncList | null;
+  listGeneration: number;
+  checkpointerGeneration: number;
+  waitsForStandbys: boolean;
+  confirmed: number;
+  release(upTo: number): void;
+
+  // ---- receiving
+  readonly conninfo: NodeId;
+  readonly needsPrimary: boolean;
+  readonly primarySlotName: string;
+  readonly streamsAs: NodeId;
+  upstream: Session | null;
+  newestTimeline: number;
+  streamedInLife: number;
+  receiverWaitsSinceMs: number | null;
+  receive(branch: Branch, upTo: number, then: () => void): void;
+  receiverEnded(): void;
+  reconnect(afterMs: number): void;
+}
+
+/** The servers that can stream from each other, and the links between them. */
+export interface ReplicationNetwork extends Conditions {
+  /** The servers of the simulated cluster, by node ID. */
+  readonly servers: ReadonlyArray<Peer | undefined>;
+  /** Also finds those of the other cluster. */
+  serverAt(id: NodeId): Peer | undefined;
+  dataLinked(from: NodeId, to: NodeId, isReceiverClient?: boolean): boolean;
+}
 
 /** A walsender and its receiver. */
 export interface Session {
-  readonly upstream: Server;
-  readonly standby: Server;
+  readonly upstream: Peer;
+  readonly standby: Peer;
   /** The member as which the standby streams, by its connection string. */
   readonly name: NodeId;
   sent: number;
@@ -24,7 +73,7 @@ export interface Session {
 }
 
 /** Returns false if the standby cannot stream yet. */
-export function connect(cluster: Cluster, standby: Server): boolean {
+export function connect(cluster: ReplicationNetwork, standby: Peer): boolean {
   const upstream = cluster.serverAt(standby.conninfo);
   if (upstream === undefined || upstream === standby || !upstream.reachable) return false;
   if (standby.needsPrimary && upstream.phase !== "primary") return false;
@@ -69,7 +118,7 @@ export function connect(cluster: Cluster, standby: Server): boolean {
 }
 
 /** Returns false if the WAL after `position` is on a timeline that the standby does not expect. */
-function turnsTo(cluster: Cluster, standby: Server, upstream: Server, position: number): boolean {
+function turnsTo(cluster: ReplicationNetwork, standby: Peer, upstream: Peer, position: number): boolean {
   const { files } = standby;
   if (files === null || position >= upstream.flushed) return true;
   const next = branchAt(upstream.branch, position + 1);
@@ -86,7 +135,7 @@ function turnsTo(cluster: Cluster, standby: Server, upstream: Server, position: 
 }
 
 /** Resends part of the segment in which the timeline begins. */
-function shipAgain(cluster: Cluster, session: Session): void {
+function shipAgain(cluster: ReplicationNetwork, session: Session): void {
   const { standby, upstream } = session;
   session.inFlight = true;
   const meanMs = cluster.world.faultsPaused ? 1 : cluster.knobs.shipMeanMs;
@@ -99,7 +148,7 @@ function shipAgain(cluster: Cluster, session: Session): void {
 }
 
 /** Sends the flushed WAL that has not been sent yet. */
-export function ship(cluster: Cluster, upstream: Server): void {
+export function ship(cluster: ReplicationNetwork, upstream: Peer): void {
   for (const session of upstream.downstreams.values()) {
     if (session.inFlight || session.sent >= upstream.flushed) continue;
     const { standby } = session;
@@ -130,7 +179,7 @@ export function ship(cluster: Cluster, upstream: Server): void {
   }
 }
 
-function reply(cluster: Cluster, session: Session): void {
+function reply(cluster: ReplicationNetwork, session: Session): void {
   const { upstream, standby } = session;
   if (!session.alive) return;
   if (!cluster.dataLinked(standby.id, upstream.id, false)) {
@@ -156,7 +205,7 @@ function acknowledged(session: Session): void {
 }
 
 /** The position that `list.acks` members have flushed; null if too few are connected. */
-export function confirmedBy(upstream: Server, list: SyncList): number | null {
+export function confirmedBy(upstream: Peer, list: SyncList): number | null {
   if (list.acks === 0) return upstream.flushed;
   const positions: number[] = [];
   for (const [id, session] of upstream.downstreams) if (list.members.includes(id)) positions.push(session.flushed);
@@ -166,7 +215,7 @@ export function confirmedBy(upstream: Server, list: SyncList): number | null {
 }
 
 /** Releases commits that began to wait after their confirmation had arrived. */
-export function releaseWaiters(upstream: Server): void {
+export function releaseWaiters(upstream: Peer): void {
   for (const [id, { list }] of upstream.downstreams) {
     if (list === null || !list.members.includes(id)) continue;
     const position = confirmedBy(upstream, list);
@@ -175,7 +224,7 @@ export function releaseWaiters(upstream: Server): void {
   }
 }
 
-export function endSession(cluster: Cluster, session: Session): void {
+export function endSession(cluster: ReplicationNetwork, session: Session): void {
   if (!session.alive) return;
   session.alive = false;
   const { upstream, standby } = session;
@@ -186,7 +235,7 @@ export function endSession(cluster: Cluster, session: Session): void {
 }
 
 /** Writes the list and reloads. The checkpointer and each WAL sender apply it at different times. */
-export function setList(cluster: Cluster, server: Server, list: SyncList): void {
+export function setList(cluster: ReplicationNetwork, server: Peer, list: SyncList): void {
   server.listOnDisk = list.acks === 0 ? null : list;
   const generation = ++server.listGeneration;
   const taken = server.listOnDisk;
@@ -207,7 +256,7 @@ export function setList(cluster: Cluster, server: Server, list: SyncList): void 
   }
 }
 
-export function listInForce(server: Server): boolean {
+export function listInForce(server: Peer): boolean {
   if (server.checkpointerGeneration < server.listGeneration) return false;
   for (const session of server.downstreams.values()) if (session.listGeneration < server.listGeneration) return false;
   return true;

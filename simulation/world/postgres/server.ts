@@ -3,15 +3,21 @@
 import type { SyncList, Token } from "../../../src/control/types.js";
 import { compareTokens, tokensEqual } from "../../../src/control/values/token.js";
 import type { NodeId } from "../../../src/raft/types.js";
-import { foreverMs } from "../../faults/cluster/profiles.js";
-import type { Cluster } from "../cluster/cluster.js";
+import { foreverMs } from "../conditions/knobs.js";
 import type { SimulatedNode } from "../machines/simulated-node.js";
-import { connect, endSession, releaseWaiters, type Session, ship } from "./replication.js";
+import {
+  connect,
+  endSession,
+  type Peer,
+  type ReplicationNetwork,
+  releaseWaiters,
+  type ServerPhase,
+  type Session,
+  ship,
+} from "./replication.js";
 import { Retained } from "./slots.js";
 import { Branch, branchAt, markerAt } from "./wal.js";
 import { WalFiles } from "./wal-files.js";
-
-export type ServerPhase = "down" | "preparing" | "starting" | "recovery" | "promoting" | "primary" | "stopping";
 
 /** The lease in shared memory. It outlives the agent, and the postmaster while orphans remain, but not a restart. */
 export interface SharedLease {
@@ -39,7 +45,22 @@ export interface ServerData {
   readonly files: WalFiles | null;
 }
 
-export abstract class Server {
+/** What a server reports. Any method may throw a `Violation`. */
+export interface ServerObserver {
+  promoted(server: Server): void;
+  marked(server: Server, token: Token): void;
+  /** The server begins to accept writes. */
+  opening(server: Server): void;
+  acknowledged(server: Server, at: number): void;
+}
+
+/** What a server needs from its cluster. */
+export interface ServerCluster extends ReplicationNetwork {
+  readonly servers: ReadonlyArray<Server | undefined>;
+  readonly observer: ServerObserver;
+}
+
+export abstract class Server<Around extends ServerCluster = ServerCluster> implements Peer {
   // ---- on disk
   branch: Branch;
   /** The last record written. Records after `flushed` are lost if the machine crashes. */
@@ -109,7 +130,7 @@ export abstract class Server {
   #shutdownCheckpoint: { readonly branch: Branch; readonly at: number } | null = null;
 
   constructor(
-    readonly cluster: Cluster,
+    readonly cluster: Around,
     readonly id: NodeId,
     branch: Branch,
     end: number,
@@ -202,8 +223,7 @@ export abstract class Server {
   openLease(token: Token): boolean {
     if (!this.alive || !tokensEqual(this.lease.token, token)) return false;
     this.lease.open = true;
-    this.cluster.checker.opening(this);
-    this.cluster.retention.opening(this);
+    this.cluster.observer.opening(this);
     return true;
   }
 
@@ -257,7 +277,7 @@ export abstract class Server {
   }
 
   acknowledge(at: number): void {
-    const { marks, checker } = this.cluster;
+    const { marks, observer } = this.cluster;
     if (
       !(this.phase === "primary" || this.phase === "stopping" || this.orphans) ||
       !this.lease.open ||
@@ -268,7 +288,7 @@ export abstract class Server {
     }
     marks.writeAcked++;
     this.visible = Math.max(this.visible, at);
-    checker.acknowledged(this, at);
+    observer.acknowledged(this, at);
   }
 
   /** Acknowledges the waiting commits up to `upTo`. */
@@ -283,7 +303,7 @@ export abstract class Server {
   writeMarker(token: Token): void {
     const at = this.append();
     this.branch.markers.push({ at, token });
-    this.cluster.checker.marked(this, token);
+    this.cluster.observer.marked(this, token);
     this.flush(() => {});
   }
 
@@ -350,7 +370,7 @@ export abstract class Server {
     this.rejectingSinceMs = null;
     this.phase = "primary";
     this.conninfo = 0;
-    cluster.checker.promoted(this);
+    cluster.observer.promoted(this);
     this.append();
     this.flush(() => {});
   }

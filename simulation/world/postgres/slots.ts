@@ -1,9 +1,10 @@
 /** One server's user slots, oldest WAL and archive queue. One counter stands for both WAL positions and transaction IDs. */
+
 import { type SlotState, smallSnapshotLength } from "../../../src/control/retention/record.js";
 import { catalogGuard, type LocalSlot, walGuard } from "../../../src/control/retention/slot-rules.js";
 import type { Successors } from "../../../src/control/server/successors.js";
-import { confirmedBy } from "./replication.js";
-import type { Server } from "./server.js";
+import type { Conditions } from "../conditions/conditions.js";
+import { confirmedBy, type Peer } from "./replication.js";
 import { branchAt, fromLsn, toLsn } from "./wal.js";
 
 /** A segment is identified by the position before its first record. */
@@ -31,8 +32,16 @@ export function logicalSlot(name: string, position: number, snapshot = ""): Slot
   return { name, restartLsn: toLsn(position), catalogXmin: position, logical };
 }
 
+/** The server that keeps the slots. */
+interface SlotOwner extends Peer {
+  readonly cluster: Conditions;
+  readonly retained: Retained;
+  readonly replayed: number;
+  mayWrite(): boolean;
+}
+
 /** Models `pg_replica_replicated_lsn` and, for consumers, `pg_replica_sendable_lsn`. */
-export function replicatedOn(server: Server, audience: "forConsumers" | "forPublishers" = "forPublishers"): number {
+export function replicatedOn(server: SlotOwner, audience: "forConsumers" | "forPublishers" = "forPublishers"): number {
   if (server.listOnDisk !== null) return confirmedBy(server, server.listOnDisk) ?? 0;
   const { successors } = server.retained;
   const others = server.cluster.truth.members.filter(({ id, kind }) => kind === "data" && id !== server.id);
@@ -57,7 +66,7 @@ export class Retained {
   #queuedUpTo = 0;
   #named: { readonly life: number; readonly successors: Successors } | undefined;
 
-  constructor(readonly server: Server) {}
+  constructor(readonly server: SlotOwner) {}
 
   get freeBytes(): number {
     const { phase, cluster } = this.server;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Marks } from "../../../simulation/engine/marks.js";
-import { simulate } from "../../../simulation/world/machines/world.js";
+import { simulate } from "../../../simulation/schedule/simulate.js";
 import { crashes } from "../../../simulation/zoo/crashes.js";
 
 test("real agents keep the commits of a crashed primary in the schedules that kill the crash mutants", async () => {

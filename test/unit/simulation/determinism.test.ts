@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { clusterSize } from "../../../simulation/runner/worker.js";
-import type { Stack } from "../../../simulation/stacks/stacks.js";
-import { simulate } from "../../../simulation/world/machines/world.js";
+import { simulate } from "../../../simulation/schedule/simulate.js";
+import type { Stack } from "../../../simulation/stacks/options.js";
 
 interface Case {
   readonly seed: number;
@@ -28,9 +28,9 @@ async function outcome(one: Case): Promise<number[]> {
 test("the same seeds give the same runs in another process, in another order", async () => {
   const here = [];
   for (const one of cases) here.push(await outcome(one));
-  const world = new URL("../../../simulation/world/machines/world.js", import.meta.url).href;
+  const module = new URL("../../../simulation/schedule/simulate.js", import.meta.url).href;
   const program =
-    `import { simulate } from ${JSON.stringify(world)};` +
+    `import { simulate } from ${JSON.stringify(module)};` +
     `const cases = ${JSON.stringify(cases)};` +
     "const run = async (one) => { const { hash, events, simulatedMs } = await simulate(one); return [hash, events, simulatedMs]; };" +
     "const all = []; for (const one of cases.reverse()) all.unshift(await run(one)); console.log(JSON.stringify(all));";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { failing, failureReport } from "../../../simulation/runner/report.js";
-import { simulate } from "../../../simulation/world/machines/world.js";
+import { simulate } from "../../../simulation/schedule/simulate.js";
 
 const events = ["siteLoss", "remoteFailover", "command:recordSlots", "drain", "command:configure"];
 

@@ -1,20 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ScheduleRun } from "../../../simulation/schedule/schedule.js";
 import type { AgentLayer } from "../../../simulation/stacks/agent-layer.js";
 import { Process } from "../../../simulation/world/agent/process.js";
 import { modelServer } from "../../../simulation/world/environment/local-server.js";
-import { World } from "../../../simulation/world/machines/world.js";
 import { checkContract, token } from "./local-server-contract.js";
 
 test("the modelled server meets the LocalServer contract", async (t) => {
   const faultsMs = 600_000;
   const clusterKnobs = { faultsMs, segmentRecords: 0, witnesses: 0 };
-  const world = new World({ seed: 1, nodes: 2, stack: "agent", clusterKnobs, set: { initialVoters: 2 } });
+  const schedule = new ScheduleRun({ seed: 1, nodes: 2, stack: "agent", clusterKnobs, set: { initialVoters: 2 } });
+  const { world } = schedule;
   const layer = world.layer as AgentLayer;
   // The test takes the place of the agents, and no fault is injected.
   t.mock.method(layer, "launch", () => undefined);
   world.faultsPausedUntilMs = faultsMs;
-  const ended = world.runAgents(layer).then(({ violation }) => assert.fail(violation?.message));
+  const ended = schedule.runAgents(layer).then(({ violation }) => assert.fail(violation?.message));
 
   async function attach(id: number): Promise<Process> {
     const create = () => new Process(world, world.nodes[id]!, layer.cluster.servers[id]!, layer.knobs);
@@ -28,10 +29,10 @@ test("the modelled server meets the LocalServer contract", async (t) => {
     first.host.grantLease(token);
     first.host.extendLease(token, Number.POSITIVE_INFINITY);
     await checkContract({
-      first: modelServer(first, () => undefined),
+      first: modelServer(layer.cluster, first, () => undefined),
       firstDsn: "host=n1",
       markerKey: "",
-      startSecond: async () => modelServer(await attach(2), () => undefined),
+      startSecond: async () => modelServer(layer.cluster, await attach(2), () => undefined),
       killFirst: async () => first.host.killPostmaster(),
       async until(what, isMet) {
         while (!(await isMet())) assert.ok(world.nowMs < faultsMs, what);

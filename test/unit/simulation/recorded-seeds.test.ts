@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { recordedSeeds } from "../../../simulation/runner/recorded-seeds.js";
 import { failing, failureReport } from "../../../simulation/runner/report.js";
-import { simulate } from "../../../simulation/world/machines/world.js";
+import { simulate } from "../../../simulation/schedule/simulate.js";
 import { scheduleFor } from "../../../simulation/zoo/hunt.js";
 import { mutants } from "../../../simulation/zoo/index.js";
 import { records } from "../../../simulation/zoo/records.js";

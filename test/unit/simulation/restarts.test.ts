@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Marks } from "../../../simulation/engine/marks.js";
-import { simulate } from "../../../simulation/world/machines/world.js";
+import { simulate } from "../../../simulation/schedule/simulate.js";
 import { restartSchedules } from "../../../simulation/zoo/restarts.js";
 
 const expected = {

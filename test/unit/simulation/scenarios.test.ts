@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { failingScenario, failureReport } from "../../../simulation/runner/report.js";
 import { scenarios } from "../../../simulation/scenarios/index.js";
 import type { Scenario } from "../../../simulation/scenarios/script.js";
-import { simulate } from "../../../simulation/world/machines/world.js";
+import { simulate } from "../../../simulation/schedule/simulate.js";
 
 for (const scenario of scenarios) {
   test(`${scenario.name}: ${scenario.text}`, async () => {

@@ -3,7 +3,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { failing, failureReport } from "../../../simulation/runner/report.js";
-import { runSchedule } from "../../../simulation/world/machines/world.js";
+import { runSchedule } from "../../../simulation/schedule/simulate.js";
 
 async function runSeeds(nodes: number, from: number, count: number): Promise<void> {
   for (let seed = from; seed < from + count; seed++) {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { disabledKnobs, drawKnobs, type Knobs } from "../../../../simulation/engine/knobs.js";
 import { profileNames } from "../../../../simulation/faults/cluster/profiles.js";
-import { drawAgentSchedule } from "../../../../simulation/world/conditions/knobs.js";
+import { drawAgentSchedule } from "../../../../simulation/stacks/agent-schedule.js";
 
 const drawn = Array.from({ length: 1000 }, (_, seed) => drawKnobs(seed, 5));
 

@@ -1,0 +1,32 @@
+/** What an agent says about its pledge and its lease must be true. */
+
+import type { Token } from "../../../src/control/types.js";
+import { compareTokens, parseToken, tokensEqual } from "../../../src/control/values/token.js";
+import { Violation } from "../../engine/violation.js";
+import type { AgentProcess } from "../../world/agent/agent-process.js";
+import type { Cluster } from "../../world/cluster/cluster.js";
+import type { Server } from "../../world/postgres/server.js";
+
+export function checkPledgeIsDurable(process: AgentProcess, pledgedFor: Token): void {
+  const { host } = process;
+  process.require(
+    compareTokens(parseToken(host.nodeState.pledge), pledgedFor) >= 0,
+    "not-durable",
+    "reports a pledge that it has not recorded",
+  );
+}
+
+export function checkExitNotice({ servers }: Cluster, process: AgentProcess, ended: Token | null): void {
+  process.require(
+    ended === null ||
+      !servers.some((one) => one?.phase === "primary" && one.mayWrite() && tokensEqual(one.lease.token, ended)),
+    "ended-but-writable",
+    "reports its position as final while that primary accepts writes",
+  );
+}
+
+export function checkRelease({ truth: { released } }: Cluster, host: Server): void {
+  if (released !== null && tokensEqual(host.lease.token, released.token) && host.mayWrite()) {
+    throw new Violation("released-while-writable", `node ${host.id} can write under a lease that it has released`);
+  }
+}

@@ -1,0 +1,70 @@
+/** Combines the knobs of the world, a profile and the features into those of one schedule with the real agent. */
+
+import type { Knobs } from "../engine/knobs.js";
+import { Random } from "../engine/random.js";
+import { drawProfile, pickProfile, stableRaftKnobs } from "../faults/cluster/profiles.js";
+import { drawAgentKnobs } from "../world/conditions/agent-knobs.js";
+import { drawRetention, drawSites, drawSwaps } from "../world/conditions/features.js";
+import { type ClusterKnobs, drawClusterKnobs } from "../world/conditions/knobs.js";
+import type { StackOptions } from "./options.js";
+
+const never = Number.POSITIVE_INFINITY;
+
+/** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
+export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
+  const { seed, set, clusterKnobs: given } = options;
+  const random = new Random(seed, 20);
+  const profile = given?.profile ?? pickProfile(seed, random, given === undefined);
+  const knobs: Knobs = {
+    ...drawn,
+    ...(profile === "" ? {} : stableRaftKnobs(profile, random, drawn)),
+    // These apply only if `diskFaults` is set.
+    diskLossChance: random.pick([0, 0.05, 0.2, 0.5]),
+    damageChance: random.pick([0, 0.05, 0.2, 0.5]),
+    rollbackChance: random.pick([0, 0, 0.3, 1]),
+    // TCP does not duplicate messages.
+    duplicateChance: 0,
+    ...set,
+  };
+  const { sites, swaps, retention } = drawFeatures(options, knobs);
+  const clusterKnobs: ClusterKnobs = {
+    ...drawClusterKnobs(random, knobs.initialVoters, knobs.leaseMs),
+    ...drawAgentKnobs(seed, knobs.leaseMs),
+    ...drawProfile(profile, random, knobs),
+    profile,
+    sites,
+    // The rules block writes by design once the nodes that they need are gone for good.
+    ...(sites && { diskFaults: false, membershipEveryMs: never, changesConfig: false, changesMode: false }),
+    // The model does not move slots along with a replaced or rolled-back data directory.
+    ...(retention && {
+      retention: true,
+      diskFaults: false,
+      permitRollbackChance: 0,
+      faultsMs: Math.max(10_000, 8 * knobs.leaseMs),
+    }),
+    swaps,
+    // The model of a new or replaced node copies only a primary of its own cluster.
+    ...(swaps && {
+      diskFaults: false,
+      membershipEveryMs: never,
+      permitRollbackChance: 0,
+      adoptsFirstNode: false,
+      drains: false,
+      faultsMs: 15 * knobs.leaseMs,
+    }),
+    ...(options.stack === "features" && { drains: true, changesConfig: true }),
+    ...given,
+    ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
+  };
+  return { knobs, clusterKnobs };
+}
+
+/** Most schedules of the agent stack have no feature, which keeps them fast. */
+function drawFeatures({ seed, stack, clusterKnobs: given }: StackOptions, { initialVoters }: Knobs) {
+  const always = stack === "features";
+  const mayHaveSites = (always || Object.keys(given ?? {}).length === 0) && initialVoters >= 3;
+  const sites = given?.sites ?? (mayHaveSites ? drawSites(seed, always) : null);
+  const retention = always || (given === undefined && drawRetention(seed));
+  const maySwap = always || (given === undefined && sites === null && !retention);
+  return { sites, retention, swaps: given?.swaps ?? (maySwap ? drawSwaps(seed, always) : null) };
+}

@@ -1,0 +1,54 @@
+/** The knobs of the features that only some schedules have: sites, a second cluster, and slots with an archive. */
+
+import type { ConfigDocument } from "../../../src/control/config/document.js";
+import type { QuorumPolicy } from "../../../src/control/failover/sites/policy.js";
+import { Random } from "../../engine/random.js";
+
+export interface SiteKnobs {
+  readonly document: ConfigDocument;
+  /** Nodes 3 and above change their upstream and their vote. */
+  readonly cascades: boolean;
+}
+
+export interface SwapKnobs {
+  readonly startsAsStandby: boolean;
+  /** The following are in leases. */
+  readonly swapEvery: number;
+  readonly disasterEvery: number;
+  readonly remoteFailoverEvery: number;
+}
+
+const siteStream = 60;
+const retentionStream = 70;
+const swapStream = 90;
+const never = Number.POSITIVE_INFINITY;
+const policies: readonly QuorumPolicy[] = [
+  { second_site: "preferred" },
+  { second_site: "preferred", strict: true },
+  { second_site: "required" },
+  { second_site: "required", acks: 2 },
+  { acks: 1, strict: true },
+  { acks: 2 },
+];
+
+export function drawSites(seed: number, always = false): SiteKnobs | null {
+  const random = new Random(seed, siteStream);
+  if (!random.chance(0.15) && !always) return null;
+  const sites = random.chance(0.5) && { sites: { preferred: random.pick(["east", "west"]) } };
+  return { document: { ...sites, quorum: random.pick(policies) }, cascades: random.chance(0.4) };
+}
+
+export function drawSwaps(seed: number, always = false): SwapKnobs | null {
+  const random = new Random(seed, swapStream);
+  if (!random.chance(0.1) && !always) return null;
+  return {
+    startsAsStandby: random.chance(0.5),
+    swapEvery: random.pick([0.5, 2, never]),
+    disasterEvery: random.pick([4, 8, never]),
+    remoteFailoverEvery: random.pick([1.5, 4, never]),
+  };
+}
+
+export function drawRetention(seed: number): boolean {
+  return new Random(seed, retentionStream).chance(0.1);
+}

@@ -1,0 +1,102 @@
+/** Builds an agent's `Environment` from the models. */
+
+import type { AgentHandle, Environment, HookCall } from "../../../src/agent/environment.js";
+import { noServer } from "../../../src/agent/process/no-server.js";
+import { sleep } from "../../../src/agent/runtime/clock.js";
+import { formatToken } from "../../../src/control/values/token.js";
+import type { LocalServer } from "../../../src/postgres/types.js";
+import type { AgentProcess } from "../agent/agent-process.js";
+import type { Cluster } from "../cluster/cluster.js";
+import { crash, stopRolledBack } from "../machines/lifecycle.js";
+import { modelConfiguration } from "./configuration.js";
+import { modelServer } from "./local-server.js";
+import { modelPostmaster, modelStore, modelSupervisor } from "./machine.js";
+import { modelNetwork } from "./network.js";
+
+/** A real agent keeps running this long after it decides to exit. */
+const exitDelayMs = 20;
+
+export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent: AgentHandle): Environment {
+  const { world, machine } = process;
+  let lastError = "";
+  const link = modelSupervisor(cluster, process, (level, message) => {
+    if (level === "error") lastError = message;
+    world.note(`node ${process.id} ${level}: ${message}`);
+  });
+  const createServer = () => modelServer(cluster, process, (line) => agent.lineDisabled(line));
+  return {
+    clock: process.clock,
+    random: () => machine.random.uniform(),
+    // The ID of a new member was reserved for this incarnation.
+    randomUuid: () => process.host.incarnation,
+    hostCommands: new Map([["add", (context, args) => cluster.faults.addNode(process, context, args)]]),
+    network: modelNetwork(cluster, process),
+    store: modelStore(cluster, process),
+    server: agent.hasServer ? checked(cluster, process, createServer()) : noServer,
+    postmaster: modelPostmaster(process, link),
+    link,
+    runHook: (call) => runHook(cluster, process, call),
+    probes: null,
+    configuration: agent.hasServer ? modelConfiguration(process) : undefined,
+    exit: (code) => {
+      const isRolledBack = code === 1 && machine.rolledBack !== null;
+      process.require(code === 0 || isRolledBack, "agent-failed", `exits: ${lastError}`);
+      if (isRolledBack) process.later(0, "exit", () => stopRolledBack(world, machine));
+      else process.later(exitDelayMs, "exit", () => crash(world, machine, "agent"));
+    },
+  };
+}
+
+/** Checks what must have happened before the agent promotes or repoints its server. */
+function checked(cluster: Cluster, process: AgentProcess, server: LocalServer): LocalServer {
+  const { host } = process;
+  return {
+    ...cluster.faults.withWaits(process, server),
+    promote: (...args) => {
+      const { current } = process.state;
+      if (host.phase === "recovery" && process.hasPostmaster && current !== null) {
+        const token = formatToken(current);
+        process.require(
+          host.nodeState.promotedUnder === token,
+          "not-durable",
+          "starts a promotion that it has not recorded",
+        );
+        process.require(
+          host.config.prePromote === "" || process.approved === token,
+          "not-approved",
+          "is promoted without pre_promote",
+        );
+      }
+      return server.promote(...args);
+    },
+    follow: (target) => {
+      process.require(
+        host.nodeState.pointedAt === formatToken(target.token),
+        "not-durable",
+        "follows a primary that it has not recorded",
+      );
+      return server.follow(target);
+    },
+  };
+}
+
+async function runHook(
+  cluster: Cluster,
+  process: AgentProcess,
+  { role, token, signal }: HookCall,
+): Promise<string | null> {
+  if (role !== "promoting") {
+    return process.call(1, `on_role_change ${role}`, () => {
+      process.host.announcedRole = role;
+      return null;
+    });
+  }
+  await sleep(process.clock, 1 + cluster.faults.hookMs(), signal);
+  if (signal?.aborted) return "was canceled";
+  if (cluster.chance(cluster.knobs.vetoChance)) {
+    cluster.marks.promotionRefusedByHook++;
+    return cluster.random.pick(["exited with 1", "timed out", "could not be run"]);
+  }
+  process.approved = formatToken(token);
+  return null;
+}
