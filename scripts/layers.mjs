@@ -1,7 +1,8 @@
-// Checks which folders of src/ import which, and that there are no import cycles. Run by `npm run lint`.
-import { readdirSync, readFileSync } from "node:fs";
+// Checks which folders of src/ and simulation/ import which, and that there are no import cycles. Run by `npm run lint`.
 import { dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
+import { importCycles, readTree } from "./layers/imports.mjs";
+import { simulationProblems } from "./layers/simulation.mjs";
 
 /** folder -> folders of src/ that it may import from, and whether it may import packages or Node's own modules. */
 const rules = {
@@ -58,31 +59,25 @@ function bypasses(file, text) {
 
 const root = fileURLToPath(new URL("../src", import.meta.url));
 const problems = [];
-/** File -> the files of src/ that it imports, including those it takes only types from. */
-const imports = new Map();
-for (const file of readdirSync(root, { recursive: true })) {
-  if (!file.endsWith(".ts")) continue;
+const tree = readTree(root);
+for (const [file, { text, imports }] of tree) {
   const folder = file.split("/")[0];
   const rule = rules[folder];
   if (rule === undefined) {
     problems.push(`src/${file}: no layer rule for folder "${folder}"`);
     continue;
   }
-  imports.set(file, []);
-  const text = readFileSync(join(root, file), "utf8");
   for (const name of folder === "agent" && !isAdapter(file) ? bypasses(file, text) : []) {
     problems.push(`src/${file}: uses "${name}"; only entry points and adapters may bypass the agent's Environment`);
   }
   if (/^import \{[^}]*\breadFile(?:Sync)?\b[^}]*\} from "node:fs/m.test(text)) {
     problems.push(`src/${file}: reads a file without a size limit; use src/storage/limited-read.ts`);
   }
-  for (const [, target] of text.matchAll(/(?:\bfrom\s+|\bimport\s*\(\s*|^import\s+)"([^"]+)"/gm)) {
-    if (!target.startsWith(".")) {
+  for (const { target, path } of imports) {
+    if (path === null) {
       if (!rule.outside) problems.push(`src/${file}: imports "${target}"; ${folder} imports nothing outside itself`);
       continue;
     }
-    const path = relative(root, resolve(root, dirname(file), target)).replace(/\.js$/, ".ts");
-    imports.get(file).push(path);
     const reached = path.split("/")[0];
     if (reached !== folder && !rule.folders.includes(reached)) {
       problems.push(`src/${file}: ${folder} may not import from ${reached} ("${target}")`);
@@ -90,14 +85,12 @@ for (const file of readdirSync(root, { recursive: true })) {
   }
 }
 
-const visited = new Set();
-function findCycles(file, trail) {
-  if (trail.includes(file)) problems.push(`import cycle: ${[...trail.slice(trail.indexOf(file)), file].join(" -> ")}`);
-  if (visited.has(file)) return;
-  visited.add(file);
-  for (const next of imports.get(file) ?? []) findCycles(next, [...trail, file]);
-}
-for (const file of imports.keys()) findCycles(file, []);
+const simulation = readTree(join(root, "../simulation"));
+problems.push(
+  ...importCycles("src", tree),
+  ...simulationProblems(simulation),
+  ...importCycles("simulation", simulation),
+);
 
 for (const problem of problems) console.error(problem);
 process.exit(problems.length === 0 ? 0 : 1);

@@ -1,0 +1,42 @@
+// The order of the folders of simulation/. docs/contributing/simulator.md describes them.
+
+/** A folder may import from those in earlier rows, but not from another in its own row. */
+const rows = [
+  ["engine"],
+  ["world/disk"],
+  ["world/machines"],
+  ["world/conditions"],
+  ["world/postgres"],
+  ["world/agent"],
+  ["world/cluster"],
+  ["world/environment"],
+  ["faults/raft", "faults/cluster", "checks/raft", "checks/cluster"],
+  ["stacks"],
+  ["scenarios"],
+  ["schedule"],
+  ["runner"],
+  ["zoo", "fuzz"],
+  ["main.ts", "zoo.ts"],
+];
+
+const folderOf = (path) => rows.flat().find((folder) => path === folder || path.startsWith(`${folder}/`));
+const rowOf = (folder) => rows.findIndex((row) => row.includes(folder));
+
+/** Describes the files of the tree that have no place in the order, and the imports that go against it. */
+export function simulationProblems(tree) {
+  const problems = [];
+  for (const [file, { imports }] of tree) {
+    const folder = folderOf(file);
+    if (folder === undefined) {
+      problems.push(`simulation/${file}: its folder is not listed in scripts/layers/simulation.mjs`);
+      continue;
+    }
+    for (const { target, path } of imports) {
+      if (path === null || path.startsWith("../")) continue;
+      const reached = folderOf(path);
+      if (reached === folder || (reached !== undefined && rowOf(reached) < rowOf(folder))) continue;
+      problems.push(`simulation/${file}: ${folder} may not import from ${reached ?? path} ("${target}")`);
+    }
+  }
+  return problems;
+}
