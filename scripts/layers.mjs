@@ -18,19 +18,14 @@ const rules = {
 };
 
 /** The agent's entry points and adapters. The rest of the agent runs in the simulator and must use its `Environment`. */
-const adapters = [
-  "src/agent/process/",
-  "src/agent/api/local-socket.ts",
-  "src/agent/api/http-endpoint.ts",
-  "src/agent/commands/add.ts",
-  "src/agent/commands/tablespace.ts",
-];
+const adapters = ["src/agent/process/", "src/agent/api/local-socket.ts", "src/agent/api/http-endpoint.ts"];
 const isAdapter = (path) => adapters.some((adapter) => `src/${path}`.startsWith(adapter));
 
 /** The only values that the rest of the agent may import from layers that do I/O. */
 const pureImports = new Set([
   ...["Queue", "ServerError", "isFullDisk", "checkMeta", "spokenProtocol", "parseFindings", "replayedAll"],
   ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo"],
+  ...["ConninfoError", "describeConninfo", "isCertifiableHost", "isCertifiableName"],
   ...["expandHosts", "serverName", "upstreamFile", "upstreamProblem"],
   ...["isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
   ...["adoptionFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],

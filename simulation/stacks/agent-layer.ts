@@ -16,7 +16,7 @@ import { Violation } from "../engine/violation.js";
 import { ConfigChanges } from "../faults/cluster/configuration.js";
 import { maybeCrashInStep, maybeCrashMachine, maybeCrashProposer } from "../faults/cluster/crash-points.js";
 import { Disks } from "../faults/cluster/disks.js";
-import { addCommand, chooseJoinMethod, drawWrongSettings } from "../faults/cluster/joins.js";
+import { chooseJoinMethod, drawWrongSettings, modelCandidateAccess } from "../faults/cluster/joins.js";
 import { repair, startOperator } from "../faults/cluster/operator.js";
 import { PromotionWaits } from "../faults/cluster/promotion-waits.js";
 import { endMaintenance, startRestarts } from "../faults/cluster/restarts.js";
@@ -74,7 +74,7 @@ export class AgentLayer implements Layer, AgentRunner {
       blocksMarker: (server) => promotionWaits.blocksMarker(server),
       setChangeBegan: (holder) => this.disks.setChangeBegan(holder),
       withWaits: (process, server) => withWaits(cluster, process, server),
-      addNode: (process, context, args) => addCommand(cluster, process, context, args),
+      candidateAccess: (process) => modelCandidateAccess(cluster, process),
     };
   }
 

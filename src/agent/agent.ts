@@ -1,31 +1,24 @@
 /** The lifecycle of an agent process: start, reloads, commands and exit. All of its I/O goes through an `Environment`. */
 
 import { describeError } from "../control/errors.js";
-import { isStranded } from "../control/failover/durability/set-change.js";
 import { surrendersVote } from "../control/membership/surrendered-vote.js";
 import type { AgentConfig, ControlState, NodeView, Token } from "../control/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import { agentVersion } from "./api/view.js";
-import { requireSuperuserCheck } from "./commands/authority.js";
-import type { CommandContext } from "./commands/context.js";
-import { changingCommands, handleCommand } from "./commands/dispatch.js";
-import { admitPooler, configurePooler } from "./commands/pooler.js";
-import { isPrimaryHealthy, isPrimaryStranded } from "./commands/primary-health.js";
+import type { Caller } from "./commands/access.js";
+import type { Args } from "./commands/context.js";
+import { dispatch } from "./commands/dispatch.js";
 import { Components, type Owner, type PersistedState } from "./components.js";
 import { ChangedSettings } from "./config/changed-settings.js";
-import { handleConfigCommand, isConfigCommand } from "./config/commands.js";
-import { waitForStartup } from "./consensus/startup-wait.js";
 import type { AgentHandle, Environment } from "./environment.js";
 import { CommandError } from "./errors.js";
 import { heedRejoinNote } from "./failover/rejoin-note.js";
 import { handleServerExit } from "./failover/server-exit.js";
 import { establishIdentity, founderId, type Identity, requireReadableDsn } from "./membership/bootstrap.js";
 import { Invitation, type Invited } from "./membership/invitation.js";
-import { askMember } from "./peers/rpc.js";
 import { sleep, waitUntil } from "./runtime/clock.js";
 import { Logger } from "./runtime/logger.js";
 import { HistoryNotes } from "./server/history-notes.js";
-import { moveStandbyLeader, standbyCommands } from "./standby/commands.js";
 
 /** How long to wait for the previous agent, which may still be handing over. */
 const lockWaitMs = 10_000;
@@ -295,77 +288,12 @@ export class Agent implements Owner {
     );
   }
 
-  async command(command: string, args: Readonly<Record<string, unknown>>): Promise<unknown> {
-    if (this.hasServer) requireSuperuserCheck(command, this.#config);
-    if (command === "join") return this.#invitation.answer(this.#env.clock, args, () => this.#invited());
-    const components = this.#components;
-    if (components === null) {
-      throw new CommandError(
-        "starting",
-        "this node has not joined its cluster yet",
-        "The server log shows what the node is waiting for.",
-      );
-    }
-    if (command === "pooler") return components.poolers.poll(args);
-    if (changingCommands.has(command)) await waitForStartup(components);
-    const context: CommandContext = {
-      clock: components.clock,
-      view: () => this.view(),
-      state: () => components.driver.state,
-      isCatchingUp: () => components.peerStatus.isNew && !components.readBarrier.caughtUp,
-      confirmState: () => components.stateCheck.confirm(),
-      primaryHealthy: () => isPrimaryHealthy(components),
-      primaryStranded: () =>
-        isPrimaryStranded(
-          components.clock,
-          () =>
-            isStranded({
-              state: components.driver.state,
-              gossip: components.peerStatus.gossip,
-              now: this.#env.clock.now(),
-            }),
-          components.leaseMs(),
-        ),
-      submit: (body) => components.proposer.submit(body),
-      refusalOf: (proposed) => components.driver.refusalOf(proposed),
-      voters: () => components.driver.status().config.voters,
-      isAlive: (id) => components.peerStatus.mayLive(id),
-      selfId: components.selfId,
-      rejoining: () => components.reconciler.rejoining,
-      whyNotCopyable: (source) => components.reconciler.whyNotCopyable(source),
-      restartServer: () => {
-        this.log.info("an operator asked for a restart of this server");
-        components.reconciler.restartServer();
-      },
-      drainForRestart: (drain, stop) => components.reconciler.switchover.drainForRestart(drain, stop),
-      inPlace: components.inPlace,
-      restartSchedule: components.restartSchedule,
-      restartProbes: this.#env.restartProbes,
-      reloadServer: () => components.postmaster.reload(),
-      inspect: (text) => components.server.inspect(text),
-      rebuildServer: (source) => {
-        this.log.info("an operator asked for a new copy of this server");
-        components.reconciler.rebuildServer(source);
-      },
-      checkReadiness: async (loginsTo) => {
-        const startedAtMs = components.clock.now();
-        await Promise.all([
-          components.files.check(),
-          components.drift.check(),
-          components.retention.refresh(),
-          components.reachability.check(loginsTo),
-          components.storageWatch.check(),
-        ]);
-        return components.readiness.check(loginsTo, startedAtMs);
-      },
-      askMember: (member, name, memberArgs) => askMember(components.network, member, name, memberArgs),
-    };
-    if (command === "admitPooler") return admitPooler(context, components.server, args);
-    if (command === "configurePooler") return configurePooler(context, components.server, args);
-    if (command === "failover" && context.state().standby) return moveStandbyLeader(components, context, args);
-    if (standbyCommands.has(command)) return standbyCommands.get(command)?.(components, context, args);
-    if (isConfigCommand(command)) return handleConfigCommand(components, context, command, args);
-    return this.#env.hostCommands?.get(command)?.(context, args) ?? handleCommand(context, command, args);
+  command(caller: Caller, name: string, args: Args): Promise<unknown> {
+    return dispatch(this, caller, name, args);
+  }
+
+  invite(args: Args): Promise<Invited> {
+    return this.#invitation.answer(this.#env.clock, args, () => this.#invited());
   }
 
   #invited(): Invited {

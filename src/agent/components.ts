@@ -98,6 +98,8 @@ export class Components implements NodeContext {
   readonly postmaster: Postmaster;
   readonly link: Environment["link"];
   readonly runHook: Environment["runHook"];
+  readonly host: Environment["host"];
+  readonly restartProbes: Environment["restartProbes"];
   readonly identity: Identity;
   readonly nodeState: NodeState;
   readonly bootId: string;
@@ -174,6 +176,8 @@ export class Components implements NodeContext {
     this.postmaster = env.postmaster;
     this.link = env.link;
     this.runHook = env.runHook;
+    this.host = env.host;
+    this.restartProbes = env.restartProbes;
     this.identity = past.identity;
     this.nodeState = past.nodeState;
     this.bootId = past.bootId;
@@ -218,7 +222,7 @@ export class Components implements NodeContext {
     this.lastCommit = new LastCommit(this);
     this.inPlace = new RestartInPlace(this);
     this.restartSchedule = new RestartSchedule(this, (request) =>
-      agent.command("restart", { ...request, node: this.selfName }),
+      agent.command({ kind: "agent" }, "restart", { ...request, node: this.selfName }),
     );
     this.health = new HealthMonitor(this);
     this.volumeProbes = env.volumeProbes;
@@ -376,7 +380,8 @@ export class Components implements NodeContext {
   #scheduleFixedJobs(): void {
     const { periodic, clock, driver, submit, log } = this;
     const agent = this.#agent;
-    const preflight = (target: string | null, force: boolean) => agent.command("preflight", { target, force });
+    const preflight = (target: string | null, force: boolean) =>
+      agent.command({ kind: "agent" }, "preflight", { target, force });
     const switchovers = new ScheduledSwitchovers({ clock, driver, submit, preflight, log });
     const splitBrain = new SplitBrainDetector({
       state: this.state,
@@ -500,7 +505,7 @@ export class Components implements NodeContext {
       hasCaughtUp: (id) => hasCaughtUp({ state: this.state(), gossip: this.gossip, now: this.clock.now() }, id),
       mayLive: (id) => this.peerStatus.mayLive(id),
       submit: this.submit,
-      command: (name, args) => this.#agent.command(name, args),
+      command: (caller, name, args) => this.#agent.command(caller, name, args),
     };
   }
 

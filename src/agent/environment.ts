@@ -7,7 +7,9 @@ import type { RejoinNote } from "../postgres/prepare/index.js";
 import type { LocalServer, RestartProbes } from "../postgres/types.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
-import type { Args, CommandContext } from "./commands/context.js";
+import type { Caller } from "./commands/access.js";
+import type { Args } from "./commands/context.js";
+import type { Host } from "./commands/host.js";
 import type { NodeFacts } from "./membership/node-saver.js";
 import type { Link } from "./process/supervisor-link.js";
 import type { Clock } from "./runtime/clock.js";
@@ -40,8 +42,7 @@ export interface Environment {
   /** Saves what the node needs if its data directory is emptied. Absent on a node without a server. */
   readonly saveNode?: ((facts: NodeFacts) => Promise<void>) | undefined;
   readonly endpoints?: Endpoints;
-  /** Commands that access arbitrary paths or servers outside the cluster. */
-  readonly hostCommands?: ReadonlyMap<string, (context: CommandContext, args: Args) => Promise<unknown>>;
+  readonly host: Host;
   readonly exit: (code: 0 | 1) => void;
 }
 
@@ -54,7 +55,7 @@ export interface AgentHandle {
   view(): NodeView;
   /** Null until the node has joined its cluster. */
   state(): ControlState | null;
-  command(name: string, args: Args): Promise<unknown>;
+  command(caller: Caller, name: string, args: Args): Promise<unknown>;
   lineDisabled(line: DisabledLine): void;
   terminate(): void;
 }

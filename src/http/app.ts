@@ -1,8 +1,10 @@
 /** The routes of the HTTP endpoint. Reads are answered from the node's view without touching PostgreSQL. */
+
 import { Hono } from "hono";
 import type { NodeView } from "../control/types.js";
 import { authorize, type Denial } from "./auth.js";
 import { clusterBody, configBody, historyBody, nodeBody, withoutVersions } from "./bodies.js";
+import { onBehalfOf } from "./commands.js";
 import { getConfig, hasConfigToken } from "./config.js";
 import { QueryError } from "./errors.js";
 import { EventStream } from "./event-stream.js";
@@ -48,8 +50,8 @@ export function createApp(options: AppOptions): Hono<{ Bindings: Bindings }> {
     const access = await readAccess(options, context.req.raw, certified);
     if (method === "GET" && path === "/config" && options.writes !== undefined) {
       const isPrivileged = await hasConfigToken(context.req.raw, options.writes);
-      if (isPrivileged || access.denial === null)
-        return getConfig({ ...options.writes, view: options.view }, isPrivileged);
+      const command = onBehalfOf(isPrivileged ? "httpAdmin" : "httpReader", options.writes.command);
+      if (isPrivileged || access.denial === null) return getConfig({ view: options.view, command }, isPrivileged);
     }
     if (access.denial !== null) {
       return Object.hasOwn(healthChecks, path) && !wantsPage(method, path, context.req.header("accept") ?? null)

@@ -2,6 +2,7 @@
  * GET, PATCH and PUT /config. Parameters such as archive_command run programs, so changing the configuration and reading its
  * secrets need a token of their own. The ordinary token and client certificates can only pause and resume here.
  */
+
 import * as v from "valibot";
 import { type ConfigDocument, maxDocumentBytes } from "../control/config/document.js";
 import { ConfigError } from "../control/config/input.js";
@@ -9,6 +10,7 @@ import { parseBoolean } from "../control/config/parameters.js";
 import type { NodeView } from "../control/types.js";
 import { authorize, type TokenSource } from "./auth.js";
 import { readBody } from "./body.js";
+import type { RunCommand } from "./commands.js";
 import { BodyError } from "./errors.js";
 import { fromPatroni, toPatroni } from "./patroni-config.js";
 import { json } from "./responses.js";
@@ -17,7 +19,7 @@ export interface ConfigOptions {
   readonly view: () => NodeView;
   /** From pg_replica.http_config_token_file. */
   readonly configToken?: TokenSource;
-  readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
+  readonly command: RunCommand;
 }
 
 interface Versioned {

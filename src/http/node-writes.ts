@@ -1,12 +1,14 @@
 /** Patroni's POST /reload and /reinitialize, which apply to the node that receives them. */
+
 import * as v from "valibot";
 import type { NodeView } from "../control/types.js";
 import { flagField, readBody } from "./body.js";
+import type { RunCommand } from "./commands.js";
 import { text } from "./responses.js";
 
 export interface NodeWrite {
   readonly view: () => NodeView;
-  readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
+  readonly command: RunCommand;
 }
 
 const emptySchema = v.strictObject({});

@@ -1,7 +1,9 @@
 /** POST /pooler: the long poll of `pg_replica pgbouncer follow`. It takes a pooler key, which permits nothing else. */
+
 import { createHash } from "node:crypto";
 import * as v from "valibot";
 import { readBody } from "./body.js";
+import type { RunCommand } from "./commands.js";
 import { json } from "./responses.js";
 
 const reportSchema = v.object({
@@ -15,10 +17,7 @@ export function poolerKeyDigest(key: string): string {
   return createHash("sha256").update(key).digest("hex");
 }
 
-export async function answerPooler(
-  request: Request,
-  { command }: { readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown> },
-): Promise<Response> {
+export async function answerPooler(request: Request, { command }: { readonly command: RunCommand }): Promise<Response> {
   const key = request.headers.get("authorization")?.replace(/^Bearer +/i, "") ?? "";
   const report = await readBody(request, reportSchema);
   return json(200, await command("pooler", { ...report, digest: poolerKeyDigest(key) }));

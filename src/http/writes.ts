@@ -2,12 +2,14 @@
  * The requests that change the cluster, with Patroni's paths, bodies and status codes. A success is a line of text, which
  * Patroni's tools print, and an error is JSON. Every request must be authenticated (auth.ts).
  */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { cancellation, hasNewPrimary } from "../control/api/progress.js";
 import type { NodeView } from "../control/types.js";
 import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js";
 import { flagField, readBody, textField } from "./body.js";
+import { type Dispatch, onBehalfOf, type RunCommand } from "./commands.js";
 import { hasConfigToken, writeConfig } from "./config.js";
 import { BodyError } from "./errors.js";
 import { reinitialize, reload } from "./node-writes.js";
@@ -19,8 +21,7 @@ export interface WriteOptions {
   readonly view: () => NodeView;
   readonly token: TokenSource;
   readonly configToken?: TokenSource;
-  /** Rejects with an error that has `code`, `message` and `hint` when the cluster refuses. */
-  readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
+  readonly command: Dispatch;
   /** How long a request waits for the new primary. */
   readonly resultTimeoutMs?: number;
 }
@@ -28,7 +29,8 @@ export interface WriteOptions {
 const defaultResultTimeoutMs = 60_000;
 const pollMs = 50;
 
-type Handler = (request: Request, options: WriteOptions) => Promise<Response>;
+type RouteOptions = Omit<WriteOptions, "command"> & { readonly command: RunCommand };
+type Handler = (request: Request, options: RouteOptions) => Promise<Response>;
 
 const nameField = v.pipe(
   textField,
@@ -98,8 +100,9 @@ export async function answerWrite(
       ? null
       : await authorize(callerOf(request, hasCertificate), options?.token ?? (() => Promise.resolve(null))));
   if (denial !== null || options === null) return denied(denial);
+  const caller = handler === answerPooler ? "httpPooler" : isPrivileged ? "httpAdmin" : "httpOperator";
   try {
-    return await handler(request, options);
+    return await handler(request, { ...options, command: onBehalfOf(caller, options.command) });
   } catch (error) {
     if (error instanceof BodyError) return json(error.status, { error: error.code, message: error.message });
     if (isRefusal(error)) return refused(error, path);
@@ -134,7 +137,7 @@ function foreignOrigin(request: Request): Denial | null {
   };
 }
 
-async function switchover(request: Request, options: WriteOptions): Promise<Response> {
+async function switchover(request: Request, options: RouteOptions): Promise<Response> {
   const body = await readBody(request, switchoverSchema);
   const { leader, candidate } = nodesOf(body);
   if (leader === undefined) throw new BodyError(400, 'field "leader" is required; set it to the current primary');
@@ -156,7 +159,7 @@ function commanding(command: string): Handler {
   };
 }
 
-async function failover(request: Request, options: WriteOptions): Promise<Response> {
+async function failover(request: Request, options: RouteOptions): Promise<Response> {
   const body = await readBody(request, failoverSchema);
   const { leader, candidate } = nodesOf(body);
   if (candidate === undefined) throw new BodyError(400, 'field "candidate" is required; set it to the node to promote');
@@ -186,7 +189,7 @@ function nodesOf({ leader, member, candidate = member }: v.InferOutput<typeof sw
   return { leader, candidate };
 }
 
-async function handOver(kind: "switchover" | "failover", change: RoleChange, options: WriteOptions): Promise<Response> {
+async function handOver(kind: "switchover" | "failover", change: RoleChange, options: RouteOptions): Promise<Response> {
   const before = options.view();
   const started = await options.command("failover", {
     target: change.candidate,
@@ -205,7 +208,7 @@ async function result(
   kind: "switchover" | "failover",
   candidate: string | null,
   before: NodeView,
-  { view, resultTimeoutMs }: WriteOptions,
+  { view, resultTimeoutMs }: RouteOptions,
 ): Promise<Response> {
   const timeoutMs = resultTimeoutMs ?? defaultResultTimeoutMs;
   for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
@@ -263,6 +266,7 @@ const ofNode: ReadonlySet<string> = new Set(["/restart", "/reload", "/reinitiali
 export function statusOf(code: string, path: string): number {
   if (code === "already-scheduled") return 409;
   if (path === "/pooler" && (code === "not-authenticated" || code === "revoked-key")) return 401;
+  if (code === "not-privileged") return 403;
   if (code === "bad-timeout") return 400;
   if (code === "not-scheduled") return 404;
   if (code === "past" || code === "bad-time") return 422;

@@ -33,7 +33,7 @@ export class ConfigChanges {
     };
     const patch = { postgresql: { parameters }, nodes: { [node]: { pg_hba: [`local ${name} all peer`] } } };
     process?.later(0, `config set ${name}`, () =>
-      process.agent.command("configChange", { patch }).then(
+      process.agent.command({ kind: "socket" }, "configChange", { patch }).then(
         () => this.acknowledged.push(name),
         (error: unknown) => error instanceof CommandError || world.fail(error),
       ),

@@ -1,7 +1,6 @@
 /** The ways in which a new node finds its cluster, and the mistakes that an operator makes while adding it. */
 
-import { addNode } from "../../../src/agent/commands/add.js";
-import type { Args, CommandContext } from "../../../src/agent/commands/context.js";
+import type { CandidateAccess } from "../../../src/agent/commands/host.js";
 import type { AgentConfig } from "../../../src/control/types.js";
 import type { Candidate } from "../../../src/postgres/client/remote-server.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
@@ -57,13 +56,8 @@ export function drawWrongSettings({ cluster, config, meta, id }: AgentHost): Par
   ]);
 }
 
-/** The real `add` command, with a model of its SQL connection to the new server. */
-export function addCommand(
-  cluster: Cluster,
-  process: AgentProcess,
-  context: CommandContext,
-  args: Args,
-): Promise<unknown> {
+/** A model of the SQL connection that one `add` command makes to the new server. */
+export function modelCandidateAccess(cluster: Cluster, process: AgentProcess): CandidateAccess {
   const defect = cluster.chance(0.4) ? cluster.random.pick(defects) : null;
   const connect = (dsn: string) =>
     process.call(1, "connect", () => {
@@ -71,7 +65,7 @@ export function addCommand(
       if (!other?.host.reachable || !process.host.reaches(other.host)) throw new Error("connection refused");
       return other;
     });
-  return addNode(context, args, {
+  return {
     async inspect(dsn) {
       const { agent, host } = await connect(dsn);
       const { server, nodeId } = agent.config();
@@ -83,11 +77,11 @@ export function addCommand(
       process.require(defect === null || "dry_run" in request, "wrong-member", "invites an unfit server");
       return new Promise((resolve) => {
         other.later(1, name, async () => {
-          const answer = other.agent.command(name, { ...request });
+          const answer = other.agent.command({ kind: "socket" }, name, { ...request });
           await Promise.allSettled([answer]);
           process.later(1, "response", () => resolve(answer));
         });
       });
     },
-  });
+  };
 }

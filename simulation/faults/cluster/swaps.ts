@@ -106,7 +106,7 @@ export class Swaps {
     const { agent, host, id } = process;
     const ask = async () => {
       if (!host.reachable) return;
-      const cluster = (await agent.command("clusterRole", {})) as ClusterRole;
+      const cluster = (await agent.command({ kind: "socket" }, "clusterRole", {})) as ClusterRole;
       const role = { name: `n${id}`, inRecovery: host.phase !== "primary", cluster };
       if (remote.isCutOff || !remote.promoteWithProof([role])) return;
       remote.isSplit = false;

@@ -14,7 +14,7 @@ export async function runDoctor(script: Script, process: AgentProcess): Promise<
   const call = <T>(command: string, args = {}) =>
     new Promise<T>((resolve, reject) => {
       process.later(1, command, () =>
-        process.agent.command(command, args).then((result) => resolve(result as T), reject),
+        process.agent.command({ kind: "socket" }, command, args).then((result) => resolve(result as T), reject),
       );
       script.world.after(answerWithinMs, "give up", () => reject(new Error("no answer")));
     });

@@ -98,7 +98,9 @@ export class AgentProcess extends Process {
 
   command(name: string, args: Args): void {
     this.later(0, `${name} ${JSON.stringify(args)}`, () =>
-      this.agent.command(name, args).catch((error: unknown) => error instanceof CommandError || this.world.fail(error)),
+      this.agent
+        .command({ kind: "socket" }, name, args)
+        .catch((error: unknown) => error instanceof CommandError || this.world.fail(error)),
     );
   }
 

@@ -1,6 +1,6 @@
 /** The servers and agents of one simulated cluster. Its faults and checks are connected through two interfaces. */
 
-import type { Args, CommandContext } from "../../../src/agent/commands/context.js";
+import type { CandidateAccess } from "../../../src/agent/commands/host.js";
 import { decodeCommand } from "../../../src/control/consensus/codec.js";
 import { applyCommand } from "../../../src/control/consensus/state.js";
 import { currentHolder, memberById } from "../../../src/control/membership/members.js";
@@ -30,8 +30,8 @@ export interface FaultPoints extends StepFaults {
   setChangeBegan(holder: NodeId | null): void;
   /** Adds the waits of a switchover to an agent's server. */
   withWaits(process: AgentProcess, server: LocalServer): LocalServer;
-  /** Runs the `add` command, possibly against an unfit server. */
-  addNode(process: AgentProcess, context: CommandContext, args: Args): Promise<unknown>;
+  /** Connects one `add` command to the new server, which may turn out to be unfit. */
+  candidateAccess(process: AgentProcess): CandidateAccess;
 }
 
 export class Cluster extends Conditions implements HostCluster {

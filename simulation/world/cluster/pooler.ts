@@ -72,7 +72,7 @@ export class Pooler {
     process.later(1, "pooler poll", async () => {
       if (world.nowMs - connection.lastMs > routePollMs + 3 * tickMs) connection.sinceMs = world.nowMs;
       connection.lastMs = world.nowMs;
-      const route = (await process.agent.command("pooler", report)) as Route;
+      const route = (await process.agent.command({ kind: "httpPooler" }, "pooler", report)) as Route;
       this.routes.heard(String(process.id), route, world.nowMs);
       connection.revision = route.revision;
       connection.nextPollMs = 0;

@@ -29,7 +29,7 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
     random: () => machine.random.uniform(),
     // The ID of a new member was reserved for this incarnation.
     randomUuid: () => process.host.incarnation,
-    hostCommands: new Map([["add", (context, args) => cluster.faults.addNode(process, context, args)]]),
+    host: { candidateAccess: () => cluster.faults.candidateAccess(process), provisioner: () => null },
     network: modelNetwork(cluster, process),
     store: modelStore(cluster, process),
     server: agent.hasServer ? checked(cluster, process, createServer()) : noServer,

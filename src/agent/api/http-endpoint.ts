@@ -1,6 +1,8 @@
 /** This node's HTTP endpoint, and the token that authorizes changes through it. */
+
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig, NodeView } from "../../control/types.js";
+import type { Dispatch } from "../../http/commands.js";
 import { createHttpServer, type HttpServer, type HttpTls } from "../../http/server.js";
 import { loadHttpConfigToken, loadHttpToken } from "../process/credentials.js";
 import type { Logger } from "../runtime/logger.js";
@@ -9,7 +11,7 @@ export interface HttpEndpointOptions {
   readonly config: () => AgentConfig;
   readonly tls: () => HttpTls | null;
   readonly view: () => NodeView;
-  readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
+  readonly command: Dispatch;
   readonly log: Logger;
 }
 

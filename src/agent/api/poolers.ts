@@ -1,20 +1,13 @@
 /** Answers the long polls of `pg_replica pgbouncer follow`, and knows which poolers have drained. */
 
 import { type Finding, warning } from "../../control/api/findings.js";
-import {
-  type PoolerReport,
-  type Route,
-  routeExpiryMs,
-  routePollMs,
-  type ServerAddress,
-} from "../../control/api/route.js";
+import { type Route, routeExpiryMs, routePollMs, type ServerAddress } from "../../control/api/route.js";
 import { splitAddress } from "../../control/api/view.js";
 import { currentHolder, isReleased, memberById } from "../../control/membership/members.js";
 import type { Member, SwitchoverProgress } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
-import type { Args } from "../commands/context.js";
-import { revokedKey } from "../commands/pooler.js";
+import { type PoolerPoll, revokedKey } from "../commands/pooler.js";
 import type { NodeContext } from "../context.js";
 import { CommandError } from "../errors.js";
 import type { LeaseKeeper } from "../failover/lease.js";
@@ -90,8 +83,8 @@ export class Poolers {
     return this.connected().filter((name) => this.#seen.get(name)?.drainedFor !== progress);
   }
 
-  /** Takes a `PoolerReport` and the `digest` of the pooler's key. Resolves when there is something new for the pooler. */
-  async poll({ digest, name, revision, state: reported, usesLookup }: Args & Partial<PoolerReport>): Promise<Route> {
+  /** Resolves when there is something new for the pooler. */
+  async poll({ digest, name, revision, state: reported, usesLookup }: PoolerPoll): Promise<Route> {
     const { clock } = this.#options;
     this.#requireKey(digest);
     const isCurrent = revision === this.#revision();

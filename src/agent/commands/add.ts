@@ -10,46 +10,40 @@ import {
   parseConninfo,
   secretsIn,
 } from "../../postgres/client/conninfo.js";
-import {
-  type Candidate,
-  askCandidate as realAsk,
-  inspectCandidate as realInspect,
-} from "../../postgres/client/remote-server.js";
+import type { Candidate } from "../../postgres/client/remote-server.js";
 import { CommandError, hintOf } from "../errors.js";
 import { serverMajor } from "../membership/bootstrap.js";
 import { waitUntil } from "../runtime/clock.js";
-import { type Args, type CommandContext, noMajority } from "./context.js";
-
-/** Access to the new server. Tests replace it. */
-export interface CandidateAccess {
-  readonly inspect: (dsn: string) => Promise<Candidate>;
-  readonly ask: (dsn: string, command: string, args: object) => Promise<unknown>;
-}
-
-const realAccess: CandidateAccess = { inspect: realInspect, ask: realAsk };
+import { command } from "./command.js";
+import { type CommandContext, noMajority } from "./context.js";
+import type { CandidateAccess, Host } from "./host.js";
+import { join } from "./join.js";
+import { checkedByHandler, flag } from "./schemas.js";
 
 /** This plus the new node's own wait stays below the SQL function's 30 s timeout. */
 const voterWaitMs = 8_000;
 const pollMs = 50;
 
-const invitedSchema = v.object({
-  node: v.string(),
-  clusterId: v.nullable(v.string()),
-  memberId: v.nullable(v.number()),
+const addArgs = v.object({ dsn: checkedByHandler<string>(), dry_run: flag });
+const addedSchema = v.object({ node: v.string(), memberId: v.nullable(v.number()), text: v.string() });
+
+export const add = command({
+  args: addArgs,
+  result: addedSchema,
+  permission: "operate",
+  grantable: true,
+  runsOn: "receiver",
+  protocol: 1,
+  run: (context, args, { host }: { readonly host: Pick<Host, "candidateAccess"> }) =>
+    addNode(context, args, host.candidateAccess()),
 });
 
-export interface Added {
-  readonly node: string;
-  readonly memberId: number | null;
-  readonly text: string;
-}
-
 /** Runs every possible check before asking the new server to join. @throws CommandError */
-export async function addNode(
+async function addNode(
   context: CommandContext,
-  args: Args,
-  access: CandidateAccess = realAccess,
-): Promise<Added> {
+  args: v.InferOutput<typeof addArgs>,
+  access: CandidateAccess,
+): Promise<v.InferOutput<typeof addedSchema>> {
   const dsn = candidateDsn(args.dsn);
   const place = describeConninfo(dsn);
   requireOneChange(context);
@@ -183,9 +177,9 @@ function checkCandidate(candidate: Candidate, state: ControlState, place: string
 }
 
 /** Parses the reply of the new node's agent. @throws CommandError with that agent's error */
-async function told(node: string, answer: Promise<unknown>): Promise<v.InferOutput<typeof invitedSchema>> {
+async function told(node: string, answer: Promise<unknown>): Promise<v.InferOutput<typeof join.result>> {
   const parsed = v.safeParse(
-    invitedSchema,
+    join.result,
     await answer.catch((error: unknown) => {
       const hint = hintOf(error) || "See that node's server log.";
       throw new CommandError("refused", `node ${node}: ${describeError(error)}`, hint);

@@ -2,13 +2,14 @@
  * Runs a command's real handler up to its first effect, so that a dry run cannot skip a check. This is a command of its
  * own because an older agent would ignore a dry-run argument and carry out the operation.
  */
+import * as v from "valibot";
 import { applyCommand } from "../../control/consensus/state.js";
 import type { CommandBody, Outcome } from "../../control/types.js";
 import { CommandError } from "../errors.js";
+import { type AnyCommand, command, execute } from "./command.js";
 import type { Args, CommandContext } from "./context.js";
-
-/** These commands have no effects other than the ones that `dryRun` intercepts. Check that before adding one. */
-const supported = ["failover", "pause", "resume", "maintenance", "remove", "reinit", "schedule", "unschedule"];
+import { checkedByHandler, noResult } from "./schemas.js";
+import { drainArgs } from "./switchover.js";
 
 class ChecksPassed extends Error {}
 
@@ -16,13 +17,31 @@ function stop(): never {
   throw new ChecksPassed();
 }
 
-type Handler = (context: CommandContext, command: string, args: Args) => Promise<unknown>;
+/** Returns the `dryRun` command for those of `commands` that have one. Its other arguments are that command's. */
+export function dryRunOf<Node>(commands: Readonly<Record<string, AnyCommand<Node>>>) {
+  return command({
+    args: v.looseObject({ command: checkedByHandler<string>(), ...drainArgs }),
+    result: noResult,
+    permission: "operate",
+    runsOn: "receiver",
+    protocol: 2,
+    run(context, { command: name, ...args }, node: Node) {
+      if (typeof name !== "string" || !commands[name]?.hasDryRun) {
+        throw new CommandError("unknown-command", "this command has no dry run", "", "22023");
+      }
+      return dryRun(name, commands[name], args, context, node);
+    },
+  });
+}
 
 /** @throws CommandError with the error that the command itself would give */
-export async function dryRun(context: CommandContext, { command, ...args }: Args, handle: Handler): Promise<null> {
-  if (typeof command !== "string" || !supported.includes(command)) {
-    throw new CommandError("unknown-command", "this command has no dry run", "", "22023");
-  }
+async function dryRun<Node>(
+  name: string,
+  entry: AnyCommand<Node>,
+  args: Args,
+  context: CommandContext,
+  node: Node,
+): Promise<null> {
   const withoutEffects: CommandContext = {
     ...context,
     submit: async (body) => {
@@ -32,13 +51,13 @@ export async function dryRun(context: CommandContext, { command, ...args }: Args
     restartServer: stop,
     reloadServer: stop,
     rebuildServer: stop,
-    askMember: (member, name, forwarded) =>
-      name === command
-        ? context.askMember(member, "dryRun", { ...forwarded, command })
-        : context.askMember(member, name, forwarded),
+    askMember: (member, asked, forwarded) =>
+      asked === name
+        ? context.askMember(member, "dryRun", { ...forwarded, command: name })
+        : context.askMember(member, asked, forwarded),
   };
   try {
-    await handle(withoutEffects, command, args);
+    await execute(name, entry, args, withoutEffects, node);
   } catch (error) {
     if (!(error instanceof ChecksPassed)) throw error;
   }

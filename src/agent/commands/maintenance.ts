@@ -1,15 +1,31 @@
 /** Starts and ends a node's maintenance. */
 
+import * as v from "valibot";
 import { maintenanceRisks } from "../../control/membership/maintenance.js";
 import type { ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";
-import { type Args, accepted, type CommandContext, namedMember, primaryId, requireDispensable } from "./context.js";
+import { command } from "./command.js";
+import { accepted, type CommandContext, namedMember, primaryId, requireDispensable } from "./context.js";
+import { flag, nodeArg } from "./schemas.js";
 
 /** How long the answer waits for the node to leave the synchronous set. */
 const leaveSetTimeoutMs = 10_000;
 
-export async function setMaintenance(context: CommandContext, args: Args): Promise<string> {
+const maintenanceArgs = v.object({ node: nodeArg, on: flag });
+
+export const maintenance = command({
+  args: maintenanceArgs,
+  result: v.string(),
+  permission: "operate",
+  grantable: true,
+  hasDryRun: true,
+  runsOn: "receiver",
+  protocol: 1,
+  run: setMaintenance,
+});
+
+async function setMaintenance(context: CommandContext, args: v.InferOutput<typeof maintenanceArgs>): Promise<string> {
   const on = args.on !== false;
   const member = namedMember(context, args.node);
   const { name, id } = member;

@@ -1,25 +1,34 @@
-/** Commands that concern one member's server. They are forwarded to that member's agent. */
+/** The `reinit` command, and the checks that it shares with the other commands on one member's server. */
 
+import * as v from "valibot";
 import { standbyLeaderOf } from "../../control/api/progress.js";
 import { describeCloneSource } from "../../control/failover/lineage/clone-source.js";
 import { whyLeaderNotCopyable } from "../../control/standby/upstream.js";
-import type { ControlState, Member, NodeView } from "../../control/types.js";
+import type { ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { requireCloneSource } from "./clone-source.js";
-import { type Args, type CommandContext, namedMember, primaryId } from "./context.js";
+import { command } from "./command.js";
+import { type CommandContext, namedMember, primaryId } from "./context.js";
 import { requireRestartable } from "./preflight.js";
+import { checkedByHandler, nodeArg } from "./schemas.js";
 
-/** Returns a member's view, as reported by its own agent. */
-export async function nodeView(context: CommandContext, args: Args): Promise<NodeView> {
-  const member = namedMember(context, args.node);
-  if (member.id === context.selfId) return context.view();
-  return (await context.askMember(member, "nodeView", { node: member.name })) as NodeView;
-}
+const reinitArgs = v.object({ node: nodeArg, source: checkedByHandler<string>() });
+type ReinitArgs = v.InferOutput<typeof reinitArgs>;
 
 /** Replaces a standby's data with a new copy of the primary. */
-export async function reinitNode(context: CommandContext, args: Args): Promise<unknown> {
+export const reinit = command({
+  args: reinitArgs,
+  result: v.string(),
+  permission: "operate",
+  grantable: true,
+  hasDryRun: true,
+  runsOn: "namedNode",
+  protocol: 1,
+  run: reinitNode,
+});
+
+async function reinitNode(context: CommandContext, args: ReinitArgs): Promise<string> {
   const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "reinit", { ...args, node: member.name });
   const state = context.state();
   if (member.kind === "witness") throw witness(member);
   if (state.standby !== undefined) return reinitInStandbyCluster(context, member, args);
@@ -44,7 +53,7 @@ export async function reinitNode(context: CommandContext, args: Args): Promise<u
 }
 
 /** The standby leader copies the upstream's primary, and any other node copies the leader. */
-async function reinitInStandbyCluster(context: CommandContext, member: Member, args: Args): Promise<string> {
+async function reinitInStandbyCluster(context: CommandContext, member: Member, args: ReinitArgs): Promise<string> {
   const { leader, upstream } = context.state().standby ?? {};
   if (args.source !== undefined) {
     throw new CommandError(

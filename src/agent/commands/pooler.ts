@@ -1,13 +1,17 @@
-/** Registers and revokes poolers. */
+/** Registers and revokes poolers, and answers their polls. */
 
+import * as v from "valibot";
 import { poolerKeyId, poolerRoleName } from "../../control/api/pooler-keys.js";
+import type { Route } from "../../control/api/route.js";
 import { nodeConfig } from "../../control/config/document.js";
 import { lookupRule, type PoolerLookup, poolerMethods } from "../../control/config/pooler-rules.js";
 import { describeError } from "../../control/errors.js";
 import { currentHolder, memberById } from "../../control/membership/members.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { CommandError } from "../errors.js";
-import { type Args, accepted, type CommandContext, requireCaughtUp } from "./context.js";
+import { command } from "./command.js";
+import { accepted, type CommandContext, requireCaughtUp } from "./context.js";
+import { checkedByHandler, flag, lenient, noArgs, outline } from "./schemas.js";
 
 export type RoleSecret = { readonly name: string; readonly secret: string };
 
@@ -22,20 +26,118 @@ export interface Admission {
   readonly hasOtherRules: boolean;
 }
 
+interface NodeWithServer {
+  readonly server: Pick<LocalServer, "inspect" | "poolerRoles">;
+}
+
+/** A `PoolerReport`, and the digest of the pooler's key. */
+const pollArgs = v.object({
+  digest: checkedByHandler<string>(),
+  name: checkedByHandler<string>(),
+  revision: lenient(v.string()),
+  state: lenient(v.picklist(["serving", "drained", "down"])),
+  usesLookup: flag,
+});
+export type PoolerPoll = v.InferOutput<typeof pollArgs>;
+
+const keyArgs = v.object({
+  digest: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
+  users: v.array(v.pipe(v.unknown(), v.transform(String))),
+});
+const admitArgs = v.object({
+  ...keyArgs.entries,
+  verifier: v.pipe(v.string(), v.regex(/^SCRAM-SHA-256\$[\w+/=:$]+$/)),
+  isNew: flag,
+  isForwarded: flag,
+});
+
+function invalidArgument(path: string): CommandError {
+  const needed = path === "verifier" ? "a SCRAM secret for its lookup role" : "a key digest and a list of roles";
+  return badPooler(`a pooler needs ${needed}`, "Use pg_replica pgbouncer.");
+}
+
+export const pooler = command({
+  args: pollArgs,
+  result: outline<Route>(v.object({ revision: v.string(), status: v.string() })),
+  permission: "poolerKey",
+  runsOn: "receiver",
+  protocol: 2,
+  run: (_context, args, node: { readonly poolers: { poll(args: PoolerPoll): Promise<Route> } }) =>
+    node.poolers.poll(args),
+});
+
+/** The receiver checks every member, and then passes the command on to the primary. */
+export const admitPooler = command({
+  args: admitArgs,
+  invalidArgument,
+  result: outline<Admission>(v.object({ databases: v.array(v.string()), superusers: v.array(v.string()) })),
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 3,
+  run: admit,
+});
+
+/** For a pooler that cannot use a lookup role yet: registers the key, and returns the SCRAM secrets of `users`. */
+export const configurePooler = command({
+  args: keyArgs,
+  invalidArgument,
+  result: v.array(v.object({ name: v.string(), secret: v.string() })),
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 2,
+  async run(context, { digest, users }, { server }: NodeWithServer) {
+    const roles = await readRoles(server, users);
+    await register(context, digest);
+    return roles.map(({ name, secret }) => ({ name, secret }));
+  },
+});
+
+export const revokePooler = command({
+  args: v.object({ id: checkedByHandler<string>() }),
+  result: v.string(),
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 2,
+  async run(context, { id }) {
+    const { poolerKeys = [] } = context.state();
+    const digest = poolerKeys.find((known) => poolerKeyId(known) === id);
+    if (digest === undefined) {
+      const known = poolerKeys.map(poolerKeyId).join(", ") || "none";
+      throw badPooler(`pooler key "${String(id)}" does not exist`, `Registered keys: ${known}.`);
+    }
+    accepted(context, await context.submit({ type: "poolerKey", digest, valid: false }));
+    return `pooler key ${id} revoked`;
+  },
+});
+
+export const hasPoolerLookup = command({
+  args: noArgs,
+  result: v.boolean(),
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 3,
+  run: answersAuthQuery,
+});
+
+export const poolerLookups = command({
+  args: noArgs,
+  result: outline<PoolerLookup[]>(v.array(v.object({ role: v.string(), entries: v.array(v.string()) }))),
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 3,
+  run: readLookups,
+});
+
 /**
  * Registers the key with that `digest`, and lets its lookup role, whose own secret is `verifier`, read the secrets of `users`.
  * Unless the key `isNew`, it must still be registered: a revoked key stays revoked.
  */
-export async function admitPooler(
+async function admit(
   context: CommandContext,
-  server: Pick<LocalServer, "inspect" | "poolerRoles">,
-  args: Args,
+  args: v.InferOutput<typeof admitArgs>,
+  { server }: NodeWithServer,
 ): Promise<Admission> {
-  const { digest, users } = parsePooler(args);
-  const { verifier, isNew, isForwarded } = args;
-  if (typeof verifier !== "string" || !/^SCRAM-SHA-256\$[\w+/=:$]+$/.test(verifier)) {
-    throw badPooler("a pooler needs a SCRAM secret for its lookup role", "Use pg_replica pgbouncer.");
-  }
+  const { digest, users, verifier, isNew, isForwarded } = args;
   requireCaughtUp(context);
   const state = context.state();
   if (isNew !== true && !state.poolerKeys?.includes(digest)) throw revokedKey(digest);
@@ -51,7 +153,7 @@ export async function admitPooler(
   await register(context, digest);
   const name = poolerRoleName(digest);
   const databases = await server.poolerRoles.admit({ name, clusterId: state.clusterId, verifier, users });
-  const lookup = (await poolerLookups(context)).find(({ role }) => role === name) ?? { role: name, entries: users };
+  const lookup = (await readLookups(context)).find(({ role }) => role === name) ?? { role: name, entries: users };
   const document = context.state().config?.document ?? {};
   const managed = nodeConfig(document, holder?.name ?? "").pg_hba.filter((rule) => lookupRule(rule, lookup) !== null);
   const named = await server.inspect(
@@ -68,7 +170,7 @@ export async function admitPooler(
 }
 
 /** The lookup roles of the registered keys, as the local server has them. */
-export async function poolerLookups({ inspect, state }: CommandContext): Promise<PoolerLookup[]> {
+async function readLookups({ inspect, state }: CommandContext): Promise<PoolerLookup[]> {
   const rows = (await inspect(
     `WITH RECURSIVE served (role, member, named) AS (
        SELECT l.rolname, u.oid, true
@@ -86,7 +188,7 @@ export async function poolerLookups({ inspect, state }: CommandContext): Promise
 }
 
 /** True if the running server's library answers a pooler's auth_query. */
-export async function hasPoolerLookup({ inspect }: CommandContext): Promise<boolean> {
+async function answersAuthQuery({ inspect }: CommandContext): Promise<boolean> {
   return (await inspect("SELECT 1 WHERE current_setting('pg_replica.pooler_lookup', true) IS NOT NULL")).length > 0;
 }
 
@@ -95,30 +197,11 @@ async function requireLookupEverywhere(context: CommandContext): Promise<void> {
   for (const member of context.state().members) {
     if (member.kind !== "data" || !context.isAlive(member.id)) continue;
     const answer =
-      member.id === context.selfId ? hasPoolerLookup(context) : context.askMember(member, "hasPoolerLookup", {});
+      member.id === context.selfId ? answersAuthQuery(context) : context.askMember(member, "hasPoolerLookup", {});
     if (await answer.catch((error) => !(error instanceof CommandError && error.code === "unknown-command"))) continue;
     const message = `node "${member.name}" is still running a release before 0.4.0`;
     throw new CommandError("old-member", message, 'Finish the upgrade with "pg_replica restart --rolling".');
   }
-}
-
-/** For a pooler that cannot use a lookup role yet: registers the key, and returns the SCRAM secrets of `users`. */
-export async function configurePooler(
-  context: CommandContext,
-  server: Pick<LocalServer, "inspect">,
-  args: Args,
-): Promise<RoleSecret[]> {
-  const { digest, users } = parsePooler(args);
-  const roles = await readRoles(server, users);
-  await register(context, digest);
-  return roles.map(({ name, secret }) => ({ name, secret }));
-}
-
-function parsePooler({ digest, users }: Args): { readonly digest: string; readonly users: readonly string[] } {
-  if (typeof digest !== "string" || !/^[0-9a-f]{64}$/.test(digest) || !Array.isArray(users)) {
-    throw badPooler("a pooler needs a key digest and a list of roles", "Use pg_replica pgbouncer.");
-  }
-  return { digest, users: users.map(String) };
 }
 
 async function readRoles(server: Pick<LocalServer, "inspect">, users: readonly string[]) {
@@ -149,17 +232,6 @@ export function revokedKey(digest: string): CommandError {
     `pooler key ${poolerKeyId(digest)} is not registered`,
     "Run pg_replica pgbouncer again.",
   );
-}
-
-export async function revokePooler(context: CommandContext, { id }: Args): Promise<string> {
-  const { poolerKeys = [] } = context.state();
-  const digest = poolerKeys.find((known) => poolerKeyId(known) === id);
-  if (digest === undefined) {
-    const known = poolerKeys.map(poolerKeyId).join(", ") || "none";
-    throw badPooler(`pooler key "${String(id)}" does not exist`, `Registered keys: ${known}.`);
-  }
-  accepted(context, await context.submit({ type: "poolerKey", digest, valid: false }));
-  return `pooler key ${id} revoked`;
 }
 
 function badPooler(message: string, hint: string): CommandError {

@@ -2,6 +2,7 @@
  * Fresh readiness checks on request, and the refusal of planned operations that would stop a server that could not come
  * back. Only a failed check refuses an operation; a node that cannot be checked does not.
  */
+import * as v from "valibot";
 import { blockerOf, describeFinding, type Finding, skipped } from "../../control/api/findings.js";
 import { isElectable, memberById } from "../../control/membership/members.js";
 import type { Member } from "../../control/types.js";
@@ -9,15 +10,27 @@ import type { NodeId } from "../../raft/types.js";
 import { parseFindings } from "../../transport/schemas.js";
 import { CommandError } from "../errors.js";
 import { requireSameCollation } from "./collation.js";
-import { type Args, type CommandContext, namedMember, primaryId, requireCandidate, resolveTarget } from "./context.js";
+import { command } from "./command.js";
+import { type CommandContext, namedMember, primaryId, requireCandidate, resolveTarget } from "./context.js";
+import { flag, lenient, nodeArg, noResult, outline } from "./schemas.js";
 
 const tooOld = skipped("node", "the node is older than 0.3.0", "Upgrade pg_replica on this node.");
 
-/** The "check" command. Without `node` it checks this node; `logins` is as for `ReadinessMonitor.check`. */
-export function checkNode(context: CommandContext, { node, logins }: Args): Promise<readonly Finding[]> {
-  const ids = Array.isArray(logins) ? logins.filter((id) => typeof id === "number") : undefined;
-  return node === undefined ? context.checkReadiness(ids) : findingsOf(context, namedMember(context, node), ids);
-}
+const nodeIds = v.pipe(
+  v.array(v.unknown()),
+  v.transform((ids) => ids.filter((id) => typeof id === "number")),
+);
+
+/** Without `node` it checks this node; `logins` is as for `ReadinessMonitor.check`. */
+export const check = command({
+  args: v.object({ node: nodeArg, logins: lenient(nodeIds) }),
+  result: outline<readonly Finding[]>(v.array(v.object({ check: v.string() }))),
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 2,
+  run: (context, { node, logins }) =>
+    node === undefined ? context.checkReadiness(logins) : findingsOf(context, namedMember(context, node), logins),
+});
 
 async function findingsOf(
   context: CommandContext,
@@ -34,14 +47,21 @@ async function findingsOf(
 }
 
 /**
- * The "preflight" command, for dry runs. It is a command of its own because an older agent would ignore a dry-run
- * argument and carry out the operation.
+ * Checks the restart of a node, or else a switchover. It is a command of its own because an older agent would ignore a
+ * dry-run argument and carry out the operation.
  */
-export async function preflight(context: CommandContext, args: Args): Promise<null> {
-  if (args.restart !== undefined) await requireRestartable(context, namedMember(context, args.restart));
-  else await requireSafeSwitchover(context, resolveTarget(context.state(), args.target), args.force === true);
-  return null;
-}
+export const preflight = command({
+  args: v.object({ restart: nodeArg, target: nodeArg, force: flag }),
+  result: noResult,
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 2,
+  async run(context, { restart, target, force }) {
+    if (restart !== undefined) await requireRestartable(context, namedMember(context, restart));
+    else await requireSafeSwitchover(context, resolveTarget(context.state(), target), force === true);
+    return null;
+  },
+});
 
 /** @throws CommandError if the server would not start again, or would lose a working replication connection */
 export async function requireRestartable(context: CommandContext, member: Member): Promise<void> {

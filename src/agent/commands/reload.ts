@@ -1,17 +1,30 @@
 /** Reloads one member's configuration and reports what PostgreSQL accepted. */
+
+import * as v from "valibot";
 import { describeFinding, type Finding, isProblem } from "../../control/api/findings.js";
+import type { Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
-import { type Args, type CommandContext, namedMember } from "./context.js";
+import { command } from "./command.js";
+import { type CommandContext, namedMember } from "./context.js";
 import { requireServer } from "./node.js";
+import { onlyNode } from "./schemas.js";
 
 /** For each question to the server. Together with the readiness checks, they must fit in a request between agents. */
 const probeTimeoutMs = 1000;
 const pollMs = 20;
 
-export async function reloadNode(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "reload", { node: member.name });
+export const reload = command({
+  args: onlyNode,
+  result: v.string(),
+  permission: "operate",
+  grantable: true,
+  runsOn: "namedNode",
+  protocol: 1,
+  run: (context, { node }) => reloadNode(context, namedMember(context, node)),
+});
+
+async function reloadNode(context: CommandContext, member: Member): Promise<string> {
   const node = `node "${member.name}"`;
   requireServer(context, member);
   const before = await optional(context, context.restartProbes?.loadTime());

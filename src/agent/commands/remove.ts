@@ -1,17 +1,30 @@
 /** The `remove` command, which takes a node out of the cluster. */
 
+import * as v from "valibot";
 import { majorityOf, memberById, nodeName } from "../../control/membership/members.js";
 import type { ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";
-import { type Args, accepted, type CommandContext, namedMember, primaryId, requireDispensable } from "./context.js";
+import { command } from "./command.js";
+import { accepted, type CommandContext, namedMember, primaryId, requireDispensable } from "./context.js";
+import { onlyNode } from "./schemas.js";
 
 /** How long the command waits for the removal. After that, the removal continues in the background. */
 const removalWaitMs = 10_000;
 
+export const remove = command({
+  args: onlyNode,
+  result: v.string(),
+  permission: "operate",
+  grantable: true,
+  hasDryRun: true,
+  runsOn: "receiver",
+  protocol: 1,
+  run: (context, { node }) => removeNode(context, memberToRemove(context, node)),
+});
+
 /** Returns a message saying that the node was removed, or what the removal is waiting for. */
-export async function removeNode(context: CommandContext, args: Args): Promise<string> {
-  const member = memberToRemove(context, args.node);
+async function removeNode(context: CommandContext, member: Member): Promise<string> {
   accepted(context, await context.submit({ type: "removeMember", id: member.id }));
   const isRemoved = await waitUntil(
     context.clock,

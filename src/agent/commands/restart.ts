@@ -9,19 +9,95 @@ import type { Member, RestartRequest } from "../../control/types.js";
 import type { PendingRestart } from "../../postgres/types.js";
 import { restartRequestSchema } from "../../transport/restart-schemas.js";
 import { CommandError } from "../errors.js";
-import { type Args, type CommandContext, namedMember, primaryId } from "./context.js";
+import { command } from "./command.js";
+import { type CommandContext, namedMember, primaryId } from "./context.js";
 import { requireServer, requireSteady } from "./node.js";
 import { requireRestartable } from "./preflight.js";
 import { dueTime } from "./schedule.js";
-import { drainOptions } from "./switchover.js";
+import { checkedByHandler, nodeArg, noResult, onlyNode, outline } from "./schemas.js";
+import { drainArgs, drainOptions } from "./switchover.js";
 
 /** How long the leader waits for a primary that restarts in place, unless the request says otherwise. */
 const defaultTimeoutMs = 300_000;
 
-export async function restartNode(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "restart", args);
-  const request = parseRequest(args);
+const restartArgs = v.object({ node: nodeArg, ...restartRequestSchema.entries, ...drainArgs });
+const scheduleArgs = v.object({ node: nodeArg, at: checkedByHandler<string>(), ...restartRequestSchema.entries });
+
+function invalidArgument(path: string): CommandError {
+  return new CommandError("bad-request", `invalid value for restart option "${path}"`, "", "22023");
+}
+
+export const restart = command({
+  args: restartArgs,
+  invalidArgument,
+  result: v.string(),
+  permission: "operate",
+  grantable: true,
+  runsOn: "namedNode",
+  protocol: 1,
+  run: restartNode,
+});
+
+/** Validates a restart, or a schedule if `at` is given, without changing anything. */
+export const previewRestart = command({
+  args: scheduleArgs,
+  invalidArgument,
+  result: noResult,
+  permission: "read",
+  runsOn: "namedNode",
+  protocol: 2,
+  async run(context, { node, at, ...request }) {
+    if (at !== undefined) {
+      dueTime(at, context.clock.wallMs());
+      context.restartSchedule.requireEmpty();
+    }
+    await checkRestart(context, namedMember(context, node), request);
+    return null;
+  },
+});
+
+export const scheduleRestart = command({
+  args: scheduleArgs,
+  invalidArgument,
+  result: v.string(),
+  permission: "operate",
+  runsOn: "namedNode",
+  protocol: 2,
+  async run(context, { node, at, ...request }) {
+    const member = namedMember(context, node);
+    const dueMs = dueTime(at, context.clock.wallMs());
+    await checkRestart(context, member, request);
+    await context.restartSchedule.add({ ...request, dueMs });
+    return `restart of node "${member.name}" scheduled for ${new Date(dueMs).toISOString()}`;
+  },
+});
+
+export const unscheduleRestart = command({
+  args: onlyNode,
+  result: v.string(),
+  permission: "operate",
+  runsOn: "namedNode",
+  protocol: 2,
+  async run(context, { node }) {
+    const { name } = namedMember(context, node);
+    await context.restartSchedule.cancel();
+    return `scheduled restart of node "${name}" canceled`;
+  },
+});
+
+export const pendingRestart = command({
+  args: onlyNode,
+  result: outline<PendingRestart>(
+    v.object({ settings: v.array(v.string()), limits: v.array(v.object({ name: v.string() })) }),
+  ),
+  permission: "read",
+  runsOn: "namedNode",
+  protocol: 2,
+  run: (context, { node }) => readPending(context, namedMember(context, node)),
+});
+
+async function restartNode(context: CommandContext, request: v.InferOutput<typeof restartArgs>): Promise<string> {
+  const member = namedMember(context, request.node);
   await requireConditions(context, member, request);
   await checkRestart(context, member, request);
   const stop = async () => {
@@ -33,7 +109,7 @@ export async function restartNode(context: CommandContext, args: Args): Promise<
     context.restartServer();
   };
   const draining =
-    primaryId(context.state()) === member.id && context.drainForRestart?.(drainOptions(args).drain, stop);
+    primaryId(context.state()) === member.id && context.drainForRestart?.(drainOptions(request).drain, stop);
   if (draining) {
     // A drain can outlast the caller's connection, so a cancellation is reported through history.
     void draining.catch((error: unknown) => {
@@ -49,57 +125,11 @@ export async function restartNode(context: CommandContext, args: Args): Promise<
   return `node "${member.name}" is shutting down and will be restarted by its service manager`;
 }
 
-/** Validates a restart, or a schedule if `at` is given, without changing anything. */
-export async function previewRestart(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "previewRestart", args);
-  if (args.at !== undefined) {
-    dueTime(args.at, context.clock.wallMs());
-    context.restartSchedule.requireEmpty();
-  }
-  await checkRestart(context, member, parseRequest(args));
-  return null;
-}
-
-export async function scheduleRestart(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "scheduleRestart", args);
-  const request = parseRequest(args);
-  const dueMs = dueTime(args.at, context.clock.wallMs());
-  await checkRestart(context, member, request);
-  await context.restartSchedule.add({ ...request, dueMs });
-  return `restart of node "${member.name}" scheduled for ${new Date(dueMs).toISOString()}`;
-}
-
-export async function unscheduleRestart(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "unscheduleRestart", args);
-  await context.restartSchedule.cancel();
-  return `scheduled restart of node "${member.name}" canceled`;
-}
-
-export async function pendingRestart(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "pendingRestart", args);
-  return readPending(context, member);
-}
-
 async function readPending({ restartProbes }: CommandContext, { name }: Member): Promise<PendingRestart> {
   const failure = (cause: string) =>
     new CommandError("no-server", `could not read the settings of node "${name}": ${cause}`, "See that node's log.");
   if (restartProbes === undefined) throw failure("it has no running server");
   return restartProbes.pending().catch((error: unknown) => Promise.reject(failure(describeError(error))));
-}
-
-function parseRequest(args: Args): RestartRequest {
-  const parsed = v.safeParse(restartRequestSchema, args);
-  if (parsed.success) return parsed.output;
-  throw new CommandError(
-    "bad-request",
-    `invalid value for restart option "${v.getDotPath(parsed.issues[0])}"`,
-    "",
-    "22023",
-  );
 }
 
 async function requireConditions(context: CommandContext, member: Member, request: RestartRequest): Promise<void> {

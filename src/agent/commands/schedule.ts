@@ -1,5 +1,6 @@
 /** Schedules a switchover, cancels it, and starts it when it is due. */
 
+import * as v from "valibot";
 import { dueSwitchover } from "../../control/failover/schedule.js";
 import { nodeName } from "../../control/membership/members.js";
 import type { CommandBody, Outcome } from "../../control/types.js";
@@ -8,13 +9,47 @@ import type { RaftDriver } from "../consensus/raft-driver.js";
 import { CommandError } from "../errors.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { type Args, accepted, type CommandContext, primaryId, resolveTarget, targetName } from "./context.js";
+import { command } from "./command.js";
+import { accepted, type CommandContext, primaryId, resolveTarget, targetName } from "./context.js";
 import { requireSafeSwitchover } from "./preflight.js";
 import { parseTime } from "./schedule-time.js";
-import { drainOptions } from "./switchover.js";
+import { checkedByHandler, expectedPrimary, noArgs, nodeArg } from "./schemas.js";
+import { drainArgs, drainOptions } from "./switchover.js";
 
-/** Schedules a switchover. `args.at` is parsed by `parseTime`. */
-export async function schedule(context: CommandContext, args: Args): Promise<string> {
+const scheduleArgs = v.object({
+  /** For `parseTime`. */
+  at: checkedByHandler<string>(),
+  target: nodeArg,
+  from: expectedPrimary,
+  ...drainArgs,
+});
+
+export const schedule = command({
+  args: scheduleArgs,
+  result: v.string(),
+  permission: "operate",
+  grantable: true,
+  hasDryRun: true,
+  runsOn: "receiver",
+  protocol: 1,
+  run: scheduleSwitchover,
+});
+
+export const unschedule = command({
+  args: noArgs,
+  result: v.string(),
+  permission: "operate",
+  grantable: true,
+  hasDryRun: true,
+  runsOn: "receiver",
+  protocol: 1,
+  async run(context) {
+    accepted(context, await context.submit({ type: "unschedule" }));
+    return "scheduled switchover deleted";
+  },
+});
+
+async function scheduleSwitchover(context: CommandContext, args: v.InferOutput<typeof scheduleArgs>): Promise<string> {
   const state = context.state();
   const { current } = state;
   const holder = primaryId(state);
@@ -43,11 +78,6 @@ export function dueTime(at: unknown, nowMs: number): number {
   const dueMs = parseTime(at);
   if (dueMs > nowMs) return dueMs;
   throw new CommandError("past", `${String(at)} is in the past`, "Specify a time in the future.", "22023");
-}
-
-export async function unschedule(context: CommandContext): Promise<string> {
-  accepted(context, await context.submit({ type: "unschedule" }));
-  return "scheduled switchover deleted";
 }
 
 export interface ScheduledSwitchoversOptions {

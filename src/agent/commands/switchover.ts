@@ -1,17 +1,42 @@
 /** Starts a switchover with its drain options, cancels it, and waits for its outcome. */
+import * as v from "valibot";
 import { currentHolder, isReleased, memberById, nodeName } from "../../control/membership/members.js";
 import type { ControlState, DrainOptions, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";
-import { type Args, accepted, type CommandContext, resolveTarget } from "./context.js";
+import { command } from "./command.js";
+import { accepted, type CommandContext, resolveTarget } from "./context.js";
+import { checkedByHandler, flag, noArgs, nodeArg } from "./schemas.js";
 
 const maxDrainSeconds = 3600;
 /** One call waits this long, well below the timeouts of the agent's socket. */
 const outcomePollMs = 1000;
 
-/** Reads `drain_timeout` (in seconds) and `force`. Without them the command stays readable by version 0.1.0. */
-export function drainOptions({ drain_timeout: seconds = null, force }: Args): { drain?: DrainOptions } {
+/** The arguments of every command that may drain the primary. The timeout is in seconds. */
+export const drainArgs = { drain_timeout: checkedByHandler<number | null>(), force: flag };
+export type DrainArgs = v.InferOutput<v.ObjectSchema<typeof drainArgs, undefined>>;
+
+export const cancelSwitchover = command({
+  args: noArgs,
+  result: v.string(),
+  permission: "operate",
+  runsOn: "receiver",
+  protocol: 2,
+  run: cancel,
+});
+
+export const awaitSwitchover = command({
+  args: v.object({ target: nodeArg }),
+  result: v.boolean(),
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 2,
+  run: (context, { target }) => awaitOutcome(context, resolveTarget(context.state(), target)),
+});
+
+/** Without the drain arguments the command stays readable by version 0.1.0. */
+export function drainOptions({ drain_timeout: seconds = null, force }: DrainArgs): { drain?: DrainOptions } {
   if (seconds === null) return force === true ? { drain: { timeoutMs: null, force } } : {};
   if (typeof seconds !== "number" || !(seconds >= 0 && seconds <= maxDrainSeconds)) {
     const hint = `Use 0 to ${maxDrainSeconds} seconds.`;
@@ -24,7 +49,7 @@ export async function startSwitchover(
   context: CommandContext,
   from: Token,
   target: NodeId | null,
-  args: Args,
+  args: DrainArgs & { readonly planned?: boolean | undefined },
 ): Promise<void> {
   const command = { type: "handover", from, target } as const;
   // An explicit failover may be an emergency, which no session or hook should cancel. It must also work with old members.
@@ -35,7 +60,7 @@ export async function startSwitchover(
   accepted(context, await context.submit({ ...command, ...drainOptions(args) }));
 }
 
-export async function cancelSwitchover(context: CommandContext): Promise<string> {
+async function cancel(context: CommandContext): Promise<string> {
   const { handover } = context.state();
   if (handover === null) {
     const hint = "To delete a scheduled switchover, use pg_replica flush.";
@@ -50,8 +75,7 @@ export async function cancelSwitchover(context: CommandContext): Promise<string>
  * Returns true if the latest change of primary has succeeded, or false if the caller should ask again.
  * @throws CommandError if it was canceled, or a node other than `target` is the primary
  */
-export async function awaitSwitchover(context: CommandContext, args: Args): Promise<boolean> {
-  const target = resolveTarget(context.state(), args.target);
+async function awaitOutcome(context: CommandContext, target: NodeId | null): Promise<boolean> {
   const commit = await leaderCommit(context);
   const isLeaving = () => context.state().handover !== null && currentHolder(context.state()) === context.selfId;
   const isOver = () => isSettled(context.state()) && commit !== null && context.view().applied >= commit;

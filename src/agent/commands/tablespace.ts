@@ -3,35 +3,61 @@
  * the creation. A standby without the directory fails at every start, and one on the same machine would share the
  * files.
  */
-import { mkdtemp, rmdir, stat } from "node:fs/promises";
-import { basename, isAbsolute, join } from "node:path";
+
 import * as v from "valibot";
 import type { Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
+import { command } from "./command.js";
 import type { Args, CommandContext } from "./context.js";
+import type { Host } from "./host.js";
+import { lenient, noResult } from "./schemas.js";
 
 const answerSchema = v.picklist(["usable", "missing", "shared"]);
 type Answer = v.InferOutput<typeof answerSchema>;
 
+interface NodeWithDirectories {
+  readonly host: Pick<Host, "directories">;
+}
+
+export const checkSpace = command({
+  args: v.object({ location: lenient(v.string()) }),
+  result: noResult,
+  permission: "operate",
+  runsOn: "receiver",
+  protocol: 1,
+  run: (context, { location }, node: NodeWithDirectories) =>
+    location === undefined ? null : requireUsable(context, location, node),
+});
+
+/** Sent by the primary's agent, which has just created `probe` in its own tablespace directory. */
+export const lookAtSpace = command({
+  args: v.object({ location: lenient(v.string()), probe: lenient(v.string()) }),
+  result: answerSchema,
+  permission: "operate",
+  runsOn: "receiver",
+  protocol: 1,
+  run(_context, { location, probe }, { host }: NodeWithDirectories) {
+    if (location === undefined || probe === undefined || host.directories === undefined) return "usable";
+    return host.directories.look(location, probe);
+  },
+});
+
 /** @throws CommandError if a standby could not replay the creation */
-export async function checkSpace(context: CommandContext, { location }: Args): Promise<null> {
-  if (typeof location !== "string" || !isAbsolute(location)) return null;
+async function requireUsable(context: CommandContext, location: string, { host }: NodeWithDirectories): Promise<null> {
+  const probe = await host.directories?.createProbe(location);
   // PostgreSQL reports problems with the local directory itself.
-  const probe = await mkdtemp(join(location, ".pg_replica-")).catch(() => null);
-  if (probe === null) return null;
+  if (!probe) return null;
   try {
     const others = context.state().members.filter(({ id, kind }) => kind === "data" && id !== context.selfId);
     const alive = others.filter(({ id }) => context.isAlive(id));
-    const answers = await Promise.all(
-      alive.map((member) => ask(context, member, { location, probe: basename(probe) })),
-    );
+    const answers = await Promise.all(alive.map((member) => ask(context, member, { location, probe: probe.name })));
     for (const why of ["missing", "shared"] as const) {
       const members = alive.filter((_, index) => answers[index] === why);
       refuse(location, members, why);
     }
     return null;
   } finally {
-    await rmdir(probe);
+    await probe.remove();
   }
 }
 
@@ -59,13 +85,4 @@ function refuse(location: string, members: readonly Member[], why: "missing" | "
     "Servers on one machine need separate directories. Use allow_in_place_tablespaces = on and LOCATION ''.",
     "55006",
   );
-}
-
-/** Called by the primary's agent, which has just created `probe` in its own tablespace directory. */
-export async function lookAtSpace({ location, probe }: Args): Promise<Answer> {
-  if (typeof location !== "string" || typeof probe !== "string") return "usable";
-  const found = await stat(location).catch(() => null);
-  if (found === null || !found.isDirectory() || found.uid !== process.geteuid?.()) return "missing";
-  const seen = await stat(join(location, basename(probe))).catch(() => null);
-  return seen === null ? "usable" : "shared";
 }

@@ -1,22 +1,42 @@
 /** Warns of the unlogged data that a switchover would discard. */
+import * as v from "valibot";
 import { memberById } from "../../control/membership/members.js";
 import { withTimeout } from "../runtime/clock.js";
+import { command } from "./command.js";
 import { type CommandContext, primaryId } from "./context.js";
+import { noArgs } from "./schemas.js";
 
 const timeoutMs = 2000;
 
-/** The "unloggedBytes" command, which measures this node's server. */
-export async function unloggedBytes({ restartProbes }: CommandContext): Promise<number> {
+/** Measures this node's server. */
+export const unloggedBytes = command({
+  args: noArgs,
+  result: v.number(),
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 2,
+  run: measure,
+});
+
+export const unloggedWarning = command({
+  args: noArgs,
+  result: v.nullable(v.string()),
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 2,
+  run: findUnloggedWarning,
+});
+
+async function measure({ restartProbes }: CommandContext): Promise<number> {
   return restartProbes?.unloggedBytes() ?? 0;
 }
 
 /** Returns null if the primary has no such data or cannot tell in time. A warning must not hold up the switchover. */
-export async function unloggedWarning(context: CommandContext): Promise<string | null> {
+export async function findUnloggedWarning(context: CommandContext): Promise<string | null> {
   const state = context.state();
   const primary = memberById(state, primaryId(state) ?? 0);
   if (primary === undefined || !context.isAlive(primary.id)) return null;
-  const measured =
-    primary.id === context.selfId ? unloggedBytes(context) : context.askMember(primary, "unloggedBytes", {});
+  const measured = primary.id === context.selfId ? measure(context) : context.askMember(primary, "unloggedBytes", {});
   const bytes = await withTimeout(
     context.clock,
     timeoutMs,

@@ -1,94 +1,156 @@
-/**
- * The agent's configuration commands. Those whose names begin with "config" reveal secrets or can run programs on every node.
- * SQL allows them to superusers only (extension/socket_call.c), and the peer port to authenticated callers only.
- */
-import { nodeConfig } from "../../control/config/document.js";
+/** The commands that read and change the cluster configuration. */
+
+import * as v from "valibot";
+import { type ConfigDocument, nodeConfig } from "../../control/config/document.js";
 import { ConfigError, parseDocument } from "../../control/config/input.js";
 import { managesFiles, revisionsOf } from "../../control/config/revisions.js";
 import { publicDocument } from "../../control/config/secrets.js";
 import { describeError } from "../../control/errors.js";
-import type { Args, CommandContext } from "../commands/context.js";
+import type { Validation } from "../../postgres/cluster-config/types.js";
+import { type AnyCommand, command, execute } from "../commands/command.js";
+import type { CommandContext } from "../commands/context.js";
 import { poolerLookups } from "../commands/pooler.js";
+import { noArgs, outline } from "../commands/schemas.js";
 import { CommandError } from "../errors.js";
 import type { ConfigApplier, ConfigContext } from "./applier.js";
 import { changeConfig, documentAt } from "./change.js";
 import type { DriftMonitor } from "./drift-monitor.js";
-import { changeRequest, parseRequest, validateRequest, versionRequest } from "./messages.js";
+import {
+  attemptSchema,
+  type ChangeResult,
+  changeRequest,
+  profileSchema,
+  validateRequest,
+  validationSchema,
+  versionRequest,
+} from "./messages.js";
 
 interface ConfigNode extends ConfigContext {
   readonly applier: ConfigApplier;
   readonly drift: DriftMonitor;
 }
 
-type Handler = (node: ConfigNode, args: Args, context: CommandContext) => unknown;
+export interface Versioned {
+  readonly version: number;
+  readonly document: ConfigDocument;
+}
 
 const applyTimeoutMs = 5000;
 
-const handlers: Readonly<Record<string, Handler>> = {
-  configGet({ state }, args) {
-    const { config } = state();
-    const version = parseRequest(versionRequest, args).version ?? config?.version ?? 0;
+const versioned = outline<Versioned>(v.object({ version: v.number(), document: v.object({}) }));
+
+export const configGet = command({
+  args: versionRequest,
+  result: versioned,
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 2,
+  run(context, args) {
+    const { config } = context.state();
+    const version = args.version ?? config?.version ?? 0;
     return { version, document: documentAt(config, version) };
   },
-  configChange(node, args, context) {
-    const askMember: CommandContext["askMember"] = (member, command, given) =>
-      member.id !== node.selfId
-        ? context.askMember(member, command, given)
-        : command === "poolerLookups"
-          ? poolerLookups(context)
-          : handleConfigCommand(node, context, command, given);
+});
+
+export const configChange = command({
+  args: changeRequest,
+  result: outline<ChangeResult>(v.object({ changed: v.boolean(), version: v.number() })),
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 2,
+  run(context, request, node: ConfigNode) {
+    const askMember: CommandContext["askMember"] = (member, name, input) => {
+      const own = member.id === context.selfId ? askedDuringChange[name] : undefined;
+      return own === undefined ? context.askMember(member, name, input) : execute(name, own, input, context, node);
+    };
     const isAuthenticated = node.network.isAuthenticated();
-    return changeConfig({ ...context, askMember, isAuthenticated }, parseRequest(changeRequest, args));
+    return changeConfig({ ...context, askMember, isAuthenticated }, request).catch(invalidConfig);
   },
-  async configValidate({ state, configuration, isServerUp, selfName, applier }, args) {
-    const { document, node } = parseRequest(validateRequest, args);
-    if (configuration === null || !isServerUp()) throw new CommandError("no-server", "the server is not running");
-    const config = nodeConfig(parseDocument(document), node);
-    const result = await configuration
-      .validate(config, node === selfName ? applier.membership : null)
-      .catch(serverFailed);
-    if (result.objection !== null || managesFiles(state().config)) return result;
-    // A cluster that was created from a backup still has the generated files of the original.
-    const isClean = await configuration.isInstalled(nodeConfig({}, node)).catch(serverFailed);
-    const leftover = "this replaces the parameters and rules that an earlier cluster left in the generated files";
-    return isClean ? result : { ...result, warnings: [...result.warnings, leftover] };
-  },
-  awaitConfig: ({ applier, isServerUp }, args) =>
-    isServerUp() ? applier.waitFor(parseRequest(versionRequest, args).version ?? 0, applyTimeoutMs) : null,
-  publicConfig: ({ state }) => ({
+});
+
+export const configValidate = command({
+  args: validateRequest,
+  result: validationSchema,
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 2,
+  run: (_context, request, node: ConfigNode) => validate(node, request).catch(invalidConfig),
+});
+
+export const awaitConfig = command({
+  args: versionRequest,
+  result: attemptSchema,
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 2,
+  run: (_context, { version }, { applier, isServerUp }: ConfigNode) =>
+    isServerUp() ? applier.waitFor(version ?? 0, applyTimeoutMs) : null,
+});
+
+export const publicConfig = command({
+  args: noArgs,
+  result: versioned,
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 2,
+  run: ({ state }) => ({
     version: state().config?.version ?? 0,
     document: publicDocument(state().config?.document ?? {}),
   }),
-  revisions: ({ state }) =>
+});
+
+export const revisions = command({
+  args: noArgs,
+  result: v.array(v.object({ version: v.number(), at: v.string(), node: v.string(), summary: v.string() })),
+  permission: "read",
+  grantable: true,
+  runsOn: "receiver",
+  protocol: 2,
+  run: ({ state }) =>
     revisionsOf(state().config).map(({ version, atMs, by, summary }) => ({
       version,
       at: new Date(atMs).toISOString(),
       node: by,
       summary,
     })),
-  profile: ({ drift }) => drift.profile().catch(serverFailed),
+});
+
+export const profile = command({
+  args: noArgs,
+  result: v.nullable(profileSchema),
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 2,
+  run: (_context, _args, { drift }: ConfigNode) => drift.profile().catch(serverFailed),
+});
+
+/** A change asks every data node. This node answers without a connection to itself. */
+const askedDuringChange: Readonly<Record<string, AnyCommand<ConfigNode>>> = {
+  poolerLookups,
+  configValidate,
+  awaitConfig,
 };
+
+async function validate(
+  { state, configuration, isServerUp, selfName, applier }: ConfigNode,
+  { document, node }: v.InferOutput<typeof validateRequest>,
+): Promise<Validation> {
+  if (configuration === null || !isServerUp()) throw new CommandError("no-server", "the server is not running");
+  const config = nodeConfig(parseDocument(document), node);
+  const result = await configuration
+    .validate(config, node === selfName ? applier.membership : null)
+    .catch(serverFailed);
+  if (result.objection !== null || managesFiles(state().config)) return result;
+  // A cluster that was created from a backup still has the generated files of the original.
+  const isClean = await configuration.isInstalled(nodeConfig({}, node)).catch(serverFailed);
+  const leftover = "this replaces the parameters and rules that an earlier cluster left in the generated files";
+  return isClean ? result : { ...result, warnings: [...result.warnings, leftover] };
+}
 
 function serverFailed(error: unknown): never {
   throw new CommandError("no-server", describeError(error));
 }
 
-export const privilegedConfigCommands = Object.keys(handlers).filter((name) => name.startsWith("config"));
-
-export function isConfigCommand(command: string): boolean {
-  return Object.hasOwn(handlers, command);
-}
-
-/** @throws CommandError */
-export async function handleConfigCommand(
-  node: ConfigNode,
-  context: CommandContext,
-  command: string,
-  args: Args,
-): Promise<unknown> {
-  try {
-    return await handlers[command]?.(node, args, context);
-  } catch (error) {
-    throw error instanceof ConfigError ? new CommandError("invalid-config", error.message, error.hint, "22023") : error;
-  }
+function invalidConfig(error: unknown): never {
+  throw error instanceof ConfigError ? new CommandError("invalid-config", error.message, error.hint, "22023") : error;
 }

@@ -3,7 +3,6 @@ import * as v from "valibot";
 import type { Difference } from "../../control/config/diff.js";
 import type { ConfigProfile } from "../../control/config/drift.js";
 import type { Validation } from "../../postgres/cluster-config/types.js";
-import { CommandError } from "../errors.js";
 import type { Attempt } from "./applier.js";
 
 const texts = v.array(v.string());
@@ -34,12 +33,6 @@ export type ChangeRequest = v.InferOutput<typeof changeRequest>;
 export const versionRequest = v.object({ version: v.nullish(version) });
 export const validateRequest = v.object({ document: v.unknown(), node: v.string() });
 
-export function parseRequest<T extends v.GenericSchema>(schema: T, args: unknown): v.InferOutput<T> {
-  const result = v.safeParse(schema, args);
-  if (result.success) return result.output;
-  throw new CommandError("bad-request", `invalid argument "${v.getDotPath(result.issues[0])}"`, "", "22023");
-}
-
 export interface NodeResult {
   readonly node: string;
   /** A node that is "pending" applies the change as soon as it can. */
@@ -61,17 +54,17 @@ export interface ChangeResult {
 
 const entry = v.tuple([v.picklist(["parameters", "pg_hba", "pg_ident"]), v.union([v.string(), v.number()])]);
 
-export const parseValidation: (reply: unknown) => Validation = v.parser(
-  v.object({
-    isComplete: v.boolean(),
-    objection: v.nullable(v.object({ cause: v.string(), entry: v.exactOptional(entry) })),
-    warnings: texts,
-  }),
-);
+export const validationSchema: v.GenericSchema<Validation> = v.object({
+  isComplete: v.boolean(),
+  objection: v.nullable(v.object({ cause: v.string(), entry: v.exactOptional(entry) })),
+  warnings: texts,
+});
+export const parseValidation: (reply: unknown) => Validation = v.parser(validationSchema);
 
-export const parseAttempt: (reply: unknown) => Attempt | null = v.parser(
-  v.nullable(v.object({ version, error: v.nullable(v.string()), pendingRestart: texts, overridden: texts })),
+export const attemptSchema: v.GenericSchema<Attempt | null> = v.nullable(
+  v.object({ version, error: v.nullable(v.string()), pendingRestart: texts, overridden: texts }),
 );
+export const parseAttempt: (reply: unknown) => Attempt | null = v.parser(attemptSchema);
 
 const rule = v.object({
   line: v.number(),
@@ -84,11 +77,10 @@ const rule = v.object({
   isOwn: v.boolean(),
 });
 
-export const parseProfile: (reply: unknown) => ConfigProfile = v.parser(
-  v.object({
-    parameters: v.nullable(v.record(v.string(), v.string())),
-    exempt: texts,
-    hba: v.array(rule),
-    identDigest: v.string(),
-  }),
-);
+export const profileSchema: v.GenericSchema<ConfigProfile> = v.object({
+  parameters: v.nullable(v.record(v.string(), v.string())),
+  exempt: texts,
+  hba: v.array(rule),
+  identDigest: v.string(),
+});
+export const parseProfile: (reply: unknown) => ConfigProfile = v.parser(profileSchema);

@@ -4,7 +4,8 @@ import type { CommandBody, ControlState, Member, Outcome } from "../../control/t
 import { formatToken } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { GuestPeer, GuestRequest, GuestResponse } from "../../transport/types.js";
-import { changingCommands } from "../commands/dispatch.js";
+import type { Caller } from "../commands/access.js";
+import type { Args } from "../commands/context.js";
 import { CommandError } from "../errors.js";
 
 export interface GuestContext {
@@ -19,7 +20,7 @@ export interface GuestContext {
   /** True for a standby that streams and has the current marker, so that a new node can copy it. */
   readonly hasCaughtUp?: (id: NodeId) => boolean;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
-  readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
+  readonly command: (caller: Caller, name: string, args: Args) => Promise<unknown>;
 }
 
 export async function answerGuest(
@@ -33,10 +34,7 @@ export async function answerGuest(
     case "register":
       return register(context, request, peer);
     case "command":
-      if (request.command === "signCertificate" && !peer.certifies(String(request.args.node))) {
-        return { ok: false, code: "wrong-certificate", message: "a node can renew only its own certificate" };
-      }
-      return command(context, request);
+      return command(context, request, peer);
   }
 }
 
@@ -73,17 +71,14 @@ async function register(
   return { ok: true, result: { id: outcome.nodeId } };
 }
 
-async function command(context: GuestContext, request: Request<"command">): Promise<GuestResponse> {
-  if (changingCommands.has(request.command) && !context.isAuthenticated) {
-    return {
-      ok: false,
-      code: "not-authenticated",
-      message: `${request.command} is not accepted from remote clients because this cluster has no secret`,
-      hint: "Run it on a node, or set pg_replica.secret_file on all nodes.",
-    };
-  }
+async function command(
+  context: GuestContext,
+  request: Request<"command">,
+  { certifies }: Pick<GuestPeer, "certifies">,
+): Promise<GuestResponse> {
+  const caller: Caller = { kind: context.isAuthenticated ? "peer" : "anonymousPeer", certifies };
   try {
-    return { ok: true, result: await context.command(request.command, request.args) };
+    return { ok: true, result: await context.command(caller, request.command, request.args) };
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     return { ok: false, code: error.code, message: error.message, hint: error.hint };

@@ -7,6 +7,7 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { splitAddress } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
+import { askCandidate, inspectCandidate } from "../../postgres/client/remote-server.js";
 import { createServerConfiguration } from "../../postgres/cluster-config/server-configuration.js";
 import { createLocalServer } from "../../postgres/local-server.js";
 import { whyNoPrimary, whyNotCopyable } from "../../postgres/prepare/index.js";
@@ -22,12 +23,11 @@ import { addressesOf, createTransport, guestRequest, requireFreePort } from "../
 import type { Transport } from "../../transport/types.js";
 import { HttpEndpoint } from "../api/http-endpoint.js";
 import { LocalSocket, localSocketPath } from "../api/local-socket.js";
-import { addNode } from "../commands/add.js";
-import type { Args, CommandContext } from "../commands/context.js";
-import { checkSpace, lookAtSpace } from "../commands/tablespace.js";
+import type { Args } from "../commands/context.js";
 import type { AgentHandle, Endpoints, Environment, Network, Postmaster } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import { loadCredentials } from "./credentials.js";
+import { directoryProbes } from "./directory-probes.js";
 import { collectEveryMs, garbageCollector } from "./gc.js";
 import { noServer } from "./no-server.js";
 import { whyNoConnection } from "./port-probe.js";
@@ -69,12 +69,11 @@ export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent
       restartProbes: agent.hasServer ? createRestartProbes(agent.config().server.pgdata, server) : undefined,
       volumeProbes: createVolumeProbes(agent.config()),
       saveNode: agent.hasServer ? (facts) => saveLocalNode(agent.config(), facts) : undefined,
-      hostCommands: new Map<string, (context: CommandContext, args: Args) => Promise<unknown>>([
-        ...provisioning.commands(),
-        ["add", addNode],
-        ["checkSpace", checkSpace],
-        ["lookAtSpace", (_context, args) => lookAtSpace(args)],
-      ]),
+      host: {
+        candidateAccess: () => ({ inspect: inspectCandidate, ask: askCandidate }),
+        directories: directoryProbes,
+        provisioner: () => provisioning.provisioner,
+      },
       exit,
     };
   };
@@ -140,7 +139,6 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
 /** The peer network and the endpoints share one set of credential files. */
 function sockets(agent: AgentHandle): { network: Network; endpoints: Endpoints; provisioning: Provisioning } {
   const { config, log } = agent;
-  const command = (name: string, args: Args) => agent.command(name, args);
   let transport: Transport | null = null;
   let socket: LocalSocket | null = null;
   const files: SecretFiles = new SecretFiles({
@@ -150,7 +148,13 @@ function sockets(agent: AgentHandle): { network: Network; endpoints: Endpoints; 
     onHttpTls: (tls) => http.renewTls(tls),
     onOtherKind: () => agent.terminate(),
   });
-  const http = new HttpEndpoint({ config, tls: () => files.httpTls, view: () => agent.view(), command, log });
+  const http = new HttpEndpoint({
+    config,
+    tls: () => files.httpTls,
+    view: () => agent.view(),
+    command: (name, args, kind) => agent.command({ kind }, name, args),
+    log,
+  });
   const network: Network = {
     hostname,
     createTransport(options) {
@@ -182,6 +186,7 @@ function sockets(agent: AgentHandle): { network: Network; endpoints: Endpoints; 
     async prepare() {
       const { server, listenAddresses: addresses, raftPort, httpPort } = config();
       const problems = new Problems(log, systemClock.now);
+      const command = (name: string, args: Args) => agent.command({ kind: "socket" }, name, args);
       socket = new LocalSocket(localSocketPath(server.socketDirectory, server.port), command, (text) =>
         problems.tell(text),
       );

@@ -3,6 +3,7 @@
  * caller's choice, so they need the same authority as a change of the configuration.
  */
 
+import * as v from "valibot";
 import { currentHolder, memberById, nodeName, promotionOf } from "../../control/membership/members.js";
 import { beganAt, handoversTo } from "../../control/standby/handover.js";
 import { defaultCandidate, mostAdvanced, walEndOf } from "../../control/standby/leader.js";
@@ -13,10 +14,11 @@ import { newerToken } from "../../control/values/token.js";
 import { upstreamProblem } from "../../postgres/standby/input.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
 import type { LocalServer } from "../../postgres/types.js";
+import { command } from "../commands/command.js";
 import {
-  type Args,
   accepted,
   type CommandContext,
+  namedMember,
   requireCandidate,
   requirePrimary,
   resolveTarget,
@@ -24,15 +26,16 @@ import {
 import { predictOutcome } from "../commands/dry-run.js";
 import { type NewerFields, submitWithNewerFields } from "../commands/newer-fields.js";
 import { requireSteady } from "../commands/node.js";
-import { preflight } from "../commands/preflight.js";
-import { drainOptions } from "../commands/switchover.js";
+import { requireRestartable } from "../commands/preflight.js";
+import { checkedByHandler, flag, nodeArg, outline } from "../commands/schemas.js";
+import { drainArgs, drainOptions } from "../commands/switchover.js";
 import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
 import { CommandError } from "../errors.js";
 import { survey } from "./compare.js";
 import { withSlot } from "./promotion-slot.js";
 
-interface StandbyNode extends Pick<NodeContext, "gossip"> {
+export interface StandbyNode extends Pick<NodeContext, "gossip"> {
   readonly server: Pick<LocalServer, "observe" | "upstreamAccess">;
   readonly network: Pick<Network, "isAuthenticated">;
 }
@@ -51,17 +54,58 @@ export interface RoleChange {
   readonly warnings: readonly string[];
 }
 
-type Handler = (node: StandbyNode, context: CommandContext, args: Args) => Promise<RoleChange>;
+const roleChange = outline<RoleChange>(v.object({ lossless: v.boolean(), warnings: v.array(v.string()) }));
 
-export const standbyCommands: ReadonlyMap<string, Handler> = new Map([
-  ["demoteCluster", demoteCluster],
-  ["promoteCluster", promoteCluster],
-  ["setUpstream", setUpstream],
-]);
+const changeArgs = v.object({
+  /** The token that the caller's dry run returned, if any. */
+  from: checkedByHandler<Token>(),
+  dry_run: flag,
+});
+const upstreamArgs = v.object({
+  ...changeArgs.entries,
+  upstream: checkedByHandler<string | null>(),
+  slot: checkedByHandler<string | null>(),
+  restore_command: checkedByHandler<string | null>(),
+});
+const demoteArgs = v.object({ ...upstreamArgs.entries, allow_data_loss: flag, ...drainArgs });
+const promoteArgs = v.object({ ...changeArgs.entries, target: nodeArg, allow_data_loss: flag });
+
+type ChangeArgs = v.InferOutput<typeof changeArgs>;
+type UpstreamArgs = v.InferOutput<typeof upstreamArgs>;
+type DemoteArgs = v.InferOutput<typeof demoteArgs>;
+type PromoteArgs = v.InferOutput<typeof promoteArgs>;
+
+export const demoteCluster = command({
+  args: demoteArgs,
+  result: roleChange,
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 2,
+  run: demote,
+});
+
+/** The receiver chooses the candidate, and passes the command on to it. */
+export const promoteCluster = command({
+  args: promoteArgs,
+  result: roleChange,
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 2,
+  run: promote,
+});
+
+export const setUpstream = command({
+  args: upstreamArgs,
+  result: roleChange,
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 2,
+  run: changeUpstream,
+});
 
 const nothingLost = { lossless: true, lostBytes: 0, node: null, lsn: null };
 
-async function demoteCluster(node: StandbyNode, context: CommandContext, args: Args): Promise<RoleChange> {
+async function demote(context: CommandContext, args: DemoteArgs, node: StandbyNode): Promise<RoleChange> {
   const state = context.state();
   const from = requireToken(state, args);
   if (state.standby !== undefined) {
@@ -95,10 +139,10 @@ async function demoteCluster(node: StandbyNode, context: CommandContext, args: A
   }
   const successor = successorAmong(servers, promotionOf(state, from)?.timeline ?? null);
   const holder = nodeName(state, currentHolder(state) ?? 0);
-  await preflight(context, { restart: holder });
+  await requireRestartable(context, namedMember(context, holder));
   const successorToken = servers.map(({ cluster }) => cluster?.token ?? null).reduce(newerToken, null);
-  const command = { type: "demoteCluster", from, upstream, successor, ...drainOptions(args) } as const;
-  const why = await submit(context, args, command, successorToken === null ? {} : { successorToken });
+  const body = { type: "demoteCluster", from, upstream, successor, ...drainOptions(args) } as const;
+  const why = await submit(context, args, body, successorToken === null ? {} : { successorToken });
   if (why !== null) warnings.push(`the other cluster will have to infer whether it has used this handover (${why})`);
   return { ...nothingLost, from, node: holder, warnings };
 }
@@ -121,7 +165,7 @@ function successorAmong(servers: readonly RemoteServer[], timeline: number | nul
   );
 }
 
-async function setUpstream(node: StandbyNode, context: CommandContext, args: Args): Promise<RoleChange> {
+async function changeUpstream(context: CommandContext, args: UpstreamArgs, node: StandbyNode): Promise<RoleChange> {
   const state = context.state();
   const from = requireToken(state, args);
   const standby = requireStandby(state);
@@ -139,7 +183,7 @@ async function setUpstream(node: StandbyNode, context: CommandContext, args: Arg
 }
 
 /** Runs on the node that becomes the primary, because the proof concerns that node's data. */
-async function promoteCluster(node: StandbyNode, context: CommandContext, args: Args): Promise<RoleChange> {
+async function promote(context: CommandContext, args: PromoteArgs, node: StandbyNode): Promise<RoleChange> {
   const state = context.state();
   const from = requireToken(state, args);
   const { upstream, leader, handedOver } = requireStandby(state);
@@ -182,7 +226,7 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
   const text = planned
     ? `Node ${candidate.name} is promoted because cluster ${proof.from} has handed over at ${lsn}.`
     : `Node ${candidate.name} is promoted at an operator's request, although ${proof.why}: any ${loss}.`;
-  const promote = () =>
+  const commit = () =>
     submit(context, args, {
       type: "promoteCluster",
       from,
@@ -193,8 +237,8 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
       planned,
       text,
     });
-  if (planned && args.dry_run !== true) await withSlot(context, requireAccess(node), candidate, proof.slot, promote);
-  else await promote();
+  if (planned && args.dry_run !== true) await withSlot(context, requireAccess(node), candidate, proof.slot, commit);
+  else await commit();
   const warnings = planned
     ? []
     : [
@@ -207,7 +251,7 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
 async function chooseCandidate(
   node: StandbyNode,
   context: CommandContext,
-  args: Args,
+  args: PromoteArgs,
   { dsn }: Upstream,
 ): Promise<Member> {
   const state = context.state();
@@ -231,7 +275,11 @@ async function chooseCandidate(
 }
 
 /** Handles `failover` and `switchover` in a standby cluster. */
-export async function moveStandbyLeader({ gossip }: StandbyNode, context: CommandContext, args: Args): Promise<string> {
+export async function moveStandbyLeader(
+  { gossip }: StandbyNode,
+  context: CommandContext,
+  args: Pick<PromoteArgs, "target" | "from" | "dry_run">,
+): Promise<string> {
   const state = context.state();
   const { leader } = requireStandby(state);
   requirePrimary(args.from, memberById(state, leader ?? 0)?.name);
@@ -257,8 +305,7 @@ export async function moveStandbyLeader({ gossip }: StandbyNode, context: Comman
   return `${best.name} is the standby leader`;
 }
 
-/** @param args `from` is the token that the caller's dry run returned, if any */
-function requireToken({ current }: ControlState, { from }: Args): Token {
+function requireToken({ current }: ControlState, { from }: ChangeArgs): Token {
   if (current === null)
     throw new CommandError("no-primary", "the cluster has not started yet", "Wait until the first node is up.");
   if (from === undefined || JSON.stringify(from) === JSON.stringify(current)) return current;
@@ -283,12 +330,12 @@ function requireAccess({ server }: StandbyNode): UpstreamAccess {
   throw new CommandError("no-server", "this node has no running server", "Run the command on a data node.");
 }
 
-function readUpstream({ network }: StandbyNode, state: ControlState, args: Args): Upstream {
+function readUpstream({ network }: StandbyNode, state: ControlState, args: UpstreamArgs): Upstream {
   if (!network.isAuthenticated()) {
     const message = "an upstream cannot be set in a cluster without a secret";
     throw new CommandError("not-authenticated", message, "Set pg_replica.secret_file on every node first.");
   }
-  const text = (name: string): string | null => {
+  const text = (name: keyof UpstreamArgs): string | null => {
     const value = args[name] ?? null;
     if (value === null || typeof value === "string") return value;
     throw badUpstream(`"${name}" must be a string`, "");
@@ -325,13 +372,13 @@ async function inspectUpstream(
 /** @returns why `newerFields` had to be left out, or null */
 async function submit<C extends CommandBody>(
   context: CommandContext,
-  args: Args,
-  command: C,
+  args: ChangeArgs,
+  body: C,
   newerFields: NewerFields<C> = {},
 ): Promise<string | null> {
-  const send = async (body: CommandBody) =>
-    args.dry_run === true ? predictOutcome(context, body) : context.submit(body);
-  const { outcome, whyOmitted } = await submitWithNewerFields(send, command, newerFields);
+  const send = async (sent: CommandBody) =>
+    args.dry_run === true ? predictOutcome(context, sent) : context.submit(sent);
+  const { outcome, whyOmitted } = await submitWithNewerFields(send, body, newerFields);
   accepted(context, outcome);
   return whyOmitted;
 }

@@ -1,7 +1,19 @@
 /** Answers `pg_replica.cluster_role()`, on which another cluster bases its promotion. */
+import * as v from "valibot";
 import type { ClusterRole } from "../../control/standby/upstream.js";
+import { command } from "../commands/command.js";
 import { type CommandContext, requireCaughtUp } from "../commands/context.js";
-import { clusterRole } from "./view.js";
+import { noArgs, outline } from "../commands/schemas.js";
+import { clusterRole as roleInView } from "./view.js";
+
+export const clusterRole = command({
+  args: noArgs,
+  result: outline<ClusterRole>(v.object({ role: v.picklist(["primary", "standby"]) })),
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 2,
+  run: reportRole,
+});
 
 export async function reportRole(context: CommandContext): Promise<ClusterRole> {
   // The stored log may end before this cluster's demotion.
@@ -12,5 +24,5 @@ export async function reportRole(context: CommandContext): Promise<ClusterRole> 
   };
   // A node that is cut off would not know that its cluster has taken the handover back.
   const isConfirmed = awaitsSuccessor() && (await context.confirmState?.()) === true && awaitsSuccessor();
-  return clusterRole(context.view(), isConfirmed);
+  return roleInView(context.view(), isConfirmed);
 }

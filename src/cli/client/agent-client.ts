@@ -5,9 +5,13 @@ import { lstat, readdir, stat } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import * as v from "valibot";
+import { upgradeHint } from "../../agent/commands/command.js";
+import type { Args } from "../../agent/commands/context.js";
+import { type ArgsOf, type CommandName, commands, type ResultOf } from "../../agent/commands/table.js";
 import { describeError, describeIssues } from "../../control/errors.js";
 import type { NodeView } from "../../control/types.js";
 import { readText } from "../../storage/limited-read.js";
+import type { GuestResponse } from "../../transport/types.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
 import { splitHostPort } from "./address.js";
 import { type CredentialFlags, readCredentials, unreadable } from "./credentials.js";
@@ -25,7 +29,7 @@ export interface AgentClient {
   /** True with --host, in which case the output should name the node that answered. */
   readonly remote: boolean;
   /** @throws CliError with the agent's error, or the reason why it could not be reached */
-  call(command: string, args?: Readonly<Record<string, unknown>>): Promise<unknown>;
+  call<N extends CommandName>(command: N, args?: ArgsOf<N>): Promise<ResultOf<N>>;
 }
 
 /** Long enough for a change to be committed, even if an election comes first. */
@@ -45,14 +49,34 @@ const answerSchema = v.variant("ok", [
 export async function findAgent(options: TargetOptions): Promise<AgentClient> {
   if (options.host !== undefined) return remoteAgent(options.host, options);
   const path = options.socket === undefined ? await findSocket(options.pgdata) : await namedSocket(options.socket);
+  return clientOf(path, false, async (command, args) => {
+    await refuseForeign(path, options.pgdata);
+    return parseAnswer(await askSocket(path, JSON.stringify({ command, args })), path);
+  });
+}
+
+function clientOf(
+  where: string,
+  remote: boolean,
+  send: (command: string, args: Args) => Promise<GuestResponse>,
+): AgentClient {
   return {
-    where: path,
-    remote: false,
-    call: async (command, args = {}) => {
-      await refuseForeign(path, options.pgdata);
-      return unwrap(await askSocket(path, JSON.stringify({ command, args })), path);
+    where,
+    remote,
+    async call(command, args) {
+      const answer = await send(command, { ...args });
+      if (answer.ok) return checkedResult(where, command, answer.result);
+      const hint = answer.hint || (answer.code === "unknown-command" ? upgradeHint(commands[command]) : "");
+      throw new CliError(answer.code, answer.message, hint, refusalExitCode(answer.code));
     },
   };
+}
+
+/** Returns the result unchanged, with any fields that a newer agent has added. @throws CliError */
+function checkedResult<N extends CommandName>(where: string, command: N, result: unknown): ResultOf<N> {
+  const checked = v.safeParse<v.GenericSchema>(commands[command].result, result);
+  if (!checked.success) throw misunderstood(where, describeIssues(checked.issues));
+  return result as ResultOf<N>;
 }
 
 /** Also accepts the socket's directory, as psql does, and the server's own socket. */
@@ -218,7 +242,7 @@ function connectProblem(error: NodeJS.ErrnoException, path: string): [string, st
   return [`could not communicate with the agent at ${path}: ${error.message}`, "See the server's log."];
 }
 
-function unwrap(line: string, where: string): unknown {
+function parseAnswer(line: string, where: string): GuestResponse {
   let parsed: unknown;
   try {
     parsed = JSON.parse(line);
@@ -227,9 +251,7 @@ function unwrap(line: string, where: string): unknown {
   }
   const answer = v.safeParse(answerSchema, parsed);
   if (!answer.success) throw misunderstood(where, describeIssues(answer.issues));
-  if (answer.output.ok) return answer.output.result;
-  const { code, message, hint } = answer.output.error;
-  throw new CliError(code, message, hint, refusalExitCode(code));
+  return answer.output.ok ? answer.output : { ok: false, ...answer.output.error };
 }
 
 const temporaryRefusals: ReadonlySet<string> = new Set([
@@ -261,21 +283,15 @@ export function misunderstood(where: string, why: string): CliError {
 async function remoteAgent(address: string, options: TargetOptions): Promise<AgentClient> {
   const { host, port } = splitHostPort(address, "--host");
   const credentials = await readCredentials(options);
-  return {
-    where: address,
-    remote: true,
-    call: async (command, args = {}) => {
-      const { guestRequest } = await import("../../transport/index.js");
-      const response = await guestRequest(
-        { host, port, ...credentials, timeoutMs: answerTimeoutMs, clusterId: "" },
-        { kind: "command", command, args },
-      ).catch((error: unknown) => {
-        throw new CliError("no-answer", describeError(error), hintFor(error), exitCodes.failed);
-      });
-      if (response.ok) return response.result;
-      throw new CliError(response.code, response.message, response.hint, refusalExitCode(response.code));
-    },
-  };
+  return clientOf(address, true, async (command, args) => {
+    const { guestRequest } = await import("../../transport/index.js");
+    return guestRequest(
+      { host, port, ...credentials, timeoutMs: answerTimeoutMs, clusterId: "" },
+      { kind: "command", command, args },
+    ).catch((error: unknown) => {
+      throw new CliError("no-answer", describeError(error), hintFor(error), exitCodes.failed);
+    });
+  });
 }
 
 function hintFor(error: unknown): string {
@@ -285,21 +301,12 @@ function hintFor(error: unknown): string {
   return hintOf(error) || "Run pg_replica list -D PGDATA on that host for details.";
 }
 
-const viewSchema = v.looseObject({
-  self: v.looseObject({ name: v.string(), role: v.string() }),
-  phase: v.string(),
-  members: v.array(v.looseObject({ id: v.number(), name: v.string(), role: v.string(), state: v.string() })),
-  history: v.array(v.looseObject({ index: v.number(), text: v.string() })),
-});
-
 /** @throws CliError */
-export async function readView(agent: AgentClient): Promise<NodeView> {
-  return parseView(agent, await agent.call("view"));
+export function readView(agent: AgentClient): Promise<NodeView> {
+  return agent.call("view");
 }
 
 /** @throws CliError */
 export function parseView(agent: Pick<AgentClient, "where">, result: unknown): NodeView {
-  const checked = v.safeParse(viewSchema, result);
-  if (!checked.success) throw misunderstood(agent.where, describeIssues(checked.issues));
-  return result as NodeView;
+  return checkedResult(agent.where, "view", result);
 }

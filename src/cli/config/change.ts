@@ -15,7 +15,7 @@ export async function runChange(request: ChangeRequest, flags: ConfigChangeFlags
   const format = parseFormat(flags.format ?? "pretty");
   const agent = await agentOf(flags);
   const send = (dry_run: boolean, base: number | null) =>
-    callConfig<ChangeResult>(agent, "configChange", { ...request, base, dry_run });
+    callConfig(agent, "configChange", { ...request, base, dry_run });
   const isDryRun = flags.dryRun === true;
   let result = await send(isDryRun || flags.yes !== true, flags.ifVersion ?? request.base ?? null);
   if (format === "pretty" && result.changed) terminal.print(prettyDifferences(result.differences, terminal));

@@ -1,21 +1,17 @@
 /** Calls the agent's configuration commands. */
-import type { ConfigDocument } from "../../control/config/document.js";
+import type { ArgsOf, CommandName, ResultOf } from "../../agent/commands/table.js";
+import type { Versioned } from "../../agent/config/commands.js";
 import type { AgentClient } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { isUnknownCommand } from "../manage/preflight.js";
 
-export interface Versioned {
-  readonly version: number;
-  readonly document: ConfigDocument;
-}
-
-export async function callConfig<T>(
+export async function callConfig<N extends CommandName>(
   agent: AgentClient,
-  command: string,
-  args: Record<string, unknown> = {},
-): Promise<T> {
+  command: N,
+  args?: ArgsOf<N>,
+): Promise<ResultOf<N>> {
   try {
-    return (await agent.call(command, args)) as T;
+    return await agent.call(command, args);
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
     throw new CliError("old-member", `the agent at ${agent.where} is older than 0.3.0`, "Upgrade every node first.");

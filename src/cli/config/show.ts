@@ -71,7 +71,7 @@ const historyColumns = [
 
 export async function runConfigHistory(flags: TargetFlags, terminal: Terminal): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
-  const rows = await callConfig<Array<Record<string, string | number>>>(await agentOf(flags), "revisions");
+  const rows = await callConfig(await agentOf(flags), "revisions");
   const pretty = () =>
     rows.length === 0
       ? "the cluster configuration has never been changed"

@@ -1,8 +1,6 @@
 /** `add`: makes a running standby that has pg_replica loaded a member of this cluster. */
 
-import * as v from "valibot";
-import { describeIssues } from "../../control/errors.js";
-import { type AgentClient, misunderstood, readView } from "../client/agent-client.js";
+import { type AgentClient, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
@@ -12,30 +10,19 @@ export interface AddOptions extends ChangeOptions {
   readonly deadlineMs: number;
 }
 
-const addedSchema = v.object({ node: v.string(), memberId: v.nullable(v.number()), text: v.string() });
-
 const pollMs = 200;
 
 export async function runAdd(agent: AgentClient, dsn: string, options: AddOptions, terminal: Terminal): Promise<void> {
   // Check both servers before changing anything.
-  const plan = await call(agent, { dsn, dry_run: true });
+  const plan = await agent.call("add", { dsn, dry_run: true });
   if (!(await isAgreed(terminal, plan.text, options))) return;
-  const { node, memberId, text } = await call(agent, { dsn });
+  const { node, memberId, text } = await agent.call("add", { dsn });
   terminal.note(text);
   await waitUntilVoter(agent, node, memberId, options.deadlineMs);
   terminal.note(
     `each node's pg_hba.conf must admit ${node}, since any node can become the primary; run "pg_replica explain" on ${node} to list the missing lines`,
   );
   terminal.print(`${node} is a voter of the cluster`);
-}
-
-async function call(
-  agent: AgentClient,
-  args: Readonly<Record<string, unknown>>,
-): Promise<v.InferOutput<typeof addedSchema>> {
-  const answer = v.safeParse(addedSchema, await agent.call("add", args));
-  if (answer.success) return answer.output;
-  throw misunderstood(agent.where, describeIssues(answer.issues));
 }
 
 async function waitUntilVoter(agent: AgentClient, node: string, id: number | null, deadlineMs: number): Promise<void> {

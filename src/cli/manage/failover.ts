@@ -1,6 +1,7 @@
 /** The commands `switchover`, `failover`, `pause` and `resume`. */
 
 import { setTimeout as sleep } from "node:timers/promises";
+import type { ArgsOf, CommandName } from "../../agent/commands/table.js";
 import {
   cancellation,
   candidateHint,
@@ -91,10 +92,10 @@ export interface Patience {
 const lostCodes: ReadonlySet<string> = new Set(["lost", "no-leader", "no-answer"]);
 
 /** Repeats a request whose outcome is unknown, unless `isDone` shows that it took effect. */
-export async function propose(
+export async function propose<N extends CommandName>(
   agent: AgentClient,
-  command: string,
-  args: Readonly<Record<string, unknown>>,
+  command: N,
+  args: ArgsOf<N>,
   { deadlineMs, terminal, isDone }: Patience,
 ): Promise<unknown> {
   let isRepeated = false;

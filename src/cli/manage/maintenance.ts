@@ -27,5 +27,5 @@ export async function runMaintenance(
   // The agent's answer states the risks too, but that is too late for an operator who has to confirm.
   if (!options.yes && !options.dryRun) for (const risk of risks) terminal.note(risk);
   if (!(await isAgreed(terminal, effect, options, risks.map((risk) => `\n${risk}`).join("")))) return;
-  terminal.print(String(await agent.call("maintenance", { node, on })));
+  terminal.print(await agent.call("maintenance", { node, on }));
 }

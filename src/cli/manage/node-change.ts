@@ -54,7 +54,7 @@ export async function runReinit(
   const what = `discard the data of ${node} and clone it from ${describeCloneSource(source)}`;
   if (!(await isAgreed(terminal, what, options))) return;
   const before = await startTime(agent, node);
-  terminal.print(String(await agent.call("reinit", source === undefined ? { node } : { node, source })));
+  terminal.print(await agent.call("reinit", source === undefined ? { node } : { node, source }));
   if (!options.wait) return;
   const { self } = await waitForRestart(agent, node, before, options.deadlineMs);
   if (self.rejoinGivenUp === true) {

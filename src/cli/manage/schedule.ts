@@ -21,7 +21,7 @@ export async function runSchedule(agent: AgentClient, options: ScheduleOptions, 
   await warnOfUnloggedData(agent, terminal);
   const what = `switch over from ${view.primary} to ${options.candidate ?? "the most advanced standby"} at ${at}`;
   if (!(await isAgreed(terminal, what, options))) return;
-  terminal.print(String(await agent.call("schedule", { target: options.candidate, from: view.primary, at })));
+  terminal.print(await agent.call("schedule", { target: options.candidate, from: view.primary, at }));
 }
 
 export async function runFlush(agent: AgentClient, options: ChangeOptions, terminal: Terminal): Promise<void> {
@@ -32,7 +32,7 @@ export async function runFlush(agent: AgentClient, options: ChangeOptions, termi
   if (options.dryRun) await dryRun(agent, "unschedule", {}, terminal);
   const what = `cancel the switchover scheduled for ${new Date(scheduled.atMs).toISOString()}`;
   if (!(await isAgreed(terminal, what, options))) return;
-  terminal.print(String(await agent.call("unschedule")));
+  terminal.print(await agent.call("unschedule"));
 }
 
 /** @param node null for every node that has a scheduled restart */
@@ -47,5 +47,5 @@ export async function runFlushRestarts(
   const names = members.filter(({ scheduledRestart }) => scheduledRestart !== undefined).map(({ name }) => name);
   if (names.length === 0) throw new CliError("not-scheduled", "no restart is scheduled", "", exitCodes.refused);
   if (!(await isAgreed(terminal, `cancel the scheduled restart of ${names.join(", ")}`, options))) return;
-  for (const name of names) terminal.print(String(await agent.call("unscheduleRestart", { node: name })));
+  for (const name of names) terminal.print(await agent.call("unscheduleRestart", { node: name }));
 }

@@ -20,7 +20,7 @@ export function withDrain(command: Command): Command {
     .option("--force", "continue despite a drain timeout, a failed pre_switchover or another collation version");
 }
 
-/** Returns a client that adds the drain options to any switchover or restart that it requests. */
+/** Returns a client that adds the drain options to every command that takes them. */
 export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promise<AgentClient> {
   const agent = await agentOf(flags);
   if (flags.drainTimeout === undefined && flags.force === undefined) return agent;
@@ -30,12 +30,10 @@ export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promis
     throw new CliError("old-member", `node "${self.name}" cannot drain transactions`, "Upgrade pg_replica on it.");
   }
   const drain = { drain_timeout: flags.drainTimeout ?? null, force: flags.force === true };
+  const { commands } = await import("../../agent/commands/table.js");
   return {
     ...agent,
     call: (command, args) =>
-      agent.call(
-        command,
-        ["failover", "schedule", "restart", "dryRun", "preflight"].includes(command) ? { ...args, ...drain } : args,
-      ),
+      agent.call(command, "force" in commands[command].args.entries ? ({ ...args, ...drain } as typeof args) : args),
   };
 }

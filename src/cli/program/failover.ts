@@ -39,7 +39,7 @@ export function addFailoverCommands(program: Command, terminal: Terminal): void 
     )
     .option("--scheduled <time>", "run at this time, such as 2030-01-31T03:00+01:00; cancel with flush")
     .action(async (flags: FailoverFlags) => {
-      if (flags.cancel) return terminal.print(String(await (await agentOf(flags)).call("cancelSwitchover")));
+      if (flags.cancel) return terminal.print(await (await agentOf(flags)).call("cancelSwitchover"));
       if (flags.scheduled === undefined) return run("switchover", flags);
       const { runSchedule } = await import("../manage/schedule.js");
       const options = { ...changeOf(flags), candidate: flags.candidate ?? null, at: flags.scheduled };

@@ -90,7 +90,7 @@ function addTokenCommands(token: Command, terminal: Terminal): void {
     .option("--ttl <seconds>", "how long it is valid, such as 10min or 2h", seconds(1, maxTokenLifetimeSeconds), 3600)
     .option("--uses <count>", "how many machines can join with it", wholeNumber(1, maxTokenUses), 1)
     .action(async ({ ttl, uses, ...flags }: TargetFlags & { readonly ttl: number; readonly uses: number }) => {
-      terminal.print(String(await (await agentOf(flags)).call("createToken", { ttl, uses })));
+      terminal.print(await (await agentOf(flags)).call("createToken", { ttl, uses }));
     });
   withTarget(withFormat(token.command("list").description("show the tokens, without their secrets"))).action(
     async (flags: TargetFlags) =>

@@ -53,7 +53,7 @@ function addPgbouncerCommands(pgbouncer: Command, terminal: Terminal): void {
   withTarget(
     pgbouncer.command("revoke <id>").description("revoke a pooler key, and end the access of its poolers"),
   ).action(async (id: string, flags: TargetOptions) =>
-    terminal.print(String(await (await agentOf(flags)).call("revokePooler", { id }))),
+    terminal.print(await (await agentOf(flags)).call("revokePooler", { id })),
   );
   pgbouncer.addHelpText(
     "after",

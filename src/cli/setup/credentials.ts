@@ -1,7 +1,7 @@
 /** Fills the credentials directory, by generating a new cluster's credentials or by redeeming a join token. */
 import { createHmac, randomBytes } from "node:crypto";
 import * as v from "valibot";
-import { type Applicant, type Grant, grantSchema } from "../../agent/process/provisioning/enroll.js";
+import { type Applicant, type Grant, grantSchema } from "../../agent/commands/provisioning-messages.js";
 import { credentialFiles as files } from "../../agent/process/provisioning/files.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";

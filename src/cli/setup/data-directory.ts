@@ -1,9 +1,9 @@
 /** Creates or adopts the data directory with `init` or `join`. Every step can be repeated after an interruption. */
+
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
-import * as v from "valibot";
-import { type ClusterFacts, credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
-import { inheritedConfigSchema } from "../../agent/process/provisioning/inherited-config.js";
+import type { ClusterFacts } from "../../agent/commands/provisioning-messages.js";
+import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
 import { isHalfClone } from "../../postgres/bootstrap/clone.js";
 import { findPassword } from "../../postgres/client/conninfo.js";
 import { changeSettings, editRawFile } from "../../postgres/config/parser.js";
@@ -89,7 +89,7 @@ async function askCluster({ peers }: ClusterFacts) {
       const agent = await findAgent({ host: address, ...credentialFlags });
       const { primary } = await readView(agent);
       if (primary === null) throw new Error(`${address} knows no primary`);
-      const inherited = v.parse(inheritedConfigSchema, await agent.call("inheritedConfig", { node: primary }));
+      const inherited = await agent.call("inheritedConfig", { node: primary });
       return { from: address, inherited };
     } catch (error) {
       problems.push(describeError(error));

@@ -178,7 +178,7 @@ async function finish({ plan, service, terminal }: Run): Promise<void> {
   terminal.print(`\n${service.instructions}\n\n${describeAccess(view)}`);
   if (uses > 0) {
     const isFirst = plan.role === "first";
-    const token = isFirst ? String(await agent.call("createToken", { uses, ttl: tokenLifetimeSeconds })) : null;
+    const token = isFirst ? await agent.call("createToken", { uses, ttl: tokenLifetimeSeconds }) : null;
     terminal.print(`\n${describeMissingNodes(uses, token)}`);
   }
   if (hasErrors) throw new CliError("not-ready", `node "${plan.nodeId}" is running, but doctor found errors on it`);

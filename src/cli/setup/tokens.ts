@@ -1,14 +1,9 @@
 /** `pg_replica token list` and `token revoke`. */
-import * as v from "valibot";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { parseJoinToken, sha256 } from "../../transport/join-token.js";
 import type { AgentClient } from "../client/agent-client.js";
 import { formatted, parseFormat, prettyTable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
-
-const listSchema = v.array(
-  v.object({ id: v.string(), status: v.string(), expires: v.string(), uses: v.number(), used_by: v.array(v.string()) }),
-);
 
 const columns = [
   { key: "id", title: "ID" },
@@ -19,7 +14,7 @@ const columns = [
 ];
 
 export async function runTokenList(agent: AgentClient, format: string, terminal: Terminal): Promise<void> {
-  const tokens = v.parse(listSchema, await agent.call("listTokens"));
+  const tokens = await agent.call("listTokens");
   const rows = tokens.map((token) => ({ ...token, used_by: token.used_by.join(",") }));
   const pretty = () => (rows.length === 0 ? "no join tokens" : prettyTable("", { columns, rows }, (_, text) => text));
   terminal.print(formatted(parseFormat(format), tokens, [columns.map(({ key }) => key), rows], pretty));

@@ -1,5 +1,7 @@
 /** `demote-cluster`, `promote-cluster` and `set-upstream`, and a change of the standby leader. */
+
 import { setTimeout as sleep } from "node:timers/promises";
+import type { ArgsOf } from "../../agent/commands/table.js";
 import type { RoleChange } from "../../agent/standby/commands.js";
 import { cancellation, describeUpstream, hasNewPrimary, standbyLeaderOf } from "../../control/api/progress.js";
 import type { NodeView } from "../../control/types.js";
@@ -17,8 +19,8 @@ const pollMs = 20;
 const retryMs: Readonly<Record<string, number>> = { replaying: pollMs, "upstream-silent": 250 };
 
 interface Request {
-  readonly command: string;
-  readonly args: Readonly<Record<string, unknown>>;
+  readonly command: "demoteCluster" | "promoteCluster" | "setUpstream";
+  readonly args: ArgsOf<Request["command"]>;
   readonly describe: (change: RoleChange) => string;
   /** Returns true once the change is complete, or what is missing. @throws CliError if it has failed */
   readonly progress: (before: NodeView, view: NodeView) => true | string;
@@ -80,7 +82,7 @@ const setUpstream: Run = (agent, flags, terminal) =>
 
 export const roleCommands = { "demote-cluster": demote, "promote-cluster": promote, "set-upstream": setUpstream };
 
-function upstreamArguments({ upstream, upstreamSlot, restoreCommand }: RoleFlags): Record<string, unknown> {
+function upstreamArguments({ upstream, upstreamSlot, restoreCommand }: RoleFlags): ArgsOf<"setUpstream"> {
   return { upstream, slot: upstreamSlot, restore_command: restoreCommand };
 }
 
@@ -129,14 +131,14 @@ function resultData(
 /** Repeats a promotion while the upstream's last WAL is being replayed, or its agent is restarting. */
 async function callWhenReady(
   agent: AgentClient,
-  command: string,
+  command: Request["command"],
   args: Request["args"],
   timeoutMs: number,
 ): Promise<RoleChange> {
   const untilMs = performance.now() + timeoutMs;
   for (;;) {
     try {
-      return (await agent.call(command, args)) as RoleChange;
+      return await agent.call(command, args);
     } catch (error) {
       const pauseMs = error instanceof CliError ? retryMs[error.code] : undefined;
       if (pauseMs === undefined || performance.now() >= untilMs) throw error;
@@ -172,7 +174,7 @@ export async function moveStandbyLeader(
   await agent.call("failover", { target, dry_run: true });
   const what = `make ${target ?? "the most advanced other node"} the standby leader`;
   if (!(await isAgreed(terminal, what, options, ` (in cluster ${before.clusterId})`))) return;
-  const text = String(await agent.call("failover", { target }));
+  const text = await agent.call("failover", { target });
   await waitFor(
     agent,
     deadlineMs,

@@ -296,3 +296,34 @@ test("the conditions, timeout and schedule of a restart are passed to the agent"
     ["scheduleRestart", { node: "b", inPlace: true, timeoutMs: 30_000, at: "2030-01-01T04:00Z" }],
   ]);
 });
+
+test("each request runs its commands as the kind of caller that its credentials identify", async () => {
+  const calls: string[] = [];
+  const configToken = "the-token-for-the-configuration";
+  const app = createApp({
+    view: () => ({ ...standbyView(), configVersion: 1 }),
+    onRequestError: assert.fail,
+    writes: {
+      isConfigured: () => true,
+      token: () => Promise.resolve(token),
+      configToken: () => Promise.resolve(configToken),
+      command: async (name, _args, caller) => {
+        calls.push(`${name} by ${caller}`);
+        return { version: 1, document: {} };
+      },
+    },
+  });
+  const admin = { authorization: `Bearer ${configToken}` };
+  for (const [method, path, headers, body, expected] of [
+    ["GET", "/config", {}, null, ["publicConfig by httpReader"]],
+    ["GET", "/config", admin, null, ["configGet by httpAdmin"]],
+    ["POST", "/pause", bearer, {}, ["pause by httpOperator"]],
+    ["POST", "/pause", admin, {}, []],
+    ["PATCH", "/config", bearer, { pause: true }, ["pause by httpOperator", "publicConfig by httpOperator"]],
+    ["PATCH", "/config", admin, { pause: true }, ["pause by httpAdmin", "configGet by httpAdmin"]],
+    ["POST", "/pooler", bearer, { name: "p", revision: "", state: "down" }, ["pooler by httpPooler"]],
+  ] as const) {
+    await app.request(`http://10.0.0.2:8008${path}`, { method, headers, body: body && JSON.stringify(body) });
+    assert.deepEqual(calls.splice(0), expected, `${method} ${path}`);
+  }
+});

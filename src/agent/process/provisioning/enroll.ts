@@ -1,13 +1,7 @@
 /** Creates join tokens, and exchanges them for the cluster's credentials. */
 
-import * as v from "valibot";
 import { isAgentAlive } from "../../../control/api/outlook.js";
-import {
-  joinTokenId,
-  maxTokenLifetimeSeconds,
-  maxTokenUses,
-  whyNotClaimable,
-} from "../../../control/membership/join-tokens.js";
+import { joinTokenId, whyNotClaimable } from "../../../control/membership/join-tokens.js";
 import type { AgentConfig } from "../../../control/types.js";
 import { readBytes, readText } from "../../../storage/limited-read.js";
 import {
@@ -17,43 +11,16 @@ import {
   sha256,
   type TokenIssuer,
 } from "../../../transport/join-token.js";
-import { isCertifiableHost, isCertifiableName, issueCertificate } from "../../../transport/pki.js";
+import { issueCertificate } from "../../../transport/pki.js";
 import { parseSecretFile } from "../../../transport/secret-text.js";
-import { type Args, accepted, type CommandContext } from "../../commands/context.js";
+import { accepted, type CommandContext } from "../../commands/context.js";
 import { submitWithNewerFields } from "../../commands/newer-fields.js";
+import type { Applicant, Grant, TokenRow } from "../../commands/provisioning-messages.js";
 import { CommandError } from "../../errors.js";
-import { clusterFactsSchema, credentialFiles, readClusterFacts } from "./files.js";
+import { credentialFiles, readClusterFacts } from "./files.js";
 import { recordSeal, statusUnder } from "./token-status.js";
 
-const applicantSchema = v.object({
-  secret: v.string(),
-  /** A secret of the joining machine, with which it can repeat an interrupted enrollment. */
-  machine: v.string(),
-  name: v.pipe(v.string(), v.check(isCertifiableName)),
-  host: v.pipe(v.string(), v.check(isCertifiableHost)),
-  /** Null if the machine brings its own certificate. */
-  certificateRequest: v.nullable(v.string()),
-  /** Null for a witness. The system identifier is known only for an existing standby. */
-  server: v.nullable(v.object({ major: v.number(), systemIdentifier: v.nullable(v.string()) })),
-  /** Run the checks, but neither use the token nor grant anything. */
-  dryRun: v.optional(v.boolean()),
-});
-export type Applicant = v.InferOutput<typeof applicantSchema>;
-
-export const grantSchema = v.object({
-  cluster: clusterFactsSchema,
-  secret: v.string(),
-  cert: v.nullable(v.string()),
-  caKey: v.nullable(v.string()),
-  passwords: v.nullable(v.string()),
-});
-export type Grant = v.InferOutput<typeof grantSchema>;
-
-const upTo = (max: number) => v.pipe(v.number(), v.minValue(1), v.maxValue(max));
-const newTokenSchema = v.object({ uses: v.pipe(upTo(maxTokenUses), v.integer()), ttl: upTo(maxTokenLifetimeSeconds) });
-
-export async function createToken(context: CommandContext, args: Args): Promise<string> {
-  const { uses, ttl } = parseArguments(newTokenSchema, args);
+export async function createToken(context: CommandContext, uses: number, ttl: number): Promise<string> {
   const issuer = await readIssuer();
   const secret = generateTokenSecret(issuer);
   const expiresMs = context.clock.wallMs() + ttl * 1000;
@@ -73,7 +40,7 @@ async function readIssuer(): Promise<TokenIssuer> {
   return { secrets, caHash: sha256(await readText(credentialFiles.ca)) };
 }
 
-export async function listTokens({ state, clock }: CommandContext) {
+export async function listTokens({ state, clock }: CommandContext): Promise<TokenRow[]> {
   const issuer = await readIssuer();
   return (state().joinTokens ?? []).map((token) => ({
     id: joinTokenId(token.hash),
@@ -84,18 +51,12 @@ export async function listTokens({ state, clock }: CommandContext) {
   }));
 }
 
-export async function revokeToken(context: CommandContext, { id }: Args): Promise<null> {
-  const token = context.state().joinTokens?.find(({ hash }) => joinTokenId(hash) === id);
-  if (token === undefined) {
-    throw new CommandError("join-token-unknown", "there is no such join token", 'See "pg_replica token list".');
-  }
-  accepted(context, await context.submit({ type: "revokeJoinToken", hash: token.hash }));
-  return null;
-}
-
 /** The caller is unauthenticated. It learns nothing about the cluster, and causes no work, unless its token is valid. */
-export async function enroll(context: CommandContext, config: AgentConfig, args: Args): Promise<Grant | null> {
-  const applicant = parseArguments(applicantSchema, args);
+export async function enroll(
+  context: CommandContext,
+  config: AgentConfig,
+  applicant: Applicant,
+): Promise<Grant | null> {
   const claim = { hash: sha256(applicant.secret), machine: sha256(applicant.machine), node: applicant.name };
   const refused = whyNotClaimable(context.state(), claim.hash, claim.machine, context.clock.wallMs());
   if (refused !== null) throw new CommandError(refused.code, refused.message);
@@ -160,11 +121,4 @@ async function prepareGrant(context: CommandContext, config: AgentConfig, applic
     caKey: server !== null && canIssue ? await readText(credentialFiles.caKey) : null,
     passwords: server === null ? null : await readText(credentialFiles.passwords),
   };
-}
-
-/** The message does not quote the arguments, which may contain a token. */
-function parseArguments<T>(schema: v.GenericSchema<unknown, T>, args: Args): T {
-  const parsed = v.safeParse(schema, args);
-  if (parsed.success) return parsed.output;
-  throw new CommandError("bad-request", `invalid argument "${v.getDotPath(parsed.issues[0])}"`, "", "22023");
 }

@@ -3,6 +3,7 @@
 import * as v from "valibot";
 import type { AgentConfig } from "../../../control/types.js";
 import { readText } from "../../../storage/limited-read.js";
+import { type ClusterFacts, clusterFactsSchema } from "../../commands/provisioning-messages.js";
 
 /** Fixed, because each node's advertised connection string names these files for all of the others. */
 export const credentialsDirectory = "/var/lib/pg_replica";
@@ -18,15 +19,6 @@ export const credentialFiles = {
   passwords: `${credentialsDirectory}/pgpass`,
   cluster: `${credentialsDirectory}/cluster.json`,
 } as const;
-
-export const clusterFactsSchema = v.object({
-  replicationUser: v.string(),
-  /** False if the operator supplies and renews each node's certificate. */
-  issuesCertificates: v.boolean(),
-  /** The other members at the time this node enrolled. */
-  peers: v.array(v.object({ name: v.string(), address: v.string() })),
-});
-export type ClusterFacts = v.InferOutput<typeof clusterFactsSchema>;
 
 export async function readClusterFacts(): Promise<ClusterFacts> {
   return v.parse(clusterFactsSchema, JSON.parse(await readText(credentialFiles.cluster)));

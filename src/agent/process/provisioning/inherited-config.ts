@@ -1,20 +1,10 @@
 /** The primary's configuration that a clone lacks: pg_replica.conf, and files outside the data directory, as on Debian. */
+
 import { basename, join } from "node:path";
-import * as v from "valibot";
 import { type Installation, readStartSettings } from "../../../postgres/checks/settings.js";
 import { readAuthFile } from "../../../postgres/checks/syntax.js";
 import { parameterFileName } from "../../../postgres/cluster-config/render.js";
-
-export const inheritedConfigSchema = v.object({
-  /** For pg_replica.conf. */
-  nodeSettings: v.record(v.string(), v.string()),
-  /** For postgresql.conf. */
-  serverSettings: v.record(v.string(), v.string()),
-  /** Null if the clone contains the file. */
-  hba: v.nullable(v.string()),
-  ident: v.nullable(v.string()),
-});
-export type InheritedConfig = v.InferOutput<typeof inheritedConfigSchema>;
+import type { InheritedConfig } from "../../commands/provisioning-messages.js";
 
 /** Settings that identify one node, its files, or its place in replication. */
 const nodeSpecific = [

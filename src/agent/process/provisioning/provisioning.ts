@@ -3,17 +3,15 @@ import { describeError } from "../../../control/errors.js";
 import { writeIncludedSettings } from "../../../postgres/config/settings.js";
 import { reloadServer } from "../../../postgres/server/postmaster.js";
 import type { EnrollmentHandler } from "../../../transport/types.js";
-import { type Args, type CommandContext, namedMember } from "../../commands/context.js";
+import type { Provisioner } from "../../commands/host.js";
 import type { AgentHandle, Network } from "../../environment.js";
 import { CommandError, describeWithHint } from "../../errors.js";
 import type { Scheduler } from "../../runtime/scheduler.js";
-import { createToken, enroll, listTokens, revokeToken } from "./enroll.js";
+import { createToken, enroll, listTokens } from "./enroll.js";
 import { isProvisioned } from "./files.js";
 import { readInheritedConfig } from "./inherited-config.js";
 import { updatedPeerList } from "./peer-list.js";
 import { isRenewalDue, renewCertificate, signCertificate } from "./renewal.js";
-
-type Handler = (context: CommandContext, args: Args) => Promise<unknown>;
 
 const tickMs = 5000;
 const checkRenewalEveryMs = 3_600_000;
@@ -35,32 +33,18 @@ export class Provisioning {
     this.#reloadCredentials = reloadCredentials;
   }
 
-  commands(): Array<[string, Handler]> {
-    const { config } = this.#agent;
-    const handlers: Record<string, Handler> = {
-      createToken,
+  /** Null unless `setup` created this node. */
+  get provisioner(): Provisioner | null {
+    const config = this.#agent.config();
+    if (!isProvisioned(config)) return null;
+    return {
+      createToken: (context, { uses, ttl }) => createToken(context, uses, ttl),
       listTokens,
-      revokeToken,
+      enroll: (context, applicant) => enroll(context, config, applicant),
       signCertificate,
-      enroll: (context, args) => enroll(context, config(), args),
       renewCertificate: () => this.#renew(),
-      inheritedConfig: (context, { node = config().nodeId }) =>
-        node === config().nodeId
-          ? readInheritedConfig(config().server)
-          : context.askMember(namedMember(context, node), "inheritedConfig", {}),
+      inheritedConfig: () => readInheritedConfig(config.server),
     };
-    return Object.entries(handlers).map(([name, handler]) => [
-      name,
-      async (context, args) => {
-        if (isProvisioned(config())) return handler(context, args);
-        const hint = 'Add nodes with "pg_replica join", and renew certificates by replacing their files.';
-        throw new CommandError(
-          "not-provisioned",
-          `node "${config().nodeId}" was not created by pg_replica setup`,
-          hint,
-        );
-      },
-    ]);
   }
 
   /** Undefined if this node has no credentials to hand out. */
@@ -69,7 +53,7 @@ export class Provisioning {
     if (!isProvisioned(config) || config.kind === "witness") return undefined;
     return async (args, remote) => {
       try {
-        return { ok: true, result: await this.#agent.command("enroll", args) };
+        return { ok: true, result: await this.#agent.command({ kind: "applicant" }, "enroll", args) };
       } catch (error) {
         const isRejection = error instanceof CommandError;
         if (!isRejection || performance.now() >= this.#nextRejectionLogMs) {

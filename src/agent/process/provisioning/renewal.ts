@@ -39,11 +39,11 @@ export async function renewCertificate(
   return new Date(certificateEndMs(certificate)).toISOString();
 }
 
-/** Signs for a current member. `answerGuest` has checked that a remote caller holds that member's certificate. */
-export async function signCertificate(context: CommandContext, { node, request }: Args): Promise<string> {
+/** Signs for a current member. The command's entry has checked that a remote caller holds that member's certificate. */
+export async function signCertificate(context: CommandContext, node: unknown, request: string): Promise<string> {
   await requireIssuing();
   const { name, address } = namedMember(context, node);
-  return issueCertificate(credentialFiles, String(request), { name, host: splitAddress(address).host });
+  return issueCertificate(credentialFiles, request, { name, host: splitAddress(address).host });
 }
 
 async function requireIssuing(): Promise<void> {

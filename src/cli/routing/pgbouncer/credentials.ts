@@ -1,7 +1,7 @@
 /** Registers a pooler's key, and decides how the pooler learns its clients' passwords. */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
-import type { Admission, RoleSecret } from "../../../agent/commands/pooler.js";
+import type { Admission } from "../../../agent/commands/pooler.js";
 import { poolerRoleName } from "../../../control/api/pooler-keys.js";
 import type { ServerAddress } from "../../../control/api/route.js";
 import { poolerKeyDigest } from "../../../http/pooler.js";
@@ -46,14 +46,14 @@ export async function obtainCredentials(agent: AgentClient, request: CredentialR
   const withCopies = async (why: string): Promise<Credentials> => ({
     key,
     lookupRole: null,
-    userList: userList((await agent.call("configurePooler", { digest, users })) as RoleSecret[]),
+    userList: userList(await agent.call("configurePooler", { digest, users: [...users] })),
     warnings: [`this pooler uses copies of the passwords, and ignores later changes to the roles. ${why}`],
   });
 
   let admission: Admission;
   try {
-    const args = { digest, users, verifier: scramVerifier(password), isNew: request.key === undefined };
-    admission = (await agent.call("admitPooler", args)) as Admission;
+    const args = { digest, users: [...users], verifier: scramVerifier(password), isNew: request.key === undefined };
+    admission = await agent.call("admitPooler", args);
   } catch (error) {
     const code = error instanceof CliError ? error.code : "";
     if (code === "revoked-key" && request.key !== undefined)

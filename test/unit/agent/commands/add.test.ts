@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { addNode, type CandidateAccess } from "../../../../src/agent/commands/add.js";
 import type { Args, CommandContext } from "../../../../src/agent/commands/context.js";
+import type { CandidateAccess } from "../../../../src/agent/commands/host.js";
 import type { CommandError } from "../../../../src/agent/errors.js";
 import { Invitation, type Invited } from "../../../../src/agent/membership/invitation.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
@@ -9,6 +9,7 @@ import { emptyControlState } from "../../../../src/control/consensus/state.js";
 import type { ControlState, Member, MemberView } from "../../../../src/control/types.js";
 import type { Candidate } from "../../../../src/postgres/client/remote-server.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
+import { runCommand } from "./fake-context.js";
 
 const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
 const member = (id: number, name: string): Member => ({
@@ -86,7 +87,10 @@ function world(options: World) {
       return "dry_run" in args ? { ...waiting, ...options.before } : { ...joined, ...options.after };
     },
   };
-  return { told, add: (args: Args = { dsn }) => addNode(context, args, access) };
+  return {
+    told,
+    add: (args: Args = { dsn }) => runCommand(context, "add", args, { host: { candidateAccess: () => access } }),
+  };
 }
 
 async function refused(options: World, args?: Args): Promise<string> {

@@ -1,5 +1,7 @@
 /** A command context for one node of a cluster that applies every submitted command at once. */
+import { type AnyCommand, execute } from "../../../../src/agent/commands/command.js";
 import type { Args, CommandContext } from "../../../../src/agent/commands/context.js";
+import { type CommandName, commands, type ResultOf } from "../../../../src/agent/commands/table.js";
 import { standbyClusterView } from "../../../../src/agent/standby/view.js";
 import { currentHolder, nodeName } from "../../../../src/control/membership/members.js";
 import type { CommandBody, MemberView } from "../../../../src/control/types.js";
@@ -65,6 +67,16 @@ export function fakeContext(cluster: Cluster, { members = {}, ...overrides }: Co
     },
   };
   return { context, clock, submitted, asked, rebuilds };
+}
+
+/** Executes a command of the table for an authorized caller. `node` holds the components that its handler uses. */
+export function runCommand<N extends CommandName>(
+  context: CommandContext,
+  name: N,
+  args: Args = {},
+  node: object = {},
+) {
+  return execute(name, commands[name] as AnyCommand<object>, args, context, node) as Promise<ResultOf<N>>;
 }
 
 /** Starts a switchover from the current primary. */

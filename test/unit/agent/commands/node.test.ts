@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Args } from "../../../../src/agent/commands/context.js";
-import { nodeView, reinitNode, requireServer } from "../../../../src/agent/commands/node.js";
+import { requireServer } from "../../../../src/agent/commands/node.js";
 import { restartBlocker } from "../../../../src/control/api/findings.js";
 import type { Member } from "../../../../src/control/types.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, standbyCluster, upstream } from "../../control/standby/builders.js";
-import { type ContextFacts, demotedCluster, fakeContext, switchingOver } from "./fake-context.js";
+import { type ContextFacts, demotedCluster, fakeContext, runCommand, switchingOver } from "./fake-context.js";
 
 interface Facts extends ContextFacts {
   readonly cluster?: () => Cluster;
@@ -20,7 +20,7 @@ const typo = restartBlocker("configuration", "work_men", "a typo", "Fix it.");
 /** Runs `reinit` for node b on its own agent, unless the facts differ. */
 function reinit({ cluster = steadyCluster, args, ...facts }: Facts) {
   const { context, rebuilds } = fakeContext(cluster(), { selfId: 2, ...facts });
-  return { result: reinitNode(context, { node: "b", ...args }), rebuilds };
+  return { result: runCommand(context, "reinit", { node: "b", ...args }), rebuilds };
 }
 
 function testRefusals(base: Facts, refusals: Refusals): void {
@@ -35,8 +35,8 @@ function testRefusals(base: Facts, refusals: Refusals): void {
 
 test("a node's view comes from its own agent", async () => {
   const { context, asked } = fakeContext(steadyCluster());
-  assert.deepEqual(await nodeView(context, { node: "a" }), context.view());
-  assert.equal(await nodeView(context, { node: "b" }), "the answer of b");
+  assert.deepEqual(await runCommand(context, "nodeView", { node: "a" }), context.view());
+  assert.equal(await runCommand(context, "nodeView", { node: "b" }), "the answer of b");
   assert.deepEqual(asked, [["b", "nodeView", { node: "b" }]]);
 });
 

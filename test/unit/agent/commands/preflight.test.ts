@@ -1,15 +1,14 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Args } from "../../../../src/agent/commands/context.js";
-import { handleCommand } from "../../../../src/agent/commands/dispatch.js";
-import { checkNode, preflight } from "../../../../src/agent/commands/preflight.js";
 import { ScheduledSwitchovers } from "../../../../src/agent/commands/schedule.js";
+import type { CommandName } from "../../../../src/agent/commands/table.js";
 import { CommandError } from "../../../../src/agent/errors.js";
 import { type Finding, type Operation, restartBlocker, warning } from "../../../../src/control/api/findings.js";
 import type { Status } from "../../../../src/raft/types.js";
 import { type Cluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { standbyCluster, tagNofailover } from "../../control/standby/builders.js";
-import { type ContextFacts, fakeContext } from "./fake-context.js";
+import { type ContextFacts, fakeContext, runCommand } from "./fake-context.js";
 
 interface Facts extends Pick<ContextFacts, "members"> {
   readonly cluster?: () => Cluster;
@@ -46,7 +45,7 @@ function agent({ cluster = steadyCluster, findings = {}, dead = [], ...facts }: 
 function testCases(args: Args, cases: ReadonlyArray<readonly [what: string, facts: Facts, refusal: RegExp | null]>) {
   for (const [what, facts, refusal] of cases) {
     test(`is ${refusal === null ? "allowed" : "refused"} ${what}`, async () => {
-      const result = preflight(agent(facts).context, args);
+      const result = runCommand(agent(facts).context, "preflight", args);
       await (refusal === null ? result : assert.rejects(result, { code: "not-ready", message: refusal }));
     });
   }
@@ -55,15 +54,15 @@ function testCases(args: Args, cases: ReadonlyArray<readonly [what: string, fact
 describe("a readiness check", () => {
   test("runs on this node unless another is named", async () => {
     const { context, asked } = agent({ findings: { a: [typo], b: [noLoginTo(3)] } });
-    assert.deepEqual(await checkNode(context, {}), [typo]);
-    assert.deepEqual(await checkNode(context, { node: "b" }), [noLoginTo(3)]);
+    assert.deepEqual(await runCommand(context, "check", {}), [typo]);
+    assert.deepEqual(await runCommand(context, "check", { node: "b" }), [noLoginTo(3)]);
     assert.deepEqual(asked, [["b", "check", {}]]);
   });
 
   test("tests only the requested logins, and ignores entries that are not node IDs", async () => {
     const { context, loginsOf } = agent();
-    await checkNode(context, { logins: [2, "c", null] });
-    await checkNode(context, { node: "b", logins: [3] });
+    await runCommand(context, "check", { logins: [2, "c", null] });
+    await runCommand(context, "check", { node: "b", logins: [3] });
     assert.deepEqual(loginsOf, { a: [2], b: [3] });
   });
 
@@ -73,7 +72,7 @@ describe("a readiness check", () => {
       [{ findings: { b: unreachable } }, "not checked: connection refused"],
       [{ findings: { b: tooOld } }, "not checked: the node is older than 0.3.0"],
     ] as const) {
-      const [finding] = await checkNode(agent(facts).context, { node: "b" });
+      const [finding] = await runCommand(agent(facts).context, "check", { node: "b" });
       assert.deepEqual([finding?.level, finding?.problem], ["unknown", problem]);
     }
   });
@@ -109,7 +108,7 @@ describe("a restart", () => {
 
   test("needs no login test in a standby cluster, which has no primary", async () => {
     const { context, loginsOf } = agent({ cluster: standbyCluster });
-    await preflight(context, { restart: "b" });
+    await runCommand(context, "preflight", { restart: "b" });
     assert.deepEqual(loginsOf, { b: [] });
   });
 });
@@ -161,7 +160,8 @@ describe("a switchover in a cluster with two collation versions", () => {
 
   test("needs force when it is requested or scheduled, but not as a failover", async () => {
     const at = "2030-01-01T00:00Z";
-    const run = (command: string, args: Args) => handleCommand(agent(mixed).context, command, { target: "c", ...args });
+    const run = (command: CommandName, args: Args) =>
+      runCommand(agent(mixed).context, command, { target: "c", ...args });
     await assert.rejects(run("failover", { planned: true }), { code: "not-ready", hint: /--force/ });
     await assert.rejects(run("schedule", { at }), { code: "not-ready" });
     assert.match(String(await run("failover", { planned: true, force: true })), /to c started/);
@@ -179,7 +179,7 @@ describe("a switchover in a cluster with two collation versions", () => {
         clock,
         driver: { state: cluster.state, status: () => ({ role: "leader" }) as Status },
         submit: context.submit,
-        preflight: (target, isForced) => preflight(context, { target, force: isForced }),
+        preflight: (target, isForced) => runCommand(context, "preflight", { target, force: isForced }),
         log: { warning: () => undefined },
       }).look(1000);
       await clock.advance(0);
@@ -208,7 +208,7 @@ describe("a switchover to a named node", () => {
       [2, { a: [2], b: [2], c: [2] }],
     ] as const) {
       const { context, loginsOf } = agent({ cluster: () => quorumCluster(["a", "b", "c"], acks) });
-      await preflight(context, { target: "b" });
+      await runCommand(context, "preflight", { target: "b" });
       assert.deepEqual(loginsOf, expected);
     }
   });

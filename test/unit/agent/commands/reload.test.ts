@@ -1,10 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CommandContext } from "../../../../src/agent/commands/context.js";
-import { reloadNode } from "../../../../src/agent/commands/reload.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { hang } from "../failover/scripted-node.js";
-import { fakeContext } from "./fake-context.js";
+import { fakeContext, runCommand } from "./fake-context.js";
 
 for (const [what, pending, ending] of [
   ["no restart is required", async () => ({ settings: [] }), /configuration$/],
@@ -20,6 +19,6 @@ for (const [what, pending, ending] of [
       checkReadiness: async () => [],
       restartProbes: { pending, loadTime: async () => String(loads) },
     } as unknown as CommandContext;
-    assert.match(String(await clock.finish(reloadNode(reloading, { node: "a" }))), ending);
+    assert.match(String(await clock.finish(runCommand(reloading, "reload", { node: "a" }))), ending);
   });
 }

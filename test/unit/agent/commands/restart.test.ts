@@ -1,18 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Args, CommandContext } from "../../../../src/agent/commands/context.js";
-import {
-  pendingRestart,
-  previewRestart,
-  restartNode,
-  scheduleRestart,
-  unscheduleRestart,
-} from "../../../../src/agent/commands/restart.js";
+import type { CommandName } from "../../../../src/agent/commands/table.js";
 import { RestartSchedule } from "../../../../src/agent/server/restart-schedule.js";
 import type { PendingRestart } from "../../../../src/postgres/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { nodeContext } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";
+import { runCommand } from "./fake-context.js";
 
 const defaults = {
   pending: { settings: [], limits: [] } as PendingRestart | Error,
@@ -51,7 +46,7 @@ function agent(name: "a" | "b", change: Partial<typeof defaults> = {}, overrides
     restartProbes: { pending: async () => (pending instanceof Error ? Promise.reject(pending) : pending) } as unknown,
     ...overrides,
   } as Partial<CommandContext> as CommandContext;
-  const run = (command: typeof restartNode, args: Args = {}) => command(context, { node: name, ...args });
+  const run = (command: CommandName, args: Args = {}) => runCommand(context, command, { node: name, ...args });
   return { cluster, clock, events, schedule, run };
 }
 
@@ -59,22 +54,21 @@ const tomorrow = "2030-01-02T00:00Z";
 
 test("every restart command is forwarded to the agent of the node that it names", async () => {
   const { run } = agent("a");
-  const commands = { restart: restartNode, previewRestart, scheduleRestart, unscheduleRestart, pendingRestart };
-  for (const [name, command] of Object.entries(commands))
-    assert.equal(await run(command, { node: "b" }), `${name} on b`);
+  for (const name of ["restart", "previewRestart", "scheduleRestart", "unscheduleRestart", "pendingRestart"] as const)
+    assert.equal(await run(name, { node: "b" }), `${name} on b`);
 });
 
 test("a standby is restarted without a permit or a drain", async () => {
   const { run, events } = agent("b", {}, { drainForRestart: () => assert.fail("a standby does not drain") });
-  await run(restartNode);
+  await run("restart");
   assert.deepEqual(events, ["restart"]);
 });
 
 test("a restart in place is planned before the server stops", async () => {
   const { run, events } = agent("a");
-  await assert.rejects(run(restartNode), { code: "is-primary" });
-  await run(restartNode, { inPlace: true });
-  await run(restartNode, { inPlace: true, timeoutMs: 5000 });
+  await assert.rejects(run("restart"), { code: "is-primary" });
+  await run("restart", { inPlace: true });
+  await run("restart", { inPlace: true, timeoutMs: 5000 });
   assert.deepEqual(events, ["plan 300000", "restart", "plan 5000", "restart"]);
 });
 
@@ -85,17 +79,17 @@ test("a primary that cannot keep its token is restarted only if that causes no f
   ];
   for (const [change, message] of cases) {
     const { run, cluster, events } = agent("a", change);
-    await assert.rejects(run(restartNode, { inPlace: true }), { code: "not-ready", message });
+    await assert.rejects(run("restart", { inPlace: true }), { code: "not-ready", message });
     assert.deepEqual(events, []);
     cluster.apply({ type: "pause", paused: true });
-    await run(restartNode, { inPlace: true });
+    await run("restart", { inPlace: true });
     assert.deepEqual(events, ["restart"]);
   }
 });
 
 test("a dry run and a schedule are rejected if the primary cannot restart in place", async () => {
   const { run } = agent("a", { whyNotInPlace: "node c is too old" });
-  for (const command of [previewRestart, scheduleRestart])
+  for (const command of ["previewRestart", "scheduleRestart"] as const)
     await assert.rejects(run(command, { inPlace: true, at: tomorrow }), /node c is too old/);
 });
 
@@ -106,7 +100,7 @@ async function drainingPrimary() {
     drained = resolve;
   });
   const node = agent("a", {}, { drainForRestart: (_options, stop) => drain.then(stop) });
-  assert.match(String(await node.run(restartNode, { inPlace: true })), /when its running transactions have finished/);
+  assert.match(String(await node.run("restart", { inPlace: true })), /when its running transactions have finished/);
   assert.deepEqual(node.events, []);
   const endDrain = () => {
     drained();
@@ -143,7 +137,7 @@ test("a node is restarted only if it meets the conditions of the request", async
   ];
   for (const [args, pending, outcome] of cases) {
     const { run, events } = agent("b", { pending });
-    await run(restartNode, args).catch(({ code }) => events.push(code));
+    await run("restart", args).catch(({ code }) => events.push(code));
     assert.deepEqual(events, [outcome], JSON.stringify(args));
   }
 });
@@ -164,7 +158,7 @@ test("the primary is not restarted with fewer WAL senders or worker processes th
   ];
   for (const [name, change, expected] of cases) {
     const outcome = await agent(name, change)
-      .run(restartNode, { inPlace: true })
+      .run("restart", { inPlace: true })
       .then(
         () => "accepted",
         ({ code }) => code,
@@ -175,23 +169,23 @@ test("the primary is not restarted with fewer WAL senders or worker processes th
 
 test("a restart is scheduled and canceled without stopping the server", async () => {
   const { run, schedule, events } = agent("b");
-  await run(scheduleRestart, { at: tomorrow, pendingOnly: true });
+  await run("scheduleRestart", { at: tomorrow, pendingOnly: true });
   assert.deepEqual(schedule.current, { pendingOnly: true, dueMs: Date.parse(tomorrow) });
-  await run(unscheduleRestart);
+  await run("unscheduleRestart");
   assert.deepEqual([schedule.current, events], [null, []]);
 });
 
 test("a dry run changes nothing, and checks the schedule only if it is given a time", async () => {
   const { run, schedule, events } = agent("b");
-  assert.deepEqual([await run(previewRestart, { at: tomorrow }), schedule.current], [null, null]);
-  await assert.rejects(run(previewRestart, { at: "2029-12-31T00:00Z" }), { code: "past" });
-  await run(scheduleRestart, { at: tomorrow });
-  await assert.rejects(run(previewRestart, { at: tomorrow }), { code: "already-scheduled" });
-  assert.deepEqual([await run(previewRestart), events], [null, []]);
+  assert.deepEqual([await run("previewRestart", { at: tomorrow }), schedule.current], [null, null]);
+  await assert.rejects(run("previewRestart", { at: "2029-12-31T00:00Z" }), { code: "past" });
+  await run("scheduleRestart", { at: tomorrow });
+  await assert.rejects(run("previewRestart", { at: tomorrow }), { code: "already-scheduled" });
+  assert.deepEqual([await run("previewRestart"), events], [null, []]);
 });
 
 test("the pending settings are read from the node's server, if it has one", async () => {
   const pending = { settings: ["shared_buffers"], limits: [] };
-  assert.deepEqual(await agent("b", { pending }).run(pendingRestart), pending);
-  await assert.rejects(agent("b", {}, { restartProbes: undefined }).run(pendingRestart), { code: "no-server" });
+  assert.deepEqual(await agent("b", { pending }).run("pendingRestart"), pending);
+  await assert.rejects(agent("b", {}, { restartProbes: undefined }).run("pendingRestart"), { code: "no-server" });
 });

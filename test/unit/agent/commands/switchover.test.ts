@@ -1,16 +1,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Args } from "../../../../src/agent/commands/context.js";
-import {
-  awaitSwitchover,
-  cancelSwitchover,
-  drainOptions,
-  startSwitchover,
-} from "../../../../src/agent/commands/switchover.js";
+import { drainOptions, startSwitchover } from "../../../../src/agent/commands/switchover.js";
 import { notUnderstood } from "../../../../src/control/consensus/command-versions.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, standbyCluster } from "../../control/standby/builders.js";
-import { type ContextFacts, fakeContext, released, switchingOver } from "./fake-context.js";
+import { type ContextFacts, fakeContext, released, runCommand, switchingOver } from "./fake-context.js";
 
 test("drain options are sent only if the operator gives some", () => {
   for (const [args, drain] of [
@@ -72,7 +67,7 @@ describe("starting a switchover", () => {
 });
 
 test("a switchover can be canceled until the primary has stopped", async () => {
-  const cancel = (cluster: Cluster) => cancelSwitchover(fakeContext(cluster).context);
+  const cancel = (cluster: Cluster) => runCommand(fakeContext(cluster).context, "cancelSwitchover");
   const cluster = switchingOver();
   await cancel(cluster);
   assert.equal(cluster.state.handover, null);
@@ -111,7 +106,7 @@ describe("waiting for a switchover", () => {
   function waiting({ cluster: build = completed, target, ...facts }: Facts) {
     const cluster = build();
     const { context, clock } = fakeContext(cluster, { selfId: 3, askMember: async () => ({ commit: 40 }), ...facts });
-    return { cluster, clock, result: awaitSwitchover(context, { target }) };
+    return { cluster, clock, result: runCommand(context, "awaitSwitchover", { target }) };
   }
 
   const noAnswer = () => Promise.reject(new Error("connection refused"));

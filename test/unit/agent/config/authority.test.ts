@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { privilegedCommands, requireSuperuserCheck } from "../../../../src/agent/commands/authority.js";
 import type { CommandContext } from "../../../../src/agent/commands/context.js";
-import { ConfigApplier } from "../../../../src/agent/config/applier.js";
-import { handleConfigCommand } from "../../../../src/agent/config/commands.js";
+import { dispatch, type Receiver } from "../../../../src/agent/commands/dispatch.js";
+import { commands } from "../../../../src/agent/commands/table.js";
+import { ConfigApplier, type ConfigContext } from "../../../../src/agent/config/applier.js";
 import { answerGuest, type GuestContext } from "../../../../src/agent/peers/guests.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
 import { emptyControlState } from "../../../../src/control/consensus/state.js";
+import { runCommand } from "../commands/fake-context.js";
 
 const document = { postgresql: { parameters: { archive_command: "true" } } };
 const state = () => ({
@@ -29,46 +29,25 @@ function nodeWithoutSecret(settings: object) {
     readBarrier: { caughtUp: true },
     network: { isAuthenticated: () => false },
     configuration: { confirmStart: async () => undefined, isInstalled: async () => false, install: assert.fail },
-  } as unknown as Parameters<typeof handleConfigCommand>[0];
+  } as unknown as ConfigContext;
 }
 
 test("without a secret, parameters are neither proposed, installed nor shown to guests", async () => {
   const node = nodeWithoutSecret({ httpConfigTokenFile: "" });
-  await assert.rejects(handleConfigCommand(node, context, "configChange", { allow: { network: "all" } }), {
+  await assert.rejects(runCommand(context, "configChange", { allow: { network: "all" } }, node), {
     code: "not-authenticated",
   });
   const applier = new ConfigApplier(node);
   applier.poll();
   await setImmediate();
   assert.match(applier.findings[0]?.problem ?? "", /secret_file is not set/);
-  for (const command of privilegedCommands) {
+  const run: GuestContext["command"] = (...call) => dispatch({} as Receiver, ...call);
+  for (const [command] of Object.entries(commands).filter(([, { permission }]) => permission === "admin")) {
     const answer = await answerGuest(
-      { isAuthenticated: false } as GuestContext,
+      { isAuthenticated: false, command: run } as GuestContext,
       { kind: "command", command, args: {} },
       { certifies: () => true },
     );
     assert.equal(answer.ok || answer.code, "not-authenticated");
   }
-});
-
-test("an agent beside the 0.1.0 library, which has no superuser check, refuses privileged commands", () => {
-  for (const command of [
-    "configGet",
-    "configChange",
-    "configValidate",
-    "admitPooler",
-    "configurePooler",
-    "createToken",
-    "signCertificate",
-    "inheritedConfig",
-  ]) {
-    assert.throws(() => requireSuperuserCheck(command, { nodeId: "a" }), { code: "old-member" });
-    requireSuperuserCheck(command, { nodeId: "a", httpConfigTokenFile: "" });
-  }
-  requireSuperuserCheck("restart", { nodeId: "a" });
-});
-
-test("no privileged command can be granted in SQL", () => {
-  const [, list] = /grantable\[\] = \{(.*?)\}/s.exec(readFileSync("extension/socket_call.c", "utf8")) ?? assert.fail();
-  for (const command of JSON.parse(`[${list}]`)) assert(!privilegedCommands.has(command), command);
 });

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { dispatch, type Receiver } from "../../../../src/agent/commands/dispatch.js";
 import { answerGuest, type GuestContext } from "../../../../src/agent/peers/guests.js";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { emptyControlState } from "../../../../src/control/consensus/state.js";
 import type { CommandBody, Member } from "../../../../src/control/types.js";
 
@@ -51,13 +53,16 @@ test("an agent does not reassign a member's name until it has listened for a lea
 });
 
 test("a certificate is renewed only for the node that holds it", async () => {
+  const provisioner = () => ({ signCertificate: async () => "certificate" });
+  const components = { clock: systemClock, peerStatus: { isNew: false }, host: { provisioner } };
+  const agent = { hasServer: false, components } as unknown as Receiver;
   const context: GuestContext = {
     selfId: 1,
     state: emptyControlState(),
     isAuthenticated: true,
     ...heard(true, true),
     submit: async () => ({ ok: true }),
-    command: async () => "certificate",
+    command: (...call) => dispatch(agent, ...call),
   };
   const peer = { certifies: (name: string) => name === "w" };
   const ask = (node: string) =>

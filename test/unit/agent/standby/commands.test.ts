@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Args } from "../../../../src/agent/commands/context.js";
-import { moveStandbyLeader, type RoleChange, standbyCommands } from "../../../../src/agent/standby/commands.js";
+import type { CommandName } from "../../../../src/agent/commands/table.js";
+import { moveStandbyLeader, type RoleChange } from "../../../../src/agent/standby/commands.js";
 import { restartBlocker } from "../../../../src/control/api/findings.js";
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import { refusal } from "../../../../src/control/consensus/outcome.js";
@@ -22,7 +23,14 @@ import {
   tagNofailover,
   upstream,
 } from "../../control/standby/builders.js";
-import { type ContextFacts, demotedCluster, fakeContext, released, switchingOver } from "../commands/fake-context.js";
+import {
+  type ContextFacts,
+  demotedCluster,
+  fakeContext,
+  released,
+  runCommand,
+  switchingOver,
+} from "../commands/fake-context.js";
 
 interface Facts extends ContextFacts {
   readonly cluster?: () => Cluster;
@@ -69,7 +77,7 @@ function agent(facts: Facts) {
     cluster,
     slots,
     contacted,
-    run: (command: string) => standbyCommands.get(command)?.(node, fake.context, args) as Promise<RoleChange>,
+    run: (command: string) => runCommand(fake.context, command as CommandName, args, node) as Promise<RoleChange>,
     moveLeader: () => moveStandbyLeader(node, fake.context, args),
   };
 }

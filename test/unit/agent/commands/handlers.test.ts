@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CommandContext } from "../../../../src/agent/commands/context.js";
-import { handleCommand } from "../../../../src/agent/commands/dispatch.js";
 import type { CommandError } from "../../../../src/agent/errors.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { type Finding, restartBlocker, skipped } from "../../../../src/control/api/findings.js";
@@ -9,6 +8,7 @@ import { noDurability } from "../../../../src/control/failover/durability/rules.
 import type { CommandBody, ControlState, Member, NodeView, Outcome, Phase } from "../../../../src/control/types.js";
 import { quorumCluster } from "../../control/fixtures.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
+import { runCommand } from "./fake-context.js";
 
 const token = { term: 2, index: 7 };
 
@@ -99,14 +99,14 @@ function context(options: {
 
 test("a node reports its cluster's role only once its log is current", async () => {
   const current = { ...context({}).context, view: primaryView };
-  assert.equal(((await handleCommand(current, "clusterRole", {})) as { role: string }).role, "primary");
-  await assert.rejects(handleCommand({ ...current, isCatchingUp: () => true }, "clusterRole", {}), {
+  assert.equal(((await runCommand(current, "clusterRole", {})) as { role: string }).role, "primary");
+  await assert.rejects(runCommand({ ...current, isCatchingUp: () => true }, "clusterRole", {}), {
     code: "starting",
   });
 });
 
 test("pause and resume answer only after this node has caught up with their entry", async () => {
-  for (const command of ["pause", "resume"]) {
+  for (const command of ["pause", "resume"] as const) {
     const { context: follower, submitted } = context({});
     let applied = 0;
     const confirmState = async () => {
@@ -114,7 +114,7 @@ test("pause and resume answer only after this node has caught up with their entr
       applied = submitted.length;
       return true;
     };
-    await handleCommand({ ...follower, confirmState }, command, {});
+    await runCommand({ ...follower, confirmState }, command, {});
     assert.equal(applied, 1);
   }
 });
@@ -123,7 +123,7 @@ test("a dry run gives the real command's refusal and has no effect", async () =>
   const attempt = async (args: Record<string, unknown>, changes: Partial<CommandContext> = {}) => {
     const rebuilds: string[] = [];
     const { context: base, submitted } = context({ rebuilds });
-    const outcome = await handleCommand({ ...base, view: primaryView, ...changes }, "dryRun", args).catch(
+    const outcome = await runCommand({ ...base, view: primaryView, ...changes }, "dryRun", args).catch(
       (error: CommandError) => error.code ?? error,
     );
     assert.deepEqual([submitted, rebuilds], [[], []]);
@@ -149,13 +149,13 @@ test("a dry run gives the real command's refusal and has no effect", async () =>
 
 test("failover() with a healthy primary is a switchover", async () => {
   const { context: ctx, submitted } = context({});
-  assert.match(String(await handleCommand(ctx, "failover", { target: "b" })), /switchover from a to b started/);
+  assert.match(String(await runCommand(ctx, "failover", { target: "b" })), /switchover from a to b started/);
   assert.deepEqual(submitted, [{ type: "handover", from: token, target: 2 }]);
 });
 
 test("failover() without a healthy primary begins a manual failover", async () => {
   const { context: ctx, submitted } = context({ healthy: false });
-  await handleCommand(ctx, "failover", { target: "c" });
+  await runCommand(ctx, "failover", { target: "c" });
   assert.equal(submitted[0]?.type, "begin");
   const { reason, target, allowDataLoss } = submitted[0] as Extract<CommandBody, { type: "begin" }>;
   assert.deepEqual({ reason, target, allowDataLoss }, { reason: "operator", target: 3, allowDataLoss: false });
@@ -163,7 +163,7 @@ test("failover() without a healthy primary begins a manual failover", async () =
 
 test("failover() replaces a primary whose standbys cannot stream, because a switchover is impossible", async () => {
   const { context: ctx, submitted } = context({ stranded: true });
-  assert.match(String(await handleCommand(ctx, "failover", {})), /failover from a/);
+  assert.match(String(await runCommand(ctx, "failover", {})), /failover from a/);
   assert.deepEqual(
     submitted.map((command) => command.type === "begin" && command.allowDataLoss),
     [false],
@@ -203,7 +203,7 @@ const refusals: ReadonlyArray<
 for (const [what, code, args, changes] of refusals) {
   test(`failover() is refused with ${code} for ${what}, and nothing is submitted`, async () => {
     const { context: ctx, submitted } = context({ state: state(changes) });
-    await assert.rejects(handleCommand(ctx, "failover", args), (error: CommandError) => error.code === code);
+    await assert.rejects(runCommand(ctx, "failover", args), (error: CommandError) => error.code === code);
     assert.deepEqual(submitted, []);
   });
 }
@@ -217,7 +217,7 @@ test("an operator can replace a chosen node that does not open", async () => {
   ];
   const wishes = [{}, { target: "c" }, { allow_data_loss: true }];
   for (const [index, { context: ctx, submitted }] of cases.entries()) {
-    await handleCommand(ctx, "failover", wishes[index] ?? {});
+    await runCommand(ctx, "failover", wishes[index] ?? {});
     assert.deepEqual(
       submitted.map(({ type }) => type),
       ["begin"],
@@ -228,12 +228,12 @@ test("an operator can replace a chosen node that does not open", async () => {
 test("a switchover never becomes a failover, and requires the named primary", async () => {
   const unhealthy = context({ healthy: false });
   const isNoPrimary = (error: CommandError) => error.code === "no-primary";
-  await assert.rejects(handleCommand(unhealthy.context, "failover", { planned: true, target: "b" }), isNoPrimary);
+  await assert.rejects(runCommand(unhealthy.context, "failover", { planned: true, target: "b" }), isNoPrimary);
   const other = context({});
   const isOther = (error: CommandError) => error.code === "other-primary" && /the primary is a/.test(error.message);
-  await assert.rejects(handleCommand(other.context, "failover", { from: "c", target: "b" }), isOther);
+  await assert.rejects(runCommand(other.context, "failover", { from: "c", target: "b" }), isOther);
   assert.deepEqual([...unhealthy.submitted, ...other.submitted], []);
-  await handleCommand(other.context, "failover", { from: "a", planned: true, target: "b" });
+  await runCommand(other.context, "failover", { from: "a", planned: true, target: "b" });
   assert.equal(other.submitted.length, 1);
 });
 
@@ -248,9 +248,9 @@ test("failover() during candidate selection must change the target or accept dat
   };
   const { context: ctx, submitted } = context({ state: state({ phase }) });
   const isInProgress = (error: CommandError) => error.code === "in-progress";
-  await assert.rejects(handleCommand(ctx, "failover", {}), isInProgress);
+  await assert.rejects(runCommand(ctx, "failover", {}), isInProgress);
   assert.equal(
-    await handleCommand(ctx, "failover", { target: "b", allow_data_loss: true }),
+    await runCommand(ctx, "failover", { target: "b", allow_data_loss: true }),
     "the failover in progress was redirected to b, accepting the loss of data",
   );
   const [amended] = submitted;
@@ -260,14 +260,14 @@ test("failover() during candidate selection must change the target or accept dat
 
 test("a command that the cluster refuses is an error, not a success", async () => {
   const { context: ctx } = context({ outcome: { ok: false, code: "stale", message: "the primary changed meanwhile" } });
-  await assert.rejects(handleCommand(ctx, "pause", {}), /the primary changed meanwhile/);
+  await assert.rejects(runCommand(ctx, "pause", {}), /the primary changed meanwhile/);
 });
 
 test("a name refers to the newest member after a wiped node has rejoined", async () => {
   const { context: ctx, submitted } = context({
     state: state({ members: [member(1, "a"), member(2, "b"), member(3, "c"), member(5, "b")] }),
   });
-  await handleCommand(ctx, "failover", { target: "b" });
+  await runCommand(ctx, "failover", { target: "b" });
   assert.deepEqual(submitted, [{ type: "handover", from: token, target: 5 }]);
 });
 
@@ -286,14 +286,14 @@ test("remove() returns once the standby is removed", async () => {
       return { ok: true };
     },
   };
-  assert.equal(await handleCommand(ctx, "remove", { node: "c" }), "node c was removed");
+  assert.equal(await runCommand(ctx, "remove", { node: "c" }), "node c was removed");
   assert.deepEqual(submitted, [{ type: "removeMember", id: 3 }]);
 });
 
 test("remove() refuses the primary, the last data node, a stranger, and what would leave no majority", async () => {
   const refusal = async (node: unknown, options: Parameters<typeof context>[0] = {}) => {
     const { context: ctx, submitted } = context(options);
-    const error = await handleCommand(ctx, "remove", { node }).then(
+    const error = await runCommand(ctx, "remove", { node }).then(
       () => assert.fail("it was accepted"),
       (refused: CommandError) => refused,
     );
@@ -325,7 +325,7 @@ test("remove() refuses the primary, the last data node, a stranger, and what wou
 test("status() on a primary with an expired lease reports no primary", async () => {
   const members = [fakeMember(1, "a", { role: "stopped" }), fakeMember(2, "b", { role: "stopped" })];
   const view = () => primaryView({ members, quorum: false });
-  const status = await handleCommand({ ...context({}).context, view }, "status", {});
+  const status = await runCommand({ ...context({}).context, view }, "status", {});
   const { role, primary } = status as { role: string; primary: string | null };
   assert.deepEqual([role, primary], ["stopped", null]);
 });
@@ -333,18 +333,18 @@ test("status() on a primary with an expired lease reports no primary", async () 
 test("restart() stops the local server or forwards the request, and causes no failover", async () => {
   const restarts: string[] = [];
   const { context: primary } = context({ restarts });
-  assert.equal(await handleCommand(primary, "restart", { node: "b" }), "b was asked for restart");
+  assert.equal(await runCommand(primary, "restart", { node: "b" }), "b was asked for restart");
   await assert.rejects(
-    handleCommand(primary, "restart", { node: "a" }),
+    runCommand(primary, "restart", { node: "a" }),
     /a is the primary, and restarting it would cause a failover/,
   );
   assert.deepEqual(restarts, []);
   const { context: paused } = context({ restarts, state: state({ paused: true }) });
-  assert.match(String(await handleCommand(paused, "restart", { node: "a" })), /node "a" is shutting down/);
+  assert.match(String(await runCommand(paused, "restart", { node: "a" })), /node "a" is shutting down/);
   assert.deepEqual(restarts, ["a"]);
   const handover = { from: token, target: 2, atIndex: 9 };
   const { context: leaving } = context({ restarts, state: state({ handover }) });
-  await assert.rejects(handleCommand(leaving, "restart", { node: "a" }), /a failover or switchover is in progress/);
+  await assert.rejects(runCommand(leaving, "restart", { node: "a" }), /a failover or switchover is in progress/);
 });
 
 test("a switchover whose primary has failed does not block a failover", async () => {
@@ -354,8 +354,8 @@ test("a switchover whose primary has failed does not block a failover", async ()
     [[], { allow_data_loss: true }],
   ] as const) {
     const made = context({ state: stuck, healthy: false, dead });
-    await assert.rejects(handleCommand(made.context, "failover", { ...args, planned: true }), { code: "in-progress" });
-    await handleCommand(made.context, "failover", args);
+    await assert.rejects(runCommand(made.context, "failover", { ...args, planned: true }), { code: "in-progress" });
+    await runCommand(made.context, "failover", args);
     assert.deepEqual(
       made.submitted.map(({ type }) => type),
       ["begin"],
@@ -367,14 +367,14 @@ test("reload() and reinit() are done by the node's own agent, and no primary is 
   const rebuilds: string[] = [];
   const standby = (changes: Parameters<typeof context>[0]) =>
     context({ rebuilds, state: state({ lastGranted: { token, holder: 2 }, promotions: [] }), ...changes }).context;
-  assert.equal(await handleCommand(standby({}), "reload", { node: "b" }), "b was asked for reload");
-  assert.match(String(await handleCommand(standby({}), "reload", { node: "a" })), /result could not be verified/);
-  await assert.rejects(handleCommand(standby({ isRunning: false }), "reload", { node: "a" }), /is not running/);
-  assert.equal(await handleCommand(standby({}), "reinit", { node: "b" }), "b was asked for reinit");
-  await assert.rejects(handleCommand(context({ rebuilds }).context, "reinit", { node: "a" }), /a is the primary/);
-  await assert.rejects(handleCommand(standby({ healthy: false }), "reinit", { node: "a" }), /no healthy primary/);
+  assert.equal(await runCommand(standby({}), "reload", { node: "b" }), "b was asked for reload");
+  assert.match(String(await runCommand(standby({}), "reload", { node: "a" })), /result could not be verified/);
+  await assert.rejects(runCommand(standby({ isRunning: false }), "reload", { node: "a" }), /is not running/);
+  assert.equal(await runCommand(standby({}), "reinit", { node: "b" }), "b was asked for reinit");
+  await assert.rejects(runCommand(context({ rebuilds }).context, "reinit", { node: "a" }), /a is the primary/);
+  await assert.rejects(runCommand(standby({ healthy: false }), "reinit", { node: "a" }), /no healthy primary/);
   assert.deepEqual(rebuilds, []);
-  assert.match(String(await handleCommand(standby({}), "reinit", { node: "a" })), /will be cloned from/);
+  assert.match(String(await runCommand(standby({}), "reinit", { node: "a" })), /will be cloned from/);
   assert.deepEqual(rebuilds, ["a"]);
 });
 
@@ -383,8 +383,8 @@ test("commands are rejected for a server that is being rewound or cloned", async
   const rebuilds: string[] = [];
   const standby = state({ lastGranted: { token, holder: 2 }, promotions: [] });
   const { context: node } = context({ restarts, rebuilds, rejoining: true, state: standby });
-  for (const command of ["restart", "reload", "reinit"]) {
-    await assert.rejects(handleCommand(node, command, { node: "a" }), /the server of a is being rewound or copied/);
+  for (const command of ["restart", "reload", "reinit"] as const) {
+    await assert.rejects(runCommand(node, command, { node: "a" }), /the server of a is being rewound or copied/);
   }
   assert.deepEqual([restarts, rebuilds], [[], []]);
 });
@@ -393,7 +393,7 @@ test("schedule() requires a future time and an eligible node", async () => {
   const dueMs = Date.now() + 3_600_000;
   const at = new Date(dueMs).toISOString();
   const { context: given, submitted } = context({});
-  assert.match(String(await handleCommand(given, "schedule", { from: "a", target: "b", at })), /from a to b scheduled/);
+  assert.match(String(await runCommand(given, "schedule", { from: "a", target: "b", at })), /from a to b scheduled/);
   assert.deepEqual(submitted, [{ type: "schedule", from: token, target: 2, dueMs, due: at }]);
   for (const [args, code] of [
     [{ at: "2020-01-01T00:00Z" }, "past"],
@@ -402,38 +402,31 @@ test("schedule() requires a future time and an eligible node", async () => {
     [{ at, target: "a" }, "is-primary"],
     [{ at, target: "x" }, "unknown-node"],
   ] as const) {
-    await assert.rejects(handleCommand(given, "schedule", args), (error: CommandError) => error.code === code, code);
+    await assert.rejects(runCommand(given, "schedule", args), (error: CommandError) => error.code === code, code);
   }
   assert.equal(submitted.length, 1);
-});
-
-test("an unknown command is refused", async () => {
-  await assert.rejects(handleCommand(context({}).context, "drop", {}), /unknown command "drop"/);
 });
 
 test("without a majority, a failover names the unreachable nodes and how many are needed", async () => {
   const outcome: Outcome = { ok: false, code: "no-leader", message: "no Raft leader is known to this node" };
   const { context: given } = context({ healthy: false, outcome, dead: [1, 3] });
-  await assert.rejects(
-    handleCommand(given, "failover", { target: "b", allow_data_loss: true }),
-    (error: CommandError) => {
-      assert.match(error.message, /of a, b, c, only b can be reached, and at least 1 of a, c must come back/);
-      assert.match(error.hint, /even with allow_data_loss/);
-      return true;
-    },
-  );
+  await assert.rejects(runCommand(given, "failover", { target: "b", allow_data_loss: true }), (error: CommandError) => {
+    assert.match(error.message, /of a, b, c, only b can be reached, and at least 1 of a, c must come back/);
+    assert.match(error.hint, /even with allow_data_loss/);
+    return true;
+  });
 });
 
 test("maintenance is asked for by name, and refused for the primary", async () => {
   const { context: ctx, submitted } = context({});
-  await assert.rejects(handleCommand(ctx, "maintenance", { node: "a", on: true }), { code: "is-primary" });
-  await assert.rejects(handleCommand(ctx, "maintenance", { on: true }), { code: "no-node" });
+  await assert.rejects(runCommand(ctx, "maintenance", { node: "a", on: true }), { code: "is-primary" });
+  await assert.rejects(runCommand(ctx, "maintenance", { on: true }), { code: "no-node" });
   const viewing = { ...ctx, view: () => primaryView() };
   assert.equal(
-    await handleCommand(viewing, "maintenance", { node: "b", on: true }),
+    await runCommand(viewing, "maintenance", { node: "b", on: true }),
     "b is in maintenance and may be stopped. While b is down, the loss of one more node stops writes. b gives up its vote when it stops, and regains it only while the other voters have a majority.",
   );
-  assert.equal(await handleCommand(ctx, "maintenance", { node: "b", on: false }), "b is back in service");
+  assert.equal(await runCommand(ctx, "maintenance", { node: "b", on: false }), "b is back in service");
   assert.deepEqual(submitted, [
     { type: "maintenance", id: 2, on: true },
     { type: "maintenance", id: 2, on: false },
@@ -450,12 +443,12 @@ test("a switchover request or a request for another primary does not amend a run
     allowDataLoss: false,
   };
   const { context: ctx, submitted } = context({ state: state({ phase }) });
-  await assert.rejects(handleCommand(ctx, "failover", { target: "b", from: "a", planned: true }), {
+  await assert.rejects(runCommand(ctx, "failover", { target: "b", from: "a", planned: true }), {
     code: "in-progress",
   });
-  await assert.rejects(handleCommand(ctx, "failover", { from: "c", allow_data_loss: true }), { code: "other-primary" });
+  await assert.rejects(runCommand(ctx, "failover", { from: "c", allow_data_loss: true }), { code: "other-primary" });
   assert.equal(submitted.length, 0);
-  await handleCommand(ctx, "failover", { target: "b", from: "a", planned: false });
+  await runCommand(ctx, "failover", { target: "b", from: "a", planned: false });
   assert.equal(submitted[0]?.type, "amendRecruit");
 });
 
@@ -475,7 +468,7 @@ async function outcomeWith(
     checkReadiness: async () => findings.a ?? [],
     askMember: async ({ name }) => findings[name] ?? [],
   };
-  return handleCommand(ctx, "failover", args).then(
+  return runCommand(ctx, "failover", args).then(
     () => submitted[0]?.type,
     (error: CommandError) => error.code,
   );
@@ -508,7 +501,7 @@ test("the last standby that satisfies a quorum rule cannot be taken out of servi
   const attempt = (command: string, names: string[]) => {
     const cluster = quorumCluster(names);
     cluster.apply({ type: "configure", base: 0, document: { quorum: { strict: true } }, summary: "" });
-    return handleCommand({ ...context({ state: cluster.state }).context, view: primaryView }, "dryRun", {
+    return runCommand({ ...context({ state: cluster.state }).context, view: primaryView }, "dryRun", {
       command,
       node: "b",
     });

@@ -1,0 +1,21 @@
+/** The `join` command, which `add` sends over SQL to a node that has no cluster yet. */
+import * as v from "valibot";
+import type { Invited } from "../membership/invitation.js";
+import { earlyCommand } from "./command.js";
+import type { Args } from "./context.js";
+import { checkedByHandler, flag } from "./schemas.js";
+
+export interface Invitable {
+  /** See `Invitation.answer`. */
+  invite(args: Args): Promise<Invited>;
+}
+
+export const join = earlyCommand({
+  args: v.object({ addresses: checkedByHandler<readonly string[]>(), dry_run: flag }),
+  result: v.object({ node: v.string(), clusterId: v.nullable(v.string()), memberId: v.nullable(v.number()) }),
+  permission: "operate",
+  grantable: true,
+  runsOn: "anyAgent",
+  protocol: 1,
+  run: (agent: Invitable, args) => agent.invite(args),
+});

@@ -1,0 +1,102 @@
+/** Every command of the agent, under its name on the wire. See docs/contributing/commands.md. */
+
+import type * as v from "valibot";
+import type { Components } from "../components.js";
+import * as config from "../config/commands.js";
+import { demoteCluster, promoteCluster, setUpstream } from "../standby/commands.js";
+import { clusterRole } from "../standby/role-report.js";
+import { add } from "./add.js";
+import { dryRunOf } from "./dry-run.js";
+import { failover } from "./failover.js";
+import { join } from "./join.js";
+import { maintenance } from "./maintenance.js";
+import { reinit } from "./node.js";
+import { pause, resume } from "./pause.js";
+import { admitPooler, configurePooler, hasPoolerLookup, pooler, poolerLookups, revokePooler } from "./pooler.js";
+import { check, preflight } from "./preflight.js";
+import * as provisioning from "./provisioning.js";
+import { reload } from "./reload.js";
+import { remove } from "./remove.js";
+import { pendingRestart, previewRestart, restart, scheduleRestart, unscheduleRestart } from "./restart.js";
+import { schedule, unschedule } from "./schedule.js";
+import { history, members, nodeView, readiness, status, view } from "./status.js";
+import { awaitSwitchover, cancelSwitchover } from "./switchover.js";
+import { checkSpace, lookAtSpace } from "./tablespace.js";
+import { unloggedBytes, unloggedWarning } from "./unlogged.js";
+
+const clusterCommands = {
+  // Status
+  status,
+  members,
+  view,
+  nodeView,
+  history,
+  readiness,
+  check,
+  preflight,
+
+  // Changes of the primary
+  failover,
+  cancelSwitchover,
+  awaitSwitchover,
+  schedule,
+  unschedule,
+  pause,
+  resume,
+  unloggedBytes,
+  unloggedWarning,
+
+  // Membership
+  add,
+  remove,
+  maintenance,
+
+  // One node's server
+  reload,
+  reinit,
+  restart,
+  previewRestart,
+  pendingRestart,
+  scheduleRestart,
+  unscheduleRestart,
+  checkSpace,
+  lookAtSpace,
+
+  // The cluster configuration
+  configGet: config.configGet,
+  configChange: config.configChange,
+  configValidate: config.configValidate,
+  awaitConfig: config.awaitConfig,
+  publicConfig: config.publicConfig,
+  revisions: config.revisions,
+  profile: config.profile,
+
+  // Standby clusters
+  clusterRole,
+  demoteCluster,
+  promoteCluster,
+  setUpstream,
+
+  // Poolers
+  pooler,
+  admitPooler,
+  configurePooler,
+  revokePooler,
+  hasPoolerLookup,
+  poolerLookups,
+
+  // Nodes that `setup` created
+  createToken: provisioning.createToken,
+  listTokens: provisioning.listTokens,
+  revokeToken: provisioning.revokeToken,
+  enroll: provisioning.enroll,
+  signCertificate: provisioning.signCertificate,
+  renewCertificate: provisioning.renewCertificate,
+  inheritedConfig: provisioning.inheritedConfig,
+};
+
+export const commands = { ...clusterCommands, dryRun: dryRunOf<Components>(clusterCommands), join };
+
+export type CommandName = keyof typeof commands;
+export type ArgsOf<N extends CommandName> = v.InferInput<(typeof commands)[N]["args"]>;
+export type ResultOf<N extends CommandName> = v.InferOutput<(typeof commands)[N]["result"]>;
