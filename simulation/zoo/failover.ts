@@ -56,7 +56,7 @@ export const failover: readonly Mutant[] = [
     "src/agent/failover/leader-loop.js",
     {
       "this.#grantor.roundStarted(round, [{ from, token, stampNs }]);":
-        "this.#options.router.answerRenewal(from, token, stampNs, null);",
+        'this.#options.router.send(from, { kind: "renewed", token, stampNs });',
     },
     isolated,
     tightTiming,

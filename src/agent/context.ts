@@ -1,6 +1,6 @@
 /** What every component of a running agent can use. Each component adds the collaborators that it calls. */
 import type { HeardGossip } from "../control/peers/heard.js";
-import type { AgentConfig, CommandBody, ControlState, Outcome, Report, Token } from "../control/types.js";
+import type { AgentConfig, CommandBody, ControlState, Outcome } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
 import type { Clock } from "./runtime/clock.js";
 import type { Logger } from "./runtime/logger.js";
@@ -21,12 +21,4 @@ export interface NodeContext {
   readonly submit: (command: CommandBody) => Promise<Outcome>;
   /** Sends this node's gossip without waiting for the next round. */
   readonly announce: () => void;
-}
-
-/** The sending side of the message router. A message to this node itself is delivered at once. */
-export interface Outbox {
-  /** Returns false if no Raft leader is known. */
-  sendRenewal(token: Token, stampNs: string): boolean;
-  answerRenewal(to: NodeId, token: Token, stampNs: string, refusal: string | null): void;
-  sendReport(token: Token, report: Report): void;
 }

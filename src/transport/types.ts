@@ -18,6 +18,8 @@ export type AppMessage =
   | { readonly kind: "request"; readonly requestId: number; readonly request: GuestRequest }
   | { readonly kind: "response"; readonly requestId: number; readonly response: GuestResponse };
 
+export type AppMessageOf<K extends AppMessage["kind"]> = Extract<AppMessage, { kind: K }>;
+
 /** Requests from joining nodes and the CLI. Each connection carries one request and its response. */
 export type GuestRequest =
   | { readonly kind: "clusterInfo" }

@@ -23,13 +23,14 @@ import { isReleased } from "../../control/membership/members.js";
 import type { Command, CommandBody, ControlState, Outcome, Report, Token } from "../../control/types.js";
 import { compareTokens, formatToken } from "../../control/values/token.js";
 import type { LogIndex, NodeId, ReadState, ReadToken, Status } from "../../raft/types.js";
+import type { AppMessageOf } from "../../transport/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
-import type { NodeContext, Outbox } from "../context.js";
+import type { NodeContext } from "../context.js";
 
 export interface LeaderLoopOptions extends NodeContext {
   readonly driver: RaftDriver;
   readonly latency: { readonly longestMs: number };
-  readonly router: Pick<Outbox, "answerRenewal">;
+  readonly router: { send(to: NodeId, message: AppMessageOf<"renewed" | "renewRefused">): void };
 }
 
 /** Backoff for a rejected action or a leadership transfer, which is not retried before `againAtMs`. */
@@ -134,12 +135,12 @@ export class LeaderLoop {
     this.#follow(this.#options.driver.status());
     const { state } = this.#options.driver;
     if (!this.#leading) {
-      this.#options.router.answerRenewal(from, token, stampNs, "this node is not the Raft leader");
+      this.#options.router.send(from, { kind: "renewRefused", token, why: "this node is not the Raft leader" });
       return;
     }
     const answer = this.#grantor.request({ state, from, token, stampNs, now: this.#options.clock.now() });
     if (!answer.ok) {
-      this.#options.router.answerRenewal(from, token, stampNs, answer.why);
+      this.#options.router.send(from, { kind: "renewRefused", token, why: answer.why });
       return;
     }
     // The confirmation is valid only because the quorum round starts after the renewal was received.
@@ -150,7 +151,7 @@ export class LeaderLoop {
   roundConfirmed(readState: ReadState): void {
     if (!this.#leading) return;
     for (const { from, token, stampNs } of this.#grantor.roundConfirmed(readState.token, this.#options.driver.state)) {
-      this.#options.router.answerRenewal(from, token, stampNs, null);
+      this.#options.router.send(from, { kind: "renewed", token, stampNs });
     }
   }
 

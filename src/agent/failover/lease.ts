@@ -12,14 +12,15 @@ import { describeError } from "../../control/errors.js";
 import { LeaseHolder, leaseTimings, longestLeaseMs } from "../../control/failover/lease.js";
 import type { CommandBody, ControlState, Token } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
-import type { NodeContext, Outbox } from "../context.js";
+import type { AppMessageOf } from "../../transport/types.js";
+import type { NodeContext } from "../context.js";
 import type { LeaseWord, Link } from "../process/supervisor-link.js";
 import { type ClockReadings, fastestElapsedMs, readClocks, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 
 export interface LeaseKeeperOptions extends NodeContext {
   readonly link: Pick<Link, "stamp" | "token" | "renew" | "open" | "expire">;
-  readonly router: Pick<Outbox, "sendRenewal">;
+  readonly router: { sendToLeader(message: AppMessageOf<"renew">): boolean };
   readonly reconciler: { unfit(): string | null };
 }
 
@@ -110,7 +111,7 @@ export class LeaseKeeper {
 
   #send(token: Token, stampNs: string): void {
     this.#sentAtMs = this.#options.clock.now();
-    if (this.#holder.accepts(token) && !this.#options.router.sendRenewal(token, stampNs)) {
+    if (this.#holder.accepts(token) && !this.#options.router.sendToLeader({ kind: "renew", token, stampNs })) {
       this.#problems.tell("could not renew the lease: no Raft leader is known");
     }
   }

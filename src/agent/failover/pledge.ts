@@ -11,7 +11,8 @@ import type { Lsn, Report, Token } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
 import { replayedAll } from "../../postgres/server/observe.js";
 import type { LocalServer, PledgeResult, ServerObservation } from "../../postgres/types.js";
-import type { NodeContext, Outbox } from "../context.js";
+import type { AppMessageOf } from "../../transport/types.js";
+import type { NodeContext } from "../context.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep } from "../runtime/clock.js";
 import type { ServerMonitor } from "../server/monitor.js";
@@ -20,7 +21,7 @@ import type { NodeRecord } from "./node-record.js";
 
 export interface PledgerOptions extends NodeContext {
   readonly server: Pick<LocalServer, "pledge" | "followUnasked" | "leftTimelineAt">;
-  readonly router: Pick<Outbox, "sendReport">;
+  readonly router: { sendToLeader(message: AppMessageOf<"report">): void };
   readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable">;
 }
 
@@ -83,7 +84,8 @@ export class Pledger {
     if (this.#report === null) return;
     const { token, report } = this.#report;
     const why = report.kind === "position" ? this.#whyWithheld() : null;
-    this.#options.router.sendReport(token, why === null ? report : { kind: "unable", why });
+    const shown: Report = why === null ? report : { kind: "unable", why };
+    this.#options.router.sendToLeader({ kind: "report", token, report: shown });
   }
 
   /** A node that lacks a volume reveals its position only after its member record has ruled out its promotion. */
@@ -100,7 +102,7 @@ export class Pledger {
   reportNoPosition(report: Exclude<Report, { kind: "position" }>): void {
     const state = this.#options.state();
     if (state.phase.kind !== "recruit" || state.current === null) return;
-    this.#options.router.sendReport(state.current, report);
+    this.#options.router.sendToLeader({ kind: "report", token: state.current, report });
   }
 
   /**

@@ -398,7 +398,9 @@ export class Reconciler {
 
   async #perform(action: NodeAction): Promise<void> {
     if (this.leaving) {
-      if (action.type === "pledge") this.#options.router.sendReport(action.token, this.#shutdown.report());
+      if (action.type === "pledge") {
+        this.#options.router.sendToLeader({ kind: "report", token: action.token, report: this.#shutdown.report() });
+      }
       return;
     }
     const isFailover = this.#options.state().phase.kind !== "steady";

@@ -1,12 +1,12 @@
 /** Routes non-Raft peer messages: gossip, lease renewals, position reports, and forwarded proposals and commands. */
 
 import { describeError } from "../../control/errors.js";
-import type { Gossip, Report, Token } from "../../control/types.js";
+import type { Gossip } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { AppMessage, Transport } from "../../transport/types.js";
 import type { Proposer } from "../consensus/proposer.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
-import type { NodeContext, Outbox } from "../context.js";
+import type { NodeContext } from "../context.js";
 import type { ExitNotice } from "../failover/exit-notice.js";
 import type { LeaderLoop } from "../failover/leader-loop.js";
 import type { LeaseKeeper } from "../failover/lease.js";
@@ -26,7 +26,7 @@ export interface RouterOptions extends NodeContext {
   readonly returnCalls: Pick<ReturnCalls, "serve" | "answered">;
 }
 
-export class Router implements Outbox {
+export class Router {
   readonly #options: RouterOptions;
   /** Members that have received gossip on their current connection. */
   readonly #greeted = new Set<NodeId>();
@@ -73,16 +73,17 @@ export class Router implements Outbox {
     }
   }
 
-  sendRenewal(token: Token, stampNs: string): boolean {
-    return this.#sendToLeader({ kind: "renew", token, stampNs });
+  /** Returns false if no Raft leader is known. */
+  sendToLeader(message: AppMessage): boolean {
+    const { leader } = this.#options.driver.status();
+    if (leader !== 0) this.send(leader, message);
+    return leader !== 0;
   }
 
-  answerRenewal(to: NodeId, token: Token, stampNs: string, why: string | null): void {
-    this.#send(to, why === null ? { kind: "renewed", token, stampNs } : { kind: "renewRefused", token, why });
-  }
-
-  sendReport(token: Token, report: Report): void {
-    this.#sendToLeader({ kind: "report", token, report });
+  /** A message to this node itself is delivered at once. */
+  send(to: NodeId, message: AppMessage): void {
+    if (to === this.#options.selfId) this.receive(to, message);
+    else this.#options.transport.sendApp(to, message);
   }
 
   connected(id: NodeId): void {
@@ -107,16 +108,5 @@ export class Router implements Outbox {
     exitNotice
       .heard(from, gossip)
       .catch((error: unknown) => log.warning(`could not wait for the end of replay: ${describeError(error)}`));
-  }
-
-  #sendToLeader(message: AppMessage): boolean {
-    const { leader } = this.#options.driver.status();
-    if (leader !== 0) this.#send(leader, message);
-    return leader !== 0;
-  }
-
-  #send(to: NodeId, message: AppMessage): void {
-    if (to === this.#options.selfId) this.receive(to, message);
-    else this.#options.transport.sendApp(to, message);
   }
 }

@@ -92,7 +92,7 @@ class PendingDriver extends FakeDriver {
 
 interface Answer {
   readonly to: NodeId;
-  readonly stampNs: string;
+  readonly stampNs?: string;
   readonly refusal: string | null;
 }
 
@@ -114,7 +114,12 @@ function loopWith(
     driver: driver as unknown as RaftDriver,
     log: log.logger,
     gossip: heard,
-    router: { answerRenewal: (to, _token, stampNs, refusal) => answers.push({ to, stampNs, refusal }) },
+    router: {
+      send: (to, message) =>
+        answers.push(
+          message.kind === "renewed" ? { to, stampNs: message.stampNs, refusal: null } : { to, refusal: message.why },
+        ),
+    },
     latency: { longestMs: 0 },
   });
   return { loop, answers, log, heard };
@@ -288,7 +293,7 @@ test("a node that does not lead any more refuses renewals, and rounds of its los
   loop.renewal(2, token, "1");
   driver.role = "follower";
   loop.renewal(2, token, "2");
-  assert.deepEqual(answers, [{ to: 2, stampNs: "2", refusal: "this node is not the Raft leader" }]);
+  assert.deepEqual(answers, [{ to: 2, refusal: "this node is not the Raft leader" }]);
   loop.roundConfirmed(confirmed(driver));
   assert.equal(answers.length, 1);
 });

@@ -36,7 +36,7 @@ function keeper(supervisor = new FakeSupervisor(), manualClock?: SteppedClock) {
       wallMs: () => clocks.wallMs,
     },
     router: {
-      sendRenewal: (of, stampNs) => {
+      sendToLeader: ({ token: of, stampNs }) => {
         if (made.leaderKnown) sent.push({ token: of, stampNs });
         return made.leaderKnown;
       },

@@ -36,7 +36,7 @@ class Standby extends ScriptedNode {
       {
         ...this.context,
         volumes: { whyNotPromotable: () => this.missingVolume },
-        router: { sendReport: (token, report) => void this.reports.push([token, report]) },
+        router: { sendToLeader: ({ token, report }) => void this.reports.push([token, report]) },
         server: {
           pledge: async (options) => {
             this.pledges.push(options);

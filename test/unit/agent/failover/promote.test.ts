@@ -55,7 +55,7 @@ class Candidate extends ScriptedNode {
         return supervisor.word().remainingMs > 0 ? supervisor.link.open(token) : supervisor.word();
       },
     };
-    const sendRenewal = (token: Token, stampNs: string) => {
+    const sendToLeader = ({ token, stampNs }: { token: Token; stampNs: string }) => {
       if (this.isConfirmed) this.clock.after(1, () => this.lease.confirmed(token, stampNs));
       return true;
     };
@@ -71,7 +71,7 @@ class Candidate extends ScriptedNode {
       switchWal: hang,
       isFlushedBy: hang,
     };
-    this.lease = new LeaseKeeper({ ...context, link, reconciler, router: { sendRenewal } });
+    this.lease = new LeaseKeeper({ ...context, link, reconciler, router: { sendToLeader } });
     this.hooks = new Hooks({ ...context, runHook: () => this.step("hook").then(() => this.veto) });
     this.syncList = new SyncStandbys(server, this.clock);
     this.promoter = new Promoter(

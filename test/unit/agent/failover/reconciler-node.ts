@@ -156,7 +156,7 @@ export class Node {
       leaseMs: () => leaseMs,
       reconciler: { unfit: () => this.reconciler.unfit() },
       router: {
-        sendRenewal: (token, stampNs) => {
+        sendToLeader: ({ token, stampNs }) => {
           this.renewals.push({ token, stampNs });
           return true;
         },
@@ -209,7 +209,7 @@ export class Node {
         this.submitted.push(command);
         return this.outcome;
       },
-      router: { sendReport: (_token, report) => this.reports.push(report) },
+      router: { sendToLeader: ({ report }) => this.reports.push(report) },
       nodeState: this.saved,
       rejoinGivenUp: this.rejoinGivenUp,
       config: () => configOf({ prePromoteTimeoutMs: 1000, ...(rejoining ? { standsInFor: "rejoin" } : {}) }),
