@@ -10,7 +10,7 @@ export const guards: Readonly<Record<string, readonly string[]>> = {
     ...names("control/membership", "voters force-quorum maintenance surrendered-vote"),
     ...names("control/failover", "schedule"),
     ...names("control/failover/sites", "preference"),
-    ...names("agent/failover", "exit-notice exit-proof last-commit leader-loop lease node-record pledge promote"),
+    ...names("agent/failover", "exit-notice last-commit leader-loop lease node-record pledge promote"),
     ...names("agent/failover", "reconciler server-exit"),
     ...names("agent", "commands/preflight commands/primary-health commands/switchover membership/split-brain"),
   ],

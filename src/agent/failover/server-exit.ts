@@ -1,12 +1,13 @@
 /** After the server has exited, the agent releases the lease and keeps voting until the next agent takes over. */
 
 import { leaseTimings } from "../../control/failover/lease.js";
-import { currentHolder } from "../../control/membership/members.js";
+import { currentHolder, successorOf } from "../../control/membership/members.js";
 import type { Token } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
+import type { NodeId } from "../../raft/types.js";
 import type { Components } from "../components.js";
-import { provenEnd } from "./exit-proof.js";
-import { passLeadership, stayOn } from "./leadership-transfer.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
+import { type Clock, waitUntil } from "../runtime/clock.js";
 
 export interface ServerExitOptions {
   readonly components: Components;
@@ -25,6 +26,10 @@ const lingerMs = 3000;
 const voteOnMs = 10_000;
 /** The limit after a crash. It exceeds a service manager's delay between restarts of a server that keeps failing. */
 const voteAfterCrashMs = 60_000;
+/** A little more than the supervisor takes to report the exit of all backends when there is no lease to wait for. */
+const shortestProofWaitMs = 1000;
+const proofPollMs = 2;
+const transferPollMs = 5;
 
 /** Resolves when this agent may exit. */
 export async function handleServerExit(options: ServerExitOptions): Promise<void> {
@@ -82,13 +87,6 @@ async function giveBack(options: ServerExitOptions, token: Token): Promise<void>
     log.warning(`could not release the lease: ${outcome.message}; the other nodes will wait for it to expire`);
 }
 
-/** True once another node is the primary and this node is not the Raft leader. */
-function isReplaced({ driver, selfId }: Components): boolean {
-  const { phase, lastGranted } = driver.state;
-  const isOther = lastGranted !== null && lastGranted.holder !== selfId && phase.kind === "steady";
-  return driver.status().role !== "leader" && isOther;
-}
-
 /** Returns proof that no backend of the exited server can acknowledge a commit, or null if there is none. */
 async function nobodyWrites(
   { components, wasStopping, backendsGone }: ServerExitOptions,
@@ -108,4 +106,47 @@ async function nobodyWrites(
     shutdownLsn: null,
     text: `The server of ${nodeName} died, and all of its backends have exited.`,
   };
+}
+
+/**
+ * Returns true if the exit is confirmed. A backend that is writing to a slow disk exits late. Giving up before the
+ * lease expires would save no time, because without a release the other nodes wait for the expiry anyway.
+ */
+export async function provenEnd(clock: Clock, told: () => boolean | null, leaseRemainingMs: number): Promise<boolean> {
+  await waitUntil(clock, () => told() !== null, Math.max(shortestProofWaitMs, leaseRemainingMs), proofPollMs);
+  return told() === true;
+}
+
+/**
+ * Resolves when `isDone` holds, when this node's next agent is waiting for the lock, or after `patienceMs`. The next
+ * agent can do everything that this one can.
+ */
+export async function stayOn(
+  clock: Clock,
+  lock: { readonly wanted: boolean } | null,
+  { isDone, patienceMs }: { isDone: () => boolean; patienceMs: number },
+): Promise<void> {
+  await waitUntil(clock, () => lock?.wanted !== false || isDone(), patienceMs);
+}
+
+/** True once another node is the primary and this node is not the Raft leader. */
+function isReplaced({ driver, selfId }: Components): boolean {
+  const { phase, lastGranted } = driver.state;
+  const isOther = lastGranted !== null && lastGranted.holder !== selfId && phase.kind === "steady";
+  return driver.status().role !== "leader" && isOther;
+}
+
+/** Transfers Raft leadership if this node has it. Resolves when this node no longer leads, or after `patienceMs`. */
+export async function passLeadership(
+  clock: Clock,
+  driver: Pick<RaftDriver, "status" | "transferLeadership">,
+  { selfId, primary, patienceMs }: { selfId: NodeId; primary: NodeId | null; patienceMs: number },
+): Promise<void> {
+  const status = driver.status();
+  if (status.role !== "leader") return;
+  const others = status.config.voters.filter((id) => id !== selfId);
+  const successor = successorOf(status.progress, others, primary);
+  if (successor === null) return;
+  driver.transferLeadership(successor);
+  await waitUntil(clock, () => driver.status().role !== "leader", patienceMs, transferPollMs);
 }

@@ -54,8 +54,6 @@ import {
   refuseUnknown,
 } from "./outcome.js";
 
-export type { Applied } from "./outcome.js";
-
 const promotionsKept = 64;
 /** Shortest lease that may be committed (docs/internals/decisions.md D6). */
 const minimumLeaseMs = 500;

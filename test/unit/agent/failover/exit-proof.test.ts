@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { provenEnd } from "../../../../src/agent/failover/exit-proof.js";
+import { provenEnd } from "../../../../src/agent/failover/server-exit.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 
 /** `told` gives its word at the third look after the clock was moved to `atMs`. */
