@@ -347,7 +347,7 @@ export const failover: readonly Mutant[] = [
     "waiting-holder-replaced",
     "2",
     "The open timeout keeps running while the holder waits for pre_promote or a repair.",
-    "src/control/failover/leader.js",
+    "src/control/failover/holder.js",
     { "Math.max(input.phaseSinceMs, last.atMs)": "input.phaseSinceMs" },
     slowHook,
   ),

@@ -5,13 +5,13 @@ const names = (folder: string, list: string) => list.split(" ").map((name) => `s
 export const guards: Readonly<Record<string, readonly string[]>> = {
   promotion: [
     ...names("control/consensus", "ahead"),
-    ...names("control/failover", "crash-wait election leader handover lease positions sufficiency tenure-end"),
+    ...names("control/failover", "crash-wait election leader holder handover lease positions sufficiency tenure-end"),
     ...names("control/peers", "heard"),
     ...names("control/membership", "voters force-quorum maintenance surrendered-vote"),
-    ...names("control/failover", "schedule"),
+    ...names("control/failover", "schedule waits"),
     ...names("control/failover/sites", "preference"),
     ...names("agent/failover", "exit-notice last-commit leader-loop lease node-record pledge promote"),
-    ...names("agent/failover", "reconciler server-exit"),
+    ...names("agent/failover", "pacing reconciler server-exit"),
     ...names("agent", "commands/preflight commands/primary-health commands/switchover membership/split-brain"),
   ],
   "standby cluster": [

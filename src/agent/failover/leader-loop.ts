@@ -1,11 +1,16 @@
 /**
- * The Raft leader's side of a failover. Confirms lease renewals with a quorum, collects position reports, and proposes
- * what `decideLeader` returns. `reconciler.ts` is each node's side, and lists the steps in order.
+ * The Raft leader's half of a failover. `reconciler.ts` is each node's half.
  *
- * One action runs at a time. Every proposal is a compare-and-set, so a duplicate or late one is rejected when applied.
+ * 1. The leader confirms each renewal of the primary's lease with a quorum (`renewal`).
+ * 2. When the renewals stop or the lease is released, it proposes `begin`, which creates a new token (`evaluate`).
+ * 3. It collects the positions that the standbys report for that token (`report`).
+ * 4. It proposes `promote` for the best node, and `grant` once the old lease has ended (`evaluate` again).
+ *
+ * `decideLeader` makes the decisions. One action runs at a time. Every proposal is a compare-and-set, so a duplicate or
+ * late one is rejected when applied.
  */
 
-import { promoteAhead, stateAhead } from "../../control/consensus/ahead.js";
+import { stateAhead } from "../../control/consensus/ahead.js";
 import { applyCommand } from "../../control/consensus/state.js";
 import { OutageClock } from "../../control/failover/crash-wait.js";
 import type { LeaderAction, LeaderInput } from "../../control/failover/decisions.js";
@@ -17,36 +22,22 @@ import {
 } from "../../control/failover/durability/set-change.js";
 import { giveWayAfterMs, toBetterConnected } from "../../control/failover/give-way.js";
 import { reportedProgress } from "../../control/failover/handover.js";
-import { decideLeader } from "../../control/failover/leader.js";
+import { decideLeader, promoteAhead } from "../../control/failover/leader.js";
 import { LeaseGrantor } from "../../control/failover/lease.js";
 import { isReleased } from "../../control/membership/members.js";
-import type { Command, CommandBody, ControlState, Outcome, Report, Token } from "../../control/types.js";
+import type { Command, CommandBody, ControlState, Report, Token } from "../../control/types.js";
 import { compareTokens, formatToken } from "../../control/values/token.js";
 import type { LogIndex, NodeId, ReadState, ReadToken, Status } from "../../raft/types.js";
 import type { AppMessageOf } from "../../transport/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
+import { Pacing } from "./pacing.js";
 
 export interface LeaderLoopOptions extends NodeContext {
   readonly driver: RaftDriver;
   readonly latency: { readonly longestMs: number };
   readonly router: { send(to: NodeId, message: AppMessageOf<"renewed" | "renewRefused">): void };
 }
-
-/** Backoff for a rejected action or a leadership transfer, which is not retried before `againAtMs`. */
-interface Pause {
-  readonly key: string;
-  readonly againAtMs: number;
-  readonly waitMs: number;
-}
-
-/** The backoff doubles from 1/20 of a lease to a whole lease, because each rejected proposal adds an entry to every log. */
-const pauseSteps = 20;
-/** The longest backoff, in leases, between leadership transfers to a node that keeps losing the leadership. */
-const longestOfferPause = 64;
-
-/** A leadership transfer refuses every proposal. Pausing only the last one would let two of them alternate without delay. */
-const anyAction = "*";
 
 interface PhaseMark {
   readonly key: string;
@@ -57,14 +48,9 @@ export class LeaderLoop {
   readonly #options: LeaderLoopOptions;
   readonly #grantor = new LeaseGrantor();
   readonly #outage = new OutageClock();
+  readonly #pacing: Pacing;
   #leading = false;
   #term = 0;
-  /** The sequence number of the pending proposal, or 0 if there is none. */
-  #acting = 0;
-  #proposals = 0;
-  #pause: Pause | null = null;
-  /** The latest leadership transfer. It is kept across terms. */
-  #offer: Pause | null = null;
   #stopTimer: (() => void) | null = null;
   #phase: PhaseMark = { key: "", sinceMs: 0 };
   /** Since when the commit index has stood still before the end of the log. */
@@ -82,57 +68,13 @@ export class LeaderLoop {
 
   constructor(options: LeaderLoopOptions) {
     this.#options = options;
+    this.#pacing = new Pacing(options, () => this.evaluate());
   }
 
-  /** Describes what the leader is waiting for. Empty if there is nothing, and on followers. */
-  get waitingFor(): string {
-    return this.#waitingFor;
-  }
-
-  /** Decides and starts the next action. Called on every tick and whenever an input may have changed. */
-  evaluate(): void {
-    const status = this.#options.driver.status();
-    this.#follow(status);
-    const state = this.#options.driver.state;
-    this.#outage.note(state, this.#options.clock.now());
-    this.#countOpenAttempts(state);
-    if (!this.#leading) return;
-    this.#notePhase(state);
-    this.#promoteAhead();
-    if (this.#giveWayIfBlocked(state, status) || this.#acting !== 0) return;
-    this.#act(state, status);
-  }
-
-  /** A leader whose own disk has stalled can keep its majority of heartbeats, and yet lack one for its entries. */
-  #giveWayIfBlocked(state: ControlState, status: Status): boolean {
-    const now = this.#options.clock.now();
-    const { term, commit, lastIndex } = status;
-    if (commit === lastIndex) this.#uncommitted = null;
-    else if (this.#uncommitted?.key !== `${term} ${commit}`)
-      this.#uncommitted = { key: `${term} ${commit}`, sinceMs: now };
-    if (now - (this.#uncommitted?.sinceMs ?? now) <= giveWayAfterMs(state.leaseMs)) return false;
-    const transfer = toBetterConnected(this.#inputOf(state, status, now));
-    if (transfer !== null) this.#transfer(transfer, now, state.leaseMs);
-    return transfer !== null;
-  }
-
-  #transfer({ to, text }: Extract<LeaderAction, { type: "transfer" }>, now: number, leaseMs: number): void {
-    if (!this.#mayOffer(text, now, leaseMs)) return;
-    this.#options.log.info(text);
-    this.#options.driver.transferLeadership(to);
-  }
-
-  /** Called when a standby reports its position after the primary's exit. Before the release, that changes no decision. */
-  positionHeard(): void {
-    const { driver } = this.#options;
-    const { state } = driver;
-    const { applied, lastIndex } = driver.status();
-    const isSteady = state.phase.kind === "steady" && state.handover === null && !isReleased(state);
-    if (!isSteady || applied !== lastIndex) this.evaluate();
-  }
+  // 1. Renewals
 
   renewal(from: NodeId, token: Token, stampNs: string): void {
-    this.#follow(this.#options.driver.status());
+    this.#noteLeadership(this.#options.driver.status());
     const { state } = this.#options.driver;
     if (!this.#leading) {
       this.#options.router.send(from, { kind: "renewRefused", token, why: "this node is not the Raft leader" });
@@ -155,105 +97,20 @@ export class LeaderLoop {
     }
   }
 
-  report(from: NodeId, token: Token, report: Report): void {
-    this.#follow(this.#options.driver.status());
-    if (!this.#leading) return;
-    if (this.#reportsFor !== null && compareTokens(token, this.#reportsFor) < 0) return;
-    // A follower applies `begin` only after this leader did, unless this leader is a new one that is still behind.
-    if (this.#reportsFor === null || compareTokens(token, this.#reportsFor) > 0) this.#forgetReports(token);
-    this.#reports.set(from, report);
-    this.#firstReportMs ??= this.#options.clock.now();
-    this.evaluate();
-  }
+  // 2 and 4. Proposals
 
-  /**
-   * Proposes `begin` in the same turn as a release, so that both share one disk write and one commit. Every sequential
-   * step of a failover lengthens the outage. If the release is rejected or lost, `begin` starts an ordinary failover,
-   * whose grant waits for the lease to expire.
-   */
-  releaseProposed(command: Extract<CommandBody, { type: "release" }>): void {
-    const { driver } = this.#options;
-    const status = driver.status();
-    this.#follow(status);
-    if (!this.#leading || this.#acting !== 0) return;
-    const place = { term: status.term, index: status.lastIndex };
-    const { state, outcome } = applyCommand(driver.state, this.#stamped(command), place);
-    if (!outcome.ok) return;
-    const action = decideLeader(this.#inputOf(state, status, this.#options.clock.now()));
-    if (action.type !== "propose" || action.command.type !== "begin") return;
-    this.#propose(action);
-    this.#promoteAhead();
-  }
-
-  /** Proposes a standby that is already known to have all WAL, so that its promotion shares a commit with `begin`. */
-  #promoteAhead(): void {
-    const { driver } = this.#options;
-    const status = driver.status();
-    if (status.applied === status.lastIndex) return;
-    const proposedAt = (index: LogIndex) => driver.proposedAt(index);
-    const state = stateAhead(driver.state, { ...status, proposedAt });
-    if (state?.phase.kind !== "recruit") return;
-    const action = promoteAhead(this.#inputOf(state, status, this.#options.clock.now()));
-    if (action !== null) this.#propose(action);
-  }
-
-  #follow(status: Status): void {
-    const leading = status.role === "leader";
-    if (leading && (!this.#leading || status.term !== this.#term)) {
-      this.#grantor.becomeLeader({
-        term: status.term,
-        electedAtMs: status.electedAtMs,
-        electionElapsedMs: status.electionElapsedMs,
-      });
-      this.#phase = { key: "", sinceMs: 0 };
-      this.#forgetReports(null);
-      // Only a leader maintains these timestamps, so those of an earlier term are stale.
-      this.#handoverSinceMs = null;
-      this.#unsynced = noneUnsynced;
-      // A proposal from an earlier term may never be decided, so do not wait for it.
-      this.#acting = 0;
-      this.#pause = null;
-      this.#options.log.info(`this node is the Raft leader of term ${status.term}`);
-    } else if (!leading && this.#leading) {
-      this.#grantor.stepDown();
-      this.#waitingFor = "";
-      this.#options.log.info(`this node is no longer the Raft leader (term ${status.term})`);
-    }
-    this.#leading = leading;
-    this.#term = status.term;
-  }
-
-  #notePhase(state: ControlState): void {
-    const now = this.#options.clock.now();
-    if (state.handover === null) this.#handoverSinceMs = null;
-    else if (reportedProgress({ state, gossip: this.#options.gossip, now }) !== null) this.#handoverSinceMs = now;
-    else this.#handoverSinceMs ??= now;
-    const key = `${state.phase.kind} ${state.current === null ? "" : formatToken(state.current)}`;
-    if (key === this.#phase.key) return;
-    this.#phase = { key, sinceMs: this.#options.clock.now() };
-    this.#loggedWaits.clear();
-    if (state.phase.kind === "recruit") {
-      if (this.#reportsFor === null || state.current === null || compareTokens(state.current, this.#reportsFor) !== 0) {
-        this.#forgetReports(state.current);
-      }
-    }
-  }
-
-  /** Runs on every node, because the leader is often the node that has failed to open, and restarts. */
-  #countOpenAttempts({ phase, current }: ControlState): void {
-    if (phase.kind === "steady") this.#openAttempts.clear();
-    else if (phase.kind === "recruit" && phase.reason === "open-timeout" && current !== null)
-      this.#openAttempts.add(formatToken(current));
-  }
-
-  #forgetReports(token: Token | null): void {
-    this.#reports = new Map();
-    this.#reportsFor = token;
-    this.#firstReportMs = null;
-  }
-
-  #act(state: ControlState, status: Status): void {
+  /** Decides and starts the next action. Called on every tick and whenever an input may have changed. */
+  evaluate(): void {
     const { driver, log } = this.#options;
+    const status = driver.status();
+    this.#noteLeadership(status);
+    const { state } = driver;
+    this.#outage.note(state, this.#options.clock.now());
+    this.#countOpenAttempts(state);
+    if (!this.#leading) return;
+    this.#notePhase(state);
+    this.#promoteAhead();
+    if (this.#giveWayIfBlocked(state, status) || this.#pacing.isPending) return;
     const now = this.#options.clock.now();
     this.#unsynced = trackUnsynced(this.#unsynced, { state, gossip: this.#options.gossip, now });
     const input = this.#inputOf(state, status, now);
@@ -273,46 +130,124 @@ export class LeaderLoop {
         this.#propose(action);
         return;
       case "confChange":
-        if (this.#isPaused(action.text)) return;
+        if (this.#pacing.isPaused(action.text)) return;
         log.info(action.text);
-        this.#run(action.text, action.text, driver.proposeConfChange(action.change));
+        this.#pacing.track(action.text, action.text, driver.proposeConfChange(action.change));
         return;
     }
-  }
-
-  #waitFor(text: string): void {
-    this.#waitingFor = text;
-    if (text === "") this.#loggedWaits.clear();
-    // A countdown does not make a new cause.
-    const cause = text.replace(/\d+ ms/g, "");
-    if (text === "" || this.#loggedWaits.has(cause)) return;
-    this.#loggedWaits.add(cause);
-    this.#options.log.info(text);
-  }
-
-  /**
-   * Rate-limits leadership transfers. Raft rejects proposals during a transfer, so failed attempts must leave gaps. A
-   * transfer that does not last, for example because of a slow disk, costs two elections during which no lease is
-   * renewed, so the interval grows.
-   */
-  #mayOffer(key: string, now: number, leaseMs: number): boolean {
-    const last = this.#offer?.key === key ? this.#offer : null;
-    if (last !== null && now < last.againAtMs) return false;
-    const isSoon = last !== null && now < last.againAtMs + last.waitMs;
-    const waitMs = isSoon ? Math.min(4 * last.waitMs, longestOfferPause * leaseMs) : leaseMs;
-    this.#offer = { key, againAtMs: now + waitMs, waitMs };
-    return true;
   }
 
   #propose(action: Extract<LeaderAction, { type: "propose" }>): void {
     const { driver } = this.#options;
     const key = JSON.stringify(action.command);
-    if (this.#isPaused(key)) return;
+    if (this.#pacing.isPaused(key)) return;
     const proposal = driver.propose(this.#stamped(action.command));
     const next = action.next === undefined ? null : driver.propose(this.#stamped(action.next));
     // The state shows whether the second command was accepted. If it was not, the next pass decides again.
-    this.#run(key, describeCommand(action.command), next === null ? proposal : next.then(() => proposal));
+    this.#pacing.track(key, describeCommand(action.command), next === null ? proposal : next.then(() => proposal));
   }
+
+  // 3. Position reports
+
+  report(from: NodeId, token: Token, report: Report): void {
+    this.#noteLeadership(this.#options.driver.status());
+    if (!this.#leading) return;
+    if (this.#reportsFor !== null && compareTokens(token, this.#reportsFor) < 0) return;
+    // A follower applies `begin` only after this leader did, unless this leader is a new one that is still behind.
+    if (this.#reportsFor === null || compareTokens(token, this.#reportsFor) > 0) this.#forgetReports(token);
+    this.#reports.set(from, report);
+    this.#firstReportMs ??= this.#options.clock.now();
+    this.evaluate();
+  }
+
+  // Shortcuts after a release
+
+  /**
+   * Proposes `begin` in the same turn as a release, so that both share one disk write and one commit. Every sequential
+   * step of a failover lengthens the outage. If the release is rejected or lost, `begin` starts an ordinary failover,
+   * whose grant waits for the lease to expire.
+   */
+  releaseProposed(command: Extract<CommandBody, { type: "release" }>): void {
+    const { driver } = this.#options;
+    const status = driver.status();
+    this.#noteLeadership(status);
+    if (!this.#leading || this.#pacing.isPending) return;
+    const place = { term: status.term, index: status.lastIndex };
+    const { state, outcome } = applyCommand(driver.state, this.#stamped(command), place);
+    if (!outcome.ok) return;
+    const action = decideLeader(this.#inputOf(state, status, this.#options.clock.now()));
+    if (action.type !== "propose" || action.command.type !== "begin") return;
+    this.#propose(action);
+    this.#promoteAhead();
+  }
+
+  /** Called when a standby reports its position after the primary's exit. Before the release, that changes no decision. */
+  positionHeard(): void {
+    const { driver } = this.#options;
+    const { state } = driver;
+    const { applied, lastIndex } = driver.status();
+    const isSteady = state.phase.kind === "steady" && state.handover === null && !isReleased(state);
+    if (!isSteady || applied !== lastIndex) this.evaluate();
+  }
+
+  /** Proposes a standby that is already known to have all WAL, so that its promotion shares a commit with `begin`. */
+  #promoteAhead(): void {
+    const { driver } = this.#options;
+    const status = driver.status();
+    if (status.applied === status.lastIndex) return;
+    const proposedAt = (index: LogIndex) => driver.proposedAt(index);
+    const state = stateAhead(driver.state, { ...status, proposedAt });
+    if (state?.phase.kind !== "recruit") return;
+    const action = promoteAhead(this.#inputOf(state, status, this.#options.clock.now()));
+    if (action !== null) this.#propose(action);
+  }
+
+  // Raft leadership
+
+  #noteLeadership(status: Status): void {
+    const leading = status.role === "leader";
+    if (leading && (!this.#leading || status.term !== this.#term)) {
+      this.#grantor.becomeLeader({
+        term: status.term,
+        electedAtMs: status.electedAtMs,
+        electionElapsedMs: status.electionElapsedMs,
+      });
+      this.#phase = { key: "", sinceMs: 0 };
+      this.#forgetReports(null);
+      // Only a leader maintains these timestamps, so those of an earlier term are stale.
+      this.#handoverSinceMs = null;
+      this.#unsynced = noneUnsynced;
+      this.#pacing.termBegan();
+      this.#options.log.info(`this node is the Raft leader of term ${status.term}`);
+    } else if (!leading && this.#leading) {
+      this.#grantor.stepDown();
+      this.#waitingFor = "";
+      this.#options.log.info(`this node is no longer the Raft leader (term ${status.term})`);
+    }
+    this.#leading = leading;
+    this.#term = status.term;
+  }
+
+  /** A leader whose own disk has stalled can keep its majority of heartbeats, and yet lack one for its entries. */
+  #giveWayIfBlocked(state: ControlState, status: Status): boolean {
+    const now = this.#options.clock.now();
+    const { term, commit, lastIndex } = status;
+    if (commit === lastIndex) this.#uncommitted = null;
+    else if (this.#uncommitted?.key !== `${term} ${commit}`)
+      this.#uncommitted = { key: `${term} ${commit}`, sinceMs: now };
+    if (now - (this.#uncommitted?.sinceMs ?? now) <= giveWayAfterMs(state.leaseMs)) return false;
+    const transfer = toBetterConnected(this.#inputOf(state, status, now));
+    if (transfer !== null) this.#transfer(transfer, now, state.leaseMs);
+    return transfer !== null;
+  }
+
+  #transfer({ to, text }: Extract<LeaderAction, { type: "transfer" }>, now: number, leaseMs: number): void {
+    if (!this.#pacing.mayOffer(text, now, leaseMs)) return;
+    this.#options.log.info(text);
+    this.#options.driver.transferLeadership(to);
+  }
+
+  // The inputs of the decision, and what is being waited for
 
   #inputOf(state: ControlState, status: Status, now: number): LeaderInput {
     return {
@@ -348,44 +283,54 @@ export class LeaderLoop {
     };
   }
 
+  #notePhase(state: ControlState): void {
+    const now = this.#options.clock.now();
+    if (state.handover === null) this.#handoverSinceMs = null;
+    else if (reportedProgress({ state, gossip: this.#options.gossip, now }) !== null) this.#handoverSinceMs = now;
+    else this.#handoverSinceMs ??= now;
+    const key = `${state.phase.kind} ${state.current === null ? "" : formatToken(state.current)}`;
+    if (key === this.#phase.key) return;
+    this.#phase = { key, sinceMs: this.#options.clock.now() };
+    this.#loggedWaits.clear();
+    if (state.phase.kind === "recruit") {
+      if (this.#reportsFor === null || state.current === null || compareTokens(state.current, this.#reportsFor) !== 0) {
+        this.#forgetReports(state.current);
+      }
+    }
+  }
+
+  /** Runs on every node, because the leader is often the node that has failed to open, and restarts. */
+  #countOpenAttempts({ phase, current }: ControlState): void {
+    if (phase.kind === "steady") this.#openAttempts.clear();
+    else if (phase.kind === "recruit" && phase.reason === "open-timeout" && current !== null)
+      this.#openAttempts.add(formatToken(current));
+  }
+
+  #forgetReports(token: Token | null): void {
+    this.#reports = new Map();
+    this.#reportsFor = token;
+    this.#firstReportMs = null;
+  }
+
   /** Sets a timer for the exact time at which the grant becomes safe. Waiting for a tick would lengthen the outage. */
   #lookAgainIn(ms: number | undefined): void {
     this.#stopTimer?.();
     this.#stopTimer = ms === undefined ? null : this.#options.clock.after(ms, () => this.evaluate());
   }
 
-  #run(key: string, what: string, proposal: Promise<Outcome>): void {
-    this.#proposals += 1;
-    const number = this.#proposals;
-    this.#acting = number;
-    proposal.then((outcome) => {
-      if (this.#acting !== number) return;
-      this.#acting = 0;
-      if (outcome.ok) this.#pause = null;
-      else {
-        this.#options.log.info(`${what}: ${outcome.message}`);
-        this.#pauseFor(key, outcome.code);
-      }
-      this.#options.clock.after(0, () => this.evaluate());
-    });
+  /** Describes what the leader is waiting for. Empty if there is nothing, and on followers. */
+  get waitingFor(): string {
+    return this.#waitingFor;
   }
 
-  #isPaused(key: string): boolean {
-    const pause = this.#pause;
-    return (pause?.key === key || pause?.key === anyAction) && this.#options.clock.now() < pause.againAtMs;
-  }
-
-  #pauseFor(key: string, code: string): void {
-    const { leaseMs } = this.#options.driver.state;
-    const shortest = leaseMs / pauseSteps;
-    const before = this.#pause !== null && this.#pause.key === key ? this.#pause.waitMs : 0;
-    // A leadership transfer ends soon, so it does not increase the backoff.
-    const waitMs = code === "transferring" ? shortest : Math.min(leaseMs, Math.max(shortest, before * 2));
-    this.#pause = {
-      key: code === "transferring" ? anyAction : key,
-      againAtMs: this.#options.clock.now() + waitMs,
-      waitMs,
-    };
+  #waitFor(text: string): void {
+    this.#waitingFor = text;
+    if (text === "") this.#loggedWaits.clear();
+    // A countdown does not make a new cause.
+    const cause = text.replace(/\d+ ms/g, "");
+    if (text === "" || this.#loggedWaits.has(cause)) return;
+    this.#loggedWaits.add(cause);
+    this.#options.log.info(text);
   }
 
   #stamped(command: CommandBody): Command {

@@ -1,11 +1,9 @@
 /**
- * Decides on the leader's uncommitted log entries. A log commits in order, so a proposal that follows these entries is
+ * Applies the leader's uncommitted log entries. A log commits in order, so a proposal that follows these entries is
  * applied to the state computed here, or never. The next promotion can therefore be proposed before the old primary's
  * release is committed.
  */
 import type { LogIndex, Term } from "../../raft/types.js";
-import type { LeaderAction, LeaderInput } from "../failover/decisions.js";
-import { decideLeader } from "../failover/leader.js";
 import type { Command, ControlState } from "../types.js";
 import { applyCommand } from "./state.js";
 
@@ -30,18 +28,4 @@ export function stateAhead(
     ahead = applyCommand(ahead, proposed.command, { term, index }).state;
   }
   return ahead;
-}
-
-/** Returns the promotion that is due, or null. `input` must hold the state at the end of the log. */
-export function promoteAhead(input: LeaderInput): Extract<LeaderAction, { type: "propose" }> | null {
-  const { raft, now } = input;
-  const action = decideLeader({
-    ...input,
-    raft: { ...raft, applied: raft.lastIndex },
-    // No reports have been requested yet, so the positions come from gossip.
-    reports: new Map(),
-    firstReportMs: null,
-    phaseSinceMs: now,
-  });
-  return action.type === "propose" && action.command.type === "promote" ? action : null;
 }

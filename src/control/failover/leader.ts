@@ -4,7 +4,7 @@
  * is committed and applied.
  */
 
-import type { Millis, NodeId } from "../../raft/types.js";
+import type { NodeId } from "../../raft/types.js";
 import {
   currentHolder,
   describeUnelectable,
@@ -12,26 +12,36 @@ import {
   isReleased,
   memberById,
   nodeName,
-  promotionOf,
-  unopenedPromotions,
 } from "../membership/members.js";
 import { postponesQuorumMode, surrenderVote } from "../membership/surrendered-vote.js";
 import { membershipChange } from "../membership/voters.js";
-import type { Heard } from "../peers/heard.js";
 import { unclaimedPermit } from "../server/restart-permit.js";
 import { electStandbyLeader, whyNoStandbyLeader } from "../standby/leader.js";
-import type { FailoverReason, Member, Phase } from "../types.js";
-import { tokensEqual } from "../values/token.js";
+import type { FailoverReason, Phase } from "../types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
-import { describeSet, hasSet, neededPositions } from "./durability/rules.js";
 import { setChange, whyCommitsWait } from "./durability/set-change.js";
 import { elect, plannedLimitMs } from "./election.js";
 import { giveWay, isWorseConnected } from "./give-way.js";
-import { leaseTimings, longestLeaseMs } from "./lease.js";
-import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";
+import {
+  hasAlternative,
+  hasDeclined,
+  holderName,
+  isBeingCopied,
+  isHandingOver,
+  isHandoverLate,
+  isHolderBack,
+  isJustGranted,
+  isPromotedSilent,
+  isRestarting,
+  mayHolderResume,
+  mayRenewYet,
+  openTimeoutMs,
+  openTimeoutStartMs,
+} from "./holder.js";
 import { isInterim, returnToPreferredSite } from "./sites/preference.js";
 import { setForPromotion } from "./sites/sync-set.js";
 import { replacementOfStranded } from "./stranded.js";
+import { whyNotOpen, whyPrimaryIsAwaited } from "./waits.js";
 
 export interface FailoverRow {
   readonly name: string;
@@ -42,9 +52,27 @@ export interface FailoverRow {
   readonly act: (input: LeaderInput) => LeaderAction | null;
 }
 
+export function decideLeader(input: LeaderInput): LeaderAction {
+  if (!input.raft.termCommitted) {
+    return { type: "wait", text: "waiting for the Raft leader to apply its log", isRoutine: true };
+  }
+  if (input.state.clusterId === "") return wait("waiting for the cluster to be bootstrapped");
+  if (input.state.standby !== undefined) {
+    return electStandbyLeader(input) ?? membershipChange(input) ?? wait(whyNoStandbyLeader(input));
+  }
+  for (const row of failoverTable) {
+    if (!row.phases.includes(input.state.phase.kind)) continue;
+    const action = row.act(input);
+    if (action !== null) return action;
+  }
+  if (input.state.phase.kind !== "empty") return wait("");
+  return wait(`no node can become the first primary: ${describeUnelectable(input.state.members)}`);
+}
+
 const everyPhase: ReadonlyArray<Phase["kind"]> = ["empty", "steady", "recruit", "promoted", "granted"];
 
 export const failoverTable: readonly FailoverRow[] = [
+  // Begin: the cluster needs a new primary.
   {
     name: "bootstrap",
     phases: ["empty"],
@@ -133,6 +161,7 @@ export const failoverTable: readonly FailoverRow[] = [
       return propose({ type: "cancelHandover", from: handover.from, text });
     },
   },
+  // Choose a node, begin again if it fails to open, and grant it the lease.
   {
     name: "promote",
     phases: ["recruit"],
@@ -185,6 +214,7 @@ export const failoverTable: readonly FailoverRow[] = [
     act: (input) =>
       input.mayGrant.ok && input.state.current !== null ? propose({ type: "grant", token: input.state.current }) : null,
   },
+  // Adjust the durability set, the members and the Raft leadership.
   {
     name: "set change",
     phases: ["steady", "granted"],
@@ -221,6 +251,7 @@ export const failoverTable: readonly FailoverRow[] = [
     when: "commits have been impossible for max(4 D, 12 s), and another voter hears a member that the leader does not",
     act: giveWay,
   },
+  // Otherwise, say what the leader is waiting for.
   {
     name: "wait for reports",
     phases: ["recruit"],
@@ -263,21 +294,33 @@ export const failoverTable: readonly FailoverRow[] = [
   },
 ];
 
-export function decideLeader(input: LeaderInput): LeaderAction {
-  if (!input.raft.termCommitted) {
-    return { type: "wait", text: "waiting for the Raft leader to apply its log", isRoutine: true };
-  }
-  if (input.state.clusterId === "") return wait("waiting for the cluster to be bootstrapped");
-  if (input.state.standby !== undefined) {
-    return electStandbyLeader(input) ?? membershipChange(input) ?? wait(whyNoStandbyLeader(input));
-  }
-  for (const row of failoverTable) {
-    if (!row.phases.includes(input.state.phase.kind)) continue;
-    const action = row.act(input);
-    if (action !== null) return action;
-  }
-  if (input.state.phase.kind !== "empty") return wait("");
-  return wait(`no node can become the first primary: ${describeUnelectable(input.state.members)}`);
+/** Begins a failover unless automatic failover is paused. */
+function automatic(input: LeaderInput, reason: FailoverReason, text: string): LeaderAction | null {
+  return input.state.paused ? null : begin(input, reason, text);
+}
+
+function begin(input: LeaderInput, reason: FailoverReason, text: string, target: NodeId | null = null): LeaderAction {
+  const from = input.state.current;
+  return propose({ type: "begin", from, reason, target, waitLsn: null, allowDataLoss: false, text });
+}
+
+function beginSwitchover(input: LeaderInput): LeaderAction {
+  const { state } = input;
+  const asked = state.handover?.target ?? null;
+  // The target may have been removed or tagged nofailover since; the switchover then goes to the best node.
+  const target = asked !== null && isElectable(memberById(state, asked)) ? asked : null;
+  const waitLsn = state.released?.shutdownLsn ?? null;
+  const to = target === null ? "the most advanced node" : nodeName(state, target);
+  const text = `Node ${holderName(input)} has shut down for the switchover to ${to}.`;
+  return propose({
+    type: "begin",
+    from: state.current,
+    reason: "switchover",
+    target,
+    waitLsn,
+    allowDataLoss: false,
+    text,
+  });
 }
 
 function promoteBest(input: LeaderInput): LeaderAction | null {
@@ -302,119 +345,22 @@ function promoteBest(input: LeaderInput): LeaderAction | null {
   return input.mayGrant.ok ? { type: "propose", command, next: { type: "grant", token: current } } : propose(command);
 }
 
-/** Begins a failover unless automatic failover is paused. */
-function automatic(input: LeaderInput, reason: FailoverReason, text: string): LeaderAction | null {
-  return input.state.paused ? null : begin(input, reason, text);
-}
-
-function begin(input: LeaderInput, reason: FailoverReason, text: string, target: NodeId | null = null): LeaderAction {
-  const from = input.state.current;
-  return propose({ type: "begin", from, reason, target, waitLsn: null, allowDataLoss: false, text });
-}
-
-function isJustGranted(input: LeaderInput): boolean {
-  return input.state.phase.kind === "granted" && input.now - input.phaseSinceMs < retryDelayMs(input);
-}
-
-/** True if the holder released the current lease without opening. The retry delay then applies, not the open timeout. */
-function hasDeclined({ state }: LeaderInput): boolean {
-  return state.phase.kind === "granted" && isReleased(state);
-}
-
-const longestRetryDelayMs = 30_000;
-
-/**
- * Minimum time from a grant to the next election if the holder releases its lease without opening, as it does when
- * `pre_promote` fails. The delay is one lease until there has been one attempt per candidate, and then doubles.
- */
-function retryDelayMs({ state }: LeaderInput): Millis {
-  const retries = unopenedPromotions(state).length - state.members.filter(isElectable).length;
-  return Math.max(state.leaseMs, Math.min(state.leaseMs * 2 ** retries, longestRetryDelayMs));
-}
-
-/**
- * The open timeout restarts whenever the holder reports a wait that a replacement would face too. A holder that dies or
- * fails in another way stops reporting the wait, and times out as usual.
- */
-function openTimeoutStartMs(input: LeaderInput): Millis {
-  const last = heardFromHolder(input)?.lastPromotionWait;
-  if (last === undefined || !tokensEqual(last.token, input.state.current)) return input.phaseSinceMs;
-  return Math.max(input.phaseSinceMs, last.atMs);
-}
-
-function heardFromHolder({ state, gossip }: LeaderInput): Heard | undefined {
-  const holder = currentHolder(state);
-  return holder === null ? undefined : gossip.get(holder);
-}
-
-/** Describes the wait that the holder currently reports, if any. */
-function reportedWait(input: LeaderInput): string | null {
-  const { state } = input;
-  const reported = heardFromHolder(input)?.gossip.promotionWait;
-  if (reported === undefined || !tokensEqual(reported.token, state.current)) return null;
-  if (!heardWithin(input, currentHolder(state), longestLeaseMs(state))) return null;
-  return `${holderName(input)} holds the lease but cannot open as primary yet: ${reported.reason}`;
-}
-
-function whyNotOpen(input: LeaderInput): string {
-  const { state } = input;
-  const name = holderName(input);
-  if (!isReleased(state)) {
-    return reportedWait(input) ?? `waiting for ${name} to open as the new primary${acknowledgers(input)}`;
-  }
-  const next = state.paused
-    ? "automatic failover is paused"
-    : `promotion is retried at intervals of ${retryDelayMs(input) / 1000} s`;
-  const cause = state.history.findLast(({ kind }) => kind === "release")?.text ?? "";
-  return `${name} released its lease without opening; ${next}. ${cause}`;
-}
-
-function whyPrimaryIsAwaited(input: LeaderInput): string | null {
-  const name = holderName(input);
-  if (input.state.paused && isHolderBack(input) && !mayHolderResume(input)) {
-    return `${name} has restarted as a standby and is tagged nofailover or in maintenance; automatic failover is paused`;
-  }
-  if (isReleased(input.state)) return `${name} has released its lease; waiting for it: automatic failover is paused`;
-  if (isRestarting(input)) return `waiting for ${name} to restart`;
-  if (unclaimedPermit(input.state) !== null && (input.state.paused || !hasAlternative(input))) {
-    return `${name} has shut down; waiting for it: ${whyNobodyElse(input)}`;
-  }
-  if (input.now < input.suspectAtMs || mayRenewYet(input)) return reportedWait(input);
-  if (isHandingOver(input)) return `waiting for ${name} to shut down for the switchover`;
-  return `${name} is not renewing its lease; waiting for it: ${whyNobodyElse(input)}`;
-}
-
-/** True if the holder has restarted. Promoting the same node again is not a failover, so `pause` allows it. */
-function isHolderBack(input: LeaderInput): boolean {
-  const holder = currentHolder(input.state);
-  if (holder === null || !heardWithin(input, holder, input.state.leaseMs)) return false;
-  const role = input.gossip.get(holder)?.gossip.role;
-  // A holder that is still in recovery reports the role "promoting".
-  return role === "standby" || role === "promoting";
-}
-
-function mayHolderResume(input: LeaderInput): boolean {
-  return isHolderBack(input) && isElectable(memberById(input.state, currentHolder(input.state) ?? 0));
-}
-
-function beginSwitchover(input: LeaderInput): LeaderAction {
-  const { state } = input;
-  const asked = state.handover?.target ?? null;
-  // The target may have been removed or tagged nofailover since; the switchover then goes to the best node.
-  const target = asked !== null && isElectable(memberById(state, asked)) ? asked : null;
-  const waitLsn = state.released?.shutdownLsn ?? null;
-  const to = target === null ? "the most advanced node" : nodeName(state, target);
-  const text = `Node ${holderName(input)} has shut down for the switchover to ${to}.`;
-  return propose({
-    type: "begin",
-    from: state.current,
-    reason: "switchover",
-    target,
-    waitLsn,
-    allowDataLoss: false,
-    text,
+/** Returns the promotion that is due, or null. `input` must hold the state at the end of the log (`stateAhead`). */
+export function promoteAhead(input: LeaderInput): Extract<LeaderAction, { type: "propose" }> | null {
+  const { raft, now } = input;
+  const action = decideLeader({
+    ...input,
+    raft: { ...raft, applied: raft.lastIndex },
+    // No reports have been requested yet, so the positions come from gossip.
+    reports: new Map(),
+    firstReportMs: null,
+    phaseSinceMs: now,
   });
+  return action.type === "propose" && action.command.type === "promote" ? action : null;
 }
+
+/** The number of entries that Raft's leadership transfer can send in one append. */
+const transferSlack = 16;
 
 function transfer(input: LeaderInput): LeaderAction | null {
   const holder = currentHolder(input.state);
@@ -430,110 +376,6 @@ function transfer(input: LeaderInput): LeaderAction | null {
   // An election that the holder cannot win leaves the cluster without a leader, which can cost the lease.
   if (input.gossip.get(holder)?.gossip.unresponsive === true || isWorseConnected(input, holder)) return null;
   return { type: "transfer", to: holder, text: `handing Raft leadership to ${holderName(input)}, the primary` };
-}
-
-/** The number of entries that Raft's leadership transfer can send in one append. */
-const transferSlack = 16;
-
-/** True if another node can be promoted. A failover that cannot finish would only stop the old primary. */
-function hasAlternative(input: LeaderInput): boolean {
-  const alive = aliveElectors(input);
-  if (!alive.some(isElectable)) return false;
-  const { durability } = input.state;
-  return !hasSet(durability) || alive.length >= neededPositions(durability);
-}
-
-/** Returns the electors, other than the holder, that can report a position. */
-function aliveElectors(input: LeaderInput): readonly Member[] {
-  const holder = currentHolder(input.state);
-  return electors(input).filter(({ id }) => id !== holder && isActive(input, id) && !onlyVotes(input, id));
-}
-
-/** True if the only standbys are rejoining from the promoted node. Replacing it would make them start again. */
-function isBeingCopied(input: LeaderInput): boolean {
-  const holder = currentHolder(input.state);
-  if (holder === null || !isActive(input, holder)) return false;
-  const isAwaited = ({ id }: Member) =>
-    id !== holder && ((isActive(input, id) && isRejoining(input, id)) || isJustCopied(input, id));
-  return aliveElectors(input).filter(isElectable).every(isAwaited) && input.state.members.some(isAwaited);
-}
-
-/**
- * A node that has just rejoined gets a full open timeout to start streaming, unless an older marker shows that the
- * rejoin failed.
- */
-function isJustCopied(input: LeaderInput, id: NodeId): boolean {
-  const heard = input.gossip.get(id);
-  if (heard?.rejoiningAtMs === undefined || input.now - heard.rejoiningAtMs > openTimeoutMs(input)) return false;
-  return heard.gossip.token === null || tokensEqual(heard.gossip.token, input.state.current);
-}
-
-function whyNobodyElse(input: LeaderInput): string {
-  if (input.state.paused) return "automatic failover is paused";
-  const needed = neededPositions(input.state.durability);
-  const alive = aliveElectors(input);
-  if (alive.length < needed) {
-    return `${alive.length} other nodes of the durability set are alive, a new primary needs ${needed}`;
-  }
-  return alive.length === 0 ? "no other data node is available" : describeUnelectable(alive);
-}
-
-function acknowledgers({ state }: LeaderInput): string {
-  const { durability, current } = state;
-  if (!hasSet(durability) || promotionOf(state, current)?.forkLsn === null) return "";
-  return `: its marker has to reach ${describeSet(state, durability.target ?? durability)}`;
-}
-
-/** A live holder is expected to stop renewing during a switchover. */
-function isHandingOver(input: LeaderInput): boolean {
-  if (input.state.handover === null || isHandoverLate(input)) return false;
-  const holder = currentHolder(input.state);
-  return holder === input.selfId || heardWithin(input, holder, input.state.leaseMs);
-}
-
-function isRestarting(input: LeaderInput): boolean {
-  const heard = heardFromHolder(input);
-  return heard?.gossip.restartWaitMs !== undefined && input.now - heard.receivedAtMs < heard.gossip.restartWaitMs;
-}
-
-function isHandoverLate(input: LeaderInput): boolean {
-  if (input.handoverSinceMs === null) return false;
-  return input.now - input.handoverSinceMs > plannedLimitMs(input.state.leaseMs);
-}
-
-/**
- * True if the promoted node has sent no renewal, gossip or Raft reply. This only starts an election; the grant still
- * waits for its lease.
- */
-function isPromotedSilent(input: LeaderInput): boolean {
-  const { state, phaseSinceMs, now } = input;
-  const holder = currentHolder(state);
-  if (holder === null || isActive(input, holder)) return false;
-  const renewedMs = state.phase.kind === "granted" ? input.lastAcceptedMs : null;
-  const heardMs = Math.max(phaseSinceMs, renewedMs ?? 0, input.gossip.get(holder)?.receivedAtMs ?? 0);
-  return now - heardMs >= leaseTimings(longestLeaseMs(state)).suspectAfterMs;
-}
-
-/** True if the primary may have missed its renewals only for lack of a Raft leader. A new leader gives it time for one. */
-function mayRenewYet(input: LeaderInput): boolean {
-  const leaseMs = longestLeaseMs(input.state);
-  const { gossipEveryMs } = leaseTimings(leaseMs);
-  // Long enough for the next renewal, which is a fifth of the lease away at most.
-  const nextRenewalMs = 3 * Math.floor(leaseMs / 10);
-  const holder = currentHolder(input.state);
-  const electedMs = input.now - input.raft.electedAtMs;
-  if (holder === null || electedMs >= nextRenewalMs + (input.roundTripMs ?? 0)) return false;
-  if (!heardWithin(input, holder, nextRenewalMs)) return electedMs < 2 * gossipEveryMs;
-  return input.gossip.get(holder)?.gossip.role === "primary";
-}
-
-function openTimeoutMs({ state, openAttempts }: LeaderInput): Millis {
-  return Math.max(4 * state.leaseMs, 10_000) * 2 ** Math.min(openAttempts, 10);
-}
-
-function holderName({ state }: LeaderInput): string {
-  const holder = currentHolder(state);
-  return holder === null ? "the primary" : nodeName(state, holder);
 }
 
 function propose(command: Extract<LeaderAction, { type: "propose" }>["command"]): LeaderAction {

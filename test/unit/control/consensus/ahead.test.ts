@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { promoteAhead, stateAhead } from "../../../../src/control/consensus/ahead.js";
+import { stateAhead } from "../../../../src/control/consensus/ahead.js";
+import { promoteAhead } from "../../../../src/control/failover/leader.js";
 import type { Command, CommandBody, ControlState, Gossip, Token } from "../../../../src/control/types.js";
 import { type Cluster, gossip, leaderInput, newMember, quorumCluster, steadyCluster, tags } from "../fixtures.js";
 

@@ -1,0 +1,155 @@
+/**
+ * The conditions of the leader's table (`leader.ts`): whether the holder's silence is explained, whether its promotion
+ * has timed out, and whether another node could replace it.
+ */
+
+import type { Millis, NodeId } from "../../raft/types.js";
+import {
+  currentHolder,
+  isElectable,
+  isReleased,
+  memberById,
+  nodeName,
+  unopenedPromotions,
+} from "../membership/members.js";
+import type { Heard } from "../peers/heard.js";
+import type { Member } from "../types.js";
+import { tokensEqual } from "../values/token.js";
+import type { LeaderInput } from "./decisions.js";
+import { hasSet, neededPositions } from "./durability/rules.js";
+import { plannedLimitMs } from "./election.js";
+import { leaseTimings, longestLeaseMs } from "./lease.js";
+import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";
+
+/** True if another node can be promoted. A failover that cannot finish would only stop the old primary. */
+export function hasAlternative(input: LeaderInput): boolean {
+  const alive = aliveElectors(input);
+  if (!alive.some(isElectable)) return false;
+  const { durability } = input.state;
+  return !hasSet(durability) || alive.length >= neededPositions(durability);
+}
+
+/** Returns the electors, other than the holder, that can report a position. */
+export function aliveElectors(input: LeaderInput): readonly Member[] {
+  const holder = currentHolder(input.state);
+  return electors(input).filter(({ id }) => id !== holder && isActive(input, id) && !onlyVotes(input, id));
+}
+
+/** True if the primary may have missed its renewals only for lack of a Raft leader. A new leader gives it time for one. */
+export function mayRenewYet(input: LeaderInput): boolean {
+  const leaseMs = longestLeaseMs(input.state);
+  const { gossipEveryMs } = leaseTimings(leaseMs);
+  // Long enough for the next renewal, which is a fifth of the lease away at most.
+  const nextRenewalMs = 3 * Math.floor(leaseMs / 10);
+  const holder = currentHolder(input.state);
+  const electedMs = input.now - input.raft.electedAtMs;
+  if (holder === null || electedMs >= nextRenewalMs + (input.roundTripMs ?? 0)) return false;
+  if (!heardWithin(input, holder, nextRenewalMs)) return electedMs < 2 * gossipEveryMs;
+  return input.gossip.get(holder)?.gossip.role === "primary";
+}
+
+/** A live holder is expected to stop renewing during a switchover. */
+export function isHandingOver(input: LeaderInput): boolean {
+  if (input.state.handover === null || isHandoverLate(input)) return false;
+  const holder = currentHolder(input.state);
+  return holder === input.selfId || heardWithin(input, holder, input.state.leaseMs);
+}
+
+export function isHandoverLate(input: LeaderInput): boolean {
+  if (input.handoverSinceMs === null) return false;
+  return input.now - input.handoverSinceMs > plannedLimitMs(input.state.leaseMs);
+}
+
+export function isRestarting(input: LeaderInput): boolean {
+  const heard = heardFromHolder(input);
+  return heard?.gossip.restartWaitMs !== undefined && input.now - heard.receivedAtMs < heard.gossip.restartWaitMs;
+}
+
+/** True if the holder has restarted. Promoting the same node again is not a failover, so `pause` allows it. */
+export function isHolderBack(input: LeaderInput): boolean {
+  const holder = currentHolder(input.state);
+  if (holder === null || !heardWithin(input, holder, input.state.leaseMs)) return false;
+  const role = input.gossip.get(holder)?.gossip.role;
+  // A holder that is still in recovery reports the role "promoting".
+  return role === "standby" || role === "promoting";
+}
+
+export function mayHolderResume(input: LeaderInput): boolean {
+  return isHolderBack(input) && isElectable(memberById(input.state, currentHolder(input.state) ?? 0));
+}
+
+/**
+ * True if the promoted node has sent no renewal, gossip or Raft reply. This only starts an election; the grant still
+ * waits for its lease.
+ */
+export function isPromotedSilent(input: LeaderInput): boolean {
+  const { state, phaseSinceMs, now } = input;
+  const holder = currentHolder(state);
+  if (holder === null || isActive(input, holder)) return false;
+  const renewedMs = state.phase.kind === "granted" ? input.lastAcceptedMs : null;
+  const heardMs = Math.max(phaseSinceMs, renewedMs ?? 0, input.gossip.get(holder)?.receivedAtMs ?? 0);
+  return now - heardMs >= leaseTimings(longestLeaseMs(state)).suspectAfterMs;
+}
+
+export function isJustGranted(input: LeaderInput): boolean {
+  return input.state.phase.kind === "granted" && input.now - input.phaseSinceMs < retryDelayMs(input);
+}
+
+/** True if the holder released the current lease without opening. The retry delay then applies, not the open timeout. */
+export function hasDeclined({ state }: LeaderInput): boolean {
+  return state.phase.kind === "granted" && isReleased(state);
+}
+
+const longestRetryDelayMs = 30_000;
+
+/**
+ * Minimum time from a grant to the next election if the holder releases its lease without opening, as it does when
+ * `pre_promote` fails. The delay is one lease until there has been one attempt per candidate, and then doubles.
+ */
+export function retryDelayMs({ state }: LeaderInput): Millis {
+  const retries = unopenedPromotions(state).length - state.members.filter(isElectable).length;
+  return Math.max(state.leaseMs, Math.min(state.leaseMs * 2 ** retries, longestRetryDelayMs));
+}
+
+export function openTimeoutMs({ state, openAttempts }: LeaderInput): Millis {
+  return Math.max(4 * state.leaseMs, 10_000) * 2 ** Math.min(openAttempts, 10);
+}
+
+/**
+ * The open timeout restarts whenever the holder reports a wait that a replacement would face too. A holder that dies or
+ * fails in another way stops reporting the wait, and times out as usual.
+ */
+export function openTimeoutStartMs(input: LeaderInput): Millis {
+  const last = heardFromHolder(input)?.lastPromotionWait;
+  if (last === undefined || !tokensEqual(last.token, input.state.current)) return input.phaseSinceMs;
+  return Math.max(input.phaseSinceMs, last.atMs);
+}
+
+/** True if the only standbys are rejoining from the promoted node. Replacing it would make them start again. */
+export function isBeingCopied(input: LeaderInput): boolean {
+  const holder = currentHolder(input.state);
+  if (holder === null || !isActive(input, holder)) return false;
+  const isAwaited = ({ id }: Member) =>
+    id !== holder && ((isActive(input, id) && isRejoining(input, id)) || isJustCopied(input, id));
+  return aliveElectors(input).filter(isElectable).every(isAwaited) && input.state.members.some(isAwaited);
+}
+
+/**
+ * A node that has just rejoined gets a full open timeout to start streaming, unless an older marker shows that the
+ * rejoin failed.
+ */
+function isJustCopied(input: LeaderInput, id: NodeId): boolean {
+  const heard = input.gossip.get(id);
+  if (heard?.rejoiningAtMs === undefined || input.now - heard.rejoiningAtMs > openTimeoutMs(input)) return false;
+  return heard.gossip.token === null || tokensEqual(heard.gossip.token, input.state.current);
+}
+
+export function heardFromHolder({ state, gossip }: LeaderInput): Heard | undefined {
+  const holder = currentHolder(state);
+  return holder === null ? undefined : gossip.get(holder);
+}
+
+export function holderName({ state }: LeaderInput): string {
+  const holder = currentHolder(state);
+  return holder === null ? "the primary" : nodeName(state, holder);
+}

@@ -1,0 +1,74 @@
+/** Explains why the leader waits for a node to open or for the primary to return. The texts appear in the log and the status. */
+
+import { currentHolder, describeUnelectable, isReleased, promotionOf } from "../membership/members.js";
+import { unclaimedPermit } from "../server/restart-permit.js";
+import { tokensEqual } from "../values/token.js";
+import type { LeaderInput } from "./decisions.js";
+import { describeSet, hasSet, neededPositions } from "./durability/rules.js";
+import {
+  aliveElectors,
+  hasAlternative,
+  heardFromHolder,
+  holderName,
+  isHandingOver,
+  isHolderBack,
+  isRestarting,
+  mayHolderResume,
+  mayRenewYet,
+  retryDelayMs,
+} from "./holder.js";
+import { longestLeaseMs } from "./lease.js";
+import { heardWithin } from "./positions.js";
+
+export function whyNotOpen(input: LeaderInput): string {
+  const { state } = input;
+  const name = holderName(input);
+  if (!isReleased(state)) {
+    return reportedWait(input) ?? `waiting for ${name} to open as the new primary${acknowledgers(input)}`;
+  }
+  const next = state.paused
+    ? "automatic failover is paused"
+    : `promotion is retried at intervals of ${retryDelayMs(input) / 1000} s`;
+  const cause = state.history.findLast(({ kind }) => kind === "release")?.text ?? "";
+  return `${name} released its lease without opening; ${next}. ${cause}`;
+}
+
+export function whyPrimaryIsAwaited(input: LeaderInput): string | null {
+  const name = holderName(input);
+  if (input.state.paused && isHolderBack(input) && !mayHolderResume(input)) {
+    return `${name} has restarted as a standby and is tagged nofailover or in maintenance; automatic failover is paused`;
+  }
+  if (isReleased(input.state)) return `${name} has released its lease; waiting for it: automatic failover is paused`;
+  if (isRestarting(input)) return `waiting for ${name} to restart`;
+  if (unclaimedPermit(input.state) !== null && (input.state.paused || !hasAlternative(input))) {
+    return `${name} has shut down; waiting for it: ${whyNobodyElse(input)}`;
+  }
+  if (input.now < input.suspectAtMs || mayRenewYet(input)) return reportedWait(input);
+  if (isHandingOver(input)) return `waiting for ${name} to shut down for the switchover`;
+  return `${name} is not renewing its lease; waiting for it: ${whyNobodyElse(input)}`;
+}
+
+/** Describes the wait that the holder currently reports, if any. */
+function reportedWait(input: LeaderInput): string | null {
+  const { state } = input;
+  const reported = heardFromHolder(input)?.gossip.promotionWait;
+  if (reported === undefined || !tokensEqual(reported.token, state.current)) return null;
+  if (!heardWithin(input, currentHolder(state), longestLeaseMs(state))) return null;
+  return `${holderName(input)} holds the lease but cannot open as primary yet: ${reported.reason}`;
+}
+
+function whyNobodyElse(input: LeaderInput): string {
+  if (input.state.paused) return "automatic failover is paused";
+  const needed = neededPositions(input.state.durability);
+  const alive = aliveElectors(input);
+  if (alive.length < needed) {
+    return `${alive.length} other nodes of the durability set are alive, a new primary needs ${needed}`;
+  }
+  return alive.length === 0 ? "no other data node is available" : describeUnelectable(alive);
+}
+
+function acknowledgers({ state }: LeaderInput): string {
+  const { durability, current } = state;
+  if (!hasSet(durability) || promotionOf(state, current)?.forkLsn === null) return "";
+  return `: its marker has to reach ${describeSet(state, durability.target ?? durability)}`;
+}
