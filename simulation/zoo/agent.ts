@@ -106,7 +106,10 @@ export const agent: readonly Mutant[] = [
     "5",
     "A diverged node follows the new primary without a rewind.",
     "src/agent/failover/reconciler.js",
-    { "return this.#rejoiner.rejoin(action);": "return this.#follow(action);" },
+    {
+      "return this.#rejoiner.rejoin(action);":
+        "this.#reportLoss(action); return this.#upstream.follow(action.token, action.primary.dsn);",
+    },
     failovers,
   ),
   bug(

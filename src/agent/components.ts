@@ -3,12 +3,12 @@
 import { bracketed } from "../control/api/view.js";
 import { describeError } from "../control/errors.js";
 import { hasCaughtUp } from "../control/failover/durability/set-change.js";
-import { leaseTimings, maxRoundTripMs, whyNotRenewed } from "../control/failover/lease.js";
+import { leaseTimings, maxRoundTripMs } from "../control/failover/lease.js";
 import { memberById } from "../control/membership/members.js";
 import { isMissed } from "../control/membership/missed.js";
 import type { HeardGossip } from "../control/peers/heard.js";
 import type { AgentConfig, CommandBody, ControlState, NodeView, Outcome } from "../control/types.js";
-import { compareTokens, formatToken, newerToken, parseToken } from "../control/values/token.js";
+import { compareTokens, newerToken, parseToken } from "../control/values/token.js";
 import type { LocalServer } from "../postgres/types.js";
 import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
@@ -329,7 +329,7 @@ export class Components implements NodeContext {
     if (!this.#isStarted) return;
     this.#retime();
     this.connectPeers([]);
-    this.#followLease();
+    this.lease.stateChanged();
     if (this.state().clusterId === "" && !this.#votesOnly) this.members.keepRecord();
     this.poolers.notify();
     this.connectionHold.stateChanged();
@@ -507,14 +507,6 @@ export class Components implements NodeContext {
       submit: this.submit,
       command: (caller, name, args) => this.#agent.command(caller, name, args),
     };
-  }
-
-  /** Stops renewing the lease as soon as this node is no longer its committed holder. */
-  #followLease(): void {
-    const { token } = this.lease;
-    if (token === null || whyNotRenewed(this.state(), { from: this.selfId, token }) === null) return;
-    this.log.info(`this node no longer holds the lease of token ${formatToken(token)}`);
-    this.lease.forget();
   }
 
   connectPeers(known: readonly KnownPeer[]): void {

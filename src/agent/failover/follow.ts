@@ -58,6 +58,65 @@ export class Upstream {
     this.#cascade = new Cascade(options, watch);
   }
 
+  /** Records the new upstream durably before any of its WAL can arrive. */
+  async follow(token: Token, dsn: string): Promise<void> {
+    // After a failed attempt, the record is ahead of the server.
+    const following = this.token;
+    const pointedAt = following ?? this.#record.pointedAt;
+    if (tokensEqual(pointedAt, token)) return this.pointAt(token, dsn);
+    const receivedLsn = following === null ? undefined : this.#watch.last?.receiveLsn;
+    await this.#record.savePointedAt(token);
+    try {
+      await this.pointAt(token, dsn, receivedLsn);
+    } catch (error) {
+      const isAsBefore = error instanceof ServerError && error.code === "NOT_POINTED";
+      if (isAsBefore && pointedAt !== null) await this.#record.savePointedAt(pointedAt);
+      throw error;
+    }
+    this.#options.hooks.roleChanged("standby", token);
+  }
+
+  /** @param receivedLsn `FollowTarget.receivedLsn` */
+  async pointAt(token: Token, dsn: string, receivedLsn?: Lsn | null): Promise<void> {
+    const { selfId, server, state } = this.#options;
+    const addresses = await this.#addressesOf(dsn);
+    // Resolve every member now, because name resolution may be down when one of them becomes the primary.
+    void Promise.allSettled(state().members.map((member) => this.#addressesOf(member.dsn)));
+    const slotName = memberSlotName(selfId, token);
+    const archive = this.#mayReadArchive(token);
+    const forks = this.#forksTo(token);
+    const name = memberName(selfId);
+    const target = { token, dsn, addresses: addresses ?? [], applicationName: name, slotName, archive, forks };
+    if (this.#watch.last?.rejecting) await server.followUnasked(target);
+    else await server.follow(receivedLsn === undefined ? target : { ...target, receivedLsn });
+    this.#target = { token, dsn, addresses, archive, slotName, conninfo: receiverConninfo(target), isInForce: false };
+  }
+
+  /**
+   * Keeps the server following an unchanged primary. Rewrites the settings if the upstream, its address or the
+   * replication role has changed, or if they were edited outside pg_replica.
+   */
+  async keep(): Promise<void> {
+    const state = this.#options.state();
+    const token = this.token;
+    if (token === null || !tokensEqual(state.current, token)) return;
+    // The archive cannot wait for the opening: that may depend on this standby, and `lacksWal` does not wait for it.
+    const needsArchive = this.#isBehind() || this.#target?.archive === true;
+    if (state.phase.kind !== "steady" && !(state.phase.kind === "granted" && needsArchive)) return;
+    const source = this.#cascade.choose(this.#target?.dsn) ?? memberById(state, promotionOf(state, token)?.holder ?? 0);
+    if (source === undefined) return;
+    const target = this.#target;
+    const isArchiveOutOfPlace = target !== null && this.#isArchiveOutOfPlace(target);
+    const hasMoved = isArchiveOutOfPlace || (await this.#isElsewhere(target, source.dsn));
+    if (!hasMoved && (target === null || !this.#isChanged(target))) return;
+    if (!hasMoved) {
+      this.#options.log.warning(
+        `primary_conninfo or primary_slot_name was changed outside pg_replica; restoring them to follow ${source.name}`,
+      );
+    }
+    await this.pointAt(token, source.dsn);
+  }
+
   /**
    * The token of the primary that the server follows. Every start clears primary_conninfo, so its value is from this
    * run.
@@ -102,65 +161,6 @@ export class Upstream {
     // PostgreSQL tries streaming, and then sleeps, only after the archive has returned nothing.
     if (seen?.replayDone || seen?.receiver) return patienceMs;
     return seen?.waitsForArchive ? archivePatienceMs : Number.POSITIVE_INFINITY;
-  }
-
-  /**
-   * Keeps the server following an unchanged primary. Rewrites the settings if the upstream, its address or the
-   * replication role has changed, or if they were edited outside pg_replica.
-   */
-  async keep(): Promise<void> {
-    const state = this.#options.state();
-    const token = this.token;
-    if (token === null || !tokensEqual(state.current, token)) return;
-    // The archive cannot wait for the opening: that may depend on this standby, and `lacksWal` does not wait for it.
-    const needsArchive = this.#isBehind() || this.#target?.archive === true;
-    if (state.phase.kind !== "steady" && !(state.phase.kind === "granted" && needsArchive)) return;
-    const source = this.#cascade.choose(this.#target?.dsn) ?? memberById(state, promotionOf(state, token)?.holder ?? 0);
-    if (source === undefined) return;
-    const target = this.#target;
-    const isArchiveOutOfPlace = target !== null && this.#isArchiveOutOfPlace(target);
-    const hasMoved = isArchiveOutOfPlace || (await this.#isElsewhere(target, source.dsn));
-    if (!hasMoved && (target === null || !this.#isChanged(target))) return;
-    if (!hasMoved) {
-      this.#options.log.warning(
-        `primary_conninfo or primary_slot_name was changed outside pg_replica; restoring them to follow ${source.name}`,
-      );
-    }
-    await this.pointAt(token, source.dsn);
-  }
-
-  /** Records the new upstream durably before any of its WAL can arrive. */
-  async follow(token: Token, dsn: string): Promise<void> {
-    // After a failed attempt, the record is ahead of the server.
-    const following = this.token;
-    const pointedAt = following ?? this.#record.pointedAt;
-    if (tokensEqual(pointedAt, token)) return this.pointAt(token, dsn);
-    const receivedLsn = following === null ? undefined : this.#watch.last?.receiveLsn;
-    await this.#record.savePointedAt(token);
-    try {
-      await this.pointAt(token, dsn, receivedLsn);
-    } catch (error) {
-      const isAsBefore = error instanceof ServerError && error.code === "NOT_POINTED";
-      if (isAsBefore && pointedAt !== null) await this.#record.savePointedAt(pointedAt);
-      throw error;
-    }
-    this.#options.hooks.roleChanged("standby", token);
-  }
-
-  /** @param receivedLsn `FollowTarget.receivedLsn` */
-  async pointAt(token: Token, dsn: string, receivedLsn?: Lsn | null): Promise<void> {
-    const { selfId, server, state } = this.#options;
-    const addresses = await this.#addressesOf(dsn);
-    // Resolve every member now, because name resolution may be down when one of them becomes the primary.
-    void Promise.allSettled(state().members.map((member) => this.#addressesOf(member.dsn)));
-    const slotName = memberSlotName(selfId, token);
-    const archive = this.#mayReadArchive(token);
-    const forks = this.#forksTo(token);
-    const name = memberName(selfId);
-    const target = { token, dsn, addresses: addresses ?? [], applicationName: name, slotName, archive, forks };
-    if (this.#watch.last?.rejecting) await server.followUnasked(target);
-    else await server.follow(receivedLsn === undefined ? target : { ...target, receivedLsn });
-    this.#target = { token, dsn, addresses, archive, slotName, conninfo: receiverConninfo(target), isInForce: false };
   }
 
   /**

@@ -9,9 +9,9 @@
  */
 
 import { describeError } from "../../control/errors.js";
-import { LeaseHolder, leaseTimings, longestLeaseMs } from "../../control/failover/lease.js";
+import { LeaseHolder, leaseTimings, longestLeaseMs, whyNotRenewed } from "../../control/failover/lease.js";
 import type { CommandBody, ControlState, Token } from "../../control/types.js";
-import { tokensEqual } from "../../control/values/token.js";
+import { formatToken, tokensEqual } from "../../control/values/token.js";
 import type { AppMessageOf } from "../../transport/types.js";
 import type { NodeContext } from "../context.js";
 import type { LeaseWord, Link } from "../process/supervisor-link.js";
@@ -127,6 +127,15 @@ export class LeaseKeeper {
     this.#confirmedAtMs = null;
     this.#holder.forget();
     this.#wakeWatchers();
+  }
+
+  /** Stops renewing as soon as this node is no longer the lease's committed holder. */
+  stateChanged(): void {
+    const { selfId, state, log } = this.#options;
+    const token = this.#token;
+    if (token === null || whyNotRenewed(state(), { from: selfId, token }) === null) return;
+    log.info(`this node no longer holds the lease of token ${formatToken(token)}`);
+    this.forget();
   }
 
   /** The time since the last confirmed renewal on this agent's clock, or infinity if there was none. */

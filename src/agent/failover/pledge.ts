@@ -61,118 +61,11 @@ export class Pledger {
     this.#components = components;
   }
 
-  /** `NodeInput.pledgedFor`. */
-  get pledgedFor(): Token | null {
-    return this.#pledgedFor;
-  }
-
-  /** `NodeInput.reportedFor`. */
-  get reportedFor(): { readonly token: Token; readonly agoMs: number } | null {
-    return (
-      this.#reportedFor && { token: this.#reportedFor.token, agoMs: this.#options.clock.now() - this.#reportedFor.atMs }
-    );
-  }
-
   async answer(action: Pledge): Promise<void> {
-    if (action.mayMove && (await this.#reportAsItStands(action))) return;
+    const { token, mayMove } = action;
+    if (mayMove && (await this.#reportAsItStands(action))) return;
     // Skip the pledge if a candidate was chosen in the meantime.
-    if (!action.mayMove || this.#isRecruiting(action.token)) await this.#pledge(action);
-  }
-
-  /** Resends the current report, because a new leader starts without any. */
-  repeatReport(): void {
-    if (this.#report === null) return;
-    const { token, report } = this.#report;
-    const why = report.kind === "position" ? this.#whyWithheld() : null;
-    const shown: Report = why === null ? report : { kind: "unable", why };
-    this.#options.router.sendToLeader({ kind: "report", token, report: shown });
-  }
-
-  /** A node that lacks a volume reveals its position only after its member record has ruled out its promotion. */
-  #whyWithheld(): string | null {
-    const { volumes, state, selfId } = this.#options;
-    return isElectable(memberById(state(), selfId)) ? (volumes?.whyNotPromotable() ?? null) : null;
-  }
-
-  /** Drops the report. It is still accurate, but this node cannot be promoted until its server restarts. */
-  serverDied(): void {
-    this.#report = null;
-  }
-
-  reportNoPosition(report: Exclude<Report, { kind: "position" }>): void {
-    const state = this.#options.state();
-    if (state.phase.kind !== "recruit" || state.current === null) return;
-    this.#options.router.sendToLeader({ kind: "report", token: state.current, report });
-  }
-
-  /**
-   * Waits until this standby has replayed all WAL from a primary that has exited. The receiver stops by itself, and
-   * replay finishes soon afterwards.
-   * @returns the final observation, or null if replay does not finish promptly
-   */
-  async settled(waitLsn: Lsn | null, signal: AbortSignal): Promise<ServerObservation | null> {
-    const seen = this.#whyWithheld() === null ? await this.#settle(waitLsn, signal) : null;
-    this.#hasSettled = seen !== null;
-    return seen;
-  }
-
-  async #settle(waitLsn: Lsn | null, signal: AbortSignal): Promise<ServerObservation | null> {
-    const { record, watch } = this.#components;
-    let last: Lsn | null = null;
-    let still = 0;
-    for (let look = 0; look < settleLooks && still < stillLooks && !watch.isGone; look += 1) {
-      const seen = await watch.look();
-      if (!seen.reachable || record.rejoinUnder(seen.markerToken) !== null || this.#strayed(seen) !== null) return null;
-      const replayed = replayedAll(seen, waitLsn);
-      if (replayed === "yes") {
-        watch.insist(seen);
-        return seen;
-      }
-      if (replayed === "never" || signal.aborted) return null;
-      still = seen.replayLsn === last && seen.receiver?.status !== "streaming" ? still + 1 : 0;
-      last = seen.replayLsn;
-      await sleep(this.#options.clock, settlePollMs);
-    }
-    return null;
-  }
-
-  /**
-   * Reports the position without stopping the receiver. Returns false if it is not final, so that a full pledge is
-   * needed.
-   */
-  async #reportAsItStands({ token, waitLsn }: Pledge): Promise<boolean> {
-    const { record, reconciler } = this.#components;
-    // The leader already has this node's position and may choose it at once, so keep the disk free for the promotion.
-    if (this.#hasSettled) await reconciler.unlessUrgent(sleep(this.#options.clock, choiceMs), "promote");
-    this.#hasSettled = false;
-    if (!this.#isRecruiting(token)) return true;
-    const recorded = record.savePledge(token);
-    // The error is rethrown where the promise is awaited.
-    recorded.catch(() => undefined);
-    const seen = await reconciler.cancellation.run(
-      () => !this.#isRecruiting(token),
-      (signal) => this.#settle(waitLsn, signal),
-    );
-    // Stop waiting for the pledge to reach disk if this node is chosen for promotion.
-    if (this.#isRecruiting(token)) await reconciler.unlessUrgent(recorded, "promote");
-    if (seen === null || seen.replayLsn === null || !this.#isRecruiting(token)) return false;
-    const { replayLsn: lsn, timeline, markerToken, postmasterStartTime } = seen;
-    this.#reportedFor = { token, atMs: this.#options.clock.now() };
-    this.#reportPosition(
-      token,
-      { lsn, timeline: timeline ?? 0, markerToken, lastPrimaryLsn: null },
-      postmasterStartTime,
-    );
-    return true;
-  }
-
-  #isRecruiting(token: Token): boolean {
-    const { phase, current } = this.#options.state();
-    return phase.kind === "recruit" && tokensEqual(current, token);
-  }
-
-  async #pledge(action: Pledge): Promise<void> {
-    const { token } = action;
+    if (mayMove && !this.#isRecruiting(token)) return;
     const before = this.#components.watch.last;
     if (!before?.reachable) {
       await this.#pledgeUnasked(token);
@@ -212,31 +105,6 @@ export class Pledger {
     }
   }
 
-  /** Pledges for a server that rejects connections. With no upstream it receives no more WAL, so its position is valid. */
-  async #pledgeUnasked(token: Token): Promise<void> {
-    const seen = this.#components.watch.last;
-    // The position is not proven yet. Detach anyway, because more WAL from the old primary would have to be rewound.
-    if (seen?.primaryConninfo) await this.#options.server.followUnasked(null);
-    else if (seen?.inRecovery && seen.replayLsn !== null) {
-      const { replayLsn: lsn, timeline, markerToken } = seen;
-      await this.#components.record.savePledge(token);
-      this.#pledgedFor = token;
-      this.#reportPosition(token, { lsn, timeline: timeline ?? 0, markerToken, lastPrimaryLsn: null }, null);
-      return;
-    }
-    this.#reportUnable(seen?.why ?? "the server has not been checked yet");
-  }
-
-  /**
-   * For a manually promoted server, returns the position before the promotion; the fence has rejected all writes since.
-   * Otherwise an operator who loses the primary and promotes the last standby by hand would leave no candidate.
-   */
-  #beforeStraying(result: PledgeResult): PledgeResult {
-    const timeline = strayedFrom(this.#options.state(), this.#branch(result));
-    const lsn = timeline === null ? null : this.#options.server.leftTimelineAt(result.timeline, timeline);
-    return timeline === null || lsn === null ? result : { ...result, timeline, lsn };
-  }
-
   #reportPosition(token: Token, result: PledgeResult, startedAt: string | null): void {
     const { record, watch } = this.#components;
     const state = this.#options.state();
@@ -257,6 +125,116 @@ export class Pledger {
     this.repeatReport();
   }
 
+  /** Resends the current report, because a new leader starts without any. */
+  repeatReport(): void {
+    if (this.#report === null) return;
+    const { token, report } = this.#report;
+    const why = report.kind === "position" ? this.#whyWithheld() : null;
+    const shown: Report = why === null ? report : { kind: "unable", why };
+    this.#options.router.sendToLeader({ kind: "report", token, report: shown });
+  }
+
+  // After a release, the position is final without a pledge
+
+  /**
+   * Reports the position without stopping the receiver. Returns false if it is not final, so that a full pledge is
+   * needed.
+   */
+  async #reportAsItStands({ token, waitLsn }: Pledge): Promise<boolean> {
+    const { record, reconciler } = this.#components;
+    // The leader already has this node's position and may choose it at once, so keep the disk free for the promotion.
+    if (this.#hasSettled) await reconciler.unlessUrgent(sleep(this.#options.clock, choiceMs), "promote");
+    this.#hasSettled = false;
+    if (!this.#isRecruiting(token)) return true;
+    const recorded = record.savePledge(token);
+    // The error is rethrown where the promise is awaited.
+    recorded.catch(() => undefined);
+    const seen = await reconciler.cancellation.run(
+      () => !this.#isRecruiting(token),
+      (signal) => this.#settle(waitLsn, signal),
+    );
+    // Stop waiting for the pledge to reach disk if this node is chosen for promotion.
+    if (this.#isRecruiting(token)) await reconciler.unlessUrgent(recorded, "promote");
+    if (seen === null || seen.replayLsn === null || !this.#isRecruiting(token)) return false;
+    const { replayLsn: lsn, timeline, markerToken, postmasterStartTime } = seen;
+    this.#reportedFor = { token, atMs: this.#options.clock.now() };
+    this.#reportPosition(
+      token,
+      { lsn, timeline: timeline ?? 0, markerToken, lastPrimaryLsn: null },
+      postmasterStartTime,
+    );
+    return true;
+  }
+
+  /**
+   * Waits until this standby has replayed all WAL from a primary that has exited. The receiver stops by itself, and
+   * replay finishes soon afterwards.
+   * @returns the final observation, or null if replay does not finish promptly
+   */
+  async settled(waitLsn: Lsn | null, signal: AbortSignal): Promise<ServerObservation | null> {
+    const seen = this.#whyWithheld() === null ? await this.#settle(waitLsn, signal) : null;
+    this.#hasSettled = seen !== null;
+    return seen;
+  }
+
+  async #settle(waitLsn: Lsn | null, signal: AbortSignal): Promise<ServerObservation | null> {
+    const { record, watch } = this.#components;
+    let last: Lsn | null = null;
+    let still = 0;
+    for (let look = 0; look < settleLooks && still < stillLooks && !watch.isGone; look += 1) {
+      const seen = await watch.look();
+      if (!seen.reachable || record.rejoinUnder(seen.markerToken) !== null || this.#strayed(seen) !== null) return null;
+      const replayed = replayedAll(seen, waitLsn);
+      if (replayed === "yes") {
+        watch.insist(seen);
+        return seen;
+      }
+      if (replayed === "never" || signal.aborted) return null;
+      still = seen.replayLsn === last && seen.receiver?.status !== "streaming" ? still + 1 : 0;
+      last = seen.replayLsn;
+      await sleep(this.#options.clock, settlePollMs);
+    }
+    return null;
+  }
+
+  #isRecruiting(token: Token): boolean {
+    const { phase, current } = this.#options.state();
+    return phase.kind === "recruit" && tokensEqual(current, token);
+  }
+
+  // Servers whose position cannot be reported as usual
+
+  /** Pledges for a server that rejects connections. With no upstream it receives no more WAL, so its position is valid. */
+  async #pledgeUnasked(token: Token): Promise<void> {
+    const seen = this.#components.watch.last;
+    // The position is not proven yet. Detach anyway, because more WAL from the old primary would have to be rewound.
+    if (seen?.primaryConninfo) await this.#options.server.followUnasked(null);
+    else if (seen?.inRecovery && seen.replayLsn !== null) {
+      const { replayLsn: lsn, timeline, markerToken } = seen;
+      await this.#components.record.savePledge(token);
+      this.#pledgedFor = token;
+      this.#reportPosition(token, { lsn, timeline: timeline ?? 0, markerToken, lastPrimaryLsn: null }, null);
+      return;
+    }
+    this.#reportUnable(seen?.why ?? "the server has not been checked yet");
+  }
+
+  /** A node that lacks a volume reveals its position only after its member record has ruled out its promotion. */
+  #whyWithheld(): string | null {
+    const { volumes, state, selfId } = this.#options;
+    return isElectable(memberById(state(), selfId)) ? (volumes?.whyNotPromotable() ?? null) : null;
+  }
+
+  /**
+   * For a manually promoted server, returns the position before the promotion; the fence has rejected all writes since.
+   * Otherwise an operator who loses the primary and promotes the last standby by hand would leave no candidate.
+   */
+  #beforeStraying(result: PledgeResult): PledgeResult {
+    const timeline = strayedFrom(this.#options.state(), this.#branch(result));
+    const lsn = timeline === null ? null : this.#options.server.leftTimelineAt(result.timeline, timeline);
+    return timeline === null || lsn === null ? result : { ...result, timeline, lsn };
+  }
+
   /** Reports no position if the server diverged from the cluster's history at an unknown point. */
   #unlessStrayed(position: Extract<Report, { kind: "position" }>): Report {
     const why = this.#strayed({ markerToken: position.token, timeline: position.timeline });
@@ -274,5 +252,30 @@ export class Pledger {
 
   #reportUnable(why: string): void {
     this.reportNoPosition({ kind: "unable", why });
+  }
+
+  reportNoPosition(report: Exclude<Report, { kind: "position" }>): void {
+    const state = this.#options.state();
+    if (state.phase.kind !== "recruit" || state.current === null) return;
+    this.#options.router.sendToLeader({ kind: "report", token: state.current, report });
+  }
+
+  /** Drops the report. It is still accurate, but this node cannot be promoted until its server restarts. */
+  serverDied(): void {
+    this.#report = null;
+  }
+
+  // What `decideNode` reads
+
+  /** `NodeInput.pledgedFor`. */
+  get pledgedFor(): Token | null {
+    return this.#pledgedFor;
+  }
+
+  /** `NodeInput.reportedFor`. */
+  get reportedFor(): { readonly token: Token; readonly agoMs: number } | null {
+    return (
+      this.#reportedFor && { token: this.#reportedFor.token, agoMs: this.#options.clock.now() - this.#reportedFor.atMs }
+    );
   }
 }

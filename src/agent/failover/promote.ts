@@ -71,44 +71,6 @@ export class Promoter {
     this.#problems = new Problems(options.log, options.clock.now);
   }
 
-  /** The wait to report to the leader, which suspends its open timeout meanwhile. */
-  get wait(): PromotionWait | null {
-    const wait = this.#wait;
-    return wait !== null && this.#stillHolds(wait.token) && this.#components.reconciler.unfit() === null ? wait : null;
-  }
-
-  /** Withdraws a reported wait when the promotion fails for another reason, so that the leader can replace this node. */
-  stepFailed(): void {
-    this.#wait = null;
-  }
-
-  /**
-   * Records the highest known timeline so that a later promotion does not reuse its number. An abandoned timeline, such as
-   * that of a manual promotion, is not in the Raft log but may be in the archive. Skipped during a failover to spare the disk.
-   */
-  async noteTimeline(): Promise<void> {
-    const newest = this.#options.peerStatus.newestTimeline;
-    if (this.#options.state().phase.kind !== "steady" || newest <= this.#knownTimeline) return;
-    // A full disk must not stop the reconciler here.
-    await this.#components.record
-      .saveNewestTimeline(newest)
-      .catch((error: unknown) => this.#problems.tell(`could not record timeline ${newest}: ${describeError(error)}`));
-  }
-
-  /** Proposes this server as the first primary. Returns false unless `prepare` started it outside recovery. */
-  async adopt(token: Token): Promise<boolean> {
-    const { store, selfId, selfName, submit } = this.#options;
-    const lsn = await store.readFile(adoptionFile);
-    if (!lsn) return false;
-    const text = `Node ${selfName} was adopted at ${lsn} and keeps its timeline.`;
-    const command = { type: "promote", token, node: selfId, parent: null, lsn, text } as const;
-    let outcome = await submit({ ...command, adopted: true });
-    // The flag only spares existing standbys a re-clone, so do not wait for a member that cannot decode it.
-    if (!outcome.ok && outcome.code === "old-member") outcome = await submit(command);
-    if (!outcome.ok) this.#problems.tell(`could not adopt this server: ${outcome.message}`);
-    return true;
-  }
-
   async promote({ token, parent, list }: Extract<NodeAction, { type: "promote" }>): Promise<void> {
     const { lease, hooks } = this.#options;
     const { syncList, watch, reconciler } = this.#components;
@@ -140,124 +102,6 @@ export class Promoter {
     if (!(await this.open({ token, ...fork }))) this.#tellFork(token, fork);
   }
 
-  /** Enables writes and proposes `opened`. Returns false if the server is unhealthy or the lease was lost. */
-  async open({ token, timeline, forkLsn }: Fork & { readonly token: Token }): Promise<boolean> {
-    const { lease, log, hooks } = this.#options;
-    const unfit = this.#components.reconciler.unfit();
-    if (unfit !== null) {
-      this.#problems.tell(`not opening this server as primary: ${unfit}`);
-      return false;
-    }
-    if (!this.#stillHolds(token) || !(await lease.openWord(token))) {
-      this.#problems.tell(`the lease of ${formatToken(token)} was lost before the server was opened`);
-      return false;
-    }
-    log.info(`this server is the primary under token ${formatToken(token)}, timeline ${timeline}`);
-    hooks.roleChanged("primary", token);
-    this.#problems.forget();
-    this.#components.watch.forget();
-    await this.#components.reconciler.propose({ type: "opened", token, timeline, forkLsn });
-    return true;
-  }
-
-  async setSyncList(list: SyncList): Promise<void> {
-    await this.#components.syncList.set(list, this.#patienceMs);
-    this.#components.reconciler.kick();
-  }
-
-  async mark(token: Token, parent: Token | null): Promise<void> {
-    const fork = await this.#options.server.promote(this.#patienceMs, this.#timelineOf(parent));
-    await this.#markAt(fork, token, parent);
-  }
-
-  /** The marker commits locally, because no standby streams from this server until `marked` is in the Raft log. */
-  async #markAt(fork: Fork, token: Token, parent: Token | null): Promise<void> {
-    if (!(await this.#writeMarker(token, parent))) return;
-    await this.#components.reconciler.propose({ type: "marked", token, ...fork });
-  }
-
-  get #patienceMs(): number {
-    return Math.max(1000, this.#options.state().leaseMs);
-  }
-
-  get #knownTimeline(): number {
-    const { promotions } = this.#options.state();
-    return Math.max(this.#components.record.newestTimeline, ...promotions.map(({ timeline }) => timeline ?? 1));
-  }
-
-  #timelineOf(parent: Token | null): number | null {
-    return promotionOf(this.#options.state(), parent)?.timeline ?? null;
-  }
-
-  /** Returns false if the lease was lost or the marker is blocked. */
-  async #writeMarker(token: Token, parent: Token | null): Promise<boolean> {
-    const { server, selfName: node, config } = this.#options;
-    const { markerKey } = config();
-    if (!this.#stillHolds(token)) return false;
-    return this.unlessBlocked(token, () => server.writeMarker({ token, parent, node, markerKey }).then(() => true));
-  }
-
-  /** Runs a write that the opening depends on. If it needs an operator's repair, reports the wait and returns false. */
-  async unlessBlocked(token: Token, write: () => Promise<boolean>): Promise<boolean> {
-    const { lease, link, config, selfName } = this.#options;
-    if (this.#options.clock.now() - this.#blockedAtMs < blockedRetryMs) return false;
-    let reason: string | null = null;
-    try {
-      return await write();
-    } catch (error) {
-      reason = lease.open ? null : whyMarkerIsBlocked(error);
-      if (reason === null) throw error;
-      this.#blockedAtMs = this.#options.clock.now();
-      this.#problems.tell(`cannot open node "${selfName}" as primary: ${reason}`);
-      this.#components.watch.doubt();
-      // The 0.1.0 library, which lacks this setting, would log the message as invalid.
-      if (config().prePromoteTimeoutMs !== undefined) link.allowRepair();
-      return false;
-    } finally {
-      this.#wait = reason === null ? null : { token, reason };
-    }
-  }
-
-  /** Returns true if there is no hook or it succeeds. Releases the lease if the hook fails. */
-  async #runPrePromote(token: Token): Promise<boolean> {
-    const { hooks, log } = this.#options;
-    if (!hooks.mayVeto || tokensEqual(this.#approved, token)) return true;
-    log.info("waiting for pg_replica.pre_promote before promoting this server");
-    this.#wait = { token, reason: "pg_replica.pre_promote is running" };
-    const result = await hooks.prePromote(token);
-    this.#wait = null;
-    if (result.kind === "approved") this.#approved = token;
-    else if (result.kind === "refused") await this.#giveBack(token, result.why);
-    else log.warning("pg_replica.pre_promote was canceled because this node lost its lease");
-    return result.kind === "approved";
-  }
-
-  /** Runs the hook and sets the synchronous standbys, so that the first commit already waits for them. Needs a live lease. */
-  async #mayEndRecovery(token: Token, list: SyncList | null): Promise<boolean> {
-    const { syncList, watch } = this.#components;
-    if (watch.last?.inRecovery === false) return true;
-    if (!(await this.#runPrePromote(token)) || !this.#stillHolds(token)) return false;
-    // A server that rejects connections, or whose extension was dropped, cannot confirm the list until it is promoted. It
-    // still opens only after the list is confirmed.
-    const canProve = watch.last?.rejecting !== true && watch.last?.markerToken != null;
-    const isTold = list === null || syncList.isInForce(list) || !canProve;
-    if (!isTold) await syncList.set(list, this.#patienceMs);
-    return this.#stillHolds(token);
-  }
-
-  async #giveBack(token: Token, veto: string): Promise<void> {
-    const { lease, log, link } = this.#options;
-    log.warning(`not promoted: ${veto}`);
-    lease.forget();
-    // Record durably that this node may only release the token. If it held the token again while the release could
-    // still commit, another node could be granted a lease while this one is live.
-    await this.#components.record.renounce(token);
-    await link.expire();
-    // Anyone can read the history, and the output after the colon may quote the command's secrets.
-    const text = `The pre_promote hook refused: ${veto.replace(/: .*/s, " (see the log of that node)")}`;
-    await this.#components.reconciler.propose({ type: "release", token, shutdownLsn: null, text });
-  }
-
   /**
    * Needs no lease, because the grant rules out earlier leases and the fence rejects writes. Returns null if the token
    * was replaced.
@@ -287,8 +131,92 @@ export class Promoter {
     }
   }
 
-  #wasPrimaryOf(token: Token | null): boolean {
-    return promotionOf(this.#options.state(), token)?.holder === this.#options.selfId;
+  /** Returns false if the lease was lost or the marker is blocked. */
+  async #writeMarker(token: Token, parent: Token | null): Promise<boolean> {
+    const { server, selfName: node, config } = this.#options;
+    const { markerKey } = config();
+    if (!this.#stillHolds(token)) return false;
+    return this.unlessBlocked(token, () => server.writeMarker({ token, parent, node, markerKey }).then(() => true));
+  }
+
+  /** Enables writes and proposes `opened`. Returns false if the server is unhealthy or the lease was lost. */
+  async open({ token, timeline, forkLsn }: Fork & { readonly token: Token }): Promise<boolean> {
+    const { lease, log, hooks } = this.#options;
+    const unfit = this.#components.reconciler.unfit();
+    if (unfit !== null) {
+      this.#problems.tell(`not opening this server as primary: ${unfit}`);
+      return false;
+    }
+    if (!this.#stillHolds(token) || !(await lease.openWord(token))) {
+      this.#problems.tell(`the lease of ${formatToken(token)} was lost before the server was opened`);
+      return false;
+    }
+    log.info(`this server is the primary under token ${formatToken(token)}, timeline ${timeline}`);
+    hooks.roleChanged("primary", token);
+    this.#problems.forget();
+    this.#components.watch.forget();
+    await this.#components.reconciler.propose({ type: "opened", token, timeline, forkLsn });
+    return true;
+  }
+
+  // The separate steps of quorum mode
+
+  async setSyncList(list: SyncList): Promise<void> {
+    await this.#components.syncList.set(list, this.#patienceMs);
+    this.#components.reconciler.kick();
+  }
+
+  async mark(token: Token, parent: Token | null): Promise<void> {
+    const fork = await this.#options.server.promote(this.#patienceMs, this.#timelineOf(parent));
+    await this.#markAt(fork, token, parent);
+  }
+
+  /** The marker commits locally, because no standby streams from this server until `marked` is in the Raft log. */
+  async #markAt(fork: Fork, token: Token, parent: Token | null): Promise<void> {
+    if (!(await this.#writeMarker(token, parent))) return;
+    await this.#components.reconciler.propose({ type: "marked", token, ...fork });
+  }
+
+  // What can delay or refuse a promotion
+
+  /** Runs the hook and sets the synchronous standbys, so that the first commit already waits for them. Needs a live lease. */
+  async #mayEndRecovery(token: Token, list: SyncList | null): Promise<boolean> {
+    const { syncList, watch } = this.#components;
+    if (watch.last?.inRecovery === false) return true;
+    if (!(await this.#runPrePromote(token)) || !this.#stillHolds(token)) return false;
+    // A server that rejects connections, or whose extension was dropped, cannot confirm the list until it is promoted. It
+    // still opens only after the list is confirmed.
+    const canProve = watch.last?.rejecting !== true && watch.last?.markerToken != null;
+    const isTold = list === null || syncList.isInForce(list) || !canProve;
+    if (!isTold) await syncList.set(list, this.#patienceMs);
+    return this.#stillHolds(token);
+  }
+
+  /** Returns true if there is no hook or it succeeds. Releases the lease if the hook fails. */
+  async #runPrePromote(token: Token): Promise<boolean> {
+    const { hooks, log } = this.#options;
+    if (!hooks.mayVeto || tokensEqual(this.#approved, token)) return true;
+    log.info("waiting for pg_replica.pre_promote before promoting this server");
+    this.#wait = { token, reason: "pg_replica.pre_promote is running" };
+    const result = await hooks.prePromote(token);
+    this.#wait = null;
+    if (result.kind === "approved") this.#approved = token;
+    else if (result.kind === "refused") await this.#giveBack(token, result.why);
+    else log.warning("pg_replica.pre_promote was canceled because this node lost its lease");
+    return result.kind === "approved";
+  }
+
+  async #giveBack(token: Token, veto: string): Promise<void> {
+    const { lease, log, link } = this.#options;
+    log.warning(`not promoted: ${veto}`);
+    lease.forget();
+    // Record durably that this node may only release the token. If it held the token again while the release could
+    // still commit, another node could be granted a lease while this one is live.
+    await this.#components.record.renounce(token);
+    await link.expire();
+    // Anyone can read the history, and the output after the colon may quote the command's secrets.
+    const text = `The pre_promote hook refused: ${veto.replace(/: .*/s, " (see the log of that node)")}`;
+    await this.#components.reconciler.propose({ type: "release", token, shutdownLsn: null, text });
   }
 
   /**
@@ -297,6 +225,38 @@ export class Promoter {
    */
   async #dismissStandbys(): Promise<void> {
     await withTimeout(this.#options.clock, dismissPatienceMs, this.#options.slots.maintain());
+  }
+
+  /** Runs a write that the opening depends on. If it needs an operator's repair, reports the wait and returns false. */
+  async unlessBlocked(token: Token, write: () => Promise<boolean>): Promise<boolean> {
+    const { lease, link, config, selfName } = this.#options;
+    if (this.#options.clock.now() - this.#blockedAtMs < blockedRetryMs) return false;
+    let reason: string | null = null;
+    try {
+      return await write();
+    } catch (error) {
+      reason = lease.open ? null : whyMarkerIsBlocked(error);
+      if (reason === null) throw error;
+      this.#blockedAtMs = this.#options.clock.now();
+      this.#problems.tell(`cannot open node "${selfName}" as primary: ${reason}`);
+      this.#components.watch.doubt();
+      // The 0.1.0 library, which lacks this setting, would log the message as invalid.
+      if (config().prePromoteTimeoutMs !== undefined) link.allowRepair();
+      return false;
+    } finally {
+      this.#wait = reason === null ? null : { token, reason };
+    }
+  }
+
+  /** The wait to report to the leader, which suspends its open timeout meanwhile. */
+  get wait(): PromotionWait | null {
+    const wait = this.#wait;
+    return wait !== null && this.#stillHolds(wait.token) && this.#components.reconciler.unfit() === null ? wait : null;
+  }
+
+  /** Withdraws a reported wait when the promotion fails for another reason, so that the leader can replace this node. */
+  stepFailed(): void {
+    this.#wait = null;
   }
 
   /**
@@ -313,6 +273,37 @@ export class Promoter {
       );
   }
 
+  // Outside a failover
+
+  /** Proposes this server as the first primary. Returns false unless `prepare` started it outside recovery. */
+  async adopt(token: Token): Promise<boolean> {
+    const { store, selfId, selfName, submit } = this.#options;
+    const lsn = await store.readFile(adoptionFile);
+    if (!lsn) return false;
+    const text = `Node ${selfName} was adopted at ${lsn} and keeps its timeline.`;
+    const command = { type: "promote", token, node: selfId, parent: null, lsn, text } as const;
+    let outcome = await submit({ ...command, adopted: true });
+    // The flag only spares existing standbys a re-clone, so do not wait for a member that cannot decode it.
+    if (!outcome.ok && outcome.code === "old-member") outcome = await submit(command);
+    if (!outcome.ok) this.#problems.tell(`could not adopt this server: ${outcome.message}`);
+    return true;
+  }
+
+  /**
+   * Records the highest known timeline so that a later promotion does not reuse its number. An abandoned timeline, such as
+   * that of a manual promotion, is not in the Raft log but may be in the archive. Skipped during a failover to spare the disk.
+   */
+  async noteTimeline(): Promise<void> {
+    const newest = this.#options.peerStatus.newestTimeline;
+    if (this.#options.state().phase.kind !== "steady" || newest <= this.#knownTimeline) return;
+    // A full disk must not stop the reconciler here.
+    await this.#components.record
+      .saveNewestTimeline(newest)
+      .catch((error: unknown) => this.#problems.tell(`could not record timeline ${newest}: ${describeError(error)}`));
+  }
+
+  // Shared by the sections above
+
   #stillHolds(token: Token): boolean {
     return this.#isGranted(token) && this.#options.lease.live;
   }
@@ -322,5 +313,22 @@ export class Promoter {
     const { current, lastGranted } = this.#options.state();
     const isHolder = lastGranted?.holder === this.#options.selfId && tokensEqual(lastGranted.token, token);
     return isHolder && tokensEqual(current, token);
+  }
+
+  #wasPrimaryOf(token: Token | null): boolean {
+    return promotionOf(this.#options.state(), token)?.holder === this.#options.selfId;
+  }
+
+  #timelineOf(parent: Token | null): number | null {
+    return promotionOf(this.#options.state(), parent)?.timeline ?? null;
+  }
+
+  get #knownTimeline(): number {
+    const { promotions } = this.#options.state();
+    return Math.max(this.#components.record.newestTimeline, ...promotions.map(({ timeline }) => timeline ?? 1));
+  }
+
+  get #patienceMs(): number {
+    return Math.max(1000, this.#options.state().leaseMs);
   }
 }

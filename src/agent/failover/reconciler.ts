@@ -1,21 +1,19 @@
 /**
- * Converges the local PostgreSQL server to the committed state. Each pass observes the server, calls `decideNode`, and
- * performs one action. Actions are idempotent, so a restarted agent continues where the last one stopped.
- *
- * A failover passes through this folder in the following order:
+ * Each node's half of a failover. `leader-loop.ts` is the Raft leader's half.
  *
  * 1. The old primary's lease expires (`lease.ts`) or is released (`server-exit.ts`, `switchover.ts`).
- * 2. The Raft leader proposes `begin`, which creates a new token (`leader-loop.ts`).
- * 3. Each standby pledges and reports its position (`pledge.ts`). `exit-notice.ts` can make this step unnecessary.
- * 4. The leader chooses a candidate and grants it the token once the old lease has ended (`leader-loop.ts`).
- * 5. The candidate takes the lease, leaves recovery, writes its marker and enables writes (`promote.ts`).
- * 6. The other nodes follow it (`follow.ts`), after a rewind or re-clone if they have diverged (`rejoin.ts`).
+ * 2. After `begin`, each standby pledges and reports its position. `exit-notice.ts` can make this step unnecessary.
+ * 3. After `grant`, the chosen node takes the lease, leaves recovery, writes its marker and enables writes.
+ * 4. The other nodes follow it, after a rewind or re-clone if they have diverged.
+ *
+ * The reconciler converges the local PostgreSQL server to the committed state. Each pass observes the server, calls
+ * `decideNode`, and performs one action; `#perform` has them in the order above. Actions are idempotent, so a restarted
+ * agent continues where the last one stopped.
  */
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { CurrentClock, decideNode, isUrgent } from "../../control/failover/node.js";
-import { isTurnToRestart } from "../../control/server/restart-turn.js";
 import type { CommandBody, Member, PromotionWait } from "../../control/types.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { LogIndex } from "../../raft/types.js";
@@ -25,6 +23,7 @@ import type { QuorumStatus } from "../peers/quorum-status.js";
 import { Cancellation } from "../runtime/cancellation.js";
 import { Problems } from "../runtime/logger.js";
 import type { HealthMonitor } from "../server/health.js";
+import { restartIfReplayIsHeld } from "../server/held-replay.js";
 import { ServerMonitor } from "../server/monitor.js";
 import { consumersOf, Shutdown, type ShutdownOptions } from "../server/shutdown.js";
 import { SyncStandbys } from "../server/sync-standbys.js";
@@ -61,8 +60,6 @@ export type ReconcilerOptions = ShutdownOptions &
  * `maximum_lag_on_failover`.
  */
 const settledLookEvery = 2;
-/** Timeout for a restore_command, which may hang forever if the archive was on the failed host. */
-const archivePatienceMs = 5000;
 
 type ActionOf<K extends NodeAction["type"]> = Extract<NodeAction, { type: K }>;
 
@@ -116,75 +113,7 @@ export class Reconciler {
     this.#promoter = new Promoter(options, { record, watch, syncList, reconciler: this });
   }
 
-  /** When the server was last observed or a step last completed. */
-  get progressAtMs(): number {
-    return Math.max(this.#steppedAtMs, this.#watch.observedAtMs);
-  }
-
-  get observation(): ServerObservation | null {
-    return this.#watch.last;
-  }
-
-  /** The type of the most recently decided action. */
-  get action(): NodeAction["type"] {
-    return this.#action;
-  }
-
-  get upstreamName(): string | undefined {
-    return this.#upstream.name;
-  }
-
-  get promotionWait(): PromotionWait | null {
-    return this.#action === "none" ? null : this.#promoter.wait;
-  }
-
-  get serverGone(): boolean {
-    return this.#watch.isGone;
-  }
-
-  /** True once the server has been told to stop, for example for a rejoin, a demotion or a switchover. */
-  get leaving(): boolean {
-    return this.#shutdown.isUnderWay;
-  }
-
-  /** True once the server has been told to stop for a rejoin. */
-  get rejoining(): boolean {
-    return this.#shutdown.isRejoining;
-  }
-
-  /** Starts a pass. If one is running, another follows it. */
-  kick(): void {
-    if (this.#running) {
-      this.#again = true;
-      this.cancellation.check();
-      return;
-    }
-    this.#running = true;
-    this.#run().then(
-      () => {
-        this.#running = false;
-        if (this.#again) this.kick();
-        else if (this.#hasNewState) this.stateChanged();
-      },
-      (error: unknown) => {
-        this.#running = false;
-        this.#watch.doubt();
-        this.#promoter.stepFailed();
-        this.#problems.tell(`the local server could not be brought to the committed state: ${describeError(error)}`);
-      },
-    );
-  }
-
-  /** The periodic poll. Skipping it is safe, because every change of the committed state or the lease triggers a pass. */
-  regularKick(): void {
-    this.#watch.ageOut();
-    // Outside the pass, which may itself be waiting for the shutdown.
-    if (!this.serverGone) this.#shutdown.insist();
-    if (this.#options.clock.now() < this.#restsUntilMs) return;
-    if (this.#isSettled() && ++this.#looksLeftOut < settledLookEvery) return;
-    this.#looksLeftOut = 0;
-    this.kick();
-  }
+  // A pass, from the committed entry to the action
 
   /**
    * Called when the committed state changes. A recently observed server with nothing to do is not polled again: a
@@ -202,70 +131,30 @@ export class Reconciler {
     this.kick();
   }
 
-  /** Stops the server so that its service manager restarts it. */
-  restartServer(): void {
-    if (!this.leaving && !this.serverGone) this.#shutdown.restart(consumersOf(this.#options.state(), this.observation));
-  }
-
-  /** Called when a fast shutdown begins, whoever requested it. */
-  serverStopping(): void {
-    this.#shutdown.serverStopping();
-  }
-
-  /** True if the rejoin before this start of the server ended without changing the data. */
-  get wasRejoinGivenUp(): boolean {
-    return this.#options.rejoinGivenUp !== "";
-  }
-
-  whyNotCopyable(source: Member): Promise<string | null> {
-    return this.#options.network.whyNotCopyable(source.dsn);
-  }
-
-  /** Requests a re-clone, which replaces the next decision that would leave this standby unchanged. */
-  rebuildServer(source?: string): void {
-    if (this.leaving) {
-      throw new CommandError("in-progress", "this node's server is being stopped", "Try again when it has started.");
+  /** Starts a pass. If one is running, another follows it. */
+  kick(): void {
+    if (this.#running) {
+      this.#again = true;
+      this.cancellation.check();
+      return;
     }
-    this.#rejoiner.rebuildSource = source;
-    this.#rejoiner.rebuildAsked = true;
-    this.kick();
+    this.#running = true;
+    this.#pass().then(
+      () => {
+        this.#running = false;
+        if (this.#again) this.kick();
+        else if (this.#hasNewState) this.stateChanged();
+      },
+      (error: unknown) => {
+        this.#running = false;
+        this.#watch.doubt();
+        this.#promoter.stepFailed();
+        this.#problems.tell(`the local server could not be brought to the committed state: ${describeError(error)}`);
+      },
+    );
   }
 
-  /** Called when the postmaster has exited. No further action can run on the server. */
-  serverDied(): void {
-    this.#watch.serverDied();
-    this.pledger.serverDied();
-    this.kick();
-  }
-
-  /** Why this server is not fit to stay primary, or null. */
-  unfit(): string | null {
-    if (this.serverGone) return "the local server is gone";
-    if (this.leaving) return "the local server is being stopped";
-    return this.#options.health.unfit();
-  }
-
-  #isSettled(): boolean {
-    const { last, isDoubtful, isStreaming, followsQuietly } = this.#watch;
-    if (this.#action !== "none" || this.leaving || this.serverGone || isDoubtful) return false;
-    const { lease } = this.#options;
-    const { phase, handover } = this.#options.state();
-    if (last?.inRecovery === false) return lease.live && lease.open;
-    // This standby is waiting for the leader, whose decision will change the committed state.
-    if (phase.kind !== "steady" && last?.replayDone === true && !isStreaming) return true;
-    // A switchover waits for this node's position.
-    return followsQuietly && phase.kind === "steady" && handover === null;
-  }
-
-  #noteRest(action: NodeAction): void {
-    this.postponePoll(action.type === "none" ? (action.againInMs ?? 0) : 0);
-  }
-
-  postponePoll(ms: number): void {
-    this.#restsUntilMs = this.#options.clock.now() + ms;
-  }
-
-  async #run(): Promise<void> {
+  async #pass(): Promise<void> {
     this.#again = false;
     this.#hasNewState = false;
     if (this.serverGone) {
@@ -279,8 +168,7 @@ export class Reconciler {
     }
     if (this.#urgent() === null) await this.#lookUnlessUrgent();
     if (this.#watch.last?.reachable) await this.#promoter.noteTimeline();
-    if (this.#watch.heldByArchiveForMs >= archivePatienceMs) this.#leaveHangingArchive();
-    this.#raiseSettings();
+    restartIfReplayIsHeld(this.#options, this.#watch, this);
     const action = this.#decide();
     this.#action = action.type;
     this.#noteRest(action);
@@ -291,67 +179,108 @@ export class Reconciler {
     this.#steppedAtMs = this.#options.clock.now();
   }
 
-  /** Only a restart ends a hanging restore_command. The server comes back with that command disabled. */
-  #leaveHangingArchive(): void {
-    if (this.leaving) return;
-    this.#options.log.warning("restore_command is hanging and blocks replay; restarting this server without it");
-    this.restartServer();
-  }
+  async #perform(action: NodeAction): Promise<void> {
+    if (this.leaving) {
+      if (action.type === "pledge") {
+        this.#options.router.sendToLeader({ kind: "report", token: action.token, report: this.#shutdown.report() });
+      }
+      return;
+    }
+    this.#logAction(action);
+    switch (action.type) {
+      // 1. The old primary stops, or gives up a lease that it cannot use.
+      case "handover":
+        return this.switchover.run();
+      case "demote":
+        return this.#shutdown.demote();
+      case "release":
+        return this.#release(action);
 
-  /**
-   * Restarts a standby to raise settings that are lower than the primary's. Until then replay is paused, so readers see
-   * stale data and a failover would have to wait for the backlog.
-   */
-  #raiseSettings(): void {
-    const { selfId, gossip, log } = this.#options;
-    const waitedMs = this.#watch.lowerThanPrimaryForMs;
-    const input = { selfId, gossip, state: this.#options.state(), now: this.#options.clock.now() };
-    if (waitedMs === 0 || this.leaving || !isTurnToRestart(input, waitedMs)) return;
-    const names = this.#watch.last?.lowerThanPrimary.join(", ");
-    log.warning(
-      `PostgreSQL has paused replay because the primary has a higher ${names}; restarting this server with the primary's settings`,
-    );
-    this.restartServer();
-  }
+      // 2. Each standby pledges and reports its position.
+      case "pledge":
+        return this.pledger.answer(action);
 
-  /** Handles `reinit` while the server is down. Nothing else repairs a server whose damaged files make every start fail. */
-  async #rebuildAtNextStart(): Promise<void> {
-    const action = this.#decide();
-    if (action.type === "rejoin") await this.#perform(action);
-    else if (action.type === "track") await this.tracker.rebuildStopped(action);
-    else this.#rejoiner.cancelRebuild();
-  }
+      // 3. The chosen node opens. In asynchronous mode, `promote` also writes the marker and enables writes.
+      case "promote":
+        return this.#promoter.promote(action);
+      case "setSyncList":
+        return this.#promoter.setSyncList(action.list);
+      case "mark":
+        return this.#promoter.mark(action.token, action.parent);
+      case "proveSyncList":
+        return this.#proveSyncList(action);
+      case "open":
+        await this.#promoter.open(action);
+        return;
 
-  /** Returns the action for the last observation if it is too urgent to wait for a new one. */
-  #urgent(): NodeAction | null {
-    if (this.#watch.isDoubtful || this.#watch.last?.reachable !== true) return null;
-    const action = this.#decide();
-    return isUrgent(action, this.#action, this.#options.state()) ? action : null;
-  }
+      // 4. The other nodes follow it.
+      case "follow":
+        this.#reportLoss(action);
+        return this.#upstream.follow(action.token, action.primary.dsn);
+      case "rejoin":
+        return this.#rejoiner.rejoin(action);
 
-  /** Observes the server, but stops waiting if an urgent action becomes due, because a poll may need a new connection. */
-  async #lookUnlessUrgent(): Promise<void> {
-    const { phase, handover } = this.#options.state();
-    const isRoutine = phase.kind === "steady" && handover === null && this.#action === "none";
-    try {
-      await this.unlessUrgent(this.#watch.look(isRoutine));
-    } finally {
-      this.#watch.dropPending();
+      // The remaining actions are not steps of a failover.
+      case "adopt":
+        if (!(await this.#promoter.adopt(action.token))) await this.#shutdown.demote();
+        return;
+      case "settle":
+        return this.propose({
+          type: "settleSetChange",
+          token: action.token,
+          version: action.version,
+          lsn: action.lsn,
+        });
+      case "track":
+        return this.tracker.step(action);
+      case "leave":
+        return this.#leave();
+      case "none":
+        return this.#upstream.keep();
     }
   }
 
-  /** Waits for `work`, or returns undefined as soon as an urgent action is due; if `only` is given, one of that type. */
-  unlessUrgent<T>(work: Promise<T>, only?: NodeAction["type"]): Promise<T | undefined> {
-    const isDue = () => {
-      const urgent = this.#hasNews ? this.#urgent() : null;
-      return urgent !== null && urgent.type === (only ?? urgent.type);
-    };
-    return this.cancellation.race(isDue, work);
+  async #release({ token, text }: ActionOf<"release">): Promise<void> {
+    this.#options.lease.forget();
+    await this.#options.link.expire();
+    await this.propose({ type: "release", token, shutdownLsn: null, text });
   }
 
-  /** True if the inputs of the decision have changed since the current pass began. */
-  get #hasNews(): boolean {
-    return this.#again || this.#hasNewState;
+  async #proveSyncList({ token, list }: ActionOf<"proveSyncList">): Promise<void> {
+    const prove = () =>
+      this.cancellation.run(
+        () => this.#hasNews,
+        (signal) => this.#syncList.prove(list, signal),
+      );
+    if (await this.#promoter.unlessBlocked(token, prove)) this.#again = true;
+  }
+
+  /** Not awaited, because counting the lost transactions would delay following. */
+  #reportLoss({ loss }: ActionOf<"follow">): void {
+    this.#rejoiner
+      .reportLoss(loss ?? null)
+      .catch((error: unknown) => this.#problems.tell(`could not report lost transactions: ${describeError(error)}`));
+  }
+
+  /** Detaches a removed node in the same way as a pledge, which proves that no more WAL arrives. */
+  async #leave(): Promise<void> {
+    const { server } = this.#options;
+    if (this.#watch.last?.rejecting) await server.followUnasked(null);
+    else await server.pledge({ waitLsn: null, waitMs: 0, deadlineMs: 5000 });
+  }
+
+  /** A refusal is only logged, because the next pass decides again. */
+  async propose(command: CommandBody): Promise<void> {
+    const outcome = await this.#options.submit(command);
+    if (!outcome.ok) this.#options.log.warning(`${command.type} was not accepted: ${outcome.message}`);
+  }
+
+  #logAction(action: NodeAction): void {
+    const isFailover = this.#options.state().phase.kind !== "steady";
+    if ((action.type !== "none" || isFailover) && action.text !== "" && action.text !== this.#lastText) {
+      this.#options.log.info(action.text);
+    }
+    this.#lastText = action.text;
   }
 
   #decide(): NodeAction {
@@ -396,97 +325,159 @@ export class Reconciler {
     });
   }
 
-  async #perform(action: NodeAction): Promise<void> {
+  // When to poll the server, and when not to wait for it
+
+  /** The periodic poll. Skipping it is safe, because every change of the committed state or the lease triggers a pass. */
+  regularKick(): void {
+    this.#watch.ageOut();
+    // Outside the pass, which may itself be waiting for the shutdown.
+    if (!this.serverGone) this.#shutdown.insist();
+    if (this.#options.clock.now() < this.#restsUntilMs) return;
+    if (this.#isSettled() && ++this.#looksLeftOut < settledLookEvery) return;
+    this.#looksLeftOut = 0;
+    this.kick();
+  }
+
+  #isSettled(): boolean {
+    const { last, isDoubtful, isStreaming, followsQuietly } = this.#watch;
+    if (this.#action !== "none" || this.leaving || this.serverGone || isDoubtful) return false;
+    const { lease } = this.#options;
+    const { phase, handover } = this.#options.state();
+    if (last?.inRecovery === false) return lease.live && lease.open;
+    // This standby is waiting for the leader, whose decision will change the committed state.
+    if (phase.kind !== "steady" && last?.replayDone === true && !isStreaming) return true;
+    // A switchover waits for this node's position.
+    return followsQuietly && phase.kind === "steady" && handover === null;
+  }
+
+  #noteRest(action: NodeAction): void {
+    this.postponePoll(action.type === "none" ? (action.againInMs ?? 0) : 0);
+  }
+
+  postponePoll(ms: number): void {
+    this.#restsUntilMs = this.#options.clock.now() + ms;
+  }
+
+  /** Observes the server, but stops waiting if an urgent action becomes due, because a poll may need a new connection. */
+  async #lookUnlessUrgent(): Promise<void> {
+    const { phase, handover } = this.#options.state();
+    const isRoutine = phase.kind === "steady" && handover === null && this.#action === "none";
+    try {
+      await this.unlessUrgent(this.#watch.look(isRoutine));
+    } finally {
+      this.#watch.dropPending();
+    }
+  }
+
+  /** Waits for `work`, or returns undefined as soon as an urgent action is due; if `only` is given, one of that type. */
+  unlessUrgent<T>(work: Promise<T>, only?: NodeAction["type"]): Promise<T | undefined> {
+    const isDue = () => {
+      const urgent = this.#hasNews ? this.#urgent() : null;
+      return urgent !== null && urgent.type === (only ?? urgent.type);
+    };
+    return this.cancellation.race(isDue, work);
+  }
+
+  /** Returns the action for the last observation if it is too urgent to wait for a new one. */
+  #urgent(): NodeAction | null {
+    if (this.#watch.isDoubtful || this.#watch.last?.reachable !== true) return null;
+    const action = this.#decide();
+    return isUrgent(action, this.#action, this.#options.state()) ? action : null;
+  }
+
+  /** True if the inputs of the decision have changed since the current pass began. */
+  get #hasNews(): boolean {
+    return this.#again || this.#hasNewState;
+  }
+
+  // Stops, restarts and new copies
+
+  /** Called when a fast shutdown begins, whoever requested it. */
+  serverStopping(): void {
+    this.#shutdown.serverStopping();
+  }
+
+  /** Called when the postmaster has exited. No further action can run on the server. */
+  serverDied(): void {
+    this.#watch.serverDied();
+    this.pledger.serverDied();
+    this.kick();
+  }
+
+  /** Stops the server so that its service manager restarts it. */
+  restartServer(): void {
+    if (!this.leaving && !this.serverGone) this.#shutdown.restart(consumersOf(this.#options.state(), this.observation));
+  }
+
+  whyNotCopyable(source: Member): Promise<string | null> {
+    return this.#options.network.whyNotCopyable(source.dsn);
+  }
+
+  /** Requests a re-clone, which replaces the next decision that would leave this standby unchanged. */
+  rebuildServer(source?: string): void {
     if (this.leaving) {
-      if (action.type === "pledge") {
-        this.#options.router.sendToLeader({ kind: "report", token: action.token, report: this.#shutdown.report() });
-      }
-      return;
+      throw new CommandError("in-progress", "this node's server is being stopped", "Try again when it has started.");
     }
-    const isFailover = this.#options.state().phase.kind !== "steady";
-    if ((action.type !== "none" || isFailover) && action.text !== "" && action.text !== this.#lastText) {
-      this.#options.log.info(action.text);
-    }
-    this.#lastText = action.text;
-    await this.#act(action);
+    this.#rejoiner.rebuildSource = source;
+    this.#rejoiner.rebuildAsked = true;
+    this.kick();
   }
 
-  async #act(action: NodeAction): Promise<void> {
-    switch (action.type) {
-      case "pledge":
-        return this.pledger.answer(action);
-      case "promote":
-        return this.#promoter.promote(action);
-      case "adopt":
-        if (!(await this.#promoter.adopt(action.token))) await this.#shutdown.demote();
-        return;
-      case "follow":
-        return this.#follow(action);
-      case "rejoin":
-        return this.#rejoiner.rejoin(action);
-      case "track":
-        return this.tracker.step(action);
-      case "leave":
-        return this.#leave();
-      case "demote":
-        return this.#shutdown.demote();
-      case "release":
-        return this.#release(action);
-      case "handover":
-        return this.switchover.run();
-      case "setSyncList":
-        return this.#promoter.setSyncList(action.list);
-      case "mark":
-        return this.#promoter.mark(action.token, action.parent);
-      case "proveSyncList":
-        return this.#proveSyncList(action);
-      case "open":
-        await this.#promoter.open(action);
-        return;
-      case "settle":
-        return this.propose({
-          type: "settleSetChange",
-          token: action.token,
-          version: action.version,
-          lsn: action.lsn,
-        });
-      case "none":
-        return this.#upstream.keep();
-    }
+  /** Handles `reinit` while the server is down. Nothing else repairs a server whose damaged files make every start fail. */
+  async #rebuildAtNextStart(): Promise<void> {
+    const action = this.#decide();
+    if (action.type === "rejoin") await this.#perform(action);
+    else if (action.type === "track") await this.tracker.rebuildStopped(action);
+    else this.#rejoiner.cancelRebuild();
   }
 
-  async #proveSyncList({ token, list }: ActionOf<"proveSyncList">): Promise<void> {
-    const prove = () =>
-      this.cancellation.run(
-        () => this.#hasNews,
-        (signal) => this.#syncList.prove(list, signal),
-      );
-    if (await this.#promoter.unlessBlocked(token, prove)) this.#again = true;
+  // What the other components read
+
+  /** Why this server is not fit to stay primary, or null. */
+  unfit(): string | null {
+    if (this.serverGone) return "the local server is gone";
+    if (this.leaving) return "the local server is being stopped";
+    return this.#options.health.unfit();
   }
 
-  /** Detaches a removed node in the same way as a pledge, which proves that no more WAL arrives. */
-  async #leave(): Promise<void> {
-    const { server } = this.#options;
-    if (this.#watch.last?.rejecting) await server.followUnasked(null);
-    else await server.pledge({ waitLsn: null, waitMs: 0, deadlineMs: 5000 });
+  /** When the server was last observed or a step last completed. */
+  get progressAtMs(): number {
+    return Math.max(this.#steppedAtMs, this.#watch.observedAtMs);
   }
 
-  async #release({ token, text }: ActionOf<"release">): Promise<void> {
-    this.#options.lease.forget();
-    await this.#options.link.expire();
-    await this.propose({ type: "release", token, shutdownLsn: null, text });
+  get observation(): ServerObservation | null {
+    return this.#watch.last;
   }
 
-  async #follow({ token, primary, loss }: ActionOf<"follow">): Promise<void> {
-    this.#rejoiner
-      .reportLoss(loss ?? null)
-      .catch((error: unknown) => this.#problems.tell(`could not report lost transactions: ${describeError(error)}`));
-    await this.#upstream.follow(token, primary.dsn);
+  /** The type of the most recently decided action. */
+  get action(): NodeAction["type"] {
+    return this.#action;
   }
 
-  /** A refusal is only logged, because the next pass decides again. */
-  async propose(command: CommandBody): Promise<void> {
-    const outcome = await this.#options.submit(command);
-    if (!outcome.ok) this.#options.log.warning(`${command.type} was not accepted: ${outcome.message}`);
+  get upstreamName(): string | undefined {
+    return this.#upstream.name;
+  }
+
+  get promotionWait(): PromotionWait | null {
+    return this.#action === "none" ? null : this.#promoter.wait;
+  }
+
+  get serverGone(): boolean {
+    return this.#watch.isGone;
+  }
+
+  /** True once the server has been told to stop, for example for a rejoin, a demotion or a switchover. */
+  get leaving(): boolean {
+    return this.#shutdown.isUnderWay;
+  }
+
+  /** True once the server has been told to stop for a rejoin. */
+  get rejoining(): boolean {
+    return this.#shutdown.isRejoining;
+  }
+
+  /** True if the rejoin before this start of the server ended without changing the data. */
+  get wasRejoinGivenUp(): boolean {
+    return this.#options.rejoinGivenUp !== "";
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Decides how a node brings its server in line with the committed state. Actions are idempotent, so a restarted agent
- * resumes where it stopped. `lineage.ts` decides whether local WAL belongs to the new primary's history.
+ * resumes where it stopped. `lineage/lineage.ts` decides whether local WAL belongs to the new primary's history.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
 import {
@@ -45,100 +45,7 @@ export function decideNode(input: NodeInput): NodeAction {
   }
 }
 
-/**
- * True if the action can use the last observation, which is at most one gossip interval old. `before` is the previous
- * action.
- */
-export function isUrgent({ type }: NodeAction, before: NodeAction["type"], { phase }: ControlState): boolean {
-  const isRecruited = type === "pledge" && phase.kind === "recruit";
-  const isProven = type === "open" && before === "proveSyncList";
-  return isRecruited || isProven || type === "promote";
-}
-
-/**
- * True if the node's durable state is newer than its applied log, as after an agent restart. Acting on the stale state
- * could stop a healthy primary.
- */
-function isBehind({ state, pledge, pointedAt, promotedUnder, server }: NodeInput): boolean {
-  const { current } = state;
-  const newer = (token: Token | null) => token !== null && (current === null || compareTokens(token, current) > 0);
-  if (newer(pledge) || newer(pointedAt) || newer(promotedUnder)) return true;
-  // A marker is written only after its grant. Without this check, a new clone that replays the Raft log would mistake an
-  // old primary for the current one.
-  if (newer(server.markerToken)) return true;
-  if (current === null) return false;
-  const { kind } = state.phase;
-  // A node promotes only once `grant` is applied, and is pointed at a primary only once that has written its marker.
-  if (tokensEqual(promotedUnder, current) && kind !== "granted" && kind !== "steady") return true;
-  return tokensEqual(pointedAt, current) && !isMarked(state) && state.standby === undefined;
-}
-
-/**
- * Whether the promoted node has written its marker, so that its timeline switch point is known and it can be followed.
- */
-function isMarked(state: ControlState): boolean {
-  return (promotionOf(state, state.current)?.forkLsn ?? null) !== null;
-}
-
-/** Tracks `NodeInput.currentForMs` for callers of `decideNode`. */
-export class CurrentClock {
-  #known = "";
-  #sinceMs: Millis = 0;
-
-  knownForMs(state: ControlState, now: Millis): Millis {
-    const known = `${state.current === null ? "" : formatToken(state.current)} ${isMarked(state)}`;
-    if (this.#known !== known) {
-      this.#known = known;
-      this.#sinceMs = now;
-    }
-    return now - this.#sinceMs;
-  }
-}
-
-function behind(): NodeAction {
-  return none("waiting to catch up with the replicated log: this node has acted on a newer token than it has applied");
-}
-
-function notMemberYet({ server }: NodeInput): NodeAction {
-  return server.inRecovery === false
-    ? demote("this node is not a member of the cluster, but its server is not in recovery")
-    : none("waiting to catch up with the replicated log: this node is not in it yet");
-}
-
-/** A node that was down during its removal learns of it from its peers. */
-function isRemoved({ state, selfId, removedAt = 0 }: NodeInput): boolean {
-  return removedAt > 0 || isFormerMember(state, selfId);
-}
-
-function afterRemoval({ server }: NodeInput): NodeAction {
-  if (server.inRecovery === false) {
-    return demote("this node was removed from the cluster, but its server is not in recovery");
-  }
-  if (server.followingToken !== null || server.followsUnknown === true) {
-    return { type: "leave", text: "this node was removed from the cluster: its server no longer follows a primary" };
-  }
-  return none("this node was removed from the cluster");
-}
-
-/** True if the founding node runs outside recovery and no other node can ever have been the primary. */
-function isAdopting({ state, selfId, server, promotedUnder }: NodeInput): boolean {
-  if (server.inRecovery !== false || server.markerToken !== null || promotedUnder !== null) return false;
-  if (state.phase.kind === "recruit") return state.promotions.length === 0 && state.members[0]?.id === selfId;
-  return state.promotions.length === 1 && currentHolder(state) === selfId;
-}
-
-function inStandbyCluster(input: NodeInput, token: Token, leaderId: NodeId | null): NodeAction {
-  if (input.server.inRecovery === false) return demote("this is a standby cluster; this server must stop");
-  // A new node's markers cannot show that the log is stale, because they are ignored here.
-  if (!input.caughtUp) return none("");
-  const leader = memberById(input.state, leaderId ?? 0);
-  if (leader === undefined) return none("");
-  return tracking(input, token, leader.id === input.selfId ? null : leader);
-}
-
-function tracking(input: NodeInput, token: Token, source: Member | null): NodeAction {
-  return { type: "track", token, source, keepsDelay: isSpare(input), text: "" };
-}
+// While the leader chooses: pledge and report.
 
 function whileRecruiting(input: NodeInput, token: Token): NodeAction {
   const { state, server } = input;
@@ -169,16 +76,6 @@ function pledgeTo(input: NodeInput, token: Token, waitLsn: Lsn | null): NodeActi
 
 function pledging(input: NodeInput, token: Token, text: string): Extract<NodeAction, { type: "pledge" }> {
   return { type: "pledge", token, waitLsn: null, mayMove: false, keepsDelay: isSpare(input), text };
-}
-
-/** True if this node can neither be promoted nor confirm commits. */
-function isSpare({ state, selfId }: NodeInput): boolean {
-  const { members, target } = state.durability;
-  return !isElectable(memberById(state, selfId)) && ![...members, ...(target?.members ?? [])].includes(selfId);
-}
-
-function choiceWaitMs(leaseMs: Millis): Millis {
-  return Math.min(leaseMs / 4, 500);
 }
 
 function whilePromoted(input: NodeInput): NodeAction {
@@ -227,6 +124,8 @@ function releasing({ state, selfId, promotedElsewhere }: NodeInput, token: Token
   return { type: "release", token, text };
 }
 
+// The chosen node: promote, write the marker and open.
+
 function asHolder(input: NodeInput, token: Token): NodeAction {
   const { state, server, lease } = input;
   // A server that rejects connections can be promoted once its position is known.
@@ -267,16 +166,9 @@ function asHolder(input: NodeInput, token: Token): NodeAction {
   return promotion(input, token, `opening this server under token ${formatToken(token)}`);
 }
 
-/** The list that this primary has to have in force; null in asynchronous mode, or when no set was committed yet. */
-function listOf({ state, selfId }: NodeInput): SyncList | null {
-  return hasSet(state.durability) ? wantedList(state.durability, selfId) : null;
-}
-
-/** Removes the synchronous list, but only after quorum mode has ended in the log. */
-function leftoverList(sync: NodeInput["sync"], token: Token): NodeAction | null {
-  if (sync.list === null || sync.list.acks === 0) return null;
-  const text = "commits on this server no longer wait for a standby";
-  return { type: "setSyncList", token, list: { members: [], acks: 0 }, text };
+function promotion(input: NodeInput, token: Token, text: string): NodeAction {
+  const parent = promotionOf(input.state, token)?.parent ?? null;
+  return { type: "promote", token, parent, list: listOf(input), text };
 }
 
 /**
@@ -316,10 +208,19 @@ function marking(state: ControlState, token: Token): NodeAction {
   return { type: "mark", token, parent, text: `writing the marker of ${formatToken(token)}` };
 }
 
-function promotion(input: NodeInput, token: Token, text: string): NodeAction {
-  const parent = promotionOf(input.state, token)?.parent ?? null;
-  return { type: "promote", token, parent, list: listOf(input), text };
+/** The list that this primary has to have in force; null in asynchronous mode, or when no set was committed yet. */
+function listOf({ state, selfId }: NodeInput): SyncList | null {
+  return hasSet(state.durability) ? wantedList(state.durability, selfId) : null;
 }
+
+/** Removes the synchronous list, but only after quorum mode has ended in the log. */
+function leftoverList(sync: NodeInput["sync"], token: Token): NodeAction | null {
+  if (sync.list === null || sync.list.acks === 0) return null;
+  const text = "commits on this server no longer wait for a standby";
+  return { type: "setSyncList", token, list: { members: [], acks: 0 }, text };
+}
+
+// Every other node: follow, or rejoin.
 
 function asStandby(input: NodeInput, token: Token): NodeAction {
   const { state, server } = input;
@@ -385,6 +286,71 @@ function joining(input: NodeInput, token: Token, primary: Member, timeline: numb
   return joinPrimary(input, token, primary, timeline);
 }
 
+function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
+  const { state, server, pointedAt, promotedUnder } = input;
+  // The record is ahead of a server that still follows an older primary.
+  const isResuming = tokensEqual(server.followingToken ?? pointedAt, token);
+  if (!isResuming && (!server.replayDone || server.replayLsn === null)) {
+    // Paused, delayed or blocked replay would keep the node from following the new primary.
+    if ((server.standsStillForMs ?? 0) >= startPatienceMs && !isSpare(input)) {
+      return pledging(input, token, `replaying all local WAL before following ${primary.name}`);
+    }
+    return none("waiting until all local WAL is replayed before following the new primary");
+  }
+  const branch = {
+    marker: server.markerToken,
+    pointedAt,
+    promotedUnder,
+    replayLsn: server.replayLsn,
+    timeline: server.timeline,
+  };
+  const loss = claimLoss(state, token, input.selfId, branch);
+  const verdict = judgeLineage(state, token, branch);
+  if (verdict.kind === "follow") {
+    const againInMs = untilTurnMs(input, token);
+    if (againInMs > 0) return { ...none(`waiting for its turn to follow ${primary.name}`), againInMs };
+    const text = `following ${primary.name} under token ${formatToken(token)}`;
+    return { type: "follow", token, primary, loss, text };
+  }
+  const text = `${verdict.why}; ${verdict.kind === "rewind" ? "rewinding" : "rebuilding"} from ${primary.name}`;
+  const shared = sharedTimeline(state, token, branch);
+  const timelines = shared === null ? { timeline } : { timeline, sharedTimeline: shared };
+  const rejoin = { type: "rejoin", token, primary, method: verdict.kind, ...timelines, loss, text } as const;
+  return mayNeedNoRewind(state, token, branch) ? { ...rejoin, unpromotedOn: branch.timeline } : rejoin;
+}
+
+/**
+ * True if only an attempted promotion calls for a rewind. Whether the server acted on it is known only once it has
+ * stopped.
+ */
+function mayNeedNoRewind(
+  state: ControlState,
+  token: Token,
+  branch: Branch,
+): branch is Branch & { readonly timeline: number } {
+  if (branch.promotedUnder === null || branch.timeline === null) return false;
+  return judgeLineage(state, token, { ...branch, promotedUnder: null }).kind === "follow";
+}
+
+/**
+ * Staggers the standbys' connections to a new primary, to leave its CPU to reconnecting clients. Those needed to confirm
+ * commits go first, and none waits before the opening.
+ */
+function untilTurnMs({ state, selfId, pointedAt, currentForMs }: NodeInput, token: Token): Millis {
+  const promotion = promotionOf(state, token);
+  const parent = promotionOf(state, promotion?.parent ?? null);
+  if (state.phase.kind !== "steady" || parent === undefined || !tokensEqual(pointedAt, parent.token)) return 0;
+  const holders = [parent.holder, promotion?.holder];
+  const before = state.members.filter(({ id, kind }) => kind === "data" && id < selfId && !holders.includes(id)).length;
+  const atOnce = Math.max(1, state.durability.acks);
+  return Math.max(0, (before - atOnce + 1) * turnMs(state.leaseMs) - currentForMs);
+}
+
+/** Short enough for all standbys to switch before the old primary can return. */
+function turnMs(leaseMs: Millis): Millis {
+  return Math.min(leaseMs / 20, 75);
+}
+
 /** After this long, a starting server or a WAL receiver at the end of a timeline is considered stuck. */
 const startPatienceMs = 3000;
 
@@ -447,69 +413,115 @@ function preparedList({ state, selfId, sync, caughtUp }: NodeInput, token: Token
   return { type: "setSyncList", token, list, text: "" };
 }
 
-function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
-  const { state, server, pointedAt, promotedUnder } = input;
-  // The record is ahead of a server that still follows an older primary.
-  const isResuming = tokensEqual(server.followingToken ?? pointedAt, token);
-  if (!isResuming && (!server.replayDone || server.replayLsn === null)) {
-    // Paused, delayed or blocked replay would keep the node from following the new primary.
-    if ((server.standsStillForMs ?? 0) >= startPatienceMs && !isSpare(input)) {
-      return pledging(input, token, `replaying all local WAL before following ${primary.name}`);
+// Nodes that take no part: behind the log, removed, being adopted, or in a standby cluster.
+
+/**
+ * True if the node's durable state is newer than its applied log, as after an agent restart. Acting on the stale state
+ * could stop a healthy primary.
+ */
+function isBehind({ state, pledge, pointedAt, promotedUnder, server }: NodeInput): boolean {
+  const { current } = state;
+  const newer = (token: Token | null) => token !== null && (current === null || compareTokens(token, current) > 0);
+  if (newer(pledge) || newer(pointedAt) || newer(promotedUnder)) return true;
+  // A marker is written only after its grant. Without this check, a new clone that replays the Raft log would mistake an
+  // old primary for the current one.
+  if (newer(server.markerToken)) return true;
+  if (current === null) return false;
+  const { kind } = state.phase;
+  // A node promotes only once `grant` is applied, and is pointed at a primary only once that has written its marker.
+  if (tokensEqual(promotedUnder, current) && kind !== "granted" && kind !== "steady") return true;
+  return tokensEqual(pointedAt, current) && !isMarked(state) && state.standby === undefined;
+}
+
+function behind(): NodeAction {
+  return none("waiting to catch up with the replicated log: this node has acted on a newer token than it has applied");
+}
+
+function notMemberYet({ server }: NodeInput): NodeAction {
+  return server.inRecovery === false
+    ? demote("this node is not a member of the cluster, but its server is not in recovery")
+    : none("waiting to catch up with the replicated log: this node is not in it yet");
+}
+
+/** A node that was down during its removal learns of it from its peers. */
+function isRemoved({ state, selfId, removedAt = 0 }: NodeInput): boolean {
+  return removedAt > 0 || isFormerMember(state, selfId);
+}
+
+function afterRemoval({ server }: NodeInput): NodeAction {
+  if (server.inRecovery === false) {
+    return demote("this node was removed from the cluster, but its server is not in recovery");
+  }
+  if (server.followingToken !== null || server.followsUnknown === true) {
+    return { type: "leave", text: "this node was removed from the cluster: its server no longer follows a primary" };
+  }
+  return none("this node was removed from the cluster");
+}
+
+/** True if the founding node runs outside recovery and no other node can ever have been the primary. */
+function isAdopting({ state, selfId, server, promotedUnder }: NodeInput): boolean {
+  if (server.inRecovery !== false || server.markerToken !== null || promotedUnder !== null) return false;
+  if (state.phase.kind === "recruit") return state.promotions.length === 0 && state.members[0]?.id === selfId;
+  return state.promotions.length === 1 && currentHolder(state) === selfId;
+}
+
+function inStandbyCluster(input: NodeInput, token: Token, leaderId: NodeId | null): NodeAction {
+  if (input.server.inRecovery === false) return demote("this is a standby cluster; this server must stop");
+  // A new node's markers cannot show that the log is stale, because they are ignored here.
+  if (!input.caughtUp) return none("");
+  const leader = memberById(input.state, leaderId ?? 0);
+  if (leader === undefined) return none("");
+  return tracking(input, token, leader.id === input.selfId ? null : leader);
+}
+
+function tracking(input: NodeInput, token: Token, source: Member | null): NodeAction {
+  return { type: "track", token, source, keepsDelay: isSpare(input), text: "" };
+}
+
+// For the caller of `decideNode`.
+
+/**
+ * True if the action can use the last observation, which is at most one gossip interval old. `before` is the previous
+ * action.
+ */
+export function isUrgent({ type }: NodeAction, before: NodeAction["type"], { phase }: ControlState): boolean {
+  const isRecruited = type === "pledge" && phase.kind === "recruit";
+  const isProven = type === "open" && before === "proveSyncList";
+  return isRecruited || isProven || type === "promote";
+}
+
+/** Tracks `NodeInput.currentForMs` for callers of `decideNode`. */
+export class CurrentClock {
+  #known = "";
+  #sinceMs: Millis = 0;
+
+  knownForMs(state: ControlState, now: Millis): Millis {
+    const known = `${state.current === null ? "" : formatToken(state.current)} ${isMarked(state)}`;
+    if (this.#known !== known) {
+      this.#known = known;
+      this.#sinceMs = now;
     }
-    return none("waiting until all local WAL is replayed before following the new primary");
+    return now - this.#sinceMs;
   }
-  const branch = {
-    marker: server.markerToken,
-    pointedAt,
-    promotedUnder,
-    replayLsn: server.replayLsn,
-    timeline: server.timeline,
-  };
-  const loss = claimLoss(state, token, input.selfId, branch);
-  const verdict = judgeLineage(state, token, branch);
-  if (verdict.kind === "follow") {
-    const againInMs = untilTurnMs(input, token);
-    if (againInMs > 0) return { ...none(`waiting for its turn to follow ${primary.name}`), againInMs };
-    const text = `following ${primary.name} under token ${formatToken(token)}`;
-    return { type: "follow", token, primary, loss, text };
-  }
-  const text = `${verdict.why}; ${verdict.kind === "rewind" ? "rewinding" : "rebuilding"} from ${primary.name}`;
-  const shared = sharedTimeline(state, token, branch);
-  const timelines = shared === null ? { timeline } : { timeline, sharedTimeline: shared };
-  const rejoin = { type: "rejoin", token, primary, method: verdict.kind, ...timelines, loss, text } as const;
-  return mayNeedNoRewind(state, token, branch) ? { ...rejoin, unpromotedOn: branch.timeline } : rejoin;
 }
+
+// Shared by the sections above.
 
 /**
- * True if only an attempted promotion calls for a rewind. Whether the server acted on it is known only once it has
- * stopped.
+ * Whether the promoted node has written its marker, so that its timeline switch point is known and it can be followed.
  */
-function mayNeedNoRewind(
-  state: ControlState,
-  token: Token,
-  branch: Branch,
-): branch is Branch & { readonly timeline: number } {
-  if (branch.promotedUnder === null || branch.timeline === null) return false;
-  return judgeLineage(state, token, { ...branch, promotedUnder: null }).kind === "follow";
+function isMarked(state: ControlState): boolean {
+  return (promotionOf(state, state.current)?.forkLsn ?? null) !== null;
 }
 
-/** Short enough for all standbys to switch before the old primary can return. */
-function turnMs(leaseMs: Millis): Millis {
-  return Math.min(leaseMs / 20, 75);
+/** True if this node can neither be promoted nor confirm commits. */
+function isSpare({ state, selfId }: NodeInput): boolean {
+  const { members, target } = state.durability;
+  return !isElectable(memberById(state, selfId)) && ![...members, ...(target?.members ?? [])].includes(selfId);
 }
 
-/**
- * Staggers the standbys' connections to a new primary, to leave its CPU to reconnecting clients. Those needed to confirm
- * commits go first, and none waits before the opening.
- */
-function untilTurnMs({ state, selfId, pointedAt, currentForMs }: NodeInput, token: Token): Millis {
-  const promotion = promotionOf(state, token);
-  const parent = promotionOf(state, promotion?.parent ?? null);
-  if (state.phase.kind !== "steady" || parent === undefined || !tokensEqual(pointedAt, parent.token)) return 0;
-  const holders = [parent.holder, promotion?.holder];
-  const before = state.members.filter(({ id, kind }) => kind === "data" && id < selfId && !holders.includes(id)).length;
-  const atOnce = Math.max(1, state.durability.acks);
-  return Math.max(0, (before - atOnce + 1) * turnMs(state.leaseMs) - currentForMs);
+function choiceWaitMs(leaseMs: Millis): Millis {
+  return Math.min(leaseMs / 4, 500);
 }
 
 function none(text: string): NodeAction & { readonly type: "none" } {
