@@ -92,7 +92,9 @@ class PendingDriver extends FakeDriver {
 
 interface Answer {
   readonly to: NodeId;
+  /** A confirmation returns the stamp, and a refusal the token. */
   readonly stampNs?: string;
+  readonly token?: Token;
   readonly refusal: string | null;
 }
 
@@ -117,7 +119,9 @@ function loopWith(
     router: {
       send: (to, message) =>
         answers.push(
-          message.kind === "renewed" ? { to, stampNs: message.stampNs, refusal: null } : { to, refusal: message.why },
+          message.kind === "renewed"
+            ? { to, stampNs: message.stampNs, refusal: null }
+            : { to, token: message.token, refusal: message.why },
         ),
     },
     latency: { longestMs: 0 },
@@ -293,7 +297,7 @@ test("a node that does not lead any more refuses renewals, and rounds of its los
   loop.renewal(2, token, "1");
   driver.role = "follower";
   loop.renewal(2, token, "2");
-  assert.deepEqual(answers, [{ to: 2, refusal: "this node is not the Raft leader" }]);
+  assert.deepEqual(answers, [{ to: 2, token, refusal: "this node is not the Raft leader" }]);
   loop.roundConfirmed(confirmed(driver));
   assert.equal(answers.length, 1);
 });
