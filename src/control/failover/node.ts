@@ -274,20 +274,16 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
   const turnsAtOnce = followsEnded(input, current) && !server.streaming && !isSpare(input);
   const late = turnsAtOnce ? null : latePledge(input);
   if (late !== null) return late;
-  return joining(input, token, primary, timeline);
-}
-
-function joining(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
-  // An unfinished rejoin can only be completed from the primary that it began with.
-  if (input.server.rejoining === true && !tokensEqual(input.pointedAt, token)) {
-    const text = `a rejoin was not completed before ${primary.name} became primary; rebuilding from it`;
-    return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
-  }
   return joinPrimary(input, token, primary, timeline);
 }
 
 function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
   const { state, server, pointedAt, promotedUnder } = input;
+  // An unfinished rejoin can only be completed from the primary that it began with.
+  if (server.rejoining === true && !tokensEqual(pointedAt, token)) {
+    const text = `a rejoin was not completed before ${primary.name} became primary; rebuilding from it`;
+    return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
+  }
   // The record is ahead of a server that still follows an older primary.
   const isResuming = tokensEqual(server.followingToken ?? pointedAt, token);
   if (!isResuming && (!server.replayDone || server.replayLsn === null)) {
@@ -386,9 +382,9 @@ function unasked(input: NodeInput, token: Token, primary: Member, timeline: numb
     const text = `the local server does not accept connections yet and may be waiting for WAL: following ${primary.name} under token ${formatToken(token)} again`;
     return { type: "follow", token, primary, text };
   }
-  if (server.inRecovery === true) return joining(input, token, primary, timeline);
+  if (server.inRecovery === true) return joinPrimary(input, token, primary, timeline);
   if (!server.replayDone) return silent;
-  // As in `joining`.
+  // As in `joinPrimary`.
   const method = server.rejoining === true ? "rebuild" : "rewind";
   const text = `the local server does not accept connections and has no more WAL: ${method} from ${primary.name}`;
   return { type: "rejoin", token, primary, method, timeline, text };
