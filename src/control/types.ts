@@ -797,7 +797,7 @@ export interface MemberView {
   readonly lagBytes: number | null;
   /** Of `receiveLsn`. */
   readonly receiveLagBytes: number | null;
-  /** The receive lag without short bursts (`lasting-lag.ts`); absent unless the member is streaming. */
+  /** The receive lag without short bursts (`peers/lasting-lag.ts`); absent unless the member is streaming. */
   readonly lastingLagBytes?: number;
   readonly syncState: "async" | "sync" | "quorum" | null;
   readonly tags: Tags;

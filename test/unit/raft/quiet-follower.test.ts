@@ -29,7 +29,7 @@ function outputs(node: RaftNode): Ready[] {
   return given;
 }
 
-/** The agent sleeps that long (`agent/raft-driver.ts`). */
+/** The agent sleeps that long (`src/agent/consensus/raft-driver.ts`). */
 test("no tick does anything before the least election timeout has passed since the leader's last word", () => {
   for (const drawn of [0, 0.001, 0.5, 0.999]) {
     const [awake, asleep] = [follower(drawn), follower(drawn)];
