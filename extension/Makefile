@@ -7,7 +7,8 @@
 SOURCES = pg_replica guc lease sync_list fence marker_guard sessions repair worker_wait arrivals sync_wait member_names walsenders \
 	primary_start archive_guard cluster_config log_throttle log_relay supervisor agent_process agent_message socket_call \
 	status worker worker_control worker_sql slot_copies catalog_horizon successors stream_wait resume_check feedback \
-	marker_parking role_guard config_files pooler_lookup json_writer fence_functions
+	marker_parking role_guard config_files pooler_lookup json_writer fence_functions \
+	settings shared_memory fence_state hooks slot_lookup socket_path
 
 # Keep the build directory out of the debug information, so that builds are reproducible.
 PG_CFLAGS = -Wall -Werror -fdebug-prefix-map="$(CURDIR)"=.

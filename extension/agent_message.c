@@ -63,8 +63,8 @@ parse_uint64(const char *text, const char *end, uint64 *number)
 	return true;
 }
 
-bool
-pg_replica_parse_token(const char *text, PgReplicaToken *token)
+static bool
+parse_token_text(const char *text, PgReplicaToken *token)
 {
 	const char *dot = strchr(text, '.');
 
@@ -77,7 +77,7 @@ token_field(Jsonb *object, PgReplicaToken *token)
 {
 	char	   *text = text_field(object, "token");
 
-	return text != NULL && pg_replica_parse_token(text, token);
+	return text != NULL && parse_token_text(text, token);
 }
 
 static bool

@@ -36,9 +36,7 @@
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "parser/parsetree.h"
-#include "postmaster/autovacuum.h"
 #include "replication/logicalworker.h"
-#include "replication/walsender.h"
 #include "storage/latch.h"
 #include "tcop/dest.h"
 #include "tcop/utility.h"
@@ -46,23 +44,11 @@
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
-#if PG_VERSION_NUM >= 170000
-#define is_autovacuum() (AmAutoVacuumWorkerProcess() || AmAutoVacuumLauncherProcess())
-#else
-#define is_autovacuum() (IsAutoVacuumWorkerProcess() || IsAutoVacuumLauncherProcess())
-#endif
-
 #define LEASE_ENDED "the lease expired during a commit"
-
-typedef enum FenceState
-{
-	FENCE_CLEAR,
-	FENCE_NO_LEASE,
-	FENCE_NOT_OPEN
-} FenceState;
 
 static ExecutorStart_hook_type previous_executor_start = NULL;
 static ProcessUtility_hook_type previous_process_utility = NULL;
+static TablespaceCheck check_tablespace = NULL;
 
 /* State of the current transaction, reset when it ends. */
 typedef struct TransactionFacts
@@ -80,55 +66,6 @@ typedef struct TransactionFacts
 static TransactionFacts transaction = {0};
 
 static void check_commit(const char *what);
-
-/* The key alone is not enough: both setting it and using it require a superuser. Other sessions have no key to read. */
-bool
-pg_replica_is_marker_session(void)
-{
-	return pg_replica_marker_key != NULL && pg_replica_marker_key[0] != '\0' &&
-		pg_replica_marker_key_matches(pg_replica_marker_key) && superuser_arg(GetSessionUserId());
-}
-
-/* Check the clock before recovery, because RecoveryInProgress() reads shared memory for as long as recovery lasts. */
-static FenceState
-fence_state(bool marker)
-{
-	bool		open;
-	FenceState	state;
-
-	if (!pg_replica_lease_valid(&open))
-		state = FENCE_NO_LEASE;
-	else if (!open && !marker)
-		state = FENCE_NOT_OPEN;
-	else
-		return FENCE_CLEAR;
-	if (is_autovacuum() || RecoveryInProgress())
-		return FENCE_CLEAR;
-	return state;
-}
-
-/* Like fence_state, but checks for the marker key only if that could change the result. Needs a transaction. */
-static FenceState
-session_fence_state(void)
-{
-	FenceState	state = fence_state(false);
-
-	if (state == FENCE_NOT_OPEN && pg_replica_is_marker_session())
-		state = fence_state(true);
-	return state;
-}
-
-bool
-pg_replica_fenced(void)
-{
-	return pg_replica_enabled && session_fence_state() != FENCE_CLEAR;
-}
-
-bool
-pg_replica_session_reads_only(void)
-{
-	return (IsTransactionState() ? session_fence_state() : fence_state(false)) != FENCE_CLEAR;
-}
 
 bool
 pg_replica_is_repairing(void)
@@ -185,7 +122,7 @@ check_statement(void)
 
 	if (unlikely(pg_replica_drain_since() != 0))
 		pg_replica_await_drain();
-	state = pg_replica_lease_open_for_statement() ? FENCE_CLEAR : session_fence_state();
+	state = pg_replica_lease_open_for_statement() ? FENCE_CLEAR : pg_replica_session_fence_state();
 	pg_replica_session_sees(state != FENCE_CLEAR);
 	return state;
 }
@@ -325,14 +262,6 @@ pg_replica_check_function(const char *name, bool minds_read_only)
 		refuse(state, name);
 }
 
-bool
-pg_replica_finishes_prepared(const Node *statement)
-{
-	return IsA(statement, TransactionStmt) &&
-		(((const TransactionStmt *) statement)->kind == TRANS_STMT_COMMIT_PREPARED ||
-		 ((const TransactionStmt *) statement)->kind == TRANS_STMT_ROLLBACK_PREPARED);
-}
-
 /* COMMIT or ROLLBACK, AND CHAIN */
 static bool
 is_chained(const Node *statement)
@@ -406,7 +335,7 @@ check_utility(const Node *statement)
 	if (state == FENCE_CLEAR)
 	{
 		if (IsA(statement, CreateTableSpaceStmt))
-			pg_replica_check_tablespace((const CreateTableSpaceStmt *) statement);
+			check_tablespace((const CreateTableSpaceStmt *) statement);
 		if (IsA(statement, NotifyStmt))
 			transaction.has_effect = true;
 	}
@@ -431,7 +360,7 @@ static void
 look_afterwards(bool is_repair)
 {
 	FAULT_POINT("after_commit");
-	if ((is_repair ? fence_state(true) : session_fence_state()) != FENCE_CLEAR)
+	if ((is_repair ? pg_replica_fence_state(true) : pg_replica_session_fence_state()) != FENCE_CLEAR)
 		pg_replica_suppress_acknowledgement(LEASE_ENDED);
 	FAULT_POINT("before_answer");
 }
@@ -504,11 +433,11 @@ check_commit(const char *what)
 		changed_only_temporary())
 		return;
 	FAULT_POINT("before_check");
-	state = fence_state(false);
+	state = pg_replica_fence_state(false);
 	if (state == FENCE_NOT_OPEN && pg_replica_is_marker_session())
 	{
 		transaction.is_marker = true;
-		state = fence_state(true);
+		state = pg_replica_fence_state(true);
 	}
 	/* A prepared transaction that a worker finished cannot be undone; only its confirmation can be withheld. */
 	if (state != FENCE_CLEAR && !has_finished_prepared())
@@ -535,13 +464,13 @@ check_acknowledgement(void)
 	if (!transaction.must_be_acknowledged && !has_written_since())
 		return;
 	FAULT_POINT("after_commit");
-	if (fence_state(transaction.is_marker) != FENCE_CLEAR)
+	if (pg_replica_fence_state(transaction.is_marker) != FENCE_CLEAR)
 		pg_replica_suppress_acknowledgement(LEASE_ENDED);
 	FAULT_POINT("before_answer");
 }
 
-static void
-fence_event(XactEvent event)
+void
+pg_replica_fence_event(XactEvent event)
 {
 	switch (event)
 	{
@@ -570,42 +499,13 @@ fence_event(XactEvent event)
 	memset(&transaction, 0, sizeof(transaction));
 }
 
-/*
- * The library's only transaction callback, because each extra callback costs a short statement more than all the work
- * done here. The fence runs last so that it checks the lease after the wait for standbys.
- */
-static void
-transaction_callback(XactEvent event, void *arg)
-{
-	if (am_walsender)
-		pg_replica_check_member_name(event);
-	if (MyProcPort == NULL && event == XACT_EVENT_PRE_COMMIT)
-	{
-		pg_replica_worker_await_open();
-		if (IsLogicalWorker())
-			pg_replica_hold_feedback();
-	}
-	pg_replica_sync_wait_event(event);
-	fence_event(event);
-}
-
-/*
- * Call this before other callbacks are registered. They run in reverse order, and the acknowledgement must be checked
- * after everything that can wait.
- */
-void
-pg_replica_install_commit_fence(void)
-{
-	RegisterXactCallback(transaction_callback, NULL);
-}
-
 /* Call this after the other modules have installed their hooks, because the last hook installed is the outermost. */
 void
-pg_replica_install_statement_fence(void)
+pg_replica_install_statement_fence(TablespaceCheck check)
 {
+	check_tablespace = check;
 	previous_executor_start = ExecutorStart_hook;
 	ExecutorStart_hook = executor_start;
 	previous_process_utility = ProcessUtility_hook;
 	ProcessUtility_hook = process_utility;
-	pg_replica_install_function_fence();
 }

@@ -15,18 +15,14 @@
 #include "utils/guc_tables.h"
 #include "utils/memutils.h"
 
-bool		pg_replica_enabled = true;
 char	   *pg_replica_node_id = NULL;
 char	   *pg_replica_peers = NULL;
 int			pg_replica_raft_port = 7400;
 char	   *pg_replica_listen_addresses = NULL;
 int			pg_replica_http_port = 8008;
 bool		pg_replica_bootstrap = false;
-int pg_replica_synchronous = 0;
 int			pg_replica_failover_timeout_ms = 3000;
 char	   *pg_replica_advertise_dsn = NULL;
-char	   *pg_replica_replication_user = NULL;
-char	   *pg_replica_state_dir = NULL;
 char	   *pg_replica_tags = NULL;
 char	   *pg_replica_site = NULL;
 char	   *pg_replica_secret_file = NULL;
@@ -40,13 +36,12 @@ char	   *pg_replica_http_tls_key_file = NULL;
 char	   *pg_replica_http_tls_ca_file = NULL;
 bool		pg_replica_http_protect_reads = false;
 char	   *pg_replica_node_path = NULL;
-int			pg_replica_log_level = 1;
+static int	pg_replica_log_level = 1;
 int			pg_replica_maximum_lag_kb = 1024;
 static int	pg_replica_rebuild_max_rate_kb = 0;
 static char *pg_replica_clone_command = NULL;
 static int	pg_replica_clone_from = 0;
 int			pg_replica_wal_space_reserve_mb = 64;
-int			pg_replica_connection_wait_ms = 1000;
 int			pg_replica_unresponsive_timeout_ms = 15000;
 int			pg_replica_crash_recovery_timeout_ms = 30000;
 int			pg_replica_pre_promote_timeout_ms = 30000;
@@ -54,12 +49,7 @@ char	   *pg_replica_on_role_change = NULL;
 char	   *pg_replica_pre_promote = NULL;
 char	   *pg_replica_pre_switchover = NULL;
 int			pg_replica_drain_timeout_ms = -1;
-char *pg_replica_marker_key = NULL;
 int			pg_replica_reload_generation = 0;
-int pg_replica_required_standbys = -1;
-
-#define SYNCHRONOUS_ASYNC 0
-#define SYNCHRONOUS_QUORUM 1
 
 static const struct config_enum_entry synchronous_options[] = {
 	{"async", SYNCHRONOUS_ASYNC, false},
@@ -729,39 +719,6 @@ const char *
 pg_replica_synchronous_name(void)
 {
 	return synchronous_options[pg_replica_synchronous].name;
-}
-
-/* Also consults the published promise, because a long statement may have started before this session could reload. */
-bool
-pg_replica_quorum_mode(void)
-{
-	return pg_replica_promised_standbys() > 0 || pg_replica_synchronous == SYNCHRONOUS_QUORUM ||
-		(uint32) pg_replica_published_promise() > 0;
-}
-
-char *
-pg_replica_state_directory(void)
-{
-	if (pg_replica_state_dir == NULL || pg_replica_state_dir[0] == '\0')
-		return psprintf("%s/pg_replica", DataDir);
-	if (pg_replica_state_dir[0] == '/')
-		return pstrdup(pg_replica_state_dir);
-	return psprintf("%s/%s", DataDir, pg_replica_state_dir);
-}
-
-struct config_generic *
-pg_replica_find_setting(const char *name)
-{
-#if PG_VERSION_NUM >= 160000
-	return find_option(name, false, true, LOG);
-#else
-	struct config_generic **all = get_guc_variables();
-
-	for (int i = 0; i < GetNumConfigOptions(); i++)
-		if (strcmp(all[i]->name, name) == 0)
-			return all[i];
-	return NULL;
-#endif
 }
 
 bool

@@ -1,6 +1,6 @@
 /*
  * lease.c
- *		The shared-memory lease, and the SQL functions that read it.
+ *		The shared-memory lease, and the few values that are stored beside it.
  *
  * Only the supervisor writes the lease; every backend reads it. Permission to write depends on one atomic 64-bit word,
  * so a reader never sees a partial update. The word is the CLOCK_BOOTTIME deadline in nanoseconds, with its two lowest
@@ -18,10 +18,7 @@
 
 #include <time.h>
 
-#include "funcapi.h"
 #include "miscadmin.h"
-#include "storage/ipc.h"
-#include "storage/lwlock.h"
 #include "storage/shmem.h"
 #include "utils/builtins.h"
 
@@ -56,42 +53,21 @@ typedef struct PgReplicaShared
 #define LOOK_SERVES_MS 10
 
 static PgReplicaShared *shared = NULL;
-static shmem_startup_hook_type previous_shmem_startup = NULL;
-#if PG_VERSION_NUM >= 150000
-static shmem_request_hook_type previous_shmem_request = NULL;
-#endif
 
-PG_FUNCTION_INFO_V1(pg_replica_lease);
 PG_FUNCTION_INFO_V1(pg_replica_startup_generation);
 
-static void
-request_shared_memory(void)
+Size
+pg_replica_lease_size(void)
 {
-#if PG_VERSION_NUM >= 150000
-	if (previous_shmem_request)
-		previous_shmem_request();
-#endif
-	RequestAddinShmemSpace(MAXALIGN(sizeof(PgReplicaShared)));
-	RequestAddinShmemSpace(MAXALIGN(pg_replica_sync_list_size()));
-	RequestAddinShmemSpace(MAXALIGN(pg_replica_arrivals_size()));
-	RequestAddinShmemSpace(MAXALIGN(pg_replica_successors_size()));
-	RequestAddinShmemSpace(MAXALIGN(pg_replica_refusals_size()));
-	RequestAddinShmemSpace(MAXALIGN(pg_replica_readers_size()));
-	RequestAddinShmemSpace(MAXALIGN(pg_replica_agent_database_size()));
+	return sizeof(PgReplicaShared);
 }
 
-/*
- * Runs at each (re)initialisation of shared memory, so that the lease starts out expired after a crash restart as well.
- */
-static void
-create_shared_memory(void)
+/* The caller holds AddinShmemInitLock. */
+void
+pg_replica_lease_attach(void)
 {
 	bool		found;
 
-	if (previous_shmem_startup)
-		previous_shmem_startup();
-
-	LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
 	shared = ShmemInitStruct("pg_replica", sizeof(PgReplicaShared), &found);
 	if (!found)
 	{
@@ -117,26 +93,6 @@ create_shared_memory(void)
 			pg_atomic_init_u64(&shared->logged_text[i], 0);
 		}
 	}
-	pg_replica_sync_list_attach();
-	pg_replica_arrivals_attach();
-	pg_replica_successors_attach();
-	pg_replica_refusals_attach();
-	pg_replica_readers_attach();
-	pg_replica_agent_database_attach();
-	LWLockRelease(AddinShmemInitLock);
-}
-
-void
-pg_replica_install_shared_memory(void)
-{
-#if PG_VERSION_NUM >= 150000
-	previous_shmem_request = shmem_request_hook;
-	shmem_request_hook = request_shared_memory;
-#else
-	request_shared_memory();
-#endif
-	previous_shmem_startup = shmem_startup_hook;
-	shmem_startup_hook = create_shared_memory;
 }
 
 bool
@@ -233,6 +189,14 @@ bool
 pg_replica_lease_valid(bool *open)
 {
 	return lasts(0, open);
+}
+
+bool
+pg_replica_lease_is_open(void)
+{
+	bool		open;
+
+	return pg_replica_lease_valid(&open) && open;
 }
 
 /*
@@ -501,29 +465,6 @@ pg_replica_require_shared_memory(void)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("pg_replica must be loaded at server start"),
 				 errhint("Add pg_replica to shared_preload_libraries and restart the server.")));
-}
-
-/* pg_replica.lease(): token, remaining_ms, open, fenced. */
-Datum
-pg_replica_lease(PG_FUNCTION_ARGS)
-{
-	TupleDesc	descriptor;
-	Datum		values[4];
-	bool		nulls[4] = {false, false, false, false};
-	PgReplicaLease lease;
-
-	pg_replica_require_shared_memory();
-	if (get_call_result_type(fcinfo, NULL, &descriptor) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "pg_replica.lease() must be declared to return a row");
-	lease = pg_replica_lease_read();
-	if (lease.token.term == 0 && lease.token.index == 0)
-		nulls[0] = true;
-	else
-		values[0] = CStringGetTextDatum(psprintf(UINT64_FORMAT "." UINT64_FORMAT, lease.token.term, lease.token.index));
-	values[1] = Int64GetDatum((int64) pg_replica_lease_remaining_ms(&lease));
-	values[2] = BoolGetDatum(lease.open);
-	values[3] = BoolGetDatum(pg_replica_fenced());
-	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(descriptor), values, nulls)));
 }
 
 /* pg_replica.startup_generation(): the last pg_replica.reload_generation that the startup process has read. */

@@ -452,18 +452,7 @@ _PG_init(void)
 	limit_restore_command();
 	force_settings();
 	raise_limits(as_primary);
-	pg_replica_install_archive_guard();
-	pg_replica_install_log_throttle();
-	pg_replica_install_log_filter();
-	pg_replica_install_fault_points();
-	pg_replica_install_commit_fence();
-	pg_replica_install_sync_wait();
-	pg_replica_install_statement_fence();
-	pg_replica_install_sessions();
-	pg_replica_install_arrivals();
-	pg_replica_install_catalog_horizon();
-	pg_replica_install_walsenders();
-	pg_replica_install_stream_wait();
+	pg_replica_install_hooks();
 	pg_replica_register_supervisor();
 	pg_replica_register_workers();
 }

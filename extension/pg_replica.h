@@ -44,6 +44,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "fmgr.h"
 #include "lib/stringinfo.h"
 #include "nodes/parsenodes.h"
@@ -83,6 +84,9 @@ typedef struct PgReplicaTags
 	List	   *custom;			/* names and values, alternating */
 } PgReplicaTags;
 
+#define SYNCHRONOUS_ASYNC 0
+#define SYNCHRONOUS_QUORUM 1
+
 extern bool pg_replica_enabled;
 extern char *pg_replica_node_id;
 extern char *pg_replica_peers;
@@ -108,7 +112,6 @@ extern char *pg_replica_http_tls_key_file;
 extern char *pg_replica_http_tls_ca_file;
 extern bool pg_replica_http_protect_reads;
 extern char *pg_replica_node_path;
-extern int	pg_replica_log_level;
 extern int	pg_replica_maximum_lag_kb;
 extern int	pg_replica_wal_space_reserve_mb;
 extern int	pg_replica_connection_wait_ms;
@@ -143,8 +146,6 @@ extern bool pg_replica_configured_as_started(void);
 extern const char *pg_replica_log_level_name(void);
 extern const char *pg_replica_synchronous_name(void);
 
-/* Returns true if quorum mode is configured, or is still in force for the cluster. */
-extern bool pg_replica_quorum_mode(void);
 
 /* These parse a setting's value. On failure they return false and set *problem and *advice. */
 extern bool pg_replica_parse_peers(const char *text, List **peers, char **problem, char **advice);
@@ -178,6 +179,8 @@ typedef struct PgReplicaLease
 } PgReplicaLease;
 
 extern void pg_replica_install_shared_memory(void);
+extern Size pg_replica_lease_size(void);
+extern void pg_replica_lease_attach(void);
 extern bool pg_replica_shared_memory_ready(void);
 extern void pg_replica_require_shared_memory(void);
 
@@ -188,6 +191,7 @@ extern PgReplicaTimes pg_replica_times(void);
 /* For every backend. */
 extern PgReplicaLease pg_replica_lease_read(void);
 extern bool pg_replica_lease_valid(bool *open);
+extern bool pg_replica_lease_is_open(void);
 extern bool pg_replica_lease_open_for_statement(void);
 extern bool pg_replica_lease_allows_repair(void);
 extern bool pg_replica_marker_key_matches(const char *key);
@@ -235,6 +239,16 @@ extern bool pg_replica_log_is_due(int line, uint64 text, uint64 interval_ns);
 
 /* ---- the fence (fence.c) ---- */
 
+static inline XLogRecPtr
+pg_replica_flushed_lsn(void)
+{
+#if PG_VERSION_NUM >= 150000
+	return GetFlushRecPtr(NULL);
+#else
+	return GetFlushRecPtr();
+#endif
+}
+
 /* The parameters of a ProcessUtility_hook, and the arguments for calling the next hook. */
 #if PG_VERSION_NUM >= 140000
 #define UTILITY_PARAMETERS \
@@ -248,8 +262,23 @@ extern bool pg_replica_log_is_due(int line, uint64 text, uint64 interval_ns);
 #define UTILITY_ARGUMENTS statement, queryString, context, params, queryEnv, dest, completion
 #endif
 
-extern void pg_replica_install_commit_fence(void);
-extern void pg_replica_install_statement_fence(void);
+typedef enum FenceState
+{
+	FENCE_CLEAR,
+	FENCE_NO_LEASE,
+	FENCE_NOT_OPEN
+} FenceState;
+
+/* With `marker`, a lease that is valid but not open counts as clear. */
+extern FenceState pg_replica_fence_state(bool marker);
+extern FenceState pg_replica_session_fence_state(void);
+
+/* May refuse a CREATE TABLESPACE that the fence has admitted. */
+typedef void (*TablespaceCheck) (const CreateTableSpaceStmt *create);
+
+extern void pg_replica_install_statement_fence(TablespaceCheck check);
+extern void pg_replica_fence_event(XactEvent event);
+extern void pg_replica_install_hooks(void);
 extern void pg_replica_install_function_fence(void);
 
 /* COMMIT PREPARED, ROLLBACK PREPARED */
@@ -258,10 +287,11 @@ extern bool pg_replica_finishes_prepared(const Node *statement);
 /* Called before a writing function runs. Refuses the call, makes the transaction read-only, or records the write. */
 extern void pg_replica_check_function(const char *name, bool minds_read_only);
 
-/* True if this session is currently not allowed to write. */
-extern bool pg_replica_fenced(void);
 
-/* The same, for display. Works outside a transaction, where the marker session is treated like any other. */
+/*
+ * True if this session is currently not allowed to write, for display. Works outside a transaction, where the marker session
+ * is treated like any other.
+ */
 extern bool pg_replica_session_reads_only(void);
 
 /* True if the fence admitted the current statement as a repair. */
@@ -344,7 +374,6 @@ extern void pg_replica_set_drain_since(TimestampTz since);
 extern void pg_replica_install_sync_wait(void);
 extern void pg_replica_sync_wait_event(XactEvent event);
 extern void pg_replica_assign_required_standbys(int value, void *extra);
-extern int	pg_replica_promised_standbys(void);
 
 /* ---- the names of members (member_names.c) ---- */
 
@@ -400,7 +429,6 @@ extern void pg_replica_install_archive_guard(void);
 
 /* ---- cluster configuration (cluster_config.c) ---- */
 
-extern void pg_replica_check_setting(List *arguments, StringInfo result);
 extern void pg_replica_install_log_filter(void);
 
 /* ---- configuration files (config_files.c) ---- */
@@ -446,8 +474,6 @@ extern Size pg_replica_successors_size(void);
 extern void pg_replica_successors_attach(void);
 extern void pg_replica_set_successors(const PgReplicaSuccessors *successors);
 extern bool pg_replica_has_logical_streams(void);
-extern bool pg_replica_lease_is_open(void);
-extern XLogRecPtr pg_replica_flushed_lsn(void);
 extern XLogRecPtr pg_replica_sendable_lsn(void);
 extern XLogRecPtr pg_replica_confirmable_lsn(void);
 extern bool pg_replica_await_replicated(XLogRecPtr lsn);
@@ -530,7 +556,6 @@ typedef struct AgentMessage
 
 /* Returns false for an invalid line. Allocates in the current context; never throws. */
 extern bool agent_message_parse(const char *line, AgentMessage *message);
-extern bool pg_replica_parse_token(const char *text, PgReplicaToken *token);
 
 /* Each returns one palloc'd line without the newline. */
 extern char *agent_message_config(const char *marker_key);

@@ -16,6 +16,14 @@
 
 #define OPEN_POLL_MS 100
 
+bool
+pg_replica_finishes_prepared(const Node *statement)
+{
+	return IsA(statement, TransactionStmt) &&
+		(((const TransactionStmt *) statement)->kind == TRANS_STMT_COMMIT_PREPARED ||
+		 ((const TransactionStmt *) statement)->kind == TRANS_STMT_ROLLBACK_PREPARED);
+}
+
 /* FULL and ANALYZE need a transaction ID and can run user-defined functions. */
 static bool
 is_plain_vacuum(const Node *statement)

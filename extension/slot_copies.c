@@ -51,29 +51,6 @@
 #define two_phase_at initial_consistent_point
 #endif
 
-/* Copies an entry of the slot array. Returns false if it is free. */
-bool
-pg_replica_read_slot(int index, ReplicationSlot *copy)
-{
-	ReplicationSlot *slot = &ReplicationSlotCtl->replication_slots[index];
-
-	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-	SpinLockAcquire(&slot->mutex);
-	*copy = *slot;
-	SpinLockRelease(&slot->mutex);
-	LWLockRelease(ReplicationSlotControlLock);
-	return copy->in_use;
-}
-
-bool
-pg_replica_find_slot(const char *name, ReplicationSlot *copy)
-{
-	for (int i = 0; i < max_replication_slots; i++)
-		if (pg_replica_read_slot(i, copy) && strcmp(NameStr(copy->data.name), name) == 0)
-			return true;
-	return false;
-}
-
 static char *
 snapshot_path(XLogRecPtr lsn)
 {

@@ -16,61 +16,18 @@
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "pgstat.h"
-#include "postmaster/postmaster.h"
 #include "storage/fd.h"
 #include "storage/latch.h"
 #include "utils/builtins.h"
 #include "utils/json.h"
 #include "utils/jsonb.h"
 #include "utils/timestamp.h"
-#include "utils/varlena.h"
 
 #define CALL_TIMEOUT_MS 30000
 #define REPLY_MAX (16 * 1024 * 1024)
 
 PG_FUNCTION_INFO_V1(pg_replica_call);
 PG_FUNCTION_INFO_V1(pg_replica_wait_for_switchover);
-
-/* The first of unix_socket_directories. The agent's socket must not be in the data directory: pg_rewind fails on it. */
-char *
-pg_replica_socket_directory(char **problem)
-{
-	char	   *copy = pstrdup(Unix_socket_directories ? Unix_socket_directories : "");
-	List	   *directories = NIL;
-	char	   *first;
-
-	if (!SplitDirectoriesString(copy, ',', &directories) || directories == NIL)
-	{
-		*problem = "unix_socket_directories is empty";
-		return NULL;
-	}
-	first = linitial(directories);
-	if (first[0] != '/')
-	{
-		*problem = psprintf("the first entry of unix_socket_directories, \"%s\", is not a directory with a full path",
-							first);
-		return NULL;
-	}
-	return first;
-}
-
-char *
-pg_replica_socket_path(char **problem)
-{
-	char	   *directory = pg_replica_socket_directory(problem);
-	char	   *path;
-
-	if (directory == NULL)
-		return NULL;
-	path = psprintf("%s/.s.pg_replica.%d", directory, PostPortNumber);
-	if (strlen(path) >= sizeof(((struct sockaddr_un *) NULL)->sun_path))
-	{
-		*problem = psprintf("the path \"%s\" is too long for a socket (at most %d bytes)", path,
-							(int) sizeof(((struct sockaddr_un *) NULL)->sun_path) - 1);
-		return NULL;
-	}
-	return path;
-}
 
 /* ---- the wire ---- */
 

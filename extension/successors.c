@@ -77,24 +77,6 @@ pg_replica_has_logical_streams(void)
 	return found || (seen_ns != 0 && pg_replica_boottime_ns() - seen_ns < SUBSCRIPTION_SEEN_NS);
 }
 
-bool
-pg_replica_lease_is_open(void)
-{
-	bool		open;
-
-	return pg_replica_lease_valid(&open) && open;
-}
-
-XLogRecPtr
-pg_replica_flushed_lsn(void)
-{
-#if PG_VERSION_NUM >= 150000
-	return GetFlushRecPtr(NULL);
-#else
-	return GetFlushRecPtr();
-#endif
-}
-
 /*
  * Fills in the position of each named member. With `add_all`, every member that has a slot is added to the list first.
  * memberSlotName() in src/postgres/replication/slots.ts defines the names.

@@ -103,11 +103,22 @@ pg_replica_assign_required_standbys(int value, void *extra)
  * Returns how many standbys the cluster has promised. The agent always writes a number, even 0, so a missing value
  * means that someone else rewrote the files, which does not end the promise.
  */
-int
-pg_replica_promised_standbys(void)
+static int
+promised_standbys(void)
 {
 	return pg_replica_required_standbys >= 0 ? pg_replica_required_standbys
 		: (int) (uint32) pg_replica_published_promise();
+}
+
+/*
+ * Returns true if quorum mode is configured, or is still in force for the cluster. Also consults the published promise,
+ * because a long statement may have started before this session could reload.
+ */
+static bool
+quorum_mode(void)
+{
+	return promised_standbys() > 0 || pg_replica_synchronous == SYNCHRONOUS_QUORUM ||
+		(uint32) pg_replica_published_promise() > 0;
 }
 
 /* A published 0 is not enough, because a stuck checkpointer may not have seen the promise yet. */
@@ -130,7 +141,7 @@ answers_somebody(void)
 static bool
 concerns_this_session(void)
 {
-	return pg_replica_quorum_mode() && answers_somebody();
+	return quorum_mode() && answers_somebody();
 }
 
 /* According to this backend's copy of synchronous_standby_names. */
@@ -145,7 +156,7 @@ static void
 check_standby_list(void)
 {
 	int			asked_for = standbys_asked_for();
-	int			promised = pg_replica_promised_standbys();
+	int			promised = promised_standbys();
 
 	if (asked_for >= promised)
 		return;
@@ -211,7 +222,7 @@ begin(void)
 	check_standby_list();
 	if (synchronous_commit < SYNCHRONOUS_COMMIT_ON)
 		raise_synchronous_commit();
-	required_at_start = Max(pg_replica_promised_standbys(), (int) (uint32) pg_replica_published_promise());
+	required_at_start = Max(promised_standbys(), (int) (uint32) pg_replica_published_promise());
 	must_be_confirmed = required_at_start > 0 || (SyncRepStandbyNames != NULL && SyncRepStandbyNames[0] != '\0');
 	hold_cancel();
 	FAULT_POINT("cancel_held");
@@ -484,7 +495,7 @@ check_alter_system(const AlterSystemStmt *statement)
 	bool		own = name != NULL && pg_strcasecmp(name, "pg_replica.required_standbys") == 0;
 	bool		list = name == NULL || pg_strcasecmp(name, "synchronous_standby_names") == 0;
 
-	if (!own && !(list && pg_replica_quorum_mode()))
+	if (!own && !(list && quorum_mode()))
 		return;
 	if (pg_replica_is_marker_session())
 		return;
@@ -514,7 +525,7 @@ finish_prepared_as_repair(UTILITY_PARAMETERS)
 	(void) set_config_option("synchronous_commit", "local", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, ERROR, false);
 	(previous_process_utility ? previous_process_utility : standard_ProcessUtility) (UTILITY_ARGUMENTS);
 	AtEOXact_GUC(true, nest_level);
-	if (!pg_replica_quorum_mode() && standbys_asked_for() == 0)
+	if (!quorum_mode() && standbys_asked_for() == 0)
 		return;
 	if (!pg_replica_repair_await_open())
 	{

@@ -26,6 +26,9 @@
 #include "storage/pmsignal.h"
 #include "storage/proc.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/guc_tables.h"
+#include "utils/json.h"
 #include "utils/pg_lsn.h"
 
 #define PROMOTION_WAIT_MS 20
@@ -43,6 +46,44 @@ configure(List *arguments, StringInfo result)
 	LWLockAcquire(AutoFileLock, LW_EXCLUSIVE);
 	pg_replica_edit_auto_conf(arguments);
 	LWLockRelease(AutoFileLock);
+}
+
+static void
+require_valid_setting(const char *name, const char *value)
+{
+	/* Before PostgreSQL 15, a misspelled parameter of this extension would be accepted as a placeholder. */
+	if (strncmp(name, "pg_replica.", strlen("pg_replica.")) == 0 && pg_replica_find_setting(name) == NULL)
+		ereport(ERROR,
+				(errmsg("unrecognized configuration parameter \"%s\"", name)));
+	if (GetConfigOptionFlags(name, true) & GUC_DISALLOW_IN_FILE)
+		ereport(ERROR,
+				(errmsg("parameter \"%s\" cannot be set in a configuration file", name)));
+	(void) set_config_option(name, value, PGC_POSTMASTER, PGC_S_FILE, GUC_ACTION_SET, false, ERROR, false);
+}
+
+/* check-setting NAME VALUE: returns why a server start would reject the setting, or null. Changes nothing. */
+static void
+check_setting(List *arguments, StringInfo result)
+{
+	MemoryContext context = CurrentMemoryContext;
+
+	PG_TRY();
+	{
+		require_valid_setting(linitial(arguments), lsecond(arguments));
+	}
+	PG_CATCH();
+	{
+		ErrorData  *error;
+		const char *advice;
+
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+		pg_replica_control_clean_up();
+		advice = error->detail ? error->detail : error->hint;
+		escape_json(result, advice ? psprintf("%s. %s", error->message, advice) : error->message);
+	}
+	PG_END_TRY();
 }
 
 static void
@@ -210,7 +251,7 @@ pg_replica_control_clean_up(void)
 const WorkerCommand pg_replica_control_commands[] = {
 	{"status", 0, report_status},
 	{"configure", 2, configure},
-	{"check-setting", 2, pg_replica_check_setting},
+	{"check-setting", 2, check_setting},
 	{"file-settings", 0, report_file_settings},
 	{"loaded-settings", 0, report_loaded_settings},
 	{"reload", 0, reload},

@@ -1,0 +1,54 @@
+/*
+ * hooks.c
+ *		Installs the hooks of every module, and decides the order in which they run.
+ */
+#include "pg_replica.h"
+
+#include "miscadmin.h"
+#include "replication/logicalworker.h"
+#include "replication/walsender.h"
+
+/*
+ * The library's only transaction callback, because each extra callback costs a short statement more than all the work
+ * done here. The fence runs last so that it checks the lease after the wait for standbys.
+ */
+static void
+transaction_callback(XactEvent event, void *arg)
+{
+	if (am_walsender)
+		pg_replica_check_member_name(event);
+	if (MyProcPort == NULL && event == XACT_EVENT_PRE_COMMIT)
+	{
+		pg_replica_worker_await_open();
+		if (IsLogicalWorker())
+			pg_replica_hold_feedback();
+	}
+	pg_replica_sync_wait_event(event);
+	pg_replica_fence_event(event);
+}
+
+void
+pg_replica_install_hooks(void)
+{
+	pg_replica_install_archive_guard();
+	pg_replica_install_log_throttle();
+	pg_replica_install_log_filter();
+	pg_replica_install_fault_points();
+
+	/*
+	 * Transaction callbacks run in reverse order of registration, and the acknowledgement must be checked after everything
+	 * that can wait.
+	 */
+	RegisterXactCallback(transaction_callback, NULL);
+
+	/* The last hook installed is the outermost, so the fence sees a statement before sync_wait.c does. */
+	pg_replica_install_sync_wait();
+	pg_replica_install_statement_fence(pg_replica_check_tablespace);
+	pg_replica_install_function_fence();
+
+	pg_replica_install_sessions();
+	pg_replica_install_arrivals();
+	pg_replica_install_catalog_horizon();
+	pg_replica_install_walsenders();
+	pg_replica_install_stream_wait();
+}
