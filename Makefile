@@ -24,8 +24,8 @@ STANDALONE = dist/pg_replica
 EXTENSION_MAKE = $(MAKE) -C extension PG_CONFIG="$(PG_CONFIG)" with_llvm=no $(if $(filter environment,$(origin CC)),CC="$(CC)")
 
 # A checksum of the sources. The scripts skip the installation if it matches the installed one.
-BUILD_ID = LC_ALL=C cat extension/Makefile extension/*.[ch] extension/pg_replica.control extension/pg_replica.sh extension/sql/*.sql \
-  $(BUNDLE) | sha256sum | cut -d" " -f1
+BUILD_ID = LC_ALL=C cat extension/Makefile extension/*.[ch] extension/*/*.[ch] extension/pg_replica.control \
+  extension/pg_replica.sh extension/sql/*.sql $(BUNDLE) | sha256sum | cut -d" " -f1
 
 ifeq ($(FAULT_INJECTION),1)
 all: extension

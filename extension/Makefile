@@ -1,14 +1,23 @@
 # The C part of pg_replica (PGXS). From the top of the repository: make, make install, make installcheck.
 #
 # make FAULT_INJECTION=1 [install] builds (installs) a second library for the tests, and nothing else: the same sources
-# with the points of fault_points.h compiled in, in a directory of its own. A server loads it with
+# with the points of base/fault_points.h compiled in, in a directory of its own. A server loads it with
 #   dynamic_library_path = '$libdir/pg_replica_fault_injection:$libdir'
 # The library that is shipped never contains them.
-SOURCES = pg_replica guc lease sync_list fence marker_guard sessions repair worker_wait arrivals sync_wait member_names walsenders \
-	primary_start archive_guard cluster_config log_throttle log_relay supervisor agent_process agent_message socket_call \
-	status worker worker_control worker_sql slot_copies catalog_horizon successors stream_wait resume_check feedback \
-	marker_parking role_guard config_files pooler_lookup json_writer fence_functions \
-	settings shared_memory fence_state hooks slot_lookup socket_path
+
+# A module uses only those listed before it.
+SOURCES = \
+	$(addprefix base/,settings lease json_writer fault_points) \
+	$(addprefix fence/,fence_state arrivals worker_wait member_names repair sessions role_guard marker_parking marker_guard \
+		fence fence_functions sync_wait) \
+	$(addprefix wal/,sync_list walsenders archive_guard successors resume_check stream_wait feedback \
+		slot_lookup catalog_horizon slot_copies) \
+	$(addprefix config/,config_files socket_path pooler_lookup guc) \
+	$(addprefix log/,log_filter log_throttle log_relay) \
+	$(addprefix workers/,status worker_control worker_sql worker) \
+	$(addprefix supervisor/,agent_process agent_message supervisor) \
+	socket_call primary_start shared_memory hooks pg_replica
+OWN_HEADERS = $(wildcard *.h */*.h)
 
 # Keep the build directory out of the debug information, so that builds are reproducible.
 PG_CFLAGS = -Wall -Werror -fdebug-prefix-map="$(CURDIR)"=.
@@ -22,7 +31,7 @@ EXTRA_CLEAN = results regression.diffs regression.out fault_injection pg_replica
 ifneq ($(FAULT_INJECTION),1)
 
 MODULE_big = pg_replica
-OBJS = $(addsuffix .o,$(SOURCES))
+OBJS = $(addsuffix .o,$(filter-out base/fault_points,$(SOURCES)))
 EXTENSION = pg_replica
 # The scripts of every version and upgrade step; see docs/contributing/releasing.md.
 DATA = $(wildcard sql/pg_replica--*.sql)
@@ -31,7 +40,7 @@ SCRIPTS_built = pg_replica_libpq
 
 include $(PGXS)
 
-$(OBJS): pg_replica.h fault_points.h Makefile
+$(OBJS): $(OWN_HEADERS) Makefile
 
 pg_replica_libpq: libpq_bridge.c Makefile
 	$(CC) $(CFLAGS) -I$(includedir) $(CPPFLAGS) -DSERVER_VERSION_NUM=$(VERSION_NUM) -o $@ $< $(LDFLAGS) $(LDFLAGS_EX) $(libpq)
@@ -39,7 +48,7 @@ pg_replica_libpq: libpq_bridge.c Makefile
 else
 
 FAULT_LIBRARY = fault_injection/pg_replica.so
-FAULT_OBJS = $(patsubst %,fault_injection/%.o,$(SOURCES) fault_points)
+FAULT_OBJS = $(patsubst %,fault_injection/%.o,$(SOURCES))
 
 include $(PGXS)
 
@@ -50,8 +59,8 @@ all: $(FAULT_LIBRARY)
 $(FAULT_LIBRARY): $(FAULT_OBJS)
 	$(CC) $(CFLAGS) -shared -o $@ $(FAULT_OBJS) $(LDFLAGS) $(LDFLAGS_SL)
 
-fault_injection/%.o: %.c pg_replica.h fault_points.h Makefile
-	@$(MKDIR_P) fault_injection
+fault_injection/%.o: %.c $(OWN_HEADERS) Makefile
+	@$(MKDIR_P) $(@D)
 	$(CC) $(CFLAGS) $(CFLAGS_SL) $(CPPFLAGS) -DPG_REPLICA_FAULT_INJECTION -c -o $@ $<
 
 install: install-fault-injection

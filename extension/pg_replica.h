@@ -51,7 +51,7 @@
 #include "nodes/pg_list.h"
 #include "port/atomics.h"
 
-#include "fault_points.h"
+#include "base/fault_points.h"
 
 #define PG_REPLICA_VERSION "0.4.0"
 #define NANOS_PER_MILLI INT64CONST(1000000)

@@ -6,7 +6,7 @@ import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 
 const megabyte = 1024 * 1024;
-/** Also in extension/config_files.c and docs/reference/files.md. */
+/** Also in extension/config/config_files.c and docs/reference/files.md. */
 export const maxFileBytes = 16 * megabyte;
 /** For programs, and for the logs of the demo. */
 export const maxLargeFileBytes = 256 * megabyte;

@@ -1,6 +1,6 @@
 /**
  * Decides when new connections wait for the local server to become the primary (`pg_replica.connection_wait`,
- * extension/arrivals.c). A wrong guess costs a client at most that time, because the server ends a hold by itself on
+ * extension/fence/arrivals.c). A wrong guess costs a client at most that time, because the server ends a hold by itself on
  * timeout or when writes are enabled.
  */
 

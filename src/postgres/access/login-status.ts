@@ -1,4 +1,4 @@
-/** Reads with SQL what extension/status.c reads from shared memory. */
+/** Reads with SQL what extension/workers/status.c reads from shared memory. */
 import { ServerError } from "../errors.js";
 import { newestTimelineSql, type ReplayTimeline } from "./replay-timeline.js";
 import type { ServerStatus, Statements, WalSender } from "./types.js";

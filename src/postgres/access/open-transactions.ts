@@ -4,7 +4,7 @@ import { applicationName } from "./session-settings.js";
 import type { Session } from "./types.js";
 
 /**
- * Oldest first. Transactions held by extension/arrivals.c show the wait event "Promote", and have executed nothing. With
+ * Oldest first. Transactions held by extension/fence/arrivals.c show the wait event "Promote", and have executed nothing. With
  * track_activities off, only a transaction ID or a snapshot reveals a transaction.
  */
 export function openTransactions(session: Session): Promise<OpenTransaction[]> {

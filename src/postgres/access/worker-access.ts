@@ -9,7 +9,7 @@ import type { AccessOptions, ConfigParser, ServerAccess, ServerStatus } from "./
 import { WorkerChannel } from "./worker-channel.js";
 import { WorkerSession } from "./worker-session.js";
 
-/** Written by extension/status.c. */
+/** Written by extension/workers/status.c. */
 export interface SharedStatus extends ServerStatus {
   readonly startupGeneration: number;
   readonly syncListGeneration: number;

@@ -1,4 +1,4 @@
-/** A connection to one of the extension's background workers. extension/worker.c describes the protocol. */
+/** A connection to one of the extension's background workers. extension/workers/worker.c describes the protocol. */
 import { connect, type Socket } from "node:net";
 import { Queue } from "../../storage/queue.js";
 import { ServerError } from "../errors.js";

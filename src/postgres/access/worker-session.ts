@@ -1,4 +1,4 @@
-/** Runs SQL in the extension's SQL worker (extension/worker_sql.c), which needs no login and no connection slot. */
+/** Runs SQL in the extension's SQL worker (extension/workers/worker_sql.c), which needs no login and no connection slot. */
 
 import { Queue } from "../../storage/queue.js";
 import { databaseOf } from "../client/conninfo.js";

@@ -11,7 +11,7 @@ import { namesLibrary } from "../config/settings.js";
 
 export type Parameters = NodeConfig["parameters"];
 
-/** extension/cluster_config.c relies on this name and on the "# sensitive" comment. */
+/** extension/log/log_filter.c relies on this name and on the "# sensitive" comment. */
 export const parameterFileName = "pg_replica.cluster.conf";
 
 export function parameterFile(configFile: string): string {

@@ -1,4 +1,4 @@
-/** The database that holds the marker, which an administrator may replace (extension/marker_parking.c). */
+/** The database that holds the marker, which an administrator may replace (extension/fence/marker_parking.c). */
 import type { ServerAccess } from "../access/types.js";
 import { databaseOf } from "../client/conninfo.js";
 import { hasSqlState } from "../errors.js";

@@ -1,6 +1,6 @@
 /**
  * The marker of a promotion: a comment (see the extension's SQL) and a logical message, by which standbys and clones know
- * whose WAL they hold. While its database is being replaced, it is parked in a shared catalog (extension/marker_parking.c).
+ * whose WAL they hold. While its database is being replaced, it is parked in a shared catalog (extension/fence/marker_parking.c).
  */
 
 import type { Token } from "../../control/types.js";

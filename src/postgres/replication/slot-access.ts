@@ -1,4 +1,4 @@
-/** Reads and writes the local server's slots and the files that they need. Uses extension/slot_copies.c where possible. */
+/** Reads and writes the local server's slots and the files that they need. Uses extension/wal/slot_copies.c where possible. */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";

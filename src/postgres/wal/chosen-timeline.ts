@@ -1,5 +1,5 @@
 /**
- * The highest timeline that this server may archive. extension/archive_guard.c creates the file if archiving is on, and holds
+ * The highest timeline that this server may archive. extension/wal/archive_guard.c creates the file if archiving is on, and holds
  * back the files of higher timelines. A promotion picks a number above all local history files, so it is never covered in advance.
  */
 import { closeSync, existsSync, fsync, openSync, readdirSync, writeSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Reads a serialized snapshot back from the WAL record that `log-snapshot` in extension/slot_copies.c wrote. */
+/** Reads a serialized snapshot back from the WAL record that `log-snapshot` in extension/wal/slot_copies.c wrote. */
 import { createHash } from "node:crypto";
 import { open } from "node:fs/promises";
 import { endianness } from "node:os";

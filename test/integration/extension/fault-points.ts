@@ -1,4 +1,4 @@
-/** Holds a server's processes at the named points of the fault-injection build (extension/fault_points.h). */
+/** Holds a server's processes at the named points of the fault-injection build (extension/base/fault_points.h). */
 import { chmodSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type pg from "pg";

@@ -49,7 +49,7 @@ export interface PoolerLayout {
 const maxClients = 5000;
 
 /**
- * See extension/pooler_lookup.c. An older library would echo the name. PgBouncer takes an empty or null secret, and any other
+ * See extension/config/pooler_lookup.c. An older library would echo the name. PgBouncer takes an empty or null secret, and any other
  * text, for a password, so those must yield no row.
  */
 const authQuery =

@@ -1,5 +1,5 @@
 /*
- * cluster_config.c
+ * log_filter.c
  *		Keeps the cluster configuration's sensitive values out of the server log.
  */
 #include "pg_replica.h"
