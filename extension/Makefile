@@ -5,14 +5,14 @@
 #   dynamic_library_path = '$libdir/pg_replica_fault_injection:$libdir'
 # The library that is shipped never contains them.
 
-# A module uses only those listed before it.
+# A module uses only those listed before it; scripts/extension-layers.mjs checks that.
 SOURCES = \
 	$(addprefix base/,settings lease json_writer fault_points) \
 	$(addprefix fence/,fence_state arrivals worker_wait member_names repair sessions role_guard marker_parking marker_guard \
 		fence fence_functions sync_wait) \
-	$(addprefix wal/,sync_list walsenders archive_guard successors resume_check stream_wait feedback \
+	$(addprefix config/,config_files socket_path sync_list pooler_lookup guc) \
+	$(addprefix wal/,walsenders archive_guard successors resume_check stream_wait feedback \
 		slot_lookup catalog_horizon slot_copies) \
-	$(addprefix config/,config_files socket_path pooler_lookup guc) \
 	$(addprefix log/,log_filter log_throttle log_relay) \
 	$(addprefix workers/,status worker_control worker_sql worker) \
 	$(addprefix supervisor/,agent_process agent_message supervisor) \

@@ -2,11 +2,30 @@
  * hooks.c
  *		Installs the hooks of every module, and decides the order in which they run.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
+#include "access/xact.h"
 #include "miscadmin.h"
 #include "replication/logicalworker.h"
 #include "replication/walsender.h"
+
+#include "base/fault_points.h"
+#include "fence/arrivals.h"
+#include "fence/fence.h"
+#include "fence/fence_functions.h"
+#include "fence/member_names.h"
+#include "fence/sessions.h"
+#include "fence/sync_wait.h"
+#include "fence/worker_wait.h"
+#include "hooks.h"
+#include "log/log_filter.h"
+#include "log/log_throttle.h"
+#include "socket_call.h"
+#include "wal/archive_guard.h"
+#include "wal/catalog_horizon.h"
+#include "wal/feedback.h"
+#include "wal/stream_wait.h"
+#include "wal/walsenders.h"
 
 /*
  * The library's only transaction callback, because each extra callback costs a short statement more than all the work

@@ -5,7 +5,7 @@
  * Side effects happen in a real postmaster only. initdb, single-user mode, pg_upgrade and `postgres -C` load the
  * library too, and must see nothing but the definitions of the settings.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -16,11 +16,24 @@
 #include "catalog/pg_control.h"
 #include "common/controldata_utils.h"
 #include "common/file_perm.h"
+#include "fmgr.h"
+#include "lib/stringinfo.h"
 #include "miscadmin.h"
+#include "nodes/pg_list.h"
 #include "postmaster/postmaster.h"
 #include "storage/fd.h"
 #include "storage/ipc.h"
 #include "utils/guc.h"
+
+#include "base/settings.h"
+#include "config/config_files.h"
+#include "config/guc.h"
+#include "config/socket_path.h"
+#include "hooks.h"
+#include "primary_start.h"
+#include "shared_memory.h"
+#include "supervisor/supervisor.h"
+#include "workers/worker.h"
 
 PG_MODULE_MAGIC;
 

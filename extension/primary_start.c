@@ -4,7 +4,7 @@
  *
  * See docs/internals/protocol.md section 4a. The ticket is written by src/postgres/server/primary-start.ts.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <sys/stat.h>
 #include <time.h>
@@ -14,6 +14,10 @@
 #include "common/controldata_utils.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
+
+#include "base/settings.h"
+#include "config/config_files.h"
+#include "primary_start.h"
 
 /* Returns NULL if the ticket is valid. Its format is "EXPIRY CHECKPOINT INODE BOOT_ID\n". */
 static const char *

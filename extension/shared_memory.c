@@ -2,12 +2,21 @@
  * shared_memory.c
  *		Requests and creates the shared memory of every module.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "miscadmin.h"
 #include "storage/ipc.h"
 #include "storage/lwlock.h"
 #include "storage/shmem.h"
+
+#include "base/lease.h"
+#include "config/sync_list.h"
+#include "fence/arrivals.h"
+#include "fence/marker_parking.h"
+#include "shared_memory.h"
+#include "wal/catalog_horizon.h"
+#include "wal/resume_check.h"
+#include "wal/successors.h"
 
 static shmem_startup_hook_type previous_shmem_startup = NULL;
 #if PG_VERSION_NUM >= 150000

@@ -5,13 +5,15 @@
  * The wait can always be interrupted (cancel, terminate, statement_timeout) and has a deadline of its own, since
  * statement_timeout is off by default and a frozen agent still lets us connect.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
 
 #include "executor/spi.h"
+#include "fmgr.h"
+#include "lib/stringinfo.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
@@ -22,6 +24,11 @@
 #include "utils/json.h"
 #include "utils/jsonb.h"
 #include "utils/timestamp.h"
+
+#include "base/lease.h"
+#include "base/settings.h"
+#include "config/socket_path.h"
+#include "socket_call.h"
 
 #define CALL_TIMEOUT_MS 30000
 #define REPLY_MAX (16 * 1024 * 1024)

@@ -4,7 +4,7 @@
  *
  * A point can be reached after a commit is final, so nothing here may throw, allocate, take a lock or handle an interrupt.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <unistd.h>
 
@@ -14,6 +14,9 @@
 #if PG_VERSION_NUM >= 140000
 #include "utils/wait_event.h"
 #endif
+
+#include "base/fault_points.h"
+#include "base/settings.h"
 
 #ifndef PG_REPLICA_FAULT_INJECTION
 #error "fault_points.c belongs to the fault-injection build: make FAULT_INJECTION=1"

@@ -2,9 +2,11 @@
  * json_writer.c
  *		Writes JSON for the agent. A NULL name appends a bare value, such as an array element.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "utils/json.h"
+
+#include "base/json_writer.h"
 
 void
 json_begin_field(StringInfo json, const char *name)

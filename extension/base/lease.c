@@ -14,13 +14,20 @@
  * advanced most since the lease start, so a clock that stops or is set back cannot extend the lease while another runs.
  * A forward step of the wall clock expires the lease early, until the next renewal.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <time.h>
 
+#include "access/xact.h"
+#include "fmgr.h"
 #include "miscadmin.h"
+#include "port/atomics.h"
 #include "storage/shmem.h"
 #include "utils/builtins.h"
+
+#include "base/common.h"
+#include "base/lease.h"
+#include "base/settings.h"
 
 typedef struct DeadlineSlot
 {

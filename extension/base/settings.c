@@ -2,11 +2,13 @@
  * settings.c
  *		The values of the settings that the fence reads. guc.c defines and checks all settings.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "miscadmin.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
+
+#include "base/settings.h"
 
 bool		pg_replica_enabled = true;
 int			pg_replica_synchronous = SYNCHRONOUS_ASYNC;

@@ -2,17 +2,21 @@
  * config_files.c
  *		Reads the configuration files and edits postgresql.auto.conf, without a database connection.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/file_perm.h"
+#include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
+
+#include "base/json_writer.h"
+#include "config/config_files.h"
 
 #define AUTO_CONF_NEW PG_AUTOCONF_FILENAME ".tmp"
 /* As in src/storage/limited-read.ts. */

@@ -5,7 +5,7 @@
  * A bad value in postgresql.conf for a setting of a preloaded library is by default only a WARNING, and the default is
  * used instead. For a cluster's identity that would be dangerous, so a real server start with one is refused.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <ctype.h>
 #include <limits.h>
@@ -14,6 +14,13 @@
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
 #include "utils/memutils.h"
+
+#include "base/lease.h"
+#include "base/settings.h"
+#include "config/guc.h"
+#include "config/pooler_lookup.h"
+#include "config/sync_list.h"
+#include "fence/sync_wait.h"
 
 char	   *pg_replica_node_id = NULL;
 char	   *pg_replica_peers = NULL;

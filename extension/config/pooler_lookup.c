@@ -6,7 +6,7 @@
  * runs the query in the client's database. An SQL function would have to be created in every database, would appear in its
  * dumps, and could be supplied by the owner of a new one.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/htup_details.h"
 #include "access/xact.h"
@@ -19,6 +19,8 @@
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 #include "utils/varlena.h"
+
+#include "config/pooler_lookup.h"
 
 static char *pooler_roles;
 static char *pooler_lookup;

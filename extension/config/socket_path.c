@@ -2,12 +2,14 @@
  * socket_path.c
  *		Where the agent's local socket is.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <sys/un.h>
 
 #include "postmaster/postmaster.h"
 #include "utils/varlena.h"
+
+#include "config/socket_path.h"
 
 /* The first of unix_socket_directories. The agent's socket must not be in the data directory: pg_rewind fails on it. */
 char *

@@ -7,7 +7,7 @@
  * fail by a few milliseconds. The agent decides when to hold (src/agent/server/connection-hold.ts). This is not part of
  * the fence, which applies to a held session like any other.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <sys/socket.h>
 
@@ -16,6 +16,7 @@
 #include "libpq/libpq-be.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "port/atomics.h"
 #include "postmaster/postmaster.h"
 #include "replication/walsender.h"
 #include "storage/condition_variable.h"
@@ -24,6 +25,11 @@
 #include "utils/ps_status.h"
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
+
+#include "base/common.h"
+#include "base/lease.h"
+#include "base/settings.h"
+#include "fence/arrivals.h"
 
 /*
  * application_name prefix of the agent and the tools. Another client gains nothing by using it except skipping the

@@ -21,7 +21,7 @@
  * are fenced like clients, because their commits must not be confirmed either. They do not start work until the node is
  * open (worker_wait.c).
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <sys/socket.h>
 
@@ -43,6 +43,16 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
+
+#include "base/common.h"
+#include "base/fault_points.h"
+#include "base/lease.h"
+#include "fence/arrivals.h"
+#include "fence/fence.h"
+#include "fence/fence_state.h"
+#include "fence/marker_guard.h"
+#include "fence/repair.h"
+#include "fence/sessions.h"
 
 #define LEASE_ENDED "the lease expired during a commit"
 

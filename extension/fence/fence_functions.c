@@ -11,13 +11,17 @@
  * locks, statistics, signals to other backends. Functions of other extensions that change tables are caught like any
  * transaction that has an id.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/transam.h"
 #include "catalog/objectaccess.h"
 #include "catalog/pg_proc.h"
 #include "fmgr.h"
 #include "utils/fmgrtab.h"
+
+#include "fence/fence.h"
+#include "fence/fence_functions.h"
+#include "fence/marker_guard.h"
 
 typedef struct WritingFunction
 {

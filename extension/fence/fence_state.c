@@ -2,14 +2,20 @@
  * fence_state.c
  *		Decides whether this session may write now. fence.c acts on the answer, and explains the exemptions.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/htup_details.h"
+#include "access/xact.h"
 #include "access/xlog.h"
+#include "fmgr.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "postmaster/autovacuum.h"
 #include "utils/builtins.h"
+
+#include "base/lease.h"
+#include "base/settings.h"
+#include "fence/fence_state.h"
 
 #if PG_VERSION_NUM >= 170000
 #define is_autovacuum() (AmAutoVacuumWorkerProcess() || AmAutoVacuumLauncherProcess())

@@ -9,7 +9,7 @@
  * therefore parks it first (marker_parking.c), or is refused. Other databases are not protected, even if they are copies
  * with an old marker.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "catalog/pg_authid.h"
 #include "catalog/pg_class.h"
@@ -20,13 +20,21 @@
 #include "commands/dbcommands.h"
 #include "commands/defrem.h"
 #include "commands/extension.h"
+#include "fmgr.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
+#include "nodes/pg_list.h"
 #include "nodes/value.h"
 #include "parser/parse_func.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
+
+#include "base/lease.h"
+#include "fence/fence_state.h"
+#include "fence/marker_guard.h"
+#include "fence/marker_parking.h"
+#include "fence/role_guard.h"
 
 PG_FUNCTION_INFO_V1(pg_replica_mark);
 

@@ -6,13 +6,17 @@
  * catalog. This "parked" marker takes precedence over one in any database, until the primary's agent has put it back
  * (src/postgres/replication/marker.ts). It is the comment on database 0, which no statement can address and no dump contains.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
+#include "access/xact.h"
 #include "catalog/pg_database.h"
 #include "commands/comment.h"
 #include "storage/shmem.h"
 #include "storage/spin.h"
 #include "utils/builtins.h"
+
+#include "base/lease.h"
+#include "fence/marker_parking.h"
 
 typedef struct AgentDatabase
 {

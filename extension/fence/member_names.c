@@ -10,12 +10,16 @@
  * The name is checked at the end of each walsender transaction, which covers both session startup and any SET.
  * START_REPLICATION cannot run inside a transaction, so it never uses an unchecked name.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/xact.h"
 #include "miscadmin.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
+
+#include "base/common.h"
+#include "base/settings.h"
+#include "fence/member_names.h"
 
 static bool
 may_be_a_member(Oid role, const char *name)

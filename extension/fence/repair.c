@@ -6,13 +6,16 @@
  * node, and the fence would refuse the statements that remove the cause. The agent therefore enables repairs when the
  * marker fails for such a reason. A repair still needs a valid lease, so at most one node accepts it.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "commands/defrem.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "storage/latch.h"
 #include "utils/snapmgr.h"
+
+#include "base/lease.h"
+#include "fence/repair.h"
 
 #define OPEN_POLL_MS 100
 

@@ -5,7 +5,7 @@
  * The output of pg_dumpall --clean drops every role and sets its attributes and password again, to those of another server
  * or an earlier time. Running streams would continue, but no standby could follow the next primary.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/htup_details.h"
 #include "catalog/pg_authid.h"
@@ -14,6 +14,10 @@
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/syscache.h"
+
+#include "base/lease.h"
+#include "base/settings.h"
+#include "fence/role_guard.h"
 
 static bool
 has_replication_role(void)

@@ -11,7 +11,7 @@
  *
  * pg_is_in_recovery() is not affected, because the agent and anyone repairing a server need its true value.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <signal.h>
 
@@ -25,6 +25,10 @@
 #include "tcop/tcopprot.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
+
+#include "base/settings.h"
+#include "fence/fence_state.h"
+#include "fence/sessions.h"
 
 typedef enum SessionView
 {

@@ -21,7 +21,7 @@
  * None of this applies in asynchronous mode, to autovacuum, which has no client, to subscription workers, whose
  * confirmations wait instead (feedback.c), or to the agent's sessions, which must work while a standby is missing.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <signal.h>
 
@@ -30,6 +30,7 @@
 #include "access/xlog.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
+#include "port/atomics.h"
 #include "postmaster/autovacuum.h"
 #include "replication/logicalworker.h"
 #include "replication/syncrep.h"
@@ -45,6 +46,15 @@
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
 #include "utils/varlena.h"
+
+#include "base/common.h"
+#include "base/fault_points.h"
+#include "base/lease.h"
+#include "base/settings.h"
+#include "fence/fence.h"
+#include "fence/fence_state.h"
+#include "fence/repair.h"
+#include "fence/sync_wait.h"
 
 #if PG_VERSION_NUM >= 170000
 #define is_autovacuum_worker() AmAutoVacuumWorkerProcess()

@@ -8,7 +8,7 @@
  * A worker waits at the end of the transaction in which it connects to its database. It has run none of its own SQL at that
  * point and holds no relation lock that could block the promotion marker.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -18,6 +18,9 @@
 #include "storage/latch.h"
 #include "utils/pidfile.h"
 #include "utils/snapmgr.h"
+
+#include "base/lease.h"
+#include "fence/worker_wait.h"
 
 #define OPEN_POLL_MS 100
 

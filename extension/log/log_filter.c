@@ -2,10 +2,13 @@
  * log_filter.c
  *		Keeps the cluster configuration's sensitive values out of the server log.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "miscadmin.h"
 #include "utils/guc.h"
+
+#include "config/config_files.h"
+#include "log/log_filter.h"
 
 /* Written by src/postgres/cluster-config/render.ts. */
 #define PARAMETER_FILE "pg_replica.cluster.conf"

@@ -7,7 +7,7 @@
  * process copies each write to the real stderr. The socket preserves write boundaries, as the collector's protocol
  * requires. Messages are dropped once the socket's buffer is full.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <fcntl.h>
 #include <signal.h>
@@ -18,6 +18,8 @@
 
 #include "storage/pg_shmem.h"
 #include "utils/ps_status.h"
+
+#include "log/log_relay.h"
 
 /* How long a write waits for room in the socket before the message is dropped. */
 #define SEND_TIMEOUT_US 10000

@@ -6,10 +6,14 @@
  * two lines a second for as long as the primary is away. Of those, an equal line is let through every 10 seconds;
  * a different one (another upstream, another reason) at once. Nothing else is touched.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "miscadmin.h"
 #include "utils/elog.h"
+
+#include "base/common.h"
+#include "base/lease.h"
+#include "log/log_throttle.h"
 
 #define EQUAL_LINE_INTERVAL_NS (INT64CONST(10000) * NANOS_PER_MILLI)
 

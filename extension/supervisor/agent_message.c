@@ -5,15 +5,28 @@
  * The supervisor runs outside any transaction and must survive whatever the agent sends. Everything that can throw
  * therefore runs under PG_TRY, and an invalid line is only reported.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/xlog.h"
+#include "fmgr.h"
+#include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/jsonb.h"
 #include "utils/numeric.h"
+
+#include "base/json_writer.h"
+#include "base/lease.h"
+#include "base/settings.h"
+#include "config/guc.h"
+#include "config/socket_path.h"
+#include "supervisor/agent_message.h"
+#include "wal/resume_check.h"
+#include "wal/successors.h"
+#include "workers/status.h"
+#include "workers/worker.h"
 
 /* ---- reading ---- */
 

@@ -7,7 +7,7 @@
  * signal. It is never killed from here: if it were reparented to a postmaster running as PID 1, its death by a signal
  * would look like a backend crash.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <fcntl.h>
 #include <signal.h>
@@ -19,6 +19,9 @@
 
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
+
+#include "log/log_relay.h"
+#include "supervisor/agent_process.h"
 
 #define AGENT_OUT_MAX (1024 * 1024)
 

@@ -5,7 +5,7 @@
  * It has no database connection and does nothing that could fail with an error: a crash would reset every backend. It
  * never waits for the agent. When the agent dies, the lease is left to expire.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <poll.h>
 #include <signal.h>
@@ -35,6 +35,20 @@
 #if PG_VERSION_NUM >= 140000
 #include "utils/wait_event.h"
 #endif
+
+#include "base/common.h"
+#include "base/lease.h"
+#include "config/guc.h"
+#include "fence/arrivals.h"
+#include "fence/sessions.h"
+#include "log/log_relay.h"
+#include "supervisor/agent_message.h"
+#include "supervisor/agent_process.h"
+#include "supervisor/supervisor.h"
+#include "wal/successors.h"
+
+/* PostgreSQL looks this up by name. */
+extern PGDLLEXPORT void pg_replica_supervisor_main(Datum arg);
 
 #define BACKOFF_FIRST_MS 100
 #define BACKOFF_MAX_MS 10000

@@ -11,7 +11,7 @@
  * one. On older versions, archive_command gets a prefix. In both cases the settings keep their configured values, which
  * are only stored in other variables.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <fcntl.h>
 #include <unistd.h>
@@ -32,6 +32,10 @@
 #include "storage/procsignal.h"
 #include "utils/guc_tables.h"
 #include "utils/pidfile.h"
+
+#include "base/settings.h"
+#include "config/config_files.h"
+#include "wal/archive_guard.h"
 
 /* Eight hexadecimal digits and a newline. No clone or rewind preserves this directory's contents. */
 #define CHOSEN_FILE XLOGDIR "/archive_status/chosen_timeline"

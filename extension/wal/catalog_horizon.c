@@ -10,7 +10,7 @@
  * touches a page, and computes its horizon again. Transactions that were already running may never read it. They are listed as old
  * readers until they end or the guard has passed them.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <signal.h>
 
@@ -26,6 +26,10 @@
 #include "storage/sinval.h"
 #include "utils/inval.h"
 #include "utils/syscache.h"
+
+#include "base/common.h"
+#include "wal/catalog_horizon.h"
+#include "wal/slot_lookup.h"
 
 /* catalogGuard in src/control/retention/slot-rules.ts */
 #define GUARD_NAME PG_REPLICA_MEMBER_PREFIX "catalog"

@@ -7,7 +7,7 @@
  * wait. Every kind of progress passes through this one message: commits, prepared transactions, the work of parallel apply
  * workers and of an earlier worker, replies to keepalives, and the catch-up of a table synchronization.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/xlog.h"
 #include "miscadmin.h"
@@ -17,6 +17,12 @@
 #include "storage/latch.h"
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
+
+#include "base/common.h"
+#include "base/lease.h"
+#include "wal/feedback.h"
+#include "wal/stream_wait.h"
+#include "wal/successors.h"
 
 /* The layout of a standby status update. */
 #define FLUSH_OFFSET 9

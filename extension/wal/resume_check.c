@@ -10,7 +10,7 @@
  * consumer may resume past a switch point only if its slot is past it too, or if such a record follows it. The slot retains
  * these records for as long as they are needed, and every node that can be promoted has them.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/timeline.h"
 #include "access/xlog.h"
@@ -25,6 +25,10 @@
 #include "storage/shmem.h"
 #include "storage/spin.h"
 #include "tcop/tcopprot.h"
+
+#include "base/common.h"
+#include "base/json_writer.h"
+#include "wal/resume_check.h"
 
 #define LSN_PARTS(lsn) (uint32) ((lsn) >> 32), (uint32) (lsn)
 

@@ -6,7 +6,7 @@
  * all that the original keeps across a restart. Without the snapshot, decoding could skip the transactions that were running
  * at that position. The agent decides whether a copy is safe; see docs/internals/retention.md.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <unistd.h>
 
@@ -14,6 +14,7 @@
 #include "access/xloginsert.h"
 #include "catalog/pg_control.h"
 #include "catalog/pg_database.h"
+#include "fmgr.h"
 #include "miscadmin.h"
 #include "replication/slot.h"
 #include "storage/fd.h"
@@ -21,6 +22,13 @@
 #include "storage/proc.h"
 #include "utils/builtins.h"
 #include "utils/pg_lsn.h"
+
+#include "base/json_writer.h"
+#include "base/lease.h"
+#include "wal/catalog_horizon.h"
+#include "wal/slot_copies.h"
+#include "wal/slot_lookup.h"
+#include "wal/successors.h"
 
 /* maxLoggedLength in src/control/retention/record.ts */
 #define MAX_SNAPSHOT_BYTES (1024 * 1024)

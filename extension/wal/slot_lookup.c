@@ -2,11 +2,13 @@
  * slot_lookup.c
  *		Takes consistent copies of the entries of the replication slot array.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "replication/slot.h"
 #include "storage/lwlock.h"
 #include "storage/spin.h"
+
+#include "wal/slot_lookup.h"
 
 /* Copies an entry of the slot array. Returns false if it is free. */
 bool

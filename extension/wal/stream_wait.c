@@ -11,7 +11,7 @@
  *
  * In asynchronous mode the wait is limited, so a consumer can still get ahead. resume_check.c detects that afterwards.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <poll.h>
 
@@ -30,6 +30,12 @@
 #include "storage/latch.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
+
+#include "base/common.h"
+#include "base/lease.h"
+#include "wal/resume_check.h"
+#include "wal/stream_wait.h"
+#include "wal/successors.h"
 
 #define MAX_POLL_MS 20
 

@@ -6,7 +6,7 @@
  * standbys that could be promoted, and says how many of them must have a position (src/control/server/successors.ts). A standby's
  * position is that of its slot, so it stays known while the standby reconnects.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/xlog.h"
 #include "replication/slot.h"
@@ -14,6 +14,10 @@
 #include "replication/walsender_private.h"
 #include "storage/shmem.h"
 #include "storage/spin.h"
+
+#include "base/common.h"
+#include "base/lease.h"
+#include "wal/successors.h"
 
 /* A subscription reports at least every wal_receiver_status_interval. */
 #define SUBSCRIPTION_SEEN_NS (60000 * NANOS_PER_MILLI)

@@ -2,7 +2,7 @@
  * walsenders.c
  *		Makes a member's walsender wait until a new primary has created its slot.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "libpq/auth.h"
 #include "miscadmin.h"
@@ -14,6 +14,11 @@
 #include "storage/spin.h"
 #include "utils/ps_status.h"
 #include "utils/snapmgr.h"
+
+#include "base/common.h"
+#include "base/lease.h"
+#include "fence/arrivals.h"
+#include "wal/walsenders.h"
 
 /* Roughly the time needed to create a slot. */
 #define SLOT_POLL_MS 5

@@ -4,7 +4,7 @@
  *
  * The supervisor calls this and must never block. Everything comes from memory, under spinlocks at most.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/twophase.h"
 #include "access/xlog.h"
@@ -22,6 +22,13 @@
 #include "storage/proc.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
+
+#include "base/json_writer.h"
+#include "base/lease.h"
+#include "base/settings.h"
+#include "config/guc.h"
+#include "config/sync_list.h"
+#include "workers/status.h"
 
 /* As microseconds since the Unix epoch; omitted if not set. */
 static void

@@ -11,13 +11,14 @@
  * A request is a 4-byte length in network byte order, followed by the command name and its arguments as zero-terminated
  * strings. The reply is one zero-terminated JSON object: {"result": ...} or {"sqlState": ..., "message": ...}.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
 
 #include "catalog/pg_database.h"
+#include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "port/pg_bswap.h"
@@ -32,6 +33,15 @@
 #include "utils/guc.h"
 #include "utils/json.h"
 #include "utils/memutils.h"
+
+#include "base/json_writer.h"
+#include "workers/worker.h"
+#include "workers/worker_command.h"
+#include "workers/worker_control.h"
+#include "workers/worker_sql.h"
+
+/* PostgreSQL looks this up by name. */
+extern PGDLLEXPORT void pg_replica_worker_main(Datum arg);
 
 #define SOCKET_PREFIX "pg_replica."
 /* PostgreSQL waits 5 s for the other sessions to leave a database. */

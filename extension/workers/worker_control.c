@@ -4,7 +4,7 @@
  *
  * None of them reads a catalog, starts a transaction or needs a transaction ID.
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include <signal.h>
 
@@ -16,7 +16,9 @@
 #endif
 #include "catalog/pg_control.h"
 #include "common/controldata_utils.h"
+#include "fmgr.h"
 #include "miscadmin.h"
+#include "port/atomics.h"
 #include "postmaster/bgwriter.h"
 #include "postmaster/pgarch.h"
 #include "replication/walreceiver.h"
@@ -30,6 +32,18 @@
 #include "utils/guc_tables.h"
 #include "utils/json.h"
 #include "utils/pg_lsn.h"
+
+#include "base/json_writer.h"
+#include "base/lease.h"
+#include "base/settings.h"
+#include "config/config_files.h"
+#include "fence/arrivals.h"
+#include "fence/marker_parking.h"
+#include "wal/catalog_horizon.h"
+#include "wal/slot_copies.h"
+#include "workers/status.h"
+#include "workers/worker_command.h"
+#include "workers/worker_control.h"
 
 #define PROMOTION_WAIT_MS 20
 

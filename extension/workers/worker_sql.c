@@ -2,12 +2,14 @@
  * worker_sql.c
  *		The commands of the SQL worker (src/postgres/access/worker-session.ts).
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
 #include "access/htup_details.h"
+#include "access/xact.h"
 #include "catalog/pg_authid.h"
 #include "commands/dbcommands.h"
 #include "executor/spi.h"
+#include "fmgr.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -19,6 +21,10 @@
 #include "utils/guc.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
+
+#include "base/settings.h"
+#include "workers/worker_command.h"
+#include "workers/worker_sql.h"
 
 static NameData database_name;
 

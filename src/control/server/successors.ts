@@ -1,6 +1,7 @@
 /**
- * Decides which standbys logical replication waits for in asynchronous mode (extension/wal/successors.c). Enough of them must have a
- * position that any election finds it. A standby that falls too far behind is left out, so that it cannot stop replication for ever.
+ * Decides which standbys logical replication waits for in asynchronous mode (extension/wal/successors.c). Enough of them must
+ * have a position that any election finds it. A standby that falls too far behind is left out, so that it cannot stop
+ * replication for ever.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
 import { type Finding, warning } from "../api/findings.js";

@@ -1,4 +1,4 @@
-/** The roles with which poolers look up their clients' secrets (extension/config/pooler_lookup.c). They need a writable server. */
+/** The roles with which poolers look up secrets (extension/config/pooler_lookup.c). They need a writable server. */
 import pg from "pg";
 import type { Statements } from "./types.js";
 

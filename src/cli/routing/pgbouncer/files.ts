@@ -49,8 +49,8 @@ export interface PoolerLayout {
 const maxClients = 5000;
 
 /**
- * See extension/config/pooler_lookup.c. An older library would echo the name. PgBouncer takes an empty or null secret, and any other
- * text, for a password, so those must yield no row.
+ * See extension/config/pooler_lookup.c. An older library would echo the name. PgBouncer takes an empty or null secret, and any
+ * other text, for a password, so those must yield no row.
  */
 const authQuery =
   "SELECT $1::pg_catalog.text, secret FROM pg_catalog.set_config('pg_replica.pooler_lookup', $1, true) AS secret " +

@@ -8,7 +8,8 @@ import { publicDocument } from "../../../../src/control/config/secrets.js";
 const command = "notify /services/hunter2";
 
 test("every shell command that the extension defines is hidden in public reads, diffs and reports", () => {
-  const names = readFileSync("extension/config/guc.c", "utf8").match(/pg_replica\.\w+(?=",\s+"[^"]*shell command)/gi) ?? [];
+  const names =
+    readFileSync("extension/config/guc.c", "utf8").match(/pg_replica\.\w+(?=",\s+"[^"]*shell command)/gi) ?? [];
   assert(names.length >= 4);
   for (const name of names) {
     const document = { postgresql: { parameters: { [name]: command } } };

@@ -11,13 +11,18 @@
  * in force only when all have read a second generation after the one that set it
  * (src/postgres/replication/sync-standbys.ts).
  */
-#include "pg_replica.h"
+#include "postgres.h"
 
+#include "fmgr.h"
 #include "miscadmin.h"
+#include "port/atomics.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
 #include "storage/shmem.h"
 #include "storage/spin.h"
+
+#include "base/lease.h"
+#include "config/sync_list.h"
 
 typedef struct SenderAcknowledgement
 {

@@ -1,0 +1,41 @@
+/*
+ * common.h
+ *		Constants that several modules share, and differences between versions of PostgreSQL.
+ *
+ * The library runs on Linux only: CLOCK_BOOTTIME and /proc are used.
+ */
+#ifndef PG_REPLICA_COMMON_H
+#define PG_REPLICA_COMMON_H
+
+#include "access/xlog.h"
+
+#define PG_REPLICA_VERSION "0.4.0"
+#define NANOS_PER_MILLI INT64CONST(1000000)
+
+static inline XLogRecPtr
+pg_replica_flushed_lsn(void)
+{
+#if PG_VERSION_NUM >= 150000
+	return GetFlushRecPtr(NULL);
+#else
+	return GetFlushRecPtr();
+#endif
+}
+
+/* The parameters of a ProcessUtility_hook, and the arguments for calling the next hook. */
+#if PG_VERSION_NUM >= 140000
+#define UTILITY_PARAMETERS \
+	PlannedStmt *statement, const char *queryString, bool readOnlyTree, ProcessUtilityContext context, \
+	ParamListInfo params, QueryEnvironment *queryEnv, DestReceiver *dest, QueryCompletion *completion
+#define UTILITY_ARGUMENTS statement, queryString, readOnlyTree, context, params, queryEnv, dest, completion
+#else
+#define UTILITY_PARAMETERS \
+	PlannedStmt *statement, const char *queryString, ProcessUtilityContext context, \
+	ParamListInfo params, QueryEnvironment *queryEnv, DestReceiver *dest, QueryCompletion *completion
+#define UTILITY_ARGUMENTS statement, queryString, context, params, queryEnv, dest, completion
+#endif
+
+/* memberName() in src/postgres/replication/slots.ts */
+#define PG_REPLICA_MEMBER_PREFIX "pg_replica_"
+
+#endif							/* PG_REPLICA_COMMON_H */

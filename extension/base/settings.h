@@ -1,0 +1,29 @@
+/*
+ * settings.h
+ *		The values of the settings that the fence reads. guc.c defines and checks all settings.
+ */
+#ifndef PG_REPLICA_SETTINGS_H
+#define PG_REPLICA_SETTINGS_H
+
+#pragma GCC visibility push(hidden)
+
+#define SYNCHRONOUS_ASYNC 0
+#define SYNCHRONOUS_QUORUM 1
+
+extern bool pg_replica_enabled;
+extern int	pg_replica_synchronous;
+extern char *pg_replica_replication_user;
+extern char *pg_replica_state_dir;
+extern int	pg_replica_connection_wait_ms;
+extern char *pg_replica_marker_key;
+extern int	pg_replica_required_standbys;
+
+/* The state directory as an absolute path (palloc'd). */
+extern char *pg_replica_state_directory(void);
+
+/* Finds a setting of PostgreSQL or an extension. Returns NULL if there is none. */
+extern struct config_generic *pg_replica_find_setting(const char *name);
+
+#pragma GCC visibility pop
+
+#endif							/* PG_REPLICA_SETTINGS_H */

@@ -1,0 +1,81 @@
+/*
+ * guc.h
+ *		The settings of pg_replica and their checks.
+ */
+#ifndef PG_REPLICA_GUC_H
+#define PG_REPLICA_GUC_H
+
+#include "nodes/pg_list.h"
+
+#pragma GCC visibility push(hidden)
+
+typedef struct PgReplicaPeer
+{
+	char	   *name;
+	char	   *host;			/* without the brackets of an IPv6 address */
+	int			port;
+} PgReplicaPeer;
+
+typedef struct PgReplicaTags
+{
+	bool		nofailover;
+	bool		nosync;
+	bool		noloadbalance;
+	bool		novote;
+	int			failover_priority;
+	char	   *replicatefrom;	/* or NULL */
+	List	   *custom;			/* names and values, alternating */
+} PgReplicaTags;
+
+extern char *pg_replica_node_id;
+extern char *pg_replica_peers;
+extern int	pg_replica_raft_port;
+extern char *pg_replica_listen_addresses;
+extern int	pg_replica_http_port;
+extern bool pg_replica_bootstrap;
+extern int	pg_replica_failover_timeout_ms;
+extern char *pg_replica_advertise_dsn;
+extern char *pg_replica_tags;
+extern char *pg_replica_site;
+extern char *pg_replica_secret_file;
+extern char *pg_replica_tls_cert_file;
+extern char *pg_replica_tls_key_file;
+extern char *pg_replica_tls_ca_file;
+extern char *pg_replica_http_token_file;
+extern char *pg_replica_http_config_token_file;
+extern char *pg_replica_http_tls_cert_file;
+extern char *pg_replica_http_tls_key_file;
+extern char *pg_replica_http_tls_ca_file;
+extern bool pg_replica_http_protect_reads;
+extern char *pg_replica_node_path;
+extern int	pg_replica_maximum_lag_kb;
+extern int	pg_replica_wal_space_reserve_mb;
+extern int	pg_replica_unresponsive_timeout_ms;
+extern int	pg_replica_crash_recovery_timeout_ms;
+extern int	pg_replica_pre_promote_timeout_ms;
+extern char *pg_replica_on_role_change;
+extern char *pg_replica_pre_promote;
+extern char *pg_replica_pre_switchover;
+extern int	pg_replica_drain_timeout_ms;
+extern int	pg_replica_reload_generation;
+
+/* Defines every setting. With `strict`, a bad value in a configuration file or on the command line is FATAL. */
+extern void pg_replica_define_settings(bool strict);
+
+/*
+ * Returns true if the configuration files, as last read, still name this node. If pg_replica.conf is no longer
+ * included, or belongs to another node, its pg_replica.* values must not be applied.
+ */
+extern bool pg_replica_configured_as_started(void);
+
+/* Names of enum values, as the agent and pg_settings write them. */
+extern const char *pg_replica_log_level_name(void);
+extern const char *pg_replica_synchronous_name(void);
+
+/* These parse a setting's value. On failure they return false and set *problem and *advice. */
+extern bool pg_replica_parse_peers(const char *text, List **peers, char **problem, char **advice);
+extern bool pg_replica_parse_tags(const char *text, PgReplicaTags *tags, char **problem, char **advice);
+
+#pragma GCC visibility pop
+
+#endif							/* PG_REPLICA_GUC_H */

@@ -1,0 +1,14 @@
+/*
+ * pooler_lookup.h
+ *		Answers PgBouncer's auth_query (src/cli/routing/pgbouncer/files.ts).
+ */
+#ifndef PG_REPLICA_POOLER_LOOKUP_H
+#define PG_REPLICA_POOLER_LOOKUP_H
+
+#pragma GCC visibility push(hidden)
+
+extern void pg_replica_define_pooler_lookup(void);
+
+#pragma GCC visibility pop
+
+#endif							/* PG_REPLICA_POOLER_LOOKUP_H */
