@@ -30,7 +30,7 @@ export function contextOf(components: Components): CommandContext {
     isAlive: (id) => components.peerStatus.mayLive(id),
     selfId: components.selfId,
     rejoining: () => components.reconciler.rejoining,
-    whyNotCopyable: (source) => components.reconciler.whyNotCopyable(source),
+    whyNotCopyable: (source) => components.network.whyNotCopyable(source.dsn),
     restartServer: () => {
       components.log.info("an operator asked for a restart of this server");
       components.reconciler.restartServer();

@@ -14,7 +14,7 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { CurrentClock, decideNode, isUrgent } from "../../control/failover/node.js";
-import type { CommandBody, Member, PromotionWait } from "../../control/types.js";
+import type { CommandBody, PromotionWait } from "../../control/types.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { LogIndex } from "../../raft/types.js";
 import type { ReadBarrier } from "../consensus/read-barrier.js";
@@ -407,10 +407,6 @@ export class Reconciler {
   /** Stops the server so that its service manager restarts it. */
   restartServer(): void {
     if (!this.leaving && !this.serverGone) this.#shutdown.restart(consumersOf(this.#options.state(), this.observation));
-  }
-
-  whyNotCopyable(source: Member): Promise<string | null> {
-    return this.#options.network.whyNotCopyable(source.dsn);
   }
 
   /** Requests a re-clone, which replaces the next decision that would leave this standby unchanged. */
