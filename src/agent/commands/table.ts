@@ -2,7 +2,15 @@
 
 import type * as v from "valibot";
 import type { Components } from "../components.js";
-import * as config from "../config/commands.js";
+import {
+  awaitConfig,
+  configChange,
+  configGet,
+  configValidate,
+  profile,
+  publicConfig,
+  revisions,
+} from "../config/commands.js";
 import { demoteCluster, promoteCluster, setUpstream } from "../standby/commands.js";
 import { clusterRole } from "../standby/role-report.js";
 import { add } from "./add.js";
@@ -14,7 +22,15 @@ import { reinit } from "./node.js";
 import { pause, resume } from "./pause.js";
 import { admitPooler, configurePooler, hasPoolerLookup, pooler, poolerLookups, revokePooler } from "./pooler.js";
 import { check, preflight } from "./preflight.js";
-import * as provisioning from "./provisioning.js";
+import {
+  createToken,
+  enroll,
+  inheritedConfig,
+  listTokens,
+  renewCertificate,
+  revokeToken,
+  signCertificate,
+} from "./provisioning.js";
 import { reload } from "./reload.js";
 import { remove } from "./remove.js";
 import { pendingRestart, previewRestart, restart, scheduleRestart, unscheduleRestart } from "./restart.js";
@@ -63,13 +79,13 @@ const clusterCommands = {
   lookAtSpace,
 
   // The cluster configuration
-  configGet: config.configGet,
-  configChange: config.configChange,
-  configValidate: config.configValidate,
-  awaitConfig: config.awaitConfig,
-  publicConfig: config.publicConfig,
-  revisions: config.revisions,
-  profile: config.profile,
+  configGet,
+  configChange,
+  configValidate,
+  awaitConfig,
+  publicConfig,
+  revisions,
+  profile,
 
   // Standby clusters
   clusterRole,
@@ -86,13 +102,13 @@ const clusterCommands = {
   poolerLookups,
 
   // Nodes that `setup` created
-  createToken: provisioning.createToken,
-  listTokens: provisioning.listTokens,
-  revokeToken: provisioning.revokeToken,
-  enroll: provisioning.enroll,
-  signCertificate: provisioning.signCertificate,
-  renewCertificate: provisioning.renewCertificate,
-  inheritedConfig: provisioning.inheritedConfig,
+  createToken,
+  listTokens,
+  revokeToken,
+  enroll,
+  signCertificate,
+  renewCertificate,
+  inheritedConfig,
 };
 
 export const commands = { ...clusterCommands, dryRun: dryRunOf<Components>(clusterCommands), join };
