@@ -200,6 +200,25 @@ test("the agent's own refusal and hint reach the user", async () => {
   });
 });
 
+test("a result is checked against the command's schema, and keeps the fields of a newer agent", async () => {
+  const added = { text: "done", node: "d", memberId: 4, newer: true };
+  agent = await startFakeAgent(() => added);
+  const client = await findAgent({ socket: agent.path });
+  assert.deepEqual(await client.call("add"), added);
+  await assert.rejects(client.call("pause"), { code: "not-understood" });
+});
+
+test("an agent that does not know a command is reported with the release that it needs", async () => {
+  agent = await startFakeAgent((command) => {
+    throw new CliError("unknown-command", `unknown command "${command}"`);
+  });
+  await assert.rejects((await findAgent({ socket: agent.path })).call("cancelSwitchover"), {
+    code: "unknown-command",
+    message: 'unknown command "cancelSwitchover"',
+    hint: "Upgrade pg_replica on that node to 0.3.0 or later.",
+  });
+});
+
 test("pause and resume say so when there is nothing to do", async () => {
   agent = await startFakeAgent(() => primaryView({ paused: true }));
   const terminal = fakeTerminal();
