@@ -41,6 +41,7 @@ import type { Identity, KnownPeer } from "./membership/bootstrap.js";
 import { MemberKeeper } from "./membership/member-record.js";
 import { NodeSaver } from "./membership/node-saver.js";
 import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
+import { OperationRunner } from "./operations/runner.js";
 import { GossipTable } from "./peers/gossip.js";
 import { answerGuest, type GuestContext } from "./peers/guests.js";
 import { Latency } from "./peers/latency.js";
@@ -135,6 +136,7 @@ export class Components implements NodeContext {
   readonly lastCommit: LastCommit;
   readonly inPlace: RestartInPlace;
   readonly restartSchedule: RestartSchedule;
+  readonly operations: OperationRunner;
   readonly health: HealthMonitor;
   readonly volumeProbes: Environment["volumeProbes"];
   readonly volumes: VolumeMonitor;
@@ -224,6 +226,7 @@ export class Components implements NodeContext {
     this.restartSchedule = new RestartSchedule(this, (request) =>
       agent.command({ kind: "agent" }, "restart", { ...request, node: this.selfName }),
     );
+    this.operations = new OperationRunner(this, (command, args) => agent.command({ kind: "agent" }, command, args));
     this.health = new HealthMonitor(this);
     this.volumeProbes = env.volumeProbes;
     this.volumes = new VolumeMonitor(this);
@@ -338,6 +341,7 @@ export class Components implements NodeContext {
     this.leader.evaluate();
     this.reconciler.stateChanged();
     this.applier.poll();
+    this.operations.poll();
   }
 
   get #votesOnly(): boolean {
@@ -408,6 +412,7 @@ export class Components implements NodeContext {
     onServer(2000, divergedWalPruner(this));
     onServer(3000, () => this.stalls.tick());
     periodic.every(500, () => switchovers.look());
+    periodic.every(500, () => this.operations.poll());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());
     periodic.every(1000, () => this.reachability.tick());

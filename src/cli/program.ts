@@ -9,6 +9,7 @@ import { addInspectCommands } from "./program/inspect.js";
 import { addInstallCommands } from "./program/install.js";
 import { addMachineCommands } from "./program/machine.js";
 import { addManageCommands } from "./program/manage.js";
+import { addOperationCommands } from "./program/operation.js";
 import { normalizePaths } from "./program/paths.js";
 import { addRoutingCommands } from "./program/routing.js";
 import { addInternalCommands, addServiceCommands } from "./program/service.js";
@@ -37,6 +38,7 @@ export function buildProgram(terminal: Terminal): Command {
   program.commandsGroup("Manage the cluster:");
   addFailoverCommands(program, terminal);
   addManageCommands(program, terminal);
+  addOperationCommands(program, terminal);
   addStandbyCommands(program, terminal);
   addConfigCommands(program, terminal);
 

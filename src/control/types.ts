@@ -5,6 +5,7 @@
 import type { LogIndex, Millis, NodeId, Term } from "../raft/types.js";
 import type { Finding, Readiness } from "./api/findings.js";
 import type { ClusterConfig, ConfigDocument } from "./config/document.js";
+import type { Operation, OperationCommand, StepId } from "./operations/record.js";
 import type { ArchiveRecord, SlotRecord } from "./retention/record.js";
 
 /** A WAL position in PostgreSQL's notation, e.g. "0/3000148". Compare with `compareLsn`, never as text. */
@@ -319,6 +320,7 @@ export interface ControlState {
     readonly atIndex: LogIndex;
     readonly drain?: DrainOptions;
     readonly demotion?: Demotion;
+    readonly step?: StepId;
   } | null;
   /** Present in a standby cluster. The phase is then steady, and `current` names no promotion. */
   readonly standby?: StandbyCluster;
@@ -346,6 +348,8 @@ export interface ControlState {
   readonly slots?: SlotRecord;
   /** Absent unless the primary has archive_mode = on. */
   readonly archive?: ArchiveRecord;
+  /** The newest operations, oldest first. Absent until the first one starts. */
+  readonly operations?: readonly Operation[];
   readonly history: readonly HistoryEntry[];
 }
 
@@ -375,6 +379,7 @@ export type Report =
 export type Command = { readonly atMs: Millis; readonly by: string } & CommandBody;
 
 export type CommandBody =
+  | OperationCommand
   | {
       readonly type: "bootstrap";
       readonly clusterId: string;
@@ -461,6 +466,8 @@ export type CommandBody =
       /** The reason for an automatic switchover; absent if an operator requested it. */
       readonly why?: string;
       readonly drain?: DrainOptions;
+      /** The step of an operation that requests it. */
+      readonly step?: StepId;
     }
   | {
       readonly type: "demoteCluster";
@@ -765,6 +772,10 @@ export interface NodeView {
   readonly waitingFor: string | null;
   /** The step at which a live primary is preparing a switchover. */
   readonly switchover?: string;
+  /** As in `ControlState`. */
+  readonly operations?: readonly Operation[];
+  /** The time since the active operation's record last changed, by this node's wall clock. */
+  readonly operationIdleMs?: Millis;
   /** The poolers connected to this node; absent if there are none. */
   readonly poolers?: readonly string[];
   /** False when no quorum has confirmed this node's knowledge within a lease. */

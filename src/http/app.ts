@@ -10,6 +10,7 @@ import { QueryError } from "./errors.js";
 import { EventStream } from "./event-stream.js";
 import { healthChecks, tagsMatch } from "./health.js";
 import { metricsContentType, renderMetrics } from "./metrics.js";
+import { operationBody } from "./operation-body.js";
 import { eventHeaders, pageFile, wantsPage } from "./page.js";
 import { parseHealthQuery } from "./query.js";
 import { always, content, json } from "./responses.js";
@@ -148,6 +149,7 @@ const pages: ReadonlyMap<string, Page> = new Map<string, Page>([
   ["/patroni", (view) => json(200, nodeBody(view))],
   ["/cluster", (view) => json(200, clusterBody(view))],
   ["/history", (view) => json(200, historyBody(view))],
+  ["/operations", (view) => json(200, (view.operations ?? []).map(operationBody))],
   ["/config", (view) => json(200, configBody(view))],
   ["/metrics", async (view) => content(metricsContentType, await renderMetrics(view))],
 ]);

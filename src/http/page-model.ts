@@ -5,6 +5,7 @@ import { describeUpstream, standbyLeaderOf, whyNotPromoted } from "../control/ap
 import type { HistoryEntry, MemberView, NodeView } from "../control/types.js";
 import { formatToken } from "../control/values/token.js";
 import { isWritablePrimary, patroniTags } from "./health.js";
+import { type OperationBody, operationBody } from "./operation-body.js";
 
 export interface PageMember {
   readonly name: string;
@@ -55,6 +56,8 @@ export interface PageState {
   readonly members: readonly PageMember[];
   /** Absent if the page has reconnected to a 0.1.0 node. */
   readonly readiness?: { readonly ready: boolean; readonly summary: string; readonly findings: readonly Diagnosis[] };
+  /** The newest operation, if any. */
+  readonly operation?: OperationBody;
   /** True if this endpoint accepts authenticated changes. */
   readonly takesChanges: boolean;
 }
@@ -74,6 +77,7 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
   const primary = view.members.find((member) => member.role === "primary");
   const own = view.self.name === primary?.name;
   const outlook = failoverOutlook(view);
+  const operation = view.operations?.at(-1);
   return {
     atMs: nowMs,
     node: view.self.name,
@@ -97,6 +101,7 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
       ...(member === standbyLeaderOf(view) && { isStandbyLeader: true }),
     })),
     readiness: { ready: outlook.ready, summary: describeOutlook(outlook), findings: diagnose(view) },
+    ...(operation && { operation: operationBody(operation) }),
     takesChanges,
   };
 }

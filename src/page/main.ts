@@ -5,6 +5,7 @@ import { Connection } from "./connection.js";
 import { byId, element, setText, setTone } from "./dom.js";
 import { lastChangeText } from "./last-change.js";
 import { eventTone, headline, lagText, pill, roleText, secondsText } from "./layout.js";
+import { showOperation } from "./operation.js";
 import { Plots } from "./plots.js";
 import { showReadiness } from "./readiness.js";
 import { Topology } from "./topology.js";
@@ -26,6 +27,7 @@ const connection = new Connection({
     setTone(byId("pill"), tone);
     setText(byId("headline"), headline(state));
     showReadiness(state.readiness);
+    showOperation(state.operation);
     showFacts(state);
     topology.show(state);
     plots.show(state);

@@ -22,6 +22,7 @@ export const guards: Readonly<Record<string, readonly string[]>> = {
     ...names("control/server", "health restart-conditions restart-permit restart-turn shutdown-watch"),
     ...names("control/failover", "replacement"),
     ...names("control/api", "route"),
+    ...names("control/operations", "apply conflict progress"),
     ...names("agent/server", "health held-replay restart-in-place restart-schedule shutdown"),
     ...names("agent", "commands/restart failover/switchover api/poolers"),
   ],

@@ -6,6 +6,7 @@ import { reportedProgress } from "../../control/failover/handover.js";
 import { mayHaveDiverged, mayHoldOwnCommits } from "../../control/failover/lineage/divergence.js";
 import type { Branch } from "../../control/failover/lineage/lineage.js";
 import { nodeName, promotionOf } from "../../control/membership/members.js";
+import { operationsView } from "../../control/operations/view.js";
 import { type HeardGossip, hear } from "../../control/peers/heard.js";
 import { type WalSpace, walRoomBytes } from "../../control/server/health.js";
 import type {
@@ -183,6 +184,7 @@ export function buildView(sources: ViewSources): NodeView {
     scheduled: scheduledView(state),
     waitingFor: gossip.get(raft.leader)?.gossip.waitingFor || null,
     ...(switchover === null ? {} : { switchover }),
+    ...operationsView(state, sources.wallMs),
     ...(sources.poolers?.length ? { poolers: sources.poolers } : {}),
     quorum:
       raft.leader !== 0 && sources.leaderSeenAgoMs <= (state.leaseMs > 0 ? state.leaseMs : config.failoverTimeoutMs),

@@ -4,6 +4,8 @@ import type { Finding } from "../../control/api/findings.js";
 import { candidateHint, whyNotPromoted } from "../../control/api/progress.js";
 import { ruleThatNeeds } from "../../control/failover/sites/sync-set.js";
 import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/membership/members.js";
+import { conflictOf } from "../../control/operations/conflict.js";
+import type { StepId } from "../../control/operations/record.js";
 import type {
   CommandBody,
   ControlState,
@@ -48,9 +50,13 @@ export interface CommandContext {
   /** Shuts the local server down cleanly so that its service manager restarts it. */
   readonly restartServer: () => void;
   /** See `Switchover.drainForRestart`. */
-  readonly drainForRestart?: (drain: DrainOptions | undefined, stop: () => Promise<void>) => Promise<void> | null;
+  readonly drainForRestart?: (
+    drain: DrainOptions | undefined,
+    stop: () => Promise<void>,
+    check: () => void,
+  ) => Promise<void> | null;
   /** See `RestartInPlace`. */
-  readonly inPlace: { whyNot(): string | null; plan(waitMs: number): Promise<boolean> };
+  readonly inPlace: { whyNot(): string | null; plan(waitMs: number): Promise<boolean>; cancel(): void };
   /** See `RestartSchedule`. */
   readonly restartSchedule: {
     requireEmpty(): void;
@@ -150,6 +156,22 @@ export function requireDispensable(state: ControlState, { id, name }: Member): v
   if (rule === null) return;
   const hint = `Add a standby that does, or run "pg_replica config unset ${rule}".`;
   throw new CommandError("not-ready", `commits need node "${name}": no other standby satisfies ${rule}`, hint);
+}
+
+/**
+ * Every command that stops a server, moves the primary role as planned or removes a member calls this.
+ * @param step the step of an operation that makes the request, if any
+ */
+export function requireNoConflict({ state }: CommandContext, step?: StepId): void {
+  const conflict = conflictOf(state(), step);
+  if (conflict === null) return;
+  const hint = step === undefined ? "Wait for it with pg_replica operation show --wait, or cancel it." : "";
+  throw new CommandError(conflict.code, conflict.message, hint);
+}
+
+/** Describes who has sent a command, for the record of an operation. */
+export function requester({ state, selfId }: CommandContext, user: string | undefined): string {
+  return `${user ?? "an operator"} on node ${nodeName(state(), selfId)}`;
 }
 
 export function requireCaughtUp(context: CommandContext): void {

@@ -9,12 +9,13 @@ import {
   accepted,
   type CommandContext,
   requireCandidate,
+  requireNoConflict,
   requirePrimary,
   resolveTarget,
   targetName,
 } from "./context.js";
 import { requireSafeSwitchover } from "./preflight.js";
-import { expectedPrimary, flag, nodeArg } from "./schemas.js";
+import { expectedPrimary, flag, nodeArg, stepArg } from "./schemas.js";
 import { drainArgs, startSwitchover } from "./switchover.js";
 import { findUnloggedWarning } from "./unlogged.js";
 
@@ -28,6 +29,7 @@ const failoverArgs = v.object({
   warned: flag,
   /** Only a standby cluster heeds this; see dry-run.ts for the others. */
   dry_run: flag,
+  step: stepArg,
   ...drainArgs,
 });
 
@@ -39,8 +41,10 @@ export const failover = command({
   hasDryRun: true,
   runsOn: "receiver",
   protocol: 1,
-  run: (context, args, node: StandbyNode) =>
-    context.state().standby ? moveStandbyLeader(node, context, args) : changePrimary(context, args),
+  run: (context, args, node: StandbyNode) => {
+    if (args.planned === true) requireNoConflict(context, args.step);
+    return context.state().standby ? moveStandbyLeader(node, context, args) : changePrimary(context, args);
+  },
 });
 
 async function changePrimary(context: CommandContext, args: v.InferOutput<typeof failoverArgs>): Promise<string> {

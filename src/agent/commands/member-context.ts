@@ -35,7 +35,7 @@ export function contextOf(components: Components): CommandContext {
       components.log.info("an operator asked for a restart of this server");
       components.reconciler.restartServer();
     },
-    drainForRestart: (drain, stop) => components.reconciler.switchover.drainForRestart(drain, stop),
+    drainForRestart: (drain, stop, check) => components.reconciler.switchover.drainForRestart(drain, stop, check),
     inPlace: components.inPlace,
     restartSchedule: components.restartSchedule,
     restartProbes: components.restartProbes,

@@ -8,7 +8,7 @@ import type { ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { requireCloneSource } from "./clone-source.js";
 import { command } from "./command.js";
-import { type CommandContext, namedMember, primaryId } from "./context.js";
+import { type CommandContext, namedMember, primaryId, requireNoConflict } from "./context.js";
 import { requireRestartable } from "./preflight.js";
 import { checkedByHandler, nodeArg } from "./schemas.js";
 
@@ -31,6 +31,7 @@ async function reinitNode(context: CommandContext, args: ReinitArgs): Promise<st
   const member = namedMember(context, args.node);
   const state = context.state();
   if (member.kind === "witness") throw witness(member);
+  requireNoConflict(context);
   if (state.standby !== undefined) return reinitInStandbyCluster(context, member, args);
   if (primaryId(state) === member.id) {
     throw new CommandError(

@@ -6,7 +6,14 @@ import type { ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";
 import { command } from "./command.js";
-import { accepted, type CommandContext, namedMember, primaryId, requireDispensable } from "./context.js";
+import {
+  accepted,
+  type CommandContext,
+  namedMember,
+  primaryId,
+  requireDispensable,
+  requireNoConflict,
+} from "./context.js";
 import { onlyNode } from "./schemas.js";
 
 /** How long the command waits for the removal. After that, the removal continues in the background. */
@@ -39,6 +46,7 @@ async function removeNode(context: CommandContext, member: Member): Promise<stri
 function memberToRemove(context: CommandContext, node: unknown): Member {
   const state = context.state();
   const member = namedMember(context, node);
+  requireNoConflict(context);
   if (member.kind === "data" && state.members.every(({ id, kind }) => id === member.id || kind !== "data")) {
     throw new CommandError(
       "last-data-node",

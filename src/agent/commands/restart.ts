@@ -3,6 +3,9 @@
 import * as v from "valibot";
 import { restartCanceled } from "../../control/api/progress.js";
 import { describeError } from "../../control/errors.js";
+import { staleStep } from "../../control/operations/conflict.js";
+import { activeOperation } from "../../control/operations/progress.js";
+import type { StepId } from "../../control/operations/record.js";
 import { unmetCondition } from "../../control/server/restart-conditions.js";
 import { wouldFailOver } from "../../control/server/restart-permit.js";
 import type { Member, RestartRequest } from "../../control/types.js";
@@ -10,17 +13,17 @@ import type { PendingRestart } from "../../postgres/types.js";
 import { restartRequestSchema } from "../../transport/restart-schemas.js";
 import { CommandError } from "../errors.js";
 import { command } from "./command.js";
-import { type CommandContext, namedMember, primaryId } from "./context.js";
+import { type CommandContext, namedMember, primaryId, requireNoConflict } from "./context.js";
 import { requireServer, requireSteady } from "./node.js";
 import { requireRestartable } from "./preflight.js";
 import { dueTime } from "./schedule.js";
-import { checkedByHandler, nodeArg, noResult, onlyNode, outline } from "./schemas.js";
+import { checkedByHandler, nodeArg, noResult, onlyNode, outline, stepArg } from "./schemas.js";
 import { drainArgs, drainOptions } from "./switchover.js";
 
 /** How long the leader waits for a primary that restarts in place, unless the request says otherwise. */
 const defaultTimeoutMs = 300_000;
 
-const restartArgs = v.object({ node: nodeArg, ...restartRequestSchema.entries, ...drainArgs });
+const restartArgs = v.object({ node: nodeArg, ...restartRequestSchema.entries, ...drainArgs, step: stepArg });
 const scheduleArgs = v.object({ node: nodeArg, at: checkedByHandler<string>(), ...restartRequestSchema.entries });
 
 function invalidArgument(path: string): CommandError {
@@ -51,6 +54,7 @@ export const previewRestart = command({
       dueTime(at, context.clock.wallMs());
       context.restartSchedule.requireEmpty();
     }
+    if (at === undefined) requireNoConflict(context);
     await checkRestart(context, namedMember(context, node), request);
     return null;
   },
@@ -98,18 +102,30 @@ export const pendingRestart = command({
 
 async function restartNode(context: CommandContext, request: v.InferOutput<typeof restartArgs>): Promise<string> {
   const member = namedMember(context, request.node);
+  const requireTurn = () => requireTurnOf(context, request.step);
+  requireTurn();
   await requireConditions(context, member, request);
   await checkRestart(context, member, request);
+  requireTurn();
   const stop = async () => {
+    requireTurn();
     checkRole(context, member, request);
     const isPlanned = await context.inPlace.plan(request.timeoutMs ?? defaultTimeoutMs);
     if (!isPlanned && needsPermit(context, member)) {
       throw notInPlace(member, context.inPlace.whyNot() ?? "its state directory is not writable");
     }
+    try {
+      requireTurn();
+    } catch (error) {
+      // If the server is stopping, another request has made the same plan.
+      if (context.view().self.state === "running") context.inPlace.cancel();
+      throw error;
+    }
     context.restartServer();
   };
   const draining =
-    primaryId(context.state()) === member.id && context.drainForRestart?.(drainOptions(request).drain, stop);
+    primaryId(context.state()) === member.id &&
+    context.drainForRestart?.(drainOptions(request).drain, stop, requireTurn);
   if (draining) {
     // A drain can outlast the caller's connection, so a cancellation is reported through history.
     void draining.catch((error: unknown) => {
@@ -123,6 +139,16 @@ async function restartNode(context: CommandContext, request: v.InferOutput<typeo
   }
   await stop();
   return `node "${member.name}" is shutting down and will be restarted by its service manager`;
+}
+
+/** A step restarts only the server process that it saw at its beginning, so a late or repeated request does nothing. */
+function requireTurnOf(context: CommandContext, step: StepId | undefined): void {
+  requireNoConflict(context, step);
+  if (step === undefined) return;
+  const { postmasterStartTime, state } = context.view().self;
+  if (postmasterStartTime === activeOperation(context.state())?.baseline?.startedAt && state !== "stopping") return;
+  const { code, message } = staleStep(step);
+  throw new CommandError(code, message);
 }
 
 async function readPending({ restartProbes }: CommandContext, { name }: Member): Promise<PendingRestart> {

@@ -3,6 +3,7 @@
 import * as v from "valibot";
 import { dueSwitchover } from "../../control/failover/schedule.js";
 import { nodeName } from "../../control/membership/members.js";
+import { conflictOf } from "../../control/operations/conflict.js";
 import type { CommandBody, Outcome } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
@@ -135,6 +136,8 @@ export class ScheduledSwitchovers {
   /** Other obstacles, such as an ineligible target, are recorded in history when the command is applied. */
   #refusal(target: NodeId | null): Promise<string | null> {
     const { driver, preflight } = this.#options;
+    const conflict = conflictOf(driver.state);
+    if (conflict !== null) return Promise.resolve(conflict.message);
     const force = driver.state.scheduled?.drain?.force === true;
     return preflight(target === null ? null : nodeName(driver.state, target), force).then(
       () => null,

@@ -23,6 +23,16 @@ export const expectedPrimary = lenient(v.nullable(v.string()));
 
 export const onlyNode = v.object({ node: nodeArg });
 
+export const operationId = v.pipe(v.number(), v.safeInteger(), v.minValue(1));
+
+/** Identifies a request that a step of an operation makes; see `requireNoConflict`. */
+export const stepArg = v.optional(
+  v.object({ operation: operationId, index: v.pipe(v.number(), v.safeInteger(), v.minValue(0)) }),
+);
+
+/** The operating system user that the caller says it is, for display only. */
+export const userArg = lenient(v.pipe(v.string(), v.regex(/^[^\p{C}\s]{1,64}$/u)));
+
 /** The result of a command that only succeeds or fails. A later release may return more. */
 export const noResult = v.unknown();
 

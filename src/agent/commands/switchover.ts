@@ -1,13 +1,14 @@
 /** Starts a switchover with its drain options, cancels it, and waits for its outcome. */
 import * as v from "valibot";
 import { currentHolder, isReleased, memberById, nodeName } from "../../control/membership/members.js";
+import type { StepId } from "../../control/operations/record.js";
 import type { ControlState, DrainOptions, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";
 import { command } from "./command.js";
 import { accepted, type CommandContext, resolveTarget } from "./context.js";
-import { checkedByHandler, flag, noArgs, nodeArg } from "./schemas.js";
+import { checkedByHandler, flag, nodeArg, stepArg } from "./schemas.js";
 
 const maxDrainSeconds = 3600;
 /** One call waits this long, well below the timeouts of the agent's socket. */
@@ -18,12 +19,13 @@ export const drainArgs = { drain_timeout: checkedByHandler<number | null>(), for
 export type DrainArgs = v.InferOutput<v.ObjectSchema<typeof drainArgs, undefined>>;
 
 export const cancelSwitchover = command({
-  args: noArgs,
+  /** With `step`, only the switchover that this step has requested is canceled. */
+  args: v.object({ step: stepArg }),
   result: v.string(),
   permission: "operate",
   runsOn: "receiver",
   protocol: 2,
-  run: cancel,
+  run: (context, { step }) => cancel(context, step),
 });
 
 export const awaitSwitchover = command({
@@ -49,9 +51,9 @@ export async function startSwitchover(
   context: CommandContext,
   from: Token,
   target: NodeId | null,
-  args: DrainArgs & { readonly planned?: boolean | undefined },
+  args: DrainArgs & { readonly planned?: boolean | undefined; readonly step?: StepId | undefined },
 ): Promise<void> {
-  const command = { type: "handover", from, target } as const;
+  const command = { type: "handover", from, target, ...(args.step && { step: args.step }) } as const;
   // An explicit failover may be an emergency, which no session or hook should cancel. It must also work with old members.
   if (args.planned === false) {
     const outcome = await context.submit({ ...command, ...drainOptions({ ...args, force: true }) });
@@ -60,9 +62,9 @@ export async function startSwitchover(
   accepted(context, await context.submit({ ...command, ...drainOptions(args) }));
 }
 
-async function cancel(context: CommandContext): Promise<string> {
+async function cancel(context: CommandContext, step: StepId | undefined): Promise<string> {
   const { handover } = context.state();
-  if (handover === null) {
+  if (handover === null || (step !== undefined && handover.step?.operation !== step.operation)) {
     const hint = "To delete a scheduled switchover, use pg_replica flush.";
     throw new CommandError("no-switchover", "no switchover is in progress", hint);
   }

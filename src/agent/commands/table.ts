@@ -35,6 +35,7 @@ import { reload } from "./reload.js";
 import { remove } from "./remove.js";
 import { pendingRestart, previewRestart, restart, scheduleRestart, unscheduleRestart } from "./restart.js";
 import { schedule, unschedule } from "./schedule.js";
+import { startOperation } from "./start-operation.js";
 import { history, members, nodeView, readiness, status, view } from "./status.js";
 import { awaitSwitchover, cancelSwitchover } from "./switchover.js";
 import { checkSpace, lookAtSpace } from "./tablespace.js";
@@ -77,6 +78,9 @@ const clusterCommands = {
   unscheduleRestart,
   checkSpace,
   lookAtSpace,
+
+  // Operations
+  startOperation,
 
   // The cluster configuration
   configGet,

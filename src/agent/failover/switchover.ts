@@ -127,8 +127,13 @@ export class Switchover {
   /**
    * Drains for a restart in place and then calls `stop`. Rejects with the cause, after releasing all clients, if the restart is
    * canceled. Returns null without calling `stop` if no drain is wanted.
+   * @param check throws if the restart is no longer wanted
    */
-  drainForRestart(drain: DrainOptions | undefined, stop: () => Promise<void>): Promise<void> | null {
+  drainForRestart(
+    drain: DrainOptions | undefined,
+    stop: () => Promise<void>,
+    check?: () => void,
+  ): Promise<void> | null {
     const { server, poolers, config, state, clock, log, announce } = this.#options;
     if (this.#isRestarting)
       throw new CommandError("in-progress", "a restart is already waiting for transactions to finish");
@@ -139,6 +144,7 @@ export class Switchover {
       await sleep(clock, pollMs);
       if (state().handover !== null || !tokensEqual(state().current, current))
         throw new Error("a change of primary has begun");
+      check?.();
     };
     const run = async () => {
       this.#isRestarting = true;

@@ -28,7 +28,7 @@ export function fastestElapsedMs(since: ClockReadings, now: ClockReadings): numb
 }
 
 /** Resolves after `ms`, or as soon as `signal` is aborted. */
-export function sleep(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
+export function sleep(clock: Pick<Clock, "after">, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted) return resolve();
     const wake = () => {

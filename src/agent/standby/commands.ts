@@ -20,6 +20,7 @@ import {
   type CommandContext,
   namedMember,
   requireCandidate,
+  requireNoConflict,
   requirePrimary,
   resolveTarget,
 } from "../commands/context.js";
@@ -106,6 +107,7 @@ export const setUpstream = command({
 const nothingLost = { lossless: true, lostBytes: 0, node: null, lsn: null };
 
 async function demote(context: CommandContext, args: DemoteArgs, node: StandbyNode): Promise<RoleChange> {
+  requireNoConflict(context);
   const state = context.state();
   const from = requireToken(state, args);
   if (state.standby !== undefined) {

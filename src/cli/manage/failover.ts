@@ -4,10 +4,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { ArgsOf, CommandName } from "../../agent/commands/table.js";
 import {
   cancellation,
+  cancellationHint,
   candidateHint,
   hasNewPrimary,
   healthyPrimary,
   lastIndex,
+  timelineAfter,
   whyNotPromoted,
 } from "../../control/api/progress.js";
 import { describeError } from "../../control/errors.js";
@@ -15,6 +17,7 @@ import type { ForeignSlot, MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";
+import { switchoverProgress } from "../output/switchover-progress.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { moveStandbyLeader } from "../standby/role.js";
 import { dryRun } from "./preflight.js";
@@ -29,7 +32,6 @@ export interface FailoverOptions extends ChangeOptions {
 }
 
 const pollMs = 100;
-const progressEveryMs = 1000;
 const pauseDeadlineMs = 10_000;
 
 export async function runFailover(agent: AgentClient, options: FailoverOptions, terminal: Terminal): Promise<void> {
@@ -38,12 +40,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   checkRequest(before, options);
   const planned = options.kind === "switchover";
   const what = `${options.kind} from ${before.primary ?? "no primary"} to ${options.candidate ?? "the most advanced standby"}${options.allowDataLoss ? ", accepting the loss of data" : ""}`;
-  const left = slotsLeftBehind(before, options.candidate);
-  if (left !== "") {
-    terminal.note(
-      `these replication slots of ${before.primary} will not move to the new primary and must be recreated: ${left}`,
-    );
-  }
+  warnOfSlots(before, options.candidate, terminal);
   if (planned) await warnOfUnloggedData(agent, terminal);
   const place = ` (in cluster ${before.clusterId ?? "?"}, token ${tokenText(before.token) ?? "-"})`;
   const args = {
@@ -60,8 +57,16 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   const started = await propose(agent, "failover", args, { deadlineMs: options.deadlineMs, terminal, isDone: asked });
   terminal.note(String(started));
   const after = await waitForPrimary(agent, before, options.deadlineMs, terminal);
-  for (const line of timeline(before, after)) terminal.print(line);
+  for (const line of timelineAfter(after, lastIndex(before))) terminal.print(line);
   terminal.print(`${after.primary} is the primary (token ${tokenText(after.token)})`);
+}
+
+export function warnOfSlots(view: NodeView, candidate: string | null, terminal: Terminal): void {
+  const left = slotsLeftBehind(view, candidate);
+  if (left === "") return;
+  terminal.note(
+    `these replication slots of ${view.primary} will not move to the new primary and must be recreated: ${left}`,
+  );
 }
 
 /** Describes the primary's slots that its successor lacks. A null `candidate` means any standby. */
@@ -152,7 +157,7 @@ async function waitForPrimary(
   timeoutMs: number,
   terminal: Terminal,
 ): Promise<NodeView> {
-  let shown = { text: "", atMs: performance.now() };
+  const showProgress = switchoverProgress(terminal);
   for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
     // The old primary's agent is away while its server restarts.
     const view = await readView(agent).catch(describeError);
@@ -161,10 +166,7 @@ async function waitForPrimary(
       if (hasNewPrimary(before, view)) return view;
       throwIfCanceled(before, view);
       if (view.switchover !== undefined) untilMs = now + timeoutMs;
-      if (view.switchover !== undefined && view.switchover !== shown.text && now - shown.atMs >= progressEveryMs) {
-        shown = { text: view.switchover, atMs: now };
-        terminal.note(shown.text);
-      }
+      showProgress(view);
     }
     if (now < untilMs) continue;
     const seen = typeof view === "string" ? view : `phase ${view.phase}, primary ${view.primary ?? "none"}`;
@@ -178,19 +180,9 @@ async function waitForPrimary(
 }
 
 function throwIfCanceled(before: NodeView, view: NodeView): void {
-  const text = cancellation(before, view)?.text;
-  if (text === undefined) return;
-  const hint = text.includes("drain timed out")
-    ? "End those sessions, or run pg_replica switchover with a longer --drain-timeout or with --force."
-    : "";
-  throw new CliError("cancelled", text, hint, exitCodes.failed);
-}
-
-/** Formats the new history entries, timed from the first. */
-export function timeline(before: NodeView, after: NodeView): string[] {
-  const entries = after.history.filter((entry) => entry.index > lastIndex(before));
-  const [first] = entries;
-  return entries.map((entry) => `${String(entry.atMs - (first?.atMs ?? 0)).padStart(7)} ms  ${entry.text}`);
+  const canceled = cancellation(before, view);
+  if (canceled !== undefined)
+    throw new CliError("cancelled", canceled.text, cancellationHint(canceled), exitCodes.failed);
 }
 
 export async function runPause(

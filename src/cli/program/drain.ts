@@ -1,5 +1,6 @@
 /** The drain options of the commands that can start a switchover. */
 import type { Command } from "commander";
+import type { DrainOptions } from "../../control/types.js";
 import type { AgentClient, TargetOptions } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { agentOf } from "./options.js";
@@ -18,6 +19,11 @@ export function withDrain(command: Command): Command {
       seconds(0, 3600),
     )
     .option("--force", "continue despite a drain timeout, a failed pre_switchover or another collation version");
+}
+
+export function drainOf({ drainTimeout, force }: DrainFlags): DrainOptions | undefined {
+  if (drainTimeout === undefined && force === undefined) return undefined;
+  return { timeoutMs: drainTimeout === undefined ? null : Math.ceil(drainTimeout * 1000), force: force === true };
 }
 
 /** Returns a client that adds the drain options to every command that takes them. */

@@ -3,7 +3,7 @@
 import { Argument, type Command } from "commander";
 import { CliError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
-import { drainingAgentOf, withDrain } from "./drain.js";
+import { type DrainFlags, drainingAgentOf, drainOf, withDrain } from "./drain.js";
 import {
   agentOf,
   type ChangeFlags,
@@ -20,7 +20,7 @@ interface ReinitFlags extends TimedFlags {
   readonly source?: string;
 }
 
-interface RestartFlags extends TimedFlags {
+interface RestartFlags extends TimedFlags, DrainFlags {
   readonly rolling?: boolean;
   readonly pending?: boolean;
   readonly inPlace?: boolean;
@@ -111,7 +111,8 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
         inPlace: flags.inPlace === true,
         at: flags.scheduled === "now" ? undefined : flags.scheduled,
         candidate: flags.candidate ?? null,
-        deadlineMs: flags.timeout * 1000,
+        deadlineMs: Math.ceil(flags.timeout * 1000),
+        drain: drainOf(flags),
       };
       await runRestart(await drainingAgentOf(flags), options, terminal);
     });

@@ -1,6 +1,7 @@
 /** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
 
 import { policyProblems } from "../failover/sites/refusal.js";
+import { operationFindings } from "../operations/view.js";
 import type { MemberView, NodeView } from "../types.js";
 import { bySeverity, type Finding, skipped, warning } from "./findings.js";
 import { failoverOutlook, isAgentAlive } from "./outlook.js";
@@ -33,7 +34,7 @@ export function diagnose(view: NodeView): Diagnosis[] {
       fix,
     });
   return [
-    ...[...clusterFindings(view), ...topologyFindings(view)].map(on(null)),
+    ...[...clusterFindings(view), ...topologyFindings(view), ...operationFindings(view)].map(on(null)),
     ...view.members.flatMap((member) => memberFindings(member, view).map(on(member.name))),
   ].sort(bySeverity);
 }

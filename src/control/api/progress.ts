@@ -35,7 +35,24 @@ export function hasNewPrimary(before: NodeView, view: NodeView): boolean {
 
 /** Returns the history entry of a switchover canceled since `before`. */
 export function cancellation(before: NodeView, view: NodeView): HistoryEntry | undefined {
-  return view.history.find((entry) => entry.index > lastIndex(before) && /cancel/i.test(entry.kind));
+  return cancellationAfter(view, lastIndex(before));
+}
+
+export function cancellationAfter(view: NodeView, index: number): HistoryEntry | undefined {
+  return view.history.find((entry) => entry.index > index && /cancel/i.test(entry.kind));
+}
+
+export function cancellationHint({ text }: HistoryEntry): string {
+  return text.includes("drain timed out")
+    ? "End those sessions, or run pg_replica switchover with a longer --drain-timeout or with --force."
+    : "";
+}
+
+/** Formats the history entries after `index`, timed from the first. */
+export function timelineAfter(view: NodeView, index: number): string[] {
+  const entries = view.history.filter((entry) => entry.index > index);
+  const [first] = entries;
+  return entries.map((entry) => `${String(entry.atMs - (first?.atMs ?? 0)).padStart(7)} ms  ${entry.text}`);
 }
 
 /** The beginning of the history entry for a restart whose drain failed. */

@@ -6,6 +6,14 @@
 import { checkClusterConfig, checkDocument } from "../config/document.js";
 import { ControlError, describeError } from "../errors.js";
 import { noDurability } from "../failover/durability/rules.js";
+import {
+  checkBaseline,
+  checkFailure,
+  checkOperation,
+  checkPlan,
+  checkStepId,
+  checkStepReport,
+} from "../operations/record.js";
 import { checkArchiveRecord, checkSlotRecord } from "../retention/record.js";
 import type {
   Command,
@@ -185,7 +193,13 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     endLsn: lsn,
     transactions: c.nullable(counter),
   }),
-  handover: kind("handover", { from: token, target: c.nullable(nodeId), why: c.optional(c.text), drain }),
+  handover: kind("handover", {
+    from: token,
+    target: c.nullable(nodeId),
+    why: c.optional(c.text),
+    drain,
+    step: c.optional(checkStepId),
+  }),
   demoteCluster: kind("demoteCluster", {
     from: token,
     upstream: checkUpstream,
@@ -237,6 +251,11 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     text: c.text,
   }),
   settleSetChange: kind("settleSetChange", { token, version: counter, lsn }),
+  startOperation: kind("startOperation", { id: c.integer(1), plan: checkPlan, requestedBy: c.text }),
+  cancelOperation: kind("cancelOperation", { id: c.integer(1), requestedBy: c.text }),
+  beginStep: kind("beginStep", { step: checkStepId, baseline: checkBaseline }),
+  completeStep: kind("completeStep", { step: checkStepId, report: checkStepReport }),
+  abortOperation: kind("abortOperation", { step: checkStepId, failure: c.nullable(checkFailure) }),
 };
 
 export const checkCommand: c.Check<Command> = c.tagged<Command>("type", commands);
@@ -313,6 +332,7 @@ const checkState = c.object<ControlState>({
       demotion: c.optional(
         c.object<Demotion>({ upstream: checkUpstream, successor: c.name, successorToken: c.optional(token) }),
       ),
+      step: c.optional(checkStepId),
     }),
   ),
   standby: c.optional(
@@ -340,6 +360,7 @@ const checkState = c.object<ControlState>({
   joinTokens: c.optional(c.list(joinToken)),
   slots: c.optional(checkSlotRecord),
   archive: c.optional(checkArchiveRecord),
+  operations: c.optional(c.list(checkOperation)),
   history: c.list(
     c.object<HistoryEntry>({
       index: counter,

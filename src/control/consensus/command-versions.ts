@@ -43,7 +43,7 @@ export const commandVersions: CommandVersions = {
   permitRestart: 2,
   claimRestart: 2,
   loss: 1,
-  handover: { command: 1, why: 1, drain: 2 },
+  handover: { command: 1, why: 1, drain: 2, step: 3 },
   demoteCluster: { command: 2, drain: 2, successorToken: 3 },
   setUpstream: { command: 2, began: 3 },
   upstreamTimeline: 2,
@@ -66,6 +66,11 @@ export const commandVersions: CommandVersions = {
   recordArchive: 2,
   configure: 2,
   notice: 2,
+  startOperation: 3,
+  cancelOperation: 3,
+  beginStep: 3,
+  completeStep: 3,
+  abortOperation: 3,
 };
 
 export function versionNeeded(command: CommandBody, versions: CommandVersions = commandVersions): number {

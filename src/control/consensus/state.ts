@@ -21,6 +21,8 @@ import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } fr
 import { claimJoinToken, createJoinToken, revokeJoinToken } from "../membership/join-tokens.js";
 import { maintenance, withMaintenanceOf } from "../membership/maintenance.js";
 import { currentHolder, isElectable, memberById, nodeName, showToken } from "../membership/members.js";
+import { cancelOperation, recordStep, startOperation } from "../operations/apply.js";
+import { conflictOf } from "../operations/conflict.js";
 import { recordArchive, recordSlots, rewindArchive } from "../retention/apply.js";
 import { claimRestart, permitRestart, releasedAtBegin } from "../server/restart-permit.js";
 import {
@@ -180,6 +182,14 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
       return beginSetChange(state, command, place);
     case "settleSetChange":
       return settleSetChange(state, command, place);
+    case "startOperation":
+      return startOperation(state, command, place);
+    case "cancelOperation":
+      return cancelOperation(state, command);
+    case "beginStep":
+    case "completeStep":
+    case "abortOperation":
+      return recordStep(state, command, place);
   }
 }
 
@@ -429,7 +439,9 @@ function release(state: ControlState, command: CommandOf<"release">, place: Plac
 }
 
 function handover(state: ControlState, command: CommandOf<"handover">, place: Place): Applied {
-  const { from, target, drain } = command;
+  const { from, target, drain, step } = command;
+  const conflict = step === undefined ? null : conflictOf(state, step);
+  if (conflict !== null) return { state, outcome: conflict };
   if (!tokensEqual(from, state.current)) return refuseToken(state, "handover", from);
   if (state.phase.kind !== "steady") return refusePhase(state, "handover");
   if (state.handover !== null) {
@@ -442,7 +454,10 @@ function handover(state: ControlState, command: CommandOf<"handover">, place: Pl
   if (!state.members.some((member) => member.id !== holder && isElectable(member))) {
     return refuse(state, "no-candidate", "there is no other data node that may be promoted");
   }
-  const next: ControlState = { ...state, handover: { from, target, atIndex: place.index, ...(drain && { drain }) } };
+  const next: ControlState = {
+    ...state,
+    handover: { from, target, atIndex: place.index, ...(drain && { drain }), ...(step && { step }) },
+  };
   const name = holder === null ? null : nodeName(state, holder);
   const to = target === null ? "the most advanced node" : nodeName(state, target);
   const text =

@@ -5,6 +5,7 @@
 import type { LogIndex, Millis, NodeId } from "../../raft/types.js";
 import { ControlError } from "../errors.js";
 import { neededPositions, noDurability } from "../failover/durability/rules.js";
+import { abandonOperation } from "../operations/apply.js";
 import { withoutLogicalSlots } from "../retention/record.js";
 import type { ControlState } from "../types.js";
 import { withMaintenanceOf } from "./maintenance.js";
@@ -33,7 +34,7 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     `An operator made a new cluster of node ${own.name} alone, out of cluster ${state.clusterId}: its majority was given up ` +
     `(${gone.join(", ")}), with whatever only those nodes had.`;
   // The lost majority may have committed a claim that this node has not seen.
-  const { restartPermit: _, poolerKeys, ...kept } = state;
+  const { restartPermit: _, poolerKeys, ...kept } = abandonOperation(state, "force-quorum", atMs);
   return {
     ...kept,
     clusterId,

@@ -1,6 +1,7 @@
 /** Makes standbys that all need a restart take turns. */
 import type { Millis } from "../../raft/types.js";
 import type { LeaderInput } from "../failover/decisions.js";
+import { conflictOf } from "../operations/conflict.js";
 import type { ServerState } from "../types.js";
 
 /**
@@ -18,6 +19,7 @@ export function isTurnToRestart(
   waitedMs: Millis,
 ): boolean {
   if (state.phase.kind !== "steady" || state.handover !== null || waitedMs < turnMs(state.leaseMs)) return false;
+  if (conflictOf(state) !== null) return false;
   return state.members.every(({ id }) => {
     if (id === selfId) return true;
     const heard = gossip.get(id);

@@ -468,7 +468,7 @@ const pageFiles = ["/ui", "/ui/page.js", "/ui/page.css", "/ui/icon.svg"];
 const okOn = {
   all: [
     ...["/read-only", "/health", "/liveness", "/readiness"],
-    ...["/patroni", "/cluster", "/history", "/config", "/metrics", ...pageFiles],
+    ...["/patroni", "/cluster", "/history", "/operations", "/config", "/metrics", ...pageFiles],
   ],
   primary: [
     ...["/", "/primary", "/master", "/read-write", "/leader"],

@@ -1,13 +1,15 @@
-// Reloads, restarts in place, scheduled restarts and stops for maintenance. Node a is the primary throughout.
+// Reloads, restarts in place, scheduled restarts and stops for maintenance. Node a is the primary until the last test.
 // @long
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { useCluster } from "../../harness/scenario.js";
+import type { OperationBody } from "../../../src/http/operation-body.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
-import { ask, names, settle, standing } from "../../support/checks.js";
+import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configureHttpToken } from "../../support/http-token.js";
 import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
@@ -20,6 +22,12 @@ async function succeed(cluster: DemoCluster, ...args: string[]): Promise<string>
   const { code, out, err } = await pgReplica(cluster, "a", ...args);
   assert.equal(code, 0, err);
   return `${out}\n${err}`;
+}
+
+async function newestOperation(cluster: DemoCluster, node = "a"): Promise<OperationBody | undefined> {
+  const { code, out, err } = await pgReplica(cluster, node, "operation", "list", "--format", "json");
+  assert.equal(code, 0, err);
+  return (JSON.parse(out) as OperationBody[]).at(-1);
 }
 
 scenario("reload fails with the line that PostgreSQL rejects", async (cluster) => {
@@ -118,4 +126,34 @@ scenario("the primary writes and restarts while both standbys are stopped for ma
   assert.equal(await unloggedRows(cluster, "a"), 1001);
   for (const name of ["b", "c"]) cluster.node(name).startHost();
   await expectVoters("a,b,c");
+});
+
+scenario("a rolling restart finishes after its CLI is killed, and restarts each server once", async (cluster) => {
+  for (const name of ["b", "c"]) await succeed(cluster, "maintenance", "off", name, "--yes");
+  await cluster.waitForHealthy(deadlineMs);
+  const before = await standing(cluster);
+  const logs = await Promise.all(names(cluster).map((name) => watchLog(cluster, name)));
+  const cli = cluster.spawn(["restart", "--rolling", "--yes", "--socket", cluster.node("a").socketPath], "pipe");
+  let notes = "";
+  cli.stderr?.on("data", (data: Buffer) => {
+    notes += data.toString();
+  });
+  await waitFor("the operation to start", () => /operation \d+ has started/.test(notes) || notes, deadlineMs);
+  cli.kill("SIGKILL");
+  assert.deepEqual(await once(cli, "close"), [null, "SIGKILL"]);
+  assert.equal((await cluster.node("a").view()).operations?.at(-1)?.status, "running");
+
+  const { code, out, err } = await pgReplica(cluster, "c", "operation", "show", "--wait", "--format", "json");
+  assert.equal(code, 0, err);
+  const shown = JSON.parse(out) as OperationBody;
+  assert.deepEqual(
+    shown.steps.map(({ status, messages }) => `${status}: ${messages.at(-1)}`),
+    ["b", "c", "a"].map((name) => `succeeded: ${name} was restarted`),
+  );
+  await cluster.waitForHealthy(deadlineMs);
+  expectOnePromotion(before, await standing(cluster));
+  for (const log of logs) assert.equal((await log()).match(/received fast shutdown request/g)?.length, 1);
+  assert.deepEqual(await newestOperation(cluster, "c"), shown);
+  const response = await fetch(`http://127.0.0.1:${cluster.node("c").httpPort}/operations`);
+  assert.deepEqual(((await response.json()) as OperationBody[]).at(-1), shown);
 });

@@ -147,7 +147,7 @@ async function failOver(cluster: DemoCluster): Promise<void> {
 async function readHttp(cluster: DemoCluster, name: string): Promise<void> {
   const base = `http://127.0.0.1:${cluster.node(name).httpPort}`;
   const headers = { Authorization: `Bearer ${token}` };
-  for (const path of ["/patroni", "/cluster", "/history", "/config", "/metrics", "/ui"]) {
+  for (const path of ["/patroni", "/cluster", "/history", "/operations", "/config", "/metrics", "/ui"]) {
     const response = await fetch(base + path, { headers });
     assert.equal(response.status, 200, path);
     outputs.set(`${name} ${path}`, await response.text());

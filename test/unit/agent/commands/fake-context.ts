@@ -50,7 +50,7 @@ export function fakeContext(cluster: Cluster, { members = {}, ...overrides }: Co
     rejoining: () => false,
     whyNotCopyable: async () => null,
     restartServer: () => {},
-    inPlace: { whyNot: () => null, plan: async () => true },
+    inPlace: { whyNot: () => null, plan: async () => true, cancel: () => undefined },
     restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },
     reloadServer: async () => true,
     rebuildServer: (source) => void rebuilds.push(source),

@@ -82,7 +82,7 @@ function context(options: {
       checkReadiness: async () => [],
       rejoining: () => options.rejoining ?? false,
       restartServer: () => options.restarts?.push("a"),
-      inPlace: { whyNot: () => null, plan: async () => true },
+      inPlace: { whyNot: () => null, plan: async () => true, cancel: () => undefined },
       restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },
       reloadServer: async () => options.isRunning ?? true,
       whyNotCopyable: async () => null,

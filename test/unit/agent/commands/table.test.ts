@@ -59,6 +59,7 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   cancelSwitchover: operators,
   scheduleRestart: operators,
   unscheduleRestart: operators,
+  startOperation: operators,
   checkSpace: operators,
   lookAtSpace: operators,
   dryRun: operators,

@@ -1,0 +1,36 @@
+/** The command that records an operation, which the Raft leader then runs (docs/internals/operations.md). */
+import * as v from "valibot";
+import { describeError } from "../../control/errors.js";
+import { checkPlan, type Plan } from "../../control/operations/record.js";
+import { CommandError } from "../errors.js";
+import { command } from "./command.js";
+import { accepted, namedMember, requester, requireNoConflict } from "./context.js";
+import { checkedByHandler, noResult, operationId, userArg } from "./schemas.js";
+
+/** The caller chooses the ID, so that it can repeat a request whose answer was lost. */
+export const startOperation = command({
+  args: v.object({ id: operationId, plan: checkedByHandler<Plan>(), user: userArg }),
+  result: noResult,
+  permission: "operate",
+  runsOn: "receiver",
+  protocol: 3,
+  async run(context, { id, plan: input, user }) {
+    const plan = parsePlan(input);
+    for (const { node } of plan.steps) namedMember(context, node);
+    requireNoConflict(context);
+    accepted(
+      context,
+      await context.submit({ type: "startOperation", id, plan, requestedBy: requester(context, user) }),
+    );
+    return null;
+  },
+});
+
+function parsePlan(input: unknown): Plan {
+  try {
+    return checkPlan(input, "plan");
+  } catch (error) {
+    const hint = "Check that the command and the agent have the same version.";
+    throw new CommandError("bad-request", `invalid argument: ${describeError(error)}`, hint, "22023");
+  }
+}

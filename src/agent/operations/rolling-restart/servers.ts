@@ -1,0 +1,129 @@
+/** What the steps of a rolling restart need to know about the servers. Gossip can be late, so each node is asked. */
+import { lastIndex, restartCanceled } from "../../../control/api/progress.js";
+import { nextOperationId } from "../../../control/operations/progress.js";
+import type { Baseline, Plan, Step, StepReport } from "../../../control/operations/record.js";
+import type { MemberView, NodeView } from "../../../control/types.js";
+import { OperationError, poll, type StepContext } from "../step.js";
+
+export async function ownView({ call }: StepContext): Promise<NodeView> {
+  return (await call("view", {})) as NodeView;
+}
+
+export async function nodeView({ call }: StepContext, node: string): Promise<NodeView> {
+  return (await call("nodeView", { node })) as NodeView;
+}
+
+/** Returns the members that a rolling restart covers. */
+export function serversInService(view: NodeView): MemberView[] {
+  return view.members.filter(({ role, maintenance }) => role !== "witness" && maintenance === undefined);
+}
+
+/** A delayed standby, which is tagged nofailover, does not stream until it has replayed the WAL that it already has. */
+export function isFollowing({ state, tags }: Pick<MemberView, "state" | "tags">): boolean {
+  return state === "streaming" || (state === "in recovery" && tags.nofailover);
+}
+
+/** A standby leader need not stream, because it may only have an archive to read. */
+function isUp({ self, standbyCluster }: NodeView): boolean {
+  if (self.state === "in recovery" && standbyCluster?.leader === self.name) return true;
+  return isFollowing(self) || (self.writable && self.state !== "stopping");
+}
+
+export function baselineOf(view: NodeView): Baseline {
+  return { startedAt: view.self.postmasterStartTime, timeline: view.self.timeline, historyIndex: lastIndex(view) };
+}
+
+/**
+ * The precondition for stopping a server: the cluster has the primary that the plan expects, and every server is up.
+ * Returns the view of `node`.
+ * @throws OperationError if it will not hold again, or another error if it may
+ */
+export async function requireAllUp(context: StepContext, node: string, { primary }: Plan): Promise<NodeView> {
+  const view = await ownView(context);
+  if (view.phase !== "steady") throw new Error("a failover is in progress");
+  const actual = view.standbyCluster === undefined ? view.primary : null;
+  if (actual !== primary) {
+    throw otherPrimary(
+      actual === null ? "this has become a standby cluster" : `node "${actual}" has become the primary`,
+    );
+  }
+  const names = new Set(serversInService(view).map(({ name }) => name));
+  const views = await Promise.all([...names].map((name) => nodeView(context, name)));
+  for (const other of views) {
+    const { name, state } = other.self;
+    if (!isUp(other)) throw new Error(`${name} is ${name === primary ? "not writable" : "not streaming"} (${state})`);
+    // Until it has applied the start of this operation, a node could still obey a late request from the last one.
+    if (context.id !== undefined && nextOperationId(other) <= context.id.operation)
+      throw new Error(`${name} has not learned of this operation`);
+  }
+  const own = views.find(({ self }) => self.name === node);
+  if (own !== undefined) return own;
+  const message = `node "${node}" has been put in maintenance or removed`;
+  throw new OperationError("not-ready", message, "No further node was restarted.");
+}
+
+export async function awaitAllUp(context: StepContext, { node }: Step, plan: Plan): Promise<Baseline> {
+  const seen = await poll(context, { ms: plan.timeoutMs }, () => requireAllUp(context, node, plan));
+  if (typeof seen !== "string") return baselineOf(seen);
+  throw new OperationError(
+    "not-streaming",
+    `could not restart node "${node}" within ${plan.timeoutMs} ms: ${seen}`,
+    "No further node was restarted. Bring every node back, or put it in maintenance.",
+  );
+}
+
+/**
+ * Waits until the server has a new start time and is up. Returns that node's view.
+ * @param ask called whenever the server is seen running with its old start time
+ */
+export async function awaitReturn(
+  context: StepContext,
+  node: string,
+  { startedAt, historyIndex }: Pick<Baseline, "startedAt" | "historyIndex">,
+  timeoutMs: number,
+  ask?: () => Promise<void>,
+): Promise<NodeView> {
+  const seen = await poll(context, { ms: timeoutMs }, async () => {
+    const view = await nodeView(context, node);
+    const { state, postmasterStartTime } = view.self;
+    if (postmasterStartTime !== null && postmasterStartTime !== startedAt)
+      return isUp(view) ? view : `it has started and is ${state}`;
+    const canceled = view.history.find(
+      ({ index, text }) => index > historyIndex && text.startsWith(restartCanceled(node)),
+    );
+    if (canceled !== undefined)
+      throw new OperationError("not-ready", canceled.text, "Try again with a longer --drain-timeout, or with --force.");
+    if (postmasterStartTime !== null && state !== "stopping") await ask?.();
+    return `it is ${state}, not restarted yet`;
+  });
+  if (typeof seen !== "string") return seen;
+  throw new OperationError(
+    "timeout",
+    `${node} did not return within ${timeoutMs} ms: ${seen}`,
+    "No further node was restarted. Check that its service manager restarts it (Restart=always), and see its log.",
+  );
+}
+
+/** @throws OperationError if the server has come back with other settings or in another role than it should */
+export function restartReport({ self, members, primary }: NodeView, before: Baseline, inPlace: boolean): StepReport {
+  if (members.find(({ id }) => id === self.id)?.config?.failed === true) {
+    throw new OperationError(
+      "not-ready",
+      `node "${self.name}" could not start with the new settings and has returned to the last ones that worked`,
+      'No further node was restarted. See that node\'s log, then correct the settings or run "pg_replica config rollback".',
+    );
+  }
+  if (inPlace && primary !== self.name)
+    throw otherPrimary(`node "${primary}" was promoted while node "${self.name}" was restarting`);
+  const hasRecovered = inPlace && self.timeline !== before.timeline;
+  return {
+    messages: [`${self.name} was restarted`],
+    warnings: hasRecovered
+      ? [`node "${self.name}" went through recovery, which empties unlogged tables; see its log`]
+      : [],
+  };
+}
+
+export function otherPrimary(message: string): OperationError {
+  return new OperationError("other-primary", message, "No further node was restarted. See pg_replica history.");
+}

@@ -1,0 +1,123 @@
+/** The steps of a rolling restart. `plan.ts` puts them in order. */
+import { cancellationAfter, cancellationHint, healthyPrimary, timelineAfter } from "../../../control/api/progress.js";
+import type { Plan, Step } from "../../../control/operations/record.js";
+import type { NodeView } from "../../../control/types.js";
+import { compareLsn } from "../../../control/values/lsn.js";
+import { formatToken } from "../../../control/values/token.js";
+import type { PendingRestart } from "../../../postgres/types.js";
+import { codeOf, type Kind, OperationError, poll, type StepContext, StepRequest } from "../step.js";
+import { awaitAllUp, awaitReturn, nodeView, ownView, requireAllUp, restartReport } from "./servers.js";
+
+/** The wait for replay on a standby that may be delayed on purpose. */
+const delayedReplayMs = 5000;
+const readSettingsMs = 5000;
+const timelineLinesKept = 20;
+
+export const rollingRestart: Kind = {
+  /** A cancellation needs no work: a drain ends by itself, and a server that has begun to stop comes back. */
+  restart: {
+    prepare: awaitAllUp,
+    async run(context, { node }, plan, baseline) {
+      const inPlace = node === plan.primary;
+      const request = new StepRequest(context);
+      const args = { node, inPlace, timeoutMs: plan.timeoutMs, ...drainArgs(plan) };
+      const ask = () => request.send("restart", args, () => requireAllUp(context, node, plan));
+      const limitMs = plan.timeoutMs + (inPlace ? (plan.drain?.timeoutMs ?? 0) : 0);
+      return restartReport(await awaitReturn(context, node, baseline, limitMs, ask), baseline, inPlace);
+    },
+  },
+
+  /** A standby accepts a lower limit only after it has replayed the record that the primary wrote at its start. */
+  awaitReplay: {
+    async observe(context, { node }, { primary, timeoutMs }) {
+      const delayedUntilMs = context.clock.now() + Math.min(delayedReplayMs, timeoutMs);
+      let target: string | null = null;
+      let replayed: string | null = null;
+      const seen = await poll(context, { ms: timeoutMs, progress: () => replayed }, async () => {
+        target ??= (await nodeView(context, primary ?? node)).self.flushLsn ?? "0/0";
+        const { self } = await nodeView(context, node);
+        replayed = self.replayLsn;
+        if (replayed !== null && compareLsn(replayed, target) >= 0) return self;
+        const mayBeDelayed = self.tags.nofailover && context.clock.now() >= delayedUntilMs;
+        return mayBeDelayed ? self : `it is at ${replayed ?? "an unknown position"}`;
+      });
+      if (typeof seen !== "string") return { messages: [], warnings: [] };
+      throw new OperationError(
+        "timeout",
+        `node "${node}" did not replay the primary's restart at ${target}, and made no progress for ${timeoutMs} ms: ${seen}`,
+        'When it has caught up, run "pg_replica restart --rolling --pending".',
+      );
+    },
+  },
+
+  /** The old primary restarts in order to become a standby. */
+  switchover: {
+    prepare: awaitAllUp,
+    async run(context, step, plan, baseline) {
+      const view = await switchOver(context, step, plan, baseline.historyIndex);
+      const restarted = restartReport(await awaitReturn(context, step.node, baseline, plan.timeoutMs), baseline, false);
+      const promoted = `${view.primary} is the primary (token ${view.token && formatToken(view.token)})`;
+      const timeline = timelineAfter(view, baseline.historyIndex).slice(0, timelineLinesKept);
+      return { ...restarted, messages: [...timeline, promoted, ...restarted.messages] };
+    },
+    /** Once the primary has shut down, the switchover completes. */
+    async cancel(context, _step, { timeoutMs }) {
+      await poll(context, { ms: timeoutMs }, async () => {
+        await context.call("cancelSwitchover", { step: context.id }).catch((error: unknown) => {
+          if (!["no-switchover", "wrong-phase", "stale-token"].includes(codeOf(error))) throw error;
+        });
+        return {};
+      });
+    },
+  },
+
+  checkLimits: {
+    async observe(context, { node }) {
+      const read = async () => (await context.call("pendingRestart", { node })) as PendingRestart;
+      const pending = await poll(context, { ms: readSettingsMs }, read);
+      if (typeof pending === "string")
+        return { messages: [], warnings: [`the limits of node "${node}" were not checked: ${pending}`] };
+      const warnings = pending.limits.map(
+        ({ name, running, configured }) =>
+          `node "${node}" still runs with ${name} = ${running} instead of ${configured}; the primary must be restarted in place with the lower value first`,
+      );
+      return { messages: [], warnings };
+    },
+  },
+};
+
+/** The time that the primary spends preparing, while it still accepts writes, does not count against the limit. */
+async function switchOver(
+  context: StepContext,
+  { node: from, to }: Step & { readonly action: "switchover" },
+  plan: Plan,
+  afterIndex: number,
+): Promise<NodeView> {
+  const request = new StepRequest(context);
+  const args = { target: to, from, planned: true, warned: true, allow_data_loss: false, ...drainArgs(plan) };
+  let preparingAtMs: string | null = null;
+  const seen = await poll(context, { ms: plan.timeoutMs, progress: () => preparingAtMs }, async () => {
+    const view = await ownView(context);
+    const canceled = cancellationAfter(view, afterIndex);
+    if (canceled !== undefined) throw new OperationError("cancelled", canceled.text, cancellationHint(canceled));
+    if (view.switchover !== undefined) preparingAtMs = String(context.clock.now());
+    const since = view.history.filter(({ index }) => index > afterIndex);
+    if (!since.some(({ kind }) => kind === "handover")) {
+      await request.send("failover", args, () => requireAllUp(context, from, plan));
+    } else if (since.some(({ kind }) => kind === "begin") && view.phase === "steady" && healthyPrimary(view)) {
+      return view;
+    }
+    return `phase ${view.phase}, primary ${view.primary ?? "none"}`;
+  });
+  if (typeof seen !== "string") return seen;
+  throw new OperationError(
+    "timeout",
+    `no new primary accepted writes within ${plan.timeoutMs} ms; last seen: ${seen}`,
+    "It may still be in progress. See pg_replica list and pg_replica history.",
+  );
+}
+
+function drainArgs({ drain }: Plan): object {
+  if (drain === undefined) return {};
+  return { drain_timeout: drain.timeoutMs === null ? null : drain.timeoutMs / 1000, force: drain.force };
+}

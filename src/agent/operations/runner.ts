@@ -1,0 +1,57 @@
+/** Runs the active operation while this node is the Raft leader. All that the next leader needs is in the record. */
+import { describeError } from "../../control/errors.js";
+import { activeOperation, describeStatus, operationName } from "../../control/operations/progress.js";
+import type { Operation } from "../../control/operations/record.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
+import type { NodeContext } from "../context.js";
+import { sleep } from "../runtime/clock.js";
+import { advance } from "./advance.js";
+import type { StepContext } from "./step.js";
+
+export interface OperationRunnerOptions extends Pick<NodeContext, "clock" | "log" | "state" | "submit"> {
+  readonly driver: Pick<RaftDriver, "status">;
+}
+
+const retryMs = 200;
+
+export class OperationRunner {
+  readonly #options: OperationRunnerOptions;
+  readonly #call: StepContext["call"];
+  #isBusy = false;
+
+  constructor(options: OperationRunnerOptions, call: StepContext["call"]) {
+    this.#options = options;
+    this.#call = call;
+  }
+
+  /** Call after every change of the state or of the leader. */
+  poll(): void {
+    if (this.#isBusy || this.#due() === undefined) return;
+    this.#isBusy = true;
+    void this.#run().finally(() => {
+      this.#isBusy = false;
+    });
+  }
+
+  #due(): Operation | undefined {
+    const { state, driver } = this.#options;
+    const operation = activeOperation(state());
+    return operation !== undefined && driver.status().role === "leader" ? operation : undefined;
+  }
+
+  async #run(): Promise<void> {
+    const { clock, log, submit } = this.#options;
+    for (let operation = this.#due(); operation !== undefined; operation = this.#due()) {
+      const id = { operation: operation.id, index: operation.reports.length };
+      const isObsolete = () => this.#due() !== operation;
+      if (operation.baseline === undefined) log.info(`${operationName(operation)} ${describeStatus(operation)}`);
+      try {
+        const entry = await advance(operation, { clock, call: this.#call, id, isObsolete });
+        if (entry !== null) await submit(entry);
+      } catch (error) {
+        log.warning(`could not record the progress of ${operationName(operation)}: ${describeError(error)}`);
+      }
+      if (!isObsolete()) await sleep(clock, retryMs);
+    }
+  }
+}

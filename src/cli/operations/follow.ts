@@ -1,0 +1,47 @@
+/** Follows an operation that the agents run. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { describeError } from "../../control/errors.js";
+import { isActive } from "../../control/operations/progress.js";
+import type { Operation } from "../../control/operations/record.js";
+import { type AgentClient, readView } from "../client/agent-client.js";
+import { CliError, exitCodes } from "../errors.js";
+import { switchoverProgress } from "../output/switchover-progress.js";
+import type { Terminal } from "../output/terminal.js";
+
+const pollMs = 200;
+
+/**
+ * Returns the final record.
+ * @param patienceMs how long the agent may be away, as it is while its own server restarts, or without a majority
+ * @param onRecord called with each version of the record
+ */
+export async function follow(
+  agent: AgentClient,
+  id: number,
+  patienceMs: number,
+  terminal: Terminal,
+  onRecord?: (operation: Operation) => void,
+): Promise<Operation> {
+  const showSwitchover = switchoverProgress(terminal);
+  for (let untilMs = performance.now() + patienceMs; ; await sleep(pollMs)) {
+    const view = await readView(agent).catch(describeError);
+    let problem = typeof view === "string" ? view : "the node has no contact with a majority";
+    if (typeof view !== "string") {
+      const operation = view.operations?.find((one) => one.id === id);
+      if (operation === undefined) problem = "the node does not know it";
+      else {
+        onRecord?.(operation);
+        if (!isActive(operation)) return operation;
+        showSwitchover(view);
+        if (view.quorum) untilMs = performance.now() + patienceMs;
+      }
+    }
+    if (performance.now() < untilMs) continue;
+    throw new CliError(
+      "timeout",
+      `could not follow operation ${id} for ${patienceMs} ms: ${problem}`,
+      `It may still be in progress. Run "pg_replica operation show ${id}" on another node, and see this node's log.`,
+      exitCodes.failed,
+    );
+  }
+}

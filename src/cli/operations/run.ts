@@ -1,0 +1,82 @@
+/** Has the cluster run an operation, or runs its steps in this process if an agent is too old for that. */
+import { userInfo } from "node:os";
+import { isDeepStrictEqual } from "node:util";
+import type { CommandName } from "../../agent/commands/table.js";
+import { advance } from "../../agent/operations/advance.js";
+import type { StepContext } from "../../agent/operations/step.js";
+import { systemClock } from "../../agent/process/system-clock.js";
+import { afterStepCommand, isActive, newOperation, nextOperationId } from "../../control/operations/progress.js";
+import type { Operation, Plan } from "../../control/operations/record.js";
+import type { NodeView } from "../../control/types.js";
+import { type AgentClient, readView } from "../client/agent-client.js";
+import { CliError } from "../errors.js";
+import { propose } from "../manage/failover.js";
+import { switchoverProgress } from "../output/switchover-progress.js";
+import type { Terminal } from "../output/terminal.js";
+import { follow } from "./follow.js";
+import { progressPrinter, requireSuccess } from "./progress.js";
+
+/** @throws CliError unless the operation succeeds */
+export async function runOperation(agent: AgentClient, plan: Plan, terminal: Terminal): Promise<void> {
+  const id = nextOperationId(await readView(agent));
+  if (await start(agent, id, plan, terminal)) {
+    terminal.note(`operation ${id} has started, and continues if this command is interrupted`);
+    requireSuccess(await follow(agent, id, plan.timeoutMs, terminal, progressPrinter(terminal)));
+  } else {
+    terminal.note("not every node is known to run pg_replica 0.4.0, so this stops if the command is interrupted");
+    requireSuccess(await runHere(agent, plan, terminal));
+  }
+}
+
+/** Returns false if the cluster cannot record operations. */
+async function start(agent: AgentClient, id: number, plan: Plan, terminal: Terminal): Promise<boolean> {
+  const isOurs = (one: Operation) => one.id === id && isDeepStrictEqual(one.plan, plan);
+  const isDone = async () => (await readView(agent)).operations?.some(isOurs) === true;
+  try {
+    await propose(
+      agent,
+      "startOperation",
+      { id, plan, user: userName() },
+      { deadlineMs: plan.timeoutMs, terminal, isDone },
+    );
+    return true;
+  } catch (error) {
+    if (error instanceof CliError && ["unknown-command", "old-member"].includes(error.code)) return false;
+    throw error;
+  }
+}
+
+async function runHere(agent: AgentClient, plan: Plan, terminal: Terminal): Promise<Operation> {
+  const print = progressPrinter(terminal);
+  const context = localContext(agent, switchoverProgress(terminal));
+  let operation = newOperation(1, plan, "", Date.now());
+  for (print(operation); isActive(operation); print(operation)) {
+    const entry = await advance(operation, context);
+    const next = entry && afterStepCommand(operation, entry, Date.now());
+    if (next === null) throw new Error("a step returned an entry that does not apply");
+    operation = next;
+  }
+  return operation;
+}
+
+/** The context for steps that run in this process. */
+export function localContext(agent: AgentClient, onView?: (view: NodeView) => void): StepContext {
+  return {
+    clock: systemClock,
+    isObsolete: () => false,
+    call: async (command, args) => {
+      const result = await agent.call(command as CommandName, args);
+      if (command === "view") onView?.(result as NodeView);
+      return result;
+    },
+  };
+}
+
+/** Undefined for a user ID without a name, as in a container. */
+export function userName(): string | undefined {
+  try {
+    return process.env.SUDO_USER || userInfo().username;
+  } catch {
+    return undefined;
+  }
+}

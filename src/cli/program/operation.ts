@@ -1,0 +1,21 @@
+/** The subcommands of `operation`. */
+import type { Command } from "commander";
+import type { ShowFlags } from "../operations/show.js";
+import type { Terminal } from "../output/terminal.js";
+import { withFormat, withTarget } from "./options.js";
+import { wholeNumber } from "./values.js";
+
+const operationId = wholeNumber(1, 2 ** 31);
+
+export function addOperationCommands(program: Command, terminal: Terminal): void {
+  const operation = program.command("operation").description("follow long operations, such as a rolling restart");
+  withTarget(withFormat(operation.command("list").description("list the recent operations"))).action(
+    async (flags: ShowFlags) => (await import("../operations/show.js")).runList(flags, terminal),
+  );
+  withTarget(withFormat(operation.command("show").description("show the steps of an operation")))
+    .argument("[id]", "the operation (default: the newest)", operationId)
+    .option("--wait", "wait until it has ended, and fail unless it has succeeded")
+    .action(async (id: number | undefined, flags: ShowFlags) =>
+      (await import("../operations/show.js")).runShow(id, flags, terminal),
+    );
+}

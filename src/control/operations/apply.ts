@@ -1,0 +1,71 @@
+/** How the entries of an operation change the replicated state. */
+import type { Millis } from "../../raft/types.js";
+import { type Applied, accept, type CommandOf, note, type Place, refuse } from "../consensus/outcome.js";
+import type { ControlState } from "../types.js";
+import { conflictOf, staleStep } from "./conflict.js";
+import {
+  activeOperation,
+  afterStepCommand,
+  describeStatus,
+  isActive,
+  newOperation,
+  nextOperationId,
+  operationName,
+} from "./progress.js";
+import type { Operation, StepCommand } from "./record.js";
+
+const operationsKept = 10;
+
+export function startOperation(state: ControlState, command: CommandOf<"startOperation">, place: Place): Applied {
+  const { id, plan, requestedBy, atMs } = command;
+  const conflict = conflictOf(state);
+  if (conflict !== null) return { state, outcome: conflict };
+  // A repeated entry must not run the operation again.
+  if (id !== nextOperationId(state)) return refuse(state, "in-progress", "another operation has run in the meantime");
+  if (state.phase.kind !== "steady" || state.handover !== null) {
+    return refuse(state, "in-progress", "a failover or switchover is in progress");
+  }
+  if (plan.steps.length === 0) return refuse(state, "bad-request", "an operation needs at least one step");
+  const operation = newOperation(id, plan, requestedBy, atMs);
+  const operations = [...(state.operations ?? []), operation].slice(-operationsKept);
+  const text = sentence(operation, `was started by ${requestedBy}`);
+  return accept(note({ ...state, operations }, command, place, null, null, text));
+}
+
+export function recordStep(state: ControlState, command: CommandOf<StepCommand["type"]>, place: Place): Applied {
+  const active = activeOperation(state);
+  const next = active === undefined ? null : afterStepCommand(active, command, command.atMs);
+  if (next === null) return { state, outcome: staleStep(command.step) };
+  const changed = withOperation(state, next);
+  if (isActive(next)) return accept(changed);
+  return accept(note(changed, command, place, null, null, sentence(next, describeStatus(next))));
+}
+
+/** The runner completes the cancellation. Canceling a failed operation only dismisses the warning about it. */
+export function cancelOperation(state: ControlState, command: CommandOf<"cancelOperation">): Applied {
+  const { id, requestedBy: canceledBy, atMs } = command;
+  const operation = state.operations?.find((one) => one.id === id);
+  if (operation === undefined) return refuse(state, "no-operation", `there is no operation ${id}`);
+  if (operation.status === "succeeded") {
+    return refuse(state, "no-operation", `${operationName(operation)} has already succeeded`);
+  }
+  if (operation.canceledBy !== undefined) return accept(state);
+  if (operation.status === "failed") return accept(withOperation(state, { ...operation, canceledBy }));
+  return accept(withOperation(state, { ...operation, status: "canceling", canceledBy, updatedAtMs: atMs }));
+}
+
+/** Ends the active operation without its runner, when the cluster for which it was planned no longer exists. */
+export function abandonOperation(state: ControlState, canceledBy: string, atMs: Millis): ControlState {
+  const active = activeOperation(state);
+  if (active === undefined) return state;
+  const { baseline: _, ...rest } = active;
+  return withOperation(state, { ...rest, status: "canceled", canceledBy, updatedAtMs: atMs });
+}
+
+function withOperation(state: ControlState, operation: Operation): ControlState {
+  return { ...state, operations: (state.operations ?? []).map((one) => (one.id === operation.id ? operation : one)) };
+}
+
+function sentence(operation: Operation, predicate: string): string {
+  return `O${operationName(operation).slice(1)} ${predicate.replace(/\.$/, "")}.`;
+}

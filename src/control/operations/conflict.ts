@@ -1,0 +1,21 @@
+/** The one rule that keeps planned changes out of each other's way. Automatic failover and `failover` are not subject to it. */
+import { type Refusal, refusal } from "../consensus/outcome.js";
+import { activeOperation, describeStatus, isAtStep, operationName, type WithOperations } from "./progress.js";
+import type { StepId } from "./record.js";
+
+/**
+ * While an operation is active, only its current step may stop a server, move the primary role or remove a member.
+ * @param step the step that makes the request; undefined for any other request
+ */
+export function conflictOf(state: WithOperations, step?: StepId): Refusal | null {
+  const active = activeOperation(state);
+  if (step === undefined) {
+    return active === undefined ? null : refusal("in-progress", `${operationName(active)} ${describeStatus(active)}`);
+  }
+  const isUnderWay = active?.status === "running" && active.baseline !== undefined && isAtStep(active, step);
+  return isUnderWay ? null : staleStep(step);
+}
+
+export function staleStep({ operation, index }: StepId): Refusal {
+  return refusal("stale-step", `step ${index + 1} of operation ${operation} is not under way`);
+}
