@@ -14,6 +14,7 @@ import {
 import { demoteCluster, promoteCluster, setUpstream } from "../standby/commands.js";
 import { clusterRole } from "../standby/role-report.js";
 import { add } from "./add.js";
+import { cancelOperation } from "./cancel-operation.js";
 import { dryRunOf } from "./dry-run.js";
 import { failover } from "./failover.js";
 import { join } from "./join.js";
@@ -81,6 +82,7 @@ const clusterCommands = {
 
   // Operations
   startOperation,
+  cancelOperation,
 
   // The cluster configuration
   configGet,

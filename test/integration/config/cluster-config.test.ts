@@ -241,6 +241,8 @@ scenario("a server that cannot start with new settings falls back, and the rollo
     (await agent("a")).call("preflight", { restart: restarted[0] === "b" ? "c" : "b" }),
     /did not start/,
   );
+  assert.match(await cli("doctor"), /operation \d+ \(rolling restart\) failed at step 1 of 3/);
+  assert.match(await cli("operation", "cancel", "--yes"), /^0 .*was dismissed/s);
   assert.match(await cli("config", "rollback", "--yes"), /^0 /);
   await waitForNoFindings();
 });

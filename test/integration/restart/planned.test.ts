@@ -1,11 +1,13 @@
-// Reloads, restarts in place, scheduled restarts and stops for maintenance. Node a is the primary until the last test.
+// Reloads, restarts in place, scheduled restarts and stops for maintenance. Node a is the primary until the last two tests.
 // @long
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import type { OperationBody } from "../../../src/http/operation-body.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
@@ -156,4 +158,31 @@ scenario("a rolling restart finishes after its CLI is killed, and restarts each 
   assert.deepEqual(await newestOperation(cluster, "c"), shown);
   const response = await fetch(`http://127.0.0.1:${cluster.node("c").httpPort}/operations`);
   assert.deepEqual(((await response.json()) as OperationBody[]).at(-1), shown);
+});
+
+scenario("a rolling restart keeps other changes out until it is canceled, which ends its drain", async (cluster) => {
+  const before = await standing(cluster);
+  const session = new pg.Client(serverConfig(cluster, cluster.node(before.primary)));
+  await session.connect();
+  session.on("error", () => undefined);
+  try {
+    await session.query("BEGIN");
+    const restart = pgReplica(cluster, before.primary, "restart", "--rolling", "--drain-timeout", "600", "--yes");
+    const isDraining = async () => /transactions/.test((await cluster.node(before.primary).view()).switchover ?? "");
+    await waitFor("the switchover to drain", isDraining, 2 * deadlineMs);
+    for (const args of [["switchover"], ["restart", "a"], ["reinit", "a"], ["remove", "a"]]) {
+      const { code, err } = await pgReplica(cluster, before.primary, ...args, "--yes");
+      assert.equal(code, 1, err);
+      assert.match(err, /operation \d+ \(rolling restart\) is at step 3 of 3/);
+    }
+    assert.match(await succeed(cluster, "operation", "cancel", "--yes"), /was canceled at step 3 of 3 .* on node a/);
+    const { code, err } = await restart;
+    assert.equal(code, 1, err);
+    assert.match(err, /error: operation \d+ .* was canceled/);
+    await session.query("COMMIT");
+    await ask(cluster, before.primary, "INSERT INTO scratch VALUES (1)");
+    assert.deepEqual((await standing(cluster)).token, before.token);
+  } finally {
+    await session.end();
+  }
 });

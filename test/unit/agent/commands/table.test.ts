@@ -60,6 +60,7 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   scheduleRestart: operators,
   unscheduleRestart: operators,
   startOperation: operators,
+  cancelOperation: operators,
   checkSpace: operators,
   lookAtSpace: operators,
   dryRun: operators,

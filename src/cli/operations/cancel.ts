@@ -1,0 +1,29 @@
+/** `operation cancel`. */
+import { describeStatus, isActive, operationName } from "../../control/operations/progress.js";
+import { type AgentClient, readView } from "../client/agent-client.js";
+import { propose } from "../manage/failover.js";
+import { dryRun } from "../manage/preflight.js";
+import { printable } from "../output/formats.js";
+import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
+import { follow } from "./follow.js";
+import { userName } from "./run.js";
+import { operationIn } from "./show.js";
+
+/** Waits until the operation has ended. @param wanted undefined for the newest */
+export async function runCancel(
+  agent: AgentClient,
+  wanted: number | undefined,
+  options: ChangeOptions,
+  terminal: Terminal,
+): Promise<void> {
+  const operation = operationIn(await readView(agent), wanted);
+  const { id, plan, status } = operation;
+  const name = operationName(operation);
+  if (options.dryRun || !isActive(operation)) await dryRun(agent, "cancelOperation", { id }, terminal);
+  if (!(await isAgreed(terminal, `${status === "failed" ? "dismiss the failure of" : "cancel"} ${name}`, options)))
+    return;
+  const isDone = async () => operationIn(await readView(agent), id).canceledBy !== undefined;
+  await propose(agent, "cancelOperation", { id, user: userName() }, { deadlineMs: plan.timeoutMs, terminal, isDone });
+  if (status === "failed") terminal.print(`the failure of ${name} was dismissed`);
+  else terminal.print(printable(`${name} ${describeStatus(await follow(agent, id, plan.timeoutMs, terminal))}`));
+}
