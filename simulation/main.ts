@@ -9,6 +9,7 @@ import { recordedSeeds } from "./runner/recorded-seeds.js";
 import { failing, failingScenario, gitCommit, replay, replayOptions, replayUsage } from "./runner/report.js";
 import type { Failure, Progress, WorkOrder } from "./runner/worker.js";
 import { scenarios } from "./scenarios/index.js";
+import { interruptedOperations } from "./scenarios/operations.js";
 import type { Scenario } from "./scenarios/script.js";
 import { type Stack, stacks } from "./stacks/options.js";
 
@@ -73,7 +74,7 @@ function stackNamed(name: string): Stack {
 }
 
 function scenarioNamed(name: string): Scenario {
-  const scenario = scenarios.find((known) => known.name === name);
+  const scenario = [...scenarios, ...interruptedOperations].find((known) => known.name === name);
   if (scenario !== undefined) return scenario;
   throw new UsageError(`--scenario must be one of ${scenarios.map((known) => known.name).join(", ")}, not "${name}"`);
 }

@@ -2,6 +2,7 @@
 import { timelineBetweenTenures } from "./archive.js";
 import { exitBeforePromotion } from "./exit-notice.js";
 import { noStreamingAnywhere, strandedPrimary, undialedLeader } from "./firewalls.js";
+import { lateStepRequests, operationAfterCancellation } from "./operations.js";
 import type { Scenario } from "./script.js";
 import { promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
 import { electionDuringSharedStall, electionDuringStall } from "./stalls.js";
@@ -29,4 +30,6 @@ export const scenarios: readonly Scenario[] = [
   handoverUsedOnce,
   handoverAfterForcedPromotion,
   handoverTakenBack,
+  lateStepRequests,
+  operationAfterCancellation,
 ];

@@ -17,6 +17,7 @@ import { ConfigChanges } from "../faults/cluster/configuration.js";
 import { maybeCrashInStep, maybeCrashMachine, maybeCrashProposer } from "../faults/cluster/crash-points.js";
 import { Disks } from "../faults/cluster/disks.js";
 import { chooseJoinMethod, drawWrongSettings, modelCandidateAccess } from "../faults/cluster/joins.js";
+import { startOperations } from "../faults/cluster/operations.js";
 import { repair, startOperator } from "../faults/cluster/operator.js";
 import { PromotionWaits } from "../faults/cluster/promotion-waits.js";
 import { endMaintenance, startRestarts } from "../faults/cluster/restarts.js";
@@ -105,6 +106,7 @@ export class AgentLayer implements Layer, AgentRunner {
       cluster.retention.start();
       startRetentionFaults(cluster);
     }
+    startOperations(cluster);
     return cluster.truth.clusterId === "" ? null : encodeState(cluster.truth);
   }
 
@@ -140,6 +142,7 @@ export class AgentLayer implements Layer, AgentRunner {
       environment: (owner, agent) => modelEnvironment(this.cluster, owner, agent),
     });
     this.cluster.processes[id] = process;
+    this.checker.operations.watch(process);
     this.#launchedBy[id] = launcherOf(host);
     process.later(0, "start", () => process.start());
   }
@@ -228,6 +231,7 @@ export class AgentLayer implements Layer, AgentRunner {
 
   check(): void {
     this.checker.check();
+    this.checker.operations.check();
     for (const node of this.#world.nodes) {
       if (node === undefined) continue;
       const host = this.#host(node.id);
@@ -275,6 +279,7 @@ export class AgentLayer implements Layer, AgentRunner {
     return (
       whyNotRecovered(this.cluster, this.checker, this.disks.missing()) ??
       whyVoteIsMissing(this.cluster) ??
+      this.checker.operations.whyNotRecovered() ??
       this.checker.waits.whyNotRecovered() ??
       whyNotConverged(this.cluster, this.#configChanges.acknowledged) ??
       this.checker.retention.whyNotRecovered()

@@ -10,6 +10,7 @@ import { lease } from "./lease.js";
 import { liveness } from "./liveness.js";
 import { membership } from "./membership.js";
 import type { Mutant } from "./mutant.js";
+import { operations } from "./operations.js";
 import { persistence } from "./persistence.js";
 import { reads } from "./reads.js";
 import { replication } from "./replication.js";
@@ -46,4 +47,5 @@ export const mutants: readonly Mutant[] = [
   ...configuration,
   ...retention,
   ...streams,
+  ...operations,
 ];

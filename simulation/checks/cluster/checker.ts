@@ -15,6 +15,7 @@ import type { Pooler } from "../../world/cluster/pooler.js";
 import type { Server } from "../../world/postgres/server.js";
 import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../../world/postgres/wal.js";
 import { CrashChecks } from "./crashes.js";
+import { OperationChecks } from "./operations.js";
 import { RetentionChecks } from "./retention.js";
 import { checkCopies } from "./sites.js";
 import { StreamChecks } from "./streams.js";
@@ -31,6 +32,7 @@ interface Observed {
 
 export class Checker implements ClusterObserver {
   readonly crashes: CrashChecks;
+  readonly operations: OperationChecks;
   readonly retention: RetentionChecks;
   readonly streams: StreamChecks;
   readonly swaps: SwapChecks;
@@ -56,6 +58,7 @@ export class Checker implements ClusterObserver {
   constructor(cluster: Cluster, pooler: Pooler) {
     this.#cluster = cluster;
     this.crashes = new CrashChecks(cluster);
+    this.operations = new OperationChecks(cluster);
     this.retention = new RetentionChecks(cluster);
     this.streams = new StreamChecks(cluster);
     this.swaps = new SwapChecks(cluster);
@@ -255,6 +258,7 @@ export class Checker implements ClusterObserver {
 
   committed(command: Command, before: ControlState, state: ControlState): void {
     checkSets(state);
+    this.operations.committed(command, before, state);
     if (command.type === "begin" && command.reason === "open-timeout") {
       this.waits.checkOpenTimeout(before, command.atMs);
     }

@@ -1,4 +1,4 @@
-/** The knobs of the features that only some schedules have: sites, a second cluster, and slots with an archive. */
+/** The knobs of the features that only some schedules have: sites, a second cluster, slots with an archive, and operations. */
 
 import type { ConfigDocument } from "../../../src/control/config/document.js";
 import type { QuorumPolicy } from "../../../src/control/failover/sites/policy.js";
@@ -20,6 +20,7 @@ export interface SwapKnobs {
 
 const siteStream = 60;
 const retentionStream = 70;
+const operationStream = 80;
 const swapStream = 90;
 const never = Number.POSITIVE_INFINITY;
 const policies: readonly QuorumPolicy[] = [
@@ -47,6 +48,10 @@ export function drawSwaps(seed: number, always = false): SwapKnobs | null {
     disasterEvery: random.pick([4, 8, never]),
     remoteFailoverEvery: random.pick([1.5, 4, never]),
   };
+}
+
+export function drawOperations(seed: number): boolean {
+  return new Random(seed, operationStream).chance(0.1);
 }
 
 export function drawRetention(seed: number): boolean {

@@ -48,6 +48,8 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     profile: "",
     /** The servers have logical slots and an archive. */
     retention: false,
+    /** An operator starts and cancels rolling restarts. */
+    runsOperations: false,
     witnesses: Math.min(witnesses, Math.max(nodes - 2, 0)),
     faultsMs: random.chance(0.08) ? d(15, 30) : d(5, 9),
     /** Faults begin when commits first wait for standbys, or at this time. */

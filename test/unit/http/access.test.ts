@@ -28,7 +28,17 @@ function protectedApp(view = primaryView) {
 
 test("protected reads need the token; health checks tell their status and nothing else", async () => {
   const ask = protectedApp();
-  for (const path of ["/cluster", "/patroni", "/history", "/operations", "/config", "/metrics", "/events", "/ui", "/ui/page.js"]) {
+  for (const path of [
+    "/cluster",
+    "/patroni",
+    "/history",
+    "/operations",
+    "/config",
+    "/metrics",
+    "/events",
+    "/ui",
+    "/ui/page.js",
+  ]) {
     const denied = await ask(path);
     assert.equal(denied.status, 401, path);
     assert.doesNotMatch(denied.text, /0\.1\.0|15|10\.0\.0/, path);

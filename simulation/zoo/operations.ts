@@ -1,0 +1,36 @@
+/** Bugs in the steps of an operation. */
+import { lateStepRequests, operationAfterCancellation } from "../scenarios/operations.js";
+import { bug, exposedBy, type Mutant } from "./mutant.js";
+
+export const operations: readonly Mutant[] = [
+  exposedBy(
+    lateStepRequests,
+    bug(
+      "step-restarts-again",
+      "I48",
+      "A node obeys a step's request although its server has restarted since the step began.",
+      "src/agent/commands/restart.js",
+      { "postmasterStartTime === activeOperation(context.state())?.baseline?.startedAt": "true" },
+    ),
+  ),
+  exposedBy(
+    lateStepRequests,
+    bug(
+      "canceled-step-acts",
+      "I48",
+      "The request of a step is obeyed after its operation was canceled.",
+      "src/control/operations/conflict.js",
+      { 'active?.status === "running"': "active !== undefined" },
+    ),
+  ),
+  exposedBy(
+    operationAfterCancellation,
+    bug(
+      "step-ignores-other-servers",
+      "I48",
+      "A step stops a server without checking that the others are up.",
+      "src/agent/operations/rolling-restart/servers.js",
+      { "[...names].map(": "[node].map(" },
+    ),
+  ),
+];
