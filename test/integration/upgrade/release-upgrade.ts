@@ -98,6 +98,7 @@ export function testUpgradeFrom(previous: Release): Scenarios {
     await installation("a").install(currentBuild);
     const { code, err } = await pgReplica(cluster, "a", "restart", "--rolling", "--yes");
     assert.equal(code, 0, err);
+    assert.match(err, /stops if the command is interrupted/);
     await waitForUpgraded(cluster, previous, names(cluster));
   });
 
