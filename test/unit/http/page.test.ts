@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
+import { newOperation } from "../../../src/control/operations/progress.js";
 import { createApp } from "../../../src/http/app.js";
 import { EventStream } from "../../../src/http/event-stream.js";
 import { memberOrigin, pageState } from "../../../src/http/page-model.js";
@@ -145,4 +146,15 @@ test("a primary whose lease this node knows to have run out does not take writes
   const old = fakeMember(1, "a", { leaseRemainingMs: null });
   assert.equal(pageState(standbyView({ members: [old, fakeMember(2, "b")] }), true).writable, false);
   assert.equal(pageState(primaryView({ self: { leaseRemainingMs: 0 } }), true).writable, false);
+});
+
+test("the page shows the newest operation as GET /operations returns it", async () => {
+  const steps = [{ action: "restart", node: "b", text: "restart b" }] as const;
+  const plan = { kind: "rollingRestart", primary: "a", timeoutMs: 1, steps } as const;
+  const view = primaryView({ operations: [1, 2].map((id) => newOperation(id, plan, "ann", 0)) });
+  const response = await createApp({ view: () => view, onRequestError: assert.fail }).request("/operations");
+  const { operation } = pageState(view, false);
+  assert.equal(operation?.summary, "operation 2 (rolling restart) is at step 1 of 1 (restart b)");
+  assert.deepEqual(((await response.json()) as unknown[]).at(-1), operation);
+  assert.equal(pageState(primaryView(), false).operation, undefined);
 });

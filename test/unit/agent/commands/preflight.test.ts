@@ -189,6 +189,25 @@ describe("a switchover in a cluster with two collation versions", () => {
   });
 });
 
+test("a scheduled switchover that falls due during an operation is canceled", async () => {
+  const cluster = steadyCluster();
+  const steps = [{ action: "restart", node: "b", text: "restart b" }] as const;
+  const plan = { kind: "rollingRestart", primary: "a", timeoutMs: 1, steps } as const;
+  cluster.apply({ type: "schedule", from: cluster.first, target: 3, dueMs: 1000, due: "then" });
+  cluster.apply({ type: "startOperation", id: 1, plan, requestedBy: "ann" });
+  const { clock } = agent({ cluster: () => cluster });
+  new ScheduledSwitchovers({
+    clock,
+    driver: { state: cluster.state, status: () => ({ role: "leader" }) as Status },
+    submit: async (command) => cluster.try(command),
+    preflight: async () => null,
+    log: { warning: () => undefined },
+  }).look(1000);
+  await clock.advance(0);
+  assert.equal(cluster.state.handover, null);
+  assert.match(cluster.state.history.at(-1)?.text ?? "", /canceled: operation 1 \(rolling restart\) is at step 1/);
+});
+
 describe("a switchover to a named node", () => {
   const twoAcks = { cluster: () => quorumCluster(["a", "b", "c", "d"], 2), findings: { c: [noLoginTo(2)] } };
   testCases({ target: "b" }, [

@@ -64,6 +64,43 @@ test("a standby is restarted without a permit or a drain", async () => {
   assert.deepEqual(events, ["restart"]);
 });
 
+const step = { operation: 1, index: 0 };
+
+/** The agent of `node` while a step that has seen the start time "1" restarts it. */
+function inStep(node: "a" | "b", self: object, overrides: Partial<CommandContext> = {}) {
+  const found = agent(node, {}, { view: () => ({ self, members: [] }) as never, ...overrides });
+  const steps = [{ action: "restart", node, text: "restart" }] as const;
+  const plan = { kind: "rollingRestart", primary: "a", timeoutMs: 1, steps } as const;
+  found.cluster.apply({ type: "startOperation", id: 1, plan, requestedBy: "ann" });
+  found.cluster.apply({ type: "beginStep", step, baseline: { startedAt: "1", timeline: 2, historyIndex: 0 } });
+  return found;
+}
+
+test("during an operation, only its step restarts a server, and only the run of it that the step saw", async () => {
+  const self = { postmasterStartTime: "1", state: "streaming" };
+  const { run, events } = inStep("b", self);
+  await assert.rejects(run("restart"), { code: "in-progress" });
+  await assert.rejects(run("previewRestart"), { code: "in-progress" });
+  await assert.rejects(run("restart", { step: { ...step, index: 1 } }), { code: "stale-step" });
+  await run("restart", { step });
+  for (const change of [{ state: "stopping" }, { state: "streaming", postmasterStartTime: "2" }]) {
+    Object.assign(self, change);
+    await assert.rejects(run("restart", { step }), { code: "stale-step" });
+  }
+  assert.deepEqual(events, ["restart"]);
+});
+
+test("a restart in place is withdrawn if its operation is canceled while it is being planned", async () => {
+  const inPlace: CommandContext["inPlace"] = {
+    whyNot: () => null,
+    plan: async () => cluster.try({ type: "cancelOperation", id: 1, requestedBy: "bob" }).ok,
+    cancel: () => void events.push("withdraw"),
+  };
+  const { run, events, cluster } = inStep("a", { postmasterStartTime: "1", state: "running" }, { inPlace });
+  await assert.rejects(run("restart", { step, inPlace: true }), { code: "stale-step" });
+  assert.deepEqual(events, ["withdraw"]);
+});
+
 test("a restart in place is planned before the server stops", async () => {
   const { run, events } = agent("a");
   await assert.rejects(run("restart"), { code: "is-primary" });

@@ -127,7 +127,8 @@ function primary(change: Partial<Facts> = {}) {
       request(drain);
       return run();
     },
-    restart: (drain?: DrainOptions) => switchover.drainForRestart(drain, async () => record("restart")),
+    restart: (drain?: DrainOptions, check?: () => void) =>
+      switchover.drainForRestart(drain, async () => record("restart"), check),
   };
 }
 
@@ -238,6 +239,13 @@ test("a restart that is draining rejects a second one, and is canceled by a fail
   assert.throws(() => restart(shortDrain), { code: "in-progress" });
   cluster.begin();
   await assert.rejects(clock.finish(drained), /a change of primary has begun/);
+  assert.deepEqual(events, ["hold", "resume"]);
+});
+
+test("the drain of a restart that is no longer wanted ends at once and releases its clients", async () => {
+  const { restart, clock, events } = primary({ open: busy });
+  const drained = restart({ ...shortDrain, force: true }, () => assert.fail("the operation was canceled"));
+  await assert.rejects(clock.finish(Promise.resolve(drained)), /the operation was canceled/);
   assert.deepEqual(events, ["hold", "resume"]);
 });
 
