@@ -9,8 +9,8 @@ export const operations: readonly Mutant[] = [
       "step-restarts-again",
       "I48",
       "A node obeys a step's request although its server has restarted since the step began.",
-      "src/agent/commands/restart.js",
-      { "postmasterStartTime === activeOperation(context.state())?.baseline?.startedAt": "true" },
+      "src/control/operations/conflict.js",
+      { "self.postmasterStartTime === activeOperation(state)?.baseline?.startedAt": "true" },
     ),
   ),
   exposedBy(

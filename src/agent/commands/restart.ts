@@ -3,8 +3,7 @@
 import * as v from "valibot";
 import { restartCanceled } from "../../control/api/progress.js";
 import { describeError } from "../../control/errors.js";
-import { staleStep } from "../../control/operations/conflict.js";
-import { activeOperation } from "../../control/operations/progress.js";
+import { awaitsRestart, staleStep } from "../../control/operations/conflict.js";
 import type { StepId } from "../../control/operations/record.js";
 import { unmetCondition } from "../../control/server/restart-conditions.js";
 import { wouldFailOver } from "../../control/server/restart-permit.js";
@@ -141,12 +140,9 @@ async function restartNode(context: CommandContext, request: v.InferOutput<typeo
   return `node "${member.name}" is shutting down and will be restarted by its service manager`;
 }
 
-/** A step restarts only the server process that it saw at its beginning, so a late or repeated request does nothing. */
 function requireTurnOf(context: CommandContext, step: StepId | undefined): void {
   requireNoConflict(context, step);
-  if (step === undefined) return;
-  const { postmasterStartTime, state } = context.view().self;
-  if (postmasterStartTime === activeOperation(context.state())?.baseline?.startedAt && state !== "stopping") return;
+  if (step === undefined || awaitsRestart(context.state(), context.view().self)) return;
   const { code, message } = staleStep(step);
   throw new CommandError(code, message);
 }

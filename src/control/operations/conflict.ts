@@ -1,5 +1,6 @@
 /** The one rule that keeps planned changes out of each other's way. Automatic failover and `failover` are not subject to it. */
 import { type Refusal, refusal } from "../consensus/outcome.js";
+import type { NodeView } from "../types.js";
 import { activeOperation, describeStatus, isAtStep, operationName, type WithOperations } from "./progress.js";
 import type { StepId } from "./record.js";
 
@@ -14,6 +15,11 @@ export function conflictOf(state: WithOperations, step?: StepId): Refusal | null
   }
   const isUnderWay = active?.status === "running" && active.baseline !== undefined && isAtStep(active, step);
   return isUnderWay ? null : staleStep(step);
+}
+
+/** A step restarts only the server process that it saw at its beginning, so a late or repeated request does nothing. */
+export function awaitsRestart(state: WithOperations, self: NodeView["self"]): boolean {
+  return self.postmasterStartTime === activeOperation(state)?.baseline?.startedAt && self.state !== "stopping";
 }
 
 export function staleStep({ operation, index }: StepId): Refusal {
