@@ -1,5 +1,5 @@
 /** Bugs in the failover protocol, found by schedules that run the real agent. */
-import { foreverMs } from "../cluster/profiles.js";
+import { foreverMs } from "../world/conditions/knobs.js";
 import { bug, type Mutant } from "./mutant.js";
 import { contested, crashesAt, failovers, forks, isolated, lagging, never, setChanges, slowHook } from "./scenarios.js";
 
@@ -56,7 +56,7 @@ export const failover: readonly Mutant[] = [
     "src/agent/failover/leader-loop.js",
     {
       "this.#grantor.roundStarted(round, [{ from, token, stampNs }]);":
-        "this.#options.router.answerRenewal(from, token, stampNs, null);",
+        'this.#options.router.send(from, { kind: "renewed", token, stampNs });',
     },
     isolated,
     tightTiming,
@@ -347,7 +347,7 @@ export const failover: readonly Mutant[] = [
     "waiting-holder-replaced",
     "2",
     "The open timeout keeps running while the holder waits for pre_promote or a repair.",
-    "src/control/failover/leader.js",
+    "src/control/failover/holder.js",
     { "Math.max(input.phaseSinceMs, last.atMs)": "input.phaseSinceMs" },
     slowHook,
   ),

@@ -6,7 +6,7 @@ import {
   handoverUsedOnce,
   upstreamReusesTimeline,
 } from "../scenarios/standby.js";
-import type { SwapKnobs } from "../standby/swaps.js";
+import type { SwapKnobs } from "../world/conditions/features.js";
 import { bug, exposedBy, leaseMs, type Mutant } from "./mutant.js";
 import { livePrimary, never } from "./scenarios.js";
 

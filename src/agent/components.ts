@@ -1,22 +1,15 @@
 /** A running node: its components, and the two events that drive them, the Raft driver's tick and a newly applied state. */
 
+import { bracketed } from "../control/api/view.js";
 import { describeError } from "../control/errors.js";
 import { hasCaughtUp } from "../control/failover/durability/set-change.js";
-import {
-  bracketed,
-  compareTokens,
-  formatToken,
-  isMissed,
-  leaseTimings,
-  maxRoundTripMs,
-  memberById,
-  newerToken,
-  parseToken,
-  whyNotRenewed,
-} from "../control/index.js";
+import { leaseTimings, maxRoundTripMs } from "../control/failover/lease.js";
+import { memberById } from "../control/membership/members.js";
+import { isMissed } from "../control/membership/missed.js";
 import type { HeardGossip } from "../control/peers/heard.js";
 import { lacksVolume } from "../control/server/volumes/findings.js";
 import type { AgentConfig, CommandBody, ControlState, NodeView, Outcome } from "../control/types.js";
+import { compareTokens, newerToken, parseToken } from "../control/values/token.js";
 import type { LocalServer } from "../postgres/types.js";
 import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
@@ -49,6 +42,7 @@ import type { Identity, KnownPeer } from "./membership/bootstrap.js";
 import { MemberKeeper } from "./membership/member-record.js";
 import { NodeSaver } from "./membership/node-saver.js";
 import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
+import { OperationRunner } from "./operations/runner.js";
 import { GossipTable } from "./peers/gossip.js";
 import { answerGuest, type GuestContext } from "./peers/guests.js";
 import { Latency } from "./peers/latency.js";
@@ -106,6 +100,8 @@ export class Components implements NodeContext {
   readonly postmaster: Postmaster;
   readonly link: Environment["link"];
   readonly runHook: Environment["runHook"];
+  readonly host: Environment["host"];
+  readonly restartProbes: Environment["restartProbes"];
   readonly identity: Identity;
   readonly nodeState: NodeState;
   readonly bootId: string;
@@ -141,6 +137,7 @@ export class Components implements NodeContext {
   readonly lastCommit: LastCommit;
   readonly inPlace: RestartInPlace;
   readonly restartSchedule: RestartSchedule;
+  readonly operations: OperationRunner;
   readonly health: HealthMonitor;
   readonly volumeProbes: Environment["volumeProbes"];
   readonly volumes: VolumeMonitor;
@@ -182,6 +179,8 @@ export class Components implements NodeContext {
     this.postmaster = env.postmaster;
     this.link = env.link;
     this.runHook = env.runHook;
+    this.host = env.host;
+    this.restartProbes = env.restartProbes;
     this.identity = past.identity;
     this.nodeState = past.nodeState;
     this.bootId = past.bootId;
@@ -226,8 +225,9 @@ export class Components implements NodeContext {
     this.lastCommit = new LastCommit(this);
     this.inPlace = new RestartInPlace(this);
     this.restartSchedule = new RestartSchedule(this, (request) =>
-      agent.command("restart", { ...request, node: this.selfName }),
+      agent.command({ kind: "agent" }, "restart", { ...request, node: this.selfName }),
     );
+    this.operations = new OperationRunner(this, (command, args) => agent.command({ kind: "agent" }, command, args));
     this.health = new HealthMonitor(this);
     this.volumeProbes = env.volumeProbes;
     this.volumes = new VolumeMonitor(this);
@@ -333,7 +333,7 @@ export class Components implements NodeContext {
     if (!this.#isStarted) return;
     this.#retime();
     this.connectPeers([]);
-    this.#followLease();
+    this.lease.stateChanged();
     if (this.state().clusterId === "" && !this.#votesOnly) this.members.keepRecord();
     this.poolers.notify();
     this.connectionHold.stateChanged();
@@ -342,6 +342,7 @@ export class Components implements NodeContext {
     this.leader.evaluate();
     this.reconciler.stateChanged();
     this.applier.poll();
+    this.operations.poll();
   }
 
   get #votesOnly(): boolean {
@@ -384,7 +385,8 @@ export class Components implements NodeContext {
   #scheduleFixedJobs(): void {
     const { periodic, clock, driver, submit, log } = this;
     const agent = this.#agent;
-    const preflight = (target: string | null, force: boolean) => agent.command("preflight", { target, force });
+    const preflight = (target: string | null, force: boolean) =>
+      agent.command({ kind: "agent" }, "preflight", { target, force });
     const switchovers = new ScheduledSwitchovers({ clock, driver, submit, preflight, log });
     const splitBrain = new SplitBrainDetector({
       state: this.state,
@@ -411,6 +413,7 @@ export class Components implements NodeContext {
     onServer(2000, divergedWalPruner(this));
     onServer(3000, () => this.stalls.tick());
     periodic.every(500, () => switchovers.look());
+    periodic.every(500, () => this.operations.poll());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());
     periodic.every(1000, () => this.reachability.tick());
@@ -509,16 +512,8 @@ export class Components implements NodeContext {
       lacksVolume: (id) => lacksVolume(this.gossip.get(id)?.gossip.readiness?.findings),
       mayLive: (id) => this.peerStatus.mayLive(id),
       submit: this.submit,
-      command: (name, args) => this.#agent.command(name, args),
+      command: (caller, name, args) => this.#agent.command(caller, name, args),
     };
-  }
-
-  /** Stops renewing the lease as soon as this node is no longer its committed holder. */
-  #followLease(): void {
-    const { token } = this.lease;
-    if (token === null || whyNotRenewed(this.state(), { from: this.selfId, token }) === null) return;
-    this.log.info(`this node no longer holds the lease of token ${formatToken(token)}`);
-    this.lease.forget();
   }
 
   connectPeers(known: readonly KnownPeer[]): void {

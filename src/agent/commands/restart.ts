@@ -3,37 +3,128 @@
 import * as v from "valibot";
 import { restartCanceled } from "../../control/api/progress.js";
 import { describeError } from "../../control/errors.js";
+import { awaitsRestart, staleStep } from "../../control/operations/conflict.js";
+import type { StepId } from "../../control/operations/record.js";
 import { unmetCondition } from "../../control/server/restart-conditions.js";
 import { wouldFailOver } from "../../control/server/restart-permit.js";
 import type { Member, RestartRequest } from "../../control/types.js";
 import type { PendingRestart } from "../../postgres/types.js";
 import { restartRequestSchema } from "../../transport/restart-schemas.js";
 import { CommandError } from "../errors.js";
-import { type Args, type CommandContext, namedMember, primaryId } from "./context.js";
+import { command } from "./command.js";
+import { type CommandContext, namedMember, primaryId, requireNoConflict } from "./context.js";
 import { requireServer, requireSteady } from "./node.js";
 import { requireRestartable } from "./preflight.js";
 import { dueTime } from "./schedule.js";
-import { drainOptions } from "./switchover.js";
+import { checkedByHandler, nodeArg, noResult, onlyNode, outline, stepArg } from "./schemas.js";
+import { drainArgs, drainOptions } from "./switchover.js";
 
 /** How long the leader waits for a primary that restarts in place, unless the request says otherwise. */
 const defaultTimeoutMs = 300_000;
 
-export async function restartNode(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "restart", args);
-  const request = parseRequest(args);
+const restartArgs = v.object({ node: nodeArg, ...restartRequestSchema.entries, ...drainArgs, step: stepArg });
+const scheduleArgs = v.object({ node: nodeArg, at: checkedByHandler<string>(), ...restartRequestSchema.entries });
+
+function invalidArgument(path: string): CommandError {
+  return new CommandError("bad-request", `invalid value for restart option "${path}"`, "", "22023");
+}
+
+export const restart = command({
+  args: restartArgs,
+  invalidArgument,
+  result: v.string(),
+  permission: "operate",
+  grantable: true,
+  runsOn: "namedNode",
+  protocol: 1,
+  run: restartNode,
+});
+
+/** Validates a restart, or a schedule if `at` is given, without changing anything. */
+export const previewRestart = command({
+  args: scheduleArgs,
+  invalidArgument,
+  result: noResult,
+  permission: "read",
+  runsOn: "namedNode",
+  protocol: 2,
+  async run(context, { node, at, ...request }) {
+    if (at !== undefined) {
+      dueTime(at, context.clock.wallMs());
+      context.restartSchedule.requireEmpty();
+    }
+    if (at === undefined) requireNoConflict(context);
+    await checkRestart(context, namedMember(context, node), request);
+    return null;
+  },
+});
+
+export const scheduleRestart = command({
+  args: scheduleArgs,
+  invalidArgument,
+  result: v.string(),
+  permission: "operate",
+  runsOn: "namedNode",
+  protocol: 2,
+  async run(context, { node, at, ...request }) {
+    const member = namedMember(context, node);
+    const dueMs = dueTime(at, context.clock.wallMs());
+    await checkRestart(context, member, request);
+    await context.restartSchedule.add({ ...request, dueMs });
+    return `restart of node "${member.name}" scheduled for ${new Date(dueMs).toISOString()}`;
+  },
+});
+
+export const unscheduleRestart = command({
+  args: onlyNode,
+  result: v.string(),
+  permission: "operate",
+  runsOn: "namedNode",
+  protocol: 2,
+  async run(context, { node }) {
+    const { name } = namedMember(context, node);
+    await context.restartSchedule.cancel();
+    return `scheduled restart of node "${name}" canceled`;
+  },
+});
+
+export const pendingRestart = command({
+  args: onlyNode,
+  result: outline<PendingRestart>(
+    v.object({ settings: v.array(v.string()), limits: v.array(v.object({ name: v.string() })) }),
+  ),
+  permission: "read",
+  runsOn: "namedNode",
+  protocol: 2,
+  run: (context, { node }) => readPending(context, namedMember(context, node)),
+});
+
+async function restartNode(context: CommandContext, request: v.InferOutput<typeof restartArgs>): Promise<string> {
+  const member = namedMember(context, request.node);
+  const requireTurn = () => requireTurnOf(context, request.step);
+  requireTurn();
   await requireConditions(context, member, request);
   await checkRestart(context, member, request);
+  requireTurn();
   const stop = async () => {
+    requireTurn();
     checkRole(context, member, request);
     const isPlanned = await context.inPlace.plan(request.timeoutMs ?? defaultTimeoutMs);
     if (!isPlanned && needsPermit(context, member)) {
       throw notInPlace(member, context.inPlace.whyNot() ?? "its state directory is not writable");
     }
+    try {
+      requireTurn();
+    } catch (error) {
+      // If the server is stopping, another request has made the same plan.
+      if (context.view().self.state === "running") context.inPlace.cancel();
+      throw error;
+    }
     context.restartServer();
   };
   const draining =
-    primaryId(context.state()) === member.id && context.drainForRestart?.(drainOptions(args).drain, stop);
+    primaryId(context.state()) === member.id &&
+    context.drainForRestart?.(drainOptions(request).drain, stop, requireTurn);
   if (draining) {
     // A drain can outlast the caller's connection, so a cancellation is reported through history.
     void draining.catch((error: unknown) => {
@@ -49,39 +140,11 @@ export async function restartNode(context: CommandContext, args: Args): Promise<
   return `node "${member.name}" is shutting down and will be restarted by its service manager`;
 }
 
-/** Validates a restart, or a schedule if `at` is given, without changing anything. */
-export async function previewRestart(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "previewRestart", args);
-  if (args.at !== undefined) {
-    dueTime(args.at, context.clock.wallMs());
-    context.restartSchedule.requireEmpty();
-  }
-  await checkRestart(context, member, parseRequest(args));
-  return null;
-}
-
-export async function scheduleRestart(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "scheduleRestart", args);
-  const request = parseRequest(args);
-  const dueMs = dueTime(args.at, context.clock.wallMs());
-  await checkRestart(context, member, request);
-  await context.restartSchedule.add({ ...request, dueMs });
-  return `restart of node "${member.name}" scheduled for ${new Date(dueMs).toISOString()}`;
-}
-
-export async function unscheduleRestart(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "unscheduleRestart", args);
-  await context.restartSchedule.cancel();
-  return `scheduled restart of node "${member.name}" canceled`;
-}
-
-export async function pendingRestart(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "pendingRestart", args);
-  return readPending(context, member);
+function requireTurnOf(context: CommandContext, step: StepId | undefined): void {
+  requireNoConflict(context, step);
+  if (step === undefined || awaitsRestart(context.state(), context.view().self)) return;
+  const { code, message } = staleStep(step);
+  throw new CommandError(code, message);
 }
 
 async function readPending({ restartProbes }: CommandContext, { name }: Member): Promise<PendingRestart> {
@@ -89,17 +152,6 @@ async function readPending({ restartProbes }: CommandContext, { name }: Member):
     new CommandError("no-server", `could not read the settings of node "${name}": ${cause}`, "See that node's log.");
   if (restartProbes === undefined) throw failure("it has no running server");
   return restartProbes.pending().catch((error: unknown) => Promise.reject(failure(describeError(error))));
-}
-
-function parseRequest(args: Args): RestartRequest {
-  const parsed = v.safeParse(restartRequestSchema, args);
-  if (parsed.success) return parsed.output;
-  throw new CommandError(
-    "bad-request",
-    `invalid value for restart option "${v.getDotPath(parsed.issues[0])}"`,
-    "",
-    "22023",
-  );
 }
 
 async function requireConditions(context: CommandContext, member: Member, request: RestartRequest): Promise<void> {

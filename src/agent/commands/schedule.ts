@@ -1,19 +1,56 @@
 /** Schedules a switchover, cancels it, and starts it when it is due. */
 
-import { dueSwitchover, nodeName } from "../../control/index.js";
+import * as v from "valibot";
+import { dueSwitchover } from "../../control/failover/schedule.js";
+import { nodeName } from "../../control/membership/members.js";
+import { conflictOf } from "../../control/operations/conflict.js";
 import type { CommandBody, Outcome } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import { CommandError } from "../errors.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { type Args, accepted, type CommandContext, primaryId, resolveTarget, targetName } from "./context.js";
+import { command } from "./command.js";
+import { accepted, type CommandContext, primaryId, resolveTarget, targetName } from "./context.js";
 import { requireSafeSwitchover } from "./preflight.js";
 import { parseTime } from "./schedule-time.js";
-import { drainOptions } from "./switchover.js";
+import { checkedByHandler, expectedPrimary, noArgs, nodeArg } from "./schemas.js";
+import { drainArgs, drainOptions } from "./switchover.js";
 
-/** Schedules a switchover. `args.at` is parsed by `parseTime`. */
-export async function schedule(context: CommandContext, args: Args): Promise<string> {
+const scheduleArgs = v.object({
+  /** For `parseTime`. */
+  at: checkedByHandler<string>(),
+  target: nodeArg,
+  from: expectedPrimary,
+  ...drainArgs,
+});
+
+export const schedule = command({
+  args: scheduleArgs,
+  result: v.string(),
+  permission: "operate",
+  grantable: true,
+  hasDryRun: true,
+  runsOn: "receiver",
+  protocol: 1,
+  run: scheduleSwitchover,
+});
+
+export const unschedule = command({
+  args: noArgs,
+  result: v.string(),
+  permission: "operate",
+  grantable: true,
+  hasDryRun: true,
+  runsOn: "receiver",
+  protocol: 1,
+  async run(context) {
+    accepted(context, await context.submit({ type: "unschedule" }));
+    return "scheduled switchover deleted";
+  },
+});
+
+async function scheduleSwitchover(context: CommandContext, args: v.InferOutput<typeof scheduleArgs>): Promise<string> {
   const state = context.state();
   const { current } = state;
   const holder = primaryId(state);
@@ -42,11 +79,6 @@ export function dueTime(at: unknown, nowMs: number): number {
   const dueMs = parseTime(at);
   if (dueMs > nowMs) return dueMs;
   throw new CommandError("past", `${String(at)} is in the past`, "Specify a time in the future.", "22023");
-}
-
-export async function unschedule(context: CommandContext): Promise<string> {
-  accepted(context, await context.submit({ type: "unschedule" }));
-  return "scheduled switchover deleted";
 }
 
 export interface ScheduledSwitchoversOptions {
@@ -104,6 +136,8 @@ export class ScheduledSwitchovers {
   /** Other obstacles, such as an ineligible target, are recorded in history when the command is applied. */
   #refusal(target: NodeId | null): Promise<string | null> {
     const { driver, preflight } = this.#options;
+    const conflict = conflictOf(driver.state);
+    if (conflict !== null) return Promise.resolve(conflict.message);
     const force = driver.state.scheduled?.drain?.force === true;
     return preflight(target === null ? null : nodeName(driver.state, target), force).then(
       () => null,

@@ -9,17 +9,18 @@
  */
 
 import { describeError } from "../../control/errors.js";
-import { longestLeaseMs } from "../../control/failover/lease.js";
-import { LeaseHolder, leaseTimings, tokensEqual } from "../../control/index.js";
+import { LeaseHolder, leaseTimings, longestLeaseMs, whyNotRenewed } from "../../control/failover/lease.js";
 import type { CommandBody, ControlState, Token } from "../../control/types.js";
-import type { NodeContext, Outbox } from "../context.js";
+import { formatToken, tokensEqual } from "../../control/values/token.js";
+import type { AppMessageOf } from "../../transport/types.js";
+import type { NodeContext } from "../context.js";
 import type { LeaseWord, Link } from "../process/supervisor-link.js";
 import { type ClockReadings, fastestElapsedMs, readClocks, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 
 export interface LeaseKeeperOptions extends NodeContext {
   readonly link: Pick<Link, "stamp" | "token" | "renew" | "open" | "expire">;
-  readonly router: Pick<Outbox, "sendRenewal">;
+  readonly router: { sendToLeader(message: AppMessageOf<"renew">): boolean };
   readonly reconciler: { unfit(): string | null };
 }
 
@@ -110,7 +111,7 @@ export class LeaseKeeper {
 
   #send(token: Token, stampNs: string): void {
     this.#sentAtMs = this.#options.clock.now();
-    if (this.#holder.accepts(token) && !this.#options.router.sendRenewal(token, stampNs)) {
+    if (this.#holder.accepts(token) && !this.#options.router.sendToLeader({ kind: "renew", token, stampNs })) {
       this.#problems.tell("could not renew the lease: no Raft leader is known");
     }
   }
@@ -126,6 +127,15 @@ export class LeaseKeeper {
     this.#confirmedAtMs = null;
     this.#holder.forget();
     this.#wakeWatchers();
+  }
+
+  /** Stops renewing as soon as this node is no longer the lease's committed holder. */
+  stateChanged(): void {
+    const { selfId, state, log } = this.#options;
+    const token = this.#token;
+    if (token === null || whyNotRenewed(state(), { from: selfId, token }) === null) return;
+    log.info(`this node no longer holds the lease of token ${formatToken(token)}`);
+    this.forget();
   }
 
   /** The time since the last confirmed renewal on this agent's clock, or infinity if there was none. */

@@ -1,9 +1,11 @@
 /** Answers requests from non-members: joining nodes and remote command-line clients. */
-import { formatToken } from "../../control/index.js";
+
 import type { CommandBody, ControlState, Member, Outcome } from "../../control/types.js";
+import { formatToken } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { GuestPeer, GuestRequest, GuestResponse } from "../../transport/types.js";
-import { changingCommands } from "../commands/dispatch.js";
+import type { Caller } from "../commands/access.js";
+import type { Args } from "../commands/context.js";
 import { CommandError } from "../errors.js";
 
 export interface GuestContext {
@@ -20,7 +22,7 @@ export interface GuestContext {
   /** True if a copy of the member would be incomplete. */
   readonly lacksVolume?: (id: NodeId) => boolean;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
-  readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
+  readonly command: (caller: Caller, name: string, args: Args) => Promise<unknown>;
 }
 
 export async function answerGuest(
@@ -34,10 +36,7 @@ export async function answerGuest(
     case "register":
       return register(context, request, peer);
     case "command":
-      if (request.command === "signCertificate" && !peer.certifies(String(request.args.node))) {
-        return { ok: false, code: "wrong-certificate", message: "a node can renew only its own certificate" };
-      }
-      return command(context, request);
+      return command(context, request, peer);
   }
 }
 
@@ -74,17 +73,14 @@ async function register(
   return { ok: true, result: { id: outcome.nodeId } };
 }
 
-async function command(context: GuestContext, request: Request<"command">): Promise<GuestResponse> {
-  if (changingCommands.has(request.command) && !context.isAuthenticated) {
-    return {
-      ok: false,
-      code: "not-authenticated",
-      message: `${request.command} is not accepted from remote clients because this cluster has no secret`,
-      hint: "Run it on a node, or set pg_replica.secret_file on all nodes.",
-    };
-  }
+async function command(
+  context: GuestContext,
+  request: Request<"command">,
+  { certifies }: Pick<GuestPeer, "certifies">,
+): Promise<GuestResponse> {
+  const caller: Caller = { kind: context.isAuthenticated ? "peer" : "anonymousPeer", certifies };
   try {
-    return { ok: true, result: await context.command(request.command, request.args) };
+    return { ok: true, result: await context.command(caller, request.command, request.args) };
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     return { ok: false, code: error.code, message: error.message, hint: error.hint };

@@ -1,12 +1,13 @@
 /**
  * Decides when new connections wait for the local server to become the primary (`pg_replica.connection_wait`,
- * extension/arrivals.c). A wrong guess costs a client at most that time, because the server ends a hold by itself on
+ * extension/fence/arrivals.c). A wrong guess costs a client at most that time, because the server ends a hold by itself on
  * timeout or when writes are enabled.
  */
 
 import { expectedSuccessor } from "../../control/failover/handover.js";
-import { currentHolder, tokensEqual } from "../../control/index.js";
+import { currentHolder } from "../../control/membership/members.js";
 import type { Gossip, Token } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Link } from "../process/supervisor-link.js";

@@ -1,5 +1,6 @@
 /** The drain options of the commands that can start a switchover. */
 import type { Command } from "commander";
+import type { DrainOptions } from "../../control/types.js";
 import type { AgentClient, TargetOptions } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { agentOf } from "./options.js";
@@ -20,7 +21,12 @@ export function withDrain(command: Command): Command {
     .option("--force", "continue despite a drain timeout, a failed pre_switchover or another collation version");
 }
 
-/** Returns a client that adds the drain options to any switchover or restart that it requests. */
+export function drainOf({ drainTimeout, force }: DrainFlags): DrainOptions | undefined {
+  if (drainTimeout === undefined && force === undefined) return undefined;
+  return { timeoutMs: drainTimeout === undefined ? null : Math.ceil(drainTimeout * 1000), force: force === true };
+}
+
+/** Returns a client that adds the drain options to every command that takes them. */
 export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promise<AgentClient> {
   const agent = await agentOf(flags);
   if (flags.drainTimeout === undefined && flags.force === undefined) return agent;
@@ -30,12 +36,10 @@ export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promis
     throw new CliError("old-member", `node "${self.name}" cannot drain transactions`, "Upgrade pg_replica on it.");
   }
   const drain = { drain_timeout: flags.drainTimeout ?? null, force: flags.force === true };
+  const { commands } = await import("../../agent/commands/table.js");
   return {
     ...agent,
     call: (command, args) =>
-      agent.call(
-        command,
-        ["failover", "schedule", "restart", "dryRun", "preflight"].includes(command) ? { ...args, ...drain } : args,
-      ),
+      agent.call(command, "force" in commands[command].args.entries ? ({ ...args, ...drain } as typeof args) : args),
   };
 }

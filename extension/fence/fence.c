@@ -1,0 +1,521 @@
+/*
+ * fence.c
+ *		Prevents all backends from writing unless this node holds an open lease.
+ *
+ * Each backend reads the clock itself, so the fence holds even if the supervisor and the agent are killed, frozen or
+ * swapped out. The lease is checked when a statement starts (rejecting what a hot standby rejects), when a writing
+ * transaction commits, and between the commit and its acknowledgement. A commit that crosses the deadline is never
+ * acknowledged; the connection closes, as it would if the server died. docs/internals/fence.md gives the reasoning and
+ * the behavior of each class of statements.
+ *
+ * The following are exempt:
+ * - A server in recovery. PostgreSQL itself rejects writes, and the lease applies from the promotion on.
+ * - Autovacuum. It changes no visible row and acknowledges nothing, and stopping it could exhaust transaction IDs.
+ * - The agent's marker session (a superuser with this supervisor's marker_key) before `open`, but never past the
+ *   deadline.
+ * - A superuser who repairs what blocks the marker (repair.c), also never past the deadline.
+ * - A transaction that wrote only to temporary tables, which never outlive the session.
+ *
+ * Parallel workers inherit XactReadOnly, cannot obtain XIDs and leave the commit to their leader, so they are checked
+ * only after running a function that writes without an XID. Other background workers (logical apply, other extensions)
+ * are fenced like clients, because their commits must not be confirmed either. They do not start work until the node is
+ * open (worker_wait.c).
+ */
+#include "postgres.h"
+
+#include <sys/socket.h>
+
+#include "access/relation.h"
+#include "access/transam.h"
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "executor/executor.h"
+#include "libpq/libpq-be.h"
+#include "miscadmin.h"
+#include "nodes/parsenodes.h"
+#include "parser/parsetree.h"
+#include "replication/logicalworker.h"
+#include "storage/latch.h"
+#include "tcop/dest.h"
+#include "tcop/utility.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+
+#include "base/common.h"
+#include "base/fault_points.h"
+#include "base/lease.h"
+#include "fence/arrivals.h"
+#include "fence/fence.h"
+#include "fence/fence_state.h"
+#include "fence/marker_guard.h"
+#include "fence/repair.h"
+#include "fence/sessions.h"
+
+#define LEASE_ENDED "the lease expired during a commit"
+
+static ExecutorStart_hook_type previous_executor_start = NULL;
+static ProcessUtility_hook_type previous_process_utility = NULL;
+static TablespaceCheck check_tablespace = NULL;
+
+/* State of the current transaction, reset when it ends. */
+typedef struct TransactionFacts
+{
+	bool		has_effect;		/* it performed a write that may not need an XID */
+	bool		beyond_temporary;	/* it may have changed more than temporary tables */
+	bool		changes_rows;	/* it ran DML on WAL-logged tables, even if no row matched */
+	bool		had_id;			/* it had an XID when its commit was checked */
+	bool		must_be_acknowledged;	/* its commit was checked, so the reply must be too */
+	bool		is_marker;		/* it is in the marker session; set while catalogs are readable */
+	bool		is_repair;		/* the current utility statement was admitted as a repair */
+	bool		became_read_only;	/* the fence made it read-only, not the client */
+} TransactionFacts;
+
+static TransactionFacts transaction = {0};
+
+static void check_commit(const char *what);
+
+bool
+pg_replica_is_repairing(void)
+{
+	return transaction.is_repair;
+}
+
+static const char *
+state_detail(FenceState state)
+{
+	return state == FENCE_NO_LEASE
+		? "This node does not hold a valid primary lease."
+		: "This node has been promoted, but does not accept writes yet.";
+}
+
+static void
+refuse(FenceState state, const char *what)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
+			 errmsg("cannot execute %s: pg_replica does not currently allow writes on this node", what),
+			 errdetail("%s", state_detail(state)),
+			 state == FENCE_NOT_OPEN && pg_replica_lease_allows_repair() ?
+			 errhint("The node needs a repair; see pg_replica explain. A superuser can run COMMIT PREPARED, ROLLBACK PREPARED, "
+					 "and VACUUM without FULL or ANALYZE.") :
+			 errhint("Connect to the current primary; SELECT pg_replica.status() names it.")));
+}
+
+/*
+ * postgres_fdw commits on the other server in a callback that is newer than ours, and so runs before it. A refusal would then
+ * roll back only half of the transaction. This callback is registered later still, in the few sessions that need it.
+ */
+static void
+check_before_remote_commit(XactEvent event, void *arg)
+{
+	if (event == XACT_EVENT_PRE_COMMIT)
+		check_commit("COMMIT");
+}
+
+/* ---- statements ---- */
+
+static void
+become_read_only(void)
+{
+	transaction.became_read_only |= !XactReadOnly;
+	XactReadOnly = true;
+}
+
+/* Called at the start of every statement. */
+static FenceState
+check_statement(void)
+{
+	FenceState	state;
+
+	if (unlikely(pg_replica_drain_since() != 0))
+		pg_replica_await_drain();
+	state = pg_replica_lease_open_for_statement() ? FENCE_CLEAR : pg_replica_session_fence_state();
+	pg_replica_session_sees(state != FENCE_CLEAR);
+	return state;
+}
+
+static bool
+changes_rows(const QueryDesc *query)
+{
+	return query->operation != CMD_SELECT || query->plannedstmt->hasModifyingCTE;
+}
+
+static const char *
+operation_name(CmdType operation)
+{
+	switch (operation)
+	{
+		case CMD_INSERT:
+			return "INSERT";
+		case CMD_UPDATE:
+			return "UPDATE";
+		case CMD_DELETE:
+			return "DELETE";
+		case CMD_SELECT:
+			return "a data-modifying WITH";
+		default:
+			return "MERGE";
+	}
+}
+
+static bool
+is_temporary(Oid relation)
+{
+	return OidIsValid(relation) && get_rel_persistence(relation) == RELPERSISTENCE_TEMP;
+}
+
+/*
+ * Opens the relation instead of using the syscache: the executor is about to open it too, so this touches no additional
+ * memory. The relation is already locked.
+ */
+static char
+persistence_of(Oid target)
+{
+	Relation	relation = relation_open(target, NoLock);
+	char		persistence = relation->rd_rel->relpersistence;
+
+	relation_close(relation, NoLock);
+	return persistence;
+}
+
+/*
+ * Returns the persistence of the most durable target table. A statement without targets counts as unlogged, because it
+ * is not known to be temporary.
+ */
+static char
+persistence_of_targets(const PlannedStmt *statement)
+{
+	char		longest = statement->resultRelations != NIL ? RELPERSISTENCE_TEMP : RELPERSISTENCE_UNLOGGED;
+	ListCell   *cell;
+
+	foreach(cell, statement->resultRelations)
+	{
+		char		persistence = persistence_of(rt_fetch(lfirst_int(cell), statement->rtable)->relid);
+
+		if (persistence == RELPERSISTENCE_PERMANENT)
+			return persistence;
+		if (persistence != RELPERSISTENCE_TEMP)
+			longest = persistence;
+	}
+	return longest;
+}
+
+static void
+check_change(const QueryDesc *query, FenceState state)
+{
+	char		persistence = persistence_of_targets(query->plannedstmt);
+
+	if (persistence == RELPERSISTENCE_TEMP)
+		return;
+	if (state != FENCE_CLEAR)
+		refuse(state, operation_name(query->operation));
+	transaction.beyond_temporary = true;
+	transaction.changes_rows = persistence == RELPERSISTENCE_PERMANENT;
+}
+
+/* Call this after the executor has started, which is when a wrapper connects and registers its callback. */
+static void
+watch_foreign_targets(const PlannedStmt *statement)
+{
+	static bool is_registered = false;
+	ListCell   *cell;
+
+	foreach(cell, statement->resultRelations)
+	{
+		if (!is_registered && rt_fetch(lfirst_int(cell), statement->rtable)->relkind == RELKIND_FOREIGN_TABLE)
+		{
+			RegisterXactCallback(check_before_remote_commit, &is_registered);
+			is_registered = true;
+		}
+	}
+}
+
+static void
+executor_start(QueryDesc *query, int eflags)
+{
+	FenceState	state = check_statement();
+
+	if (changes_rows(query) && !(eflags & EXEC_FLAG_EXPLAIN_ONLY) && (state != FENCE_CLEAR || !transaction.changes_rows))
+		check_change(query, state);
+	/* Read-only mode blocks row locks, nextval() and writes inside functions. */
+	if (state != FENCE_CLEAR)
+		become_read_only();
+	FAULT_POINT("statement_checked");
+	if (previous_executor_start)
+		previous_executor_start(query, eflags);
+	else
+		standard_ExecutorStart(query, eflags);
+	if (!(eflags & EXEC_FLAG_EXPLAIN_ONLY))
+		watch_foreign_targets(query->plannedstmt);
+}
+
+bool
+pg_replica_changes_rows(void)
+{
+	return transaction.changes_rows;
+}
+
+/* Called before a built-in function that writes (fence_functions.c). */
+void
+pg_replica_check_function(const char *name, bool minds_read_only)
+{
+	FenceState	state = check_statement();
+
+	if (state == FENCE_CLEAR)
+		transaction.has_effect = true;
+	else if (minds_read_only)
+		become_read_only();
+	else if (!pg_replica_is_marker_session())
+		refuse(state, name);
+}
+
+/* COMMIT or ROLLBACK, AND CHAIN */
+static bool
+is_chained(const Node *statement)
+{
+	return IsA(statement, TransactionStmt) && ((const TransactionStmt *) statement)->chain;
+}
+
+/* Statements that PostgreSQL runs in a read-only transaction although they write. */
+static bool
+writes_though_read_only(const Node *statement)
+{
+	return pg_replica_finishes_prepared(statement) || IsA(statement, NotifyStmt) || IsA(statement, VacuumStmt) ||
+		IsA(statement, ReindexStmt) || IsA(statement, ClusterStmt);
+}
+
+/* The subset of those statements that can finish without a commit visible to the transaction callback. */
+static bool
+needs_look_afterwards(const Node *statement)
+{
+	return pg_replica_finishes_prepared(statement) || IsA(statement, VacuumStmt);
+}
+
+/*
+ * Can this statement itself change anything but temporary tables? Nested statements are checked separately. This
+ * matters only for unlogged tables, because every other change shows in the WAL.
+ */
+static bool
+goes_beyond_temporary(const Node *statement)
+{
+	switch (nodeTag(statement))
+	{
+		case T_TransactionStmt:
+		case T_VariableSetStmt:
+		case T_VariableShowStmt:
+		case T_PrepareStmt:
+		case T_ExecuteStmt:
+		case T_DeallocateStmt:
+		case T_DeclareCursorStmt:
+		case T_FetchStmt:
+		case T_ClosePortalStmt:
+		case T_ExplainStmt:
+		case T_ConstraintsSetStmt:
+		case T_CallStmt:
+		case T_DoStmt:
+			return false;
+		case T_CopyStmt:
+			{
+				const CopyStmt *copy = (const CopyStmt *) statement;
+
+				return copy->is_from && !is_temporary(RangeVarGetRelid(copy->relation, NoLock, true));
+			}
+		default:
+			return true;
+	}
+}
+
+static void
+check_utility(const Node *statement)
+{
+	FenceState	state;
+
+	transaction.is_repair = false;
+	/* A chained transaction inherits the mode that the client chose, not the one that the fence imposed. */
+	if (is_chained(statement) && transaction.became_read_only)
+		XactReadOnly = false;
+	/* COMMIT and ROLLBACK must work in an aborted transaction, where catalogs cannot be read. */
+	if (IsAbortedTransactionBlockState())
+		return;
+	pg_replica_guard_marker(statement);
+	state = check_statement();
+	if (state == FENCE_CLEAR)
+	{
+		if (IsA(statement, CreateTableSpaceStmt))
+			check_tablespace((const CreateTableSpaceStmt *) statement);
+		if (IsA(statement, NotifyStmt))
+			transaction.has_effect = true;
+	}
+	else if (state == FENCE_NOT_OPEN && pg_replica_permits_repair(statement))
+		transaction.is_repair = true;
+	else if (writes_though_read_only(statement))
+		refuse(state, CreateCommandName((Node *) statement));
+	else if (!IsA(statement, TransactionStmt))
+		become_read_only();
+	else if (((const TransactionStmt *) statement)->kind == TRANS_STMT_COMMIT)
+	{
+		/* This also covers the remote writes that no plan shows, such as COPY and rows routed to a foreign partition. */
+		UnregisterXactCallback(check_before_remote_commit, NULL);
+		RegisterXactCallback(check_before_remote_commit, NULL);
+	}
+	if (!transaction.beyond_temporary && goes_beyond_temporary(statement))
+		transaction.beyond_temporary = true;
+}
+
+/* Checks the lease after a statement that finished its work under another transaction's XID, or without one. */
+static void
+look_afterwards(bool is_repair)
+{
+	FAULT_POINT("after_commit");
+	if ((is_repair ? pg_replica_fence_state(true) : pg_replica_session_fence_state()) != FENCE_CLEAR)
+		pg_replica_suppress_acknowledgement(LEASE_ENDED);
+	FAULT_POINT("before_answer");
+}
+
+static void
+process_utility(UTILITY_PARAMETERS)
+{
+	/* The standard function may free the tree of a transaction statement. */
+	bool		look_again = needs_look_afterwards(statement->utilityStmt);
+	bool		is_repair;
+
+	check_utility(statement->utilityStmt);
+	/* VACUUM commits internally, which resets the transaction's facts. */
+	is_repair = transaction.is_repair;
+	FAULT_POINT("statement_checked");
+	(previous_process_utility ? previous_process_utility : standard_ProcessUtility) (UTILITY_ARGUMENTS);
+	if (look_again)
+		look_afterwards(is_repair);
+}
+
+/* ---- commit ---- */
+
+/*
+ * Makes the client see a closed connection instead of success. The commit record is already written, so nothing here
+ * may throw. The backend exits at its next interrupt check, before flushing any output.
+ */
+void
+pg_replica_suppress_acknowledgement(const char *reason)
+{
+	whereToSendOutput = DestNone;
+	if (MyProcPort != NULL && MyProcPort->sock != PGINVALID_SOCKET)
+		(void) shutdown(MyProcPort->sock, SHUT_RDWR);
+	ProcDiePending = true;
+	InterruptPending = true;
+	SetLatch(MyLatch);
+	ereport(LOG,
+			(errmsg("pg_replica: %s; disconnecting the client without a reply", reason)));
+}
+
+/*
+ * PostgreSQL commits asynchronously, without standbys, if a transaction has an ID but wrote no WAL, which means that it
+ * changed only temporary or unlogged tables. A page image written by a read counts as WAL here, so such a commit is
+ * refused.
+ */
+static bool
+changed_only_temporary(void)
+{
+	return (MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE) != 0 && XactLastRecEnd == InvalidXLogRecPtr &&
+		!transaction.beyond_temporary && !transaction.has_effect;
+}
+
+/*
+ * An apply worker finishes a prepared transaction without a statement, inside a transaction that has no XID of its own.
+ */
+static bool
+has_finished_prepared(void)
+{
+	return IsLogicalWorker() && !TransactionIdIsValid(GetTopTransactionIdIfAny()) &&
+		XactLastRecEnd != InvalidXLogRecPtr;
+}
+
+static void
+check_commit(const char *what)
+{
+	FenceState	state;
+
+	transaction.must_be_acknowledged = false;
+	transaction.had_id = TransactionIdIsValid(GetTopTransactionIdIfAny());
+	if ((!transaction.had_id && !transaction.has_effect && !has_finished_prepared()) ||
+		changed_only_temporary())
+		return;
+	FAULT_POINT("before_check");
+	state = pg_replica_fence_state(false);
+	if (state == FENCE_NOT_OPEN && pg_replica_is_marker_session())
+	{
+		transaction.is_marker = true;
+		state = pg_replica_fence_state(true);
+	}
+	/* A prepared transaction that a worker finished cannot be undone; only its confirmation can be withheld. */
+	if (state != FENCE_CLEAR && !has_finished_prepared())
+		refuse(state, what);
+	transaction.must_be_acknowledged = true;
+	FAULT_POINT("after_check");
+}
+
+/*
+ * Detects writes after the pre-commit check. Libraries loaded earlier are called later, and some write during commit.
+ * So does PostgreSQL when it truncates or drops temporary tables.
+ */
+static bool
+has_written_since(void)
+{
+	return !transaction.had_id && TransactionIdIsValid(GetTopTransactionIdIfAny()) &&
+		(transaction.beyond_temporary || (MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE) == 0);
+}
+
+/* Decides whether a commit may be acknowledged. The commit is already final, and confirmed by any required standbys. */
+static void
+check_acknowledgement(void)
+{
+	if (!transaction.must_be_acknowledged && !has_written_since())
+		return;
+	FAULT_POINT("after_commit");
+	if (pg_replica_fence_state(transaction.is_marker) != FENCE_CLEAR)
+		pg_replica_suppress_acknowledgement(LEASE_ENDED);
+	FAULT_POINT("before_answer");
+}
+
+void
+pg_replica_fence_event(XactEvent event)
+{
+	switch (event)
+	{
+		case XACT_EVENT_PRE_COMMIT:
+			check_commit("COMMIT");
+			return;
+
+		case XACT_EVENT_PRE_PREPARE:
+			check_commit("PREPARE TRANSACTION");
+			return;
+
+		case XACT_EVENT_PARALLEL_PRE_COMMIT:
+			/* The leader does not know what a function wrote here without an XID. */
+			if (transaction.has_effect)
+				check_commit("a parallel query");
+			return;
+
+		case XACT_EVENT_COMMIT:
+		case XACT_EVENT_PREPARE:
+			check_acknowledgement();
+			break;
+
+		default:
+			break;
+	}
+	memset(&transaction, 0, sizeof(transaction));
+}
+
+/* Call this after the other modules have installed their hooks, because the last hook installed is the outermost. */
+void
+pg_replica_install_statement_fence(TablespaceCheck check)
+{
+	check_tablespace = check;
+	previous_executor_start = ExecutorStart_hook;
+	ExecutorStart_hook = executor_start;
+	previous_process_utility = ProcessUtility_hook;
+	ProcessUtility_hook = process_utility;
+}

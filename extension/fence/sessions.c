@@ -1,0 +1,182 @@
+/*
+ * sessions.c
+ *		Makes a fenced server look read-only to clients, and terminates sessions that have written.
+ *
+ * Clients and poolers find the primary by its settings. libpq uses the values reported at session start
+ * (default_transaction_read_only, in_hot_standby); older versions, JDBC and others use SHOW transaction_read_only. A
+ * fenced server must answer like a standby, and must report the change to existing sessions when it opens.
+ *
+ * These settings are therefore only displayed as "on" while the session may not write. A real change would be undone by
+ * a ROLLBACK.
+ *
+ * pg_is_in_recovery() is not affected, because the agent and anyone repairing a server need its true value.
+ */
+#include "postgres.h"
+
+#include <signal.h>
+
+#include "access/transam.h"
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "libpq/libpq-be.h"
+#include "miscadmin.h"
+#include "storage/proc.h"
+#include "tcop/dest.h"
+#include "tcop/tcopprot.h"
+#include "utils/guc.h"
+#include "utils/guc_tables.h"
+
+#include "base/settings.h"
+#include "fence/fence_state.h"
+#include "fence/sessions.h"
+
+typedef enum SessionView
+{
+	VIEW_UNKNOWN,
+	VIEW_STANDBY,
+	VIEW_FENCED,
+	VIEW_WRITABLE
+} SessionView;
+
+/* The state that was last reported to this session's client. */
+static SessionView told = VIEW_UNKNOWN;
+
+static struct config_bool *default_read_only = NULL;
+
+/* ---- the settings as they are shown ---- */
+
+static const char *
+on_or_off(bool value)
+{
+	return value ? "on" : "off";
+}
+
+static const char *
+show_default_transaction_read_only(void)
+{
+	return on_or_off(DefaultXactReadOnly || pg_replica_session_reads_only());
+}
+
+static const char *
+show_transaction_read_only(void)
+{
+	return on_or_off(XactReadOnly || pg_replica_session_reads_only());
+}
+
+static struct config_bool *
+find_setting(const char *name)
+{
+	struct config_generic *found = pg_replica_find_setting(name);
+
+	if (found == NULL || found->vartype != PGC_BOOL)
+		ereport(FATAL,
+				(errcode(ERRCODE_INTERNAL_ERROR),
+				 errmsg("pg_replica: this server has no setting \"%s\"", name),
+				 errdetail("This library was built for another version of PostgreSQL.")));
+	return (struct config_bool *) found;
+}
+
+#if PG_VERSION_NUM >= 140000
+static const char *
+show_in_hot_standby(void)
+{
+	return on_or_off(RecoveryInProgress() || pg_replica_session_reads_only());
+}
+
+/* PostgreSQL reports a setting before ReadyForQuery, and only if its displayed value has changed. */
+static void
+report_again(void)
+{
+	struct config_generic *setting = &default_read_only->gen;
+
+	/*
+	 * Set the same value from the same source, which only makes PostgreSQL check it for reporting. The change is local,
+	 * so that a transaction's own setting still ends with the transaction.
+	 */
+	(void) set_config_option(setting->name, DefaultXactReadOnly ? "on" : "off", setting->scontext, setting->source,
+							 GUC_ACTION_LOCAL, true, 0, false);
+	SetConfigOption("in_hot_standby", RecoveryInProgress() ? "on" : "off", PGC_INTERNAL, PGC_S_OVERRIDE);
+}
+#else
+/* Before version 14, neither setting is reported, so clients query them. */
+static void
+report_again(void)
+{
+}
+#endif
+
+/* Called at the start of each statement. */
+void
+pg_replica_session_sees(bool fenced)
+{
+	SessionView view = RecoveryInProgress() ? VIEW_STANDBY : fenced ? VIEW_FENCED : VIEW_WRITABLE;
+
+	/* Settings cannot be changed in parallel mode. A later statement will report them. */
+	if (view == told || whereToSendOutput != DestRemote || IsInParallelMode())
+		return;
+	told = view;
+	report_again();
+}
+
+/* ---- sessions that have written ---- */
+
+#if PG_VERSION_NUM >= 140000
+#define transaction_id_of(proc) ((proc)->xid)
+#define flags_of(proc) ((proc)->statusFlags)
+#else
+#define transaction_id_of(proc) (ProcGlobal->allPgXact[(proc)->pgprocno].xid)
+#define flags_of(proc) (ProcGlobal->allPgXact[(proc)->pgprocno].vacuumFlags)
+#endif
+/*
+ * Do not use isRegularBackend, which replaces isBackgroundWorker in version 18, because replication connections can
+ * also run SQL.
+ */
+#define is_background_worker(proc) ((proc)->procgloballist == &ProcGlobal->bgworkerFreeProcs)
+
+/* Returns the next transaction ID to be assigned. */
+TransactionId
+pg_replica_next_transaction_id(void)
+{
+#if PG_VERSION_NUM >= 140000
+	return ReadNextTransactionId();
+#else
+	return ReadNewTransactionId();
+#endif
+}
+
+/*
+ * Terminates every client session whose transaction ID precedes `horizon`. Such a transaction can no longer commit, but
+ * still holds its locks. Later IDs belong to transactions on temporary tables, which a fenced server allows. The
+ * process array is read without locks, as in pg_terminate_backend(). Called by the supervisor; returns the number of
+ * sessions signaled.
+ */
+int
+pg_replica_end_write_sessions(TransactionId horizon)
+{
+	int			count = 0;
+
+	for (uint32 i = 0; i < ProcGlobal->allProcCount; i++)
+	{
+		volatile PGPROC *proc = &ProcGlobal->allProcs[i];
+		pid_t		pid = proc->pid;
+		TransactionId xid = transaction_id_of(proc);
+
+		if (pid <= 0 || pid == MyProcPid || is_background_worker(proc) || (flags_of(proc) & PROC_IS_AUTOVACUUM) ||
+			!TransactionIdIsValid(xid) || !TransactionIdPrecedes(xid, horizon))
+			continue;
+		if (kill(pid, SIGTERM) == 0)
+			count++;
+	}
+	return count;
+}
+
+void
+pg_replica_install_sessions(void)
+{
+	default_read_only = find_setting("default_transaction_read_only");
+	default_read_only->show_hook = show_default_transaction_read_only;
+	find_setting("transaction_read_only")->show_hook = show_transaction_read_only;
+#if PG_VERSION_NUM >= 140000
+	find_setting("in_hot_standby")->show_hook = show_in_hot_standby;
+#endif
+}

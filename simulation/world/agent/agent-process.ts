@@ -1,0 +1,117 @@
+/** Runs the real agent in a simulated process, and lets the operator act on it. */
+
+import { Agent } from "../../../src/agent/agent.js";
+import type { Args } from "../../../src/agent/commands/context.js";
+import type { AgentHandle, Environment } from "../../../src/agent/environment.js";
+import { AgentError, CommandError } from "../../../src/agent/errors.js";
+import { emptyControlState } from "../../../src/control/consensus/state.js";
+import type { AgentConfig, CommandBody, ControlState, Member, PromotionWait } from "../../../src/control/types.js";
+import type { TransportEvents } from "../../../src/transport/types.js";
+import { system } from "../conditions/initial-state.js";
+import { crash } from "../machines/lifecycle.js";
+import type { AgentHost } from "./host.js";
+import { Process } from "./process.js";
+
+interface Launch {
+  /** Settings with which the agent must refuse to join, or null if it has the right ones. */
+  readonly wrongSettings: Partial<AgentConfig> | null;
+  environment(process: AgentProcess, agent: AgentHandle): Environment;
+}
+
+export class AgentProcess extends Process {
+  readonly id = this.machine.id;
+  readonly #votesOnly = this.host.phase === "preparing";
+  readonly #claims = this.host.primaryStart.isClaiming;
+  readonly #wrongSettings: Launch["wrongSettings"];
+  readonly agent: Agent;
+  /** Null until the transport is listening. */
+  events: TransportEvents | null = null;
+  promotionWait: (PromotionWait & { readonly sinceMs: number }) | null = null;
+  readonly #signaled = new Set<string>();
+  lastAction = "none";
+  /** The token for which `pre_promote` last succeeded. */
+  approved = "";
+
+  constructor(host: AgentHost, { wrongSettings, environment }: Launch) {
+    super(host.cluster.world, host.machine, host, host.cluster.knobs);
+    this.#wrongSettings = wrongSettings;
+    this.agent = new Agent(this.#config(), (agent) => environment(this, agent));
+  }
+
+  get state(): ControlState {
+    return this.agent.components?.state() ?? emptyControlState();
+  }
+
+  get isLeaseLive(): boolean {
+    return this.agent.components?.lease.live ?? false;
+  }
+
+  async start(): Promise<void> {
+    const { world, machine, host, agent } = this;
+    if (this.#wrongSettings === null) {
+      const note = agent.hasServer ? host.rejoinNote : null;
+      if (this.#claims) host.primaryStart.beforeClaim();
+      await agent.start();
+      if (this.#claims) await host.primaryStart.claim(agent);
+      const isIntact = note !== null && note.ending !== "complete" && note.unfinished === null;
+      return this.require(
+        !isIntact || host.nodeState.rejoin !== note.token,
+        "position-withheld",
+        "counts as rejoining with intact data",
+      );
+    }
+    this.later(world.knobs.leaseMs / 2, "correct the settings", () => {
+      this.require(host.meta === null, "wrong-member", "joins the cluster with another database");
+      crash(world, machine, "agent");
+    });
+    await agent.start().catch((error: unknown) => error instanceof AgentError || world.fail(error));
+  }
+
+  /** Delivers what the supervisor or `prepare` would tell this process about the server. */
+  relayServerEvents(): void {
+    const { host, agent } = this;
+    if (!agent.hasServer) {
+      if (this.#votesOnly && host.phase !== "preparing") this.#once("prepared", () => agent.terminate());
+    } else if (!this.hasPostmaster) {
+      const { backendsGone } = host;
+      this.#once("postmaster exit", () => {
+        agent.supervisorGone();
+        agent.postmasterGone();
+      });
+      if (backendsGone !== null) this.#once("backends exit", () => agent.backendsEnded(backendsGone));
+    } else if (host.phase === "stopping") this.#once("shutdown", () => agent.serverStopping());
+  }
+
+  #once(name: string, run: () => void): void {
+    if (!this.#signaled.has(name)) this.later(0.1, name, run);
+    this.#signaled.add(name);
+  }
+
+  /** Adds the member before its machine exists, because a simulated machine is identified by its Raft ID. */
+  reserveId(member: Omit<Member, "id">): void {
+    this.propose({ type: "addMember", ...system, member });
+  }
+
+  propose(command: CommandBody): void {
+    this.later(0, command.type, () => void this.agent.components?.submit(command));
+  }
+
+  command(name: string, args: Args): void {
+    this.later(0, `${name} ${JSON.stringify(args)}`, () =>
+      this.agent
+        .command({ kind: "socket" }, name, args)
+        .catch((error: unknown) => error instanceof CommandError || this.world.fail(error)),
+    );
+  }
+
+  reload(settings: Partial<AgentConfig>): void {
+    this.host.config = { ...this.host.config, ...settings };
+    this.later(0, "reload", () => this.agent.configChanged(this.#config()));
+  }
+
+  #config(): AgentConfig {
+    return this.#votesOnly
+      ? { ...this.host.config, standsInFor: this.#claims ? "start" : "rejoin", onRoleChange: "", prePromote: "" }
+      : { ...this.host.config, ...this.#wrongSettings };
+  }
+}
