@@ -8,6 +8,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { Random } from "../../simulation/engine/random.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../src/control/errors.js";
+import { activeOperation } from "../../src/control/operations/progress.js";
 import { writeNodeConfiguration } from "../../src/postgres/config/settings.js";
 import { waitFor } from "../harness/wait.js";
 import type { Quality } from "../lab/bad-links.js";
@@ -15,6 +16,7 @@ import { deafness, isolation, muteness, split, type Way } from "../lab/cuts.js";
 import { outside } from "../lab/network.js";
 import { siteOf } from "../lab/sites.js";
 import { ask, names } from "../support/checks.js";
+import { pgReplica } from "../support/commands.js";
 import { freeze, freezeHost } from "../support/freeze.js";
 import type { Mode } from "./mode.js";
 import type { FaultName, Plan } from "./plan.js";
@@ -81,6 +83,15 @@ const faults: Record<FaultName, Fault> = {
   switchover: async ({ node, cluster }) => {
     // Refused while another one is under way, or when nobody can take over.
     await ask(cluster, node.name, "SELECT pg_replica.failover()").catch(() => undefined);
+  },
+  rollingRestart: async ({ node, cluster }) => {
+    // Another fault may refuse it, fail it or cut the command off from its agent, but it has to end.
+    await pgReplica(cluster, node.name, "restart", "--rolling", "--yes", "--timeout", "30");
+    const hasEnded = async () => {
+      const views = await Promise.all(cluster.nodes.map((one) => one.view()));
+      return views.every((view) => activeOperation(view) === undefined);
+    };
+    await waitFor("the rolling restart to end", hasEnded, operatorMs);
   },
   failoverPaused: async ({ node, lastsMs, cluster }) => {
     await ask(cluster, node.name, "SELECT pg_replica.pause()").catch(() => undefined);

@@ -31,6 +31,7 @@ export const faultNames = [
   "agentFreezes",
   "streamFreezes",
   "switchover",
+  "rollingRestart",
   "failoverPaused",
   "modeChanges",
   "memberLeaves",
@@ -39,8 +40,15 @@ export const faultNames = [
 ] as const;
 export type FaultName = (typeof faultNames)[number];
 
-/** One of each group a round: three nodes promise to survive the loss of one; the others concern the whole cluster. */
-const alone: ReadonlyArray<readonly FaultName[]> = [["diskWiped", "memberLeaves"], ["failoverPaused"], ["modeChanges"]];
+/**
+ * One of each group a round: three nodes promise to survive the loss of one, and no member leaves during an operation. The
+ * others concern the whole cluster.
+ */
+const alone: ReadonlyArray<readonly FaultName[]> = [
+  ["diskWiped", "memberLeaves", "rollingRestart"],
+  ["failoverPaused"],
+  ["modeChanges"],
+];
 
 export interface Plan {
   readonly fault: FaultName;
