@@ -162,9 +162,10 @@ export function requireDispensable(state: ControlState, { id, name }: Member): v
  * Every command that stops a server, moves the primary role as planned or removes a member calls this.
  * @param step the step of an operation that makes the request, if any
  */
-export function requireNoConflict({ state }: CommandContext, step?: StepId): void {
+export function requireNoConflict({ state, view }: CommandContext, step?: StepId): void {
   const conflict = conflictOf(state(), step);
-  if (conflict === null) return;
+  // Without a majority, an operation can neither end nor be canceled, and a restart may be what brings the majority back.
+  if (conflict === null || (step === undefined && !view().quorum)) return;
   const hint = step === undefined ? "Wait for it with pg_replica operation show --wait, or cancel it." : "";
   throw new CommandError(conflict.code, conflict.message, hint);
 }

@@ -2,6 +2,7 @@
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
 import { checkPlan, type Plan } from "../../control/operations/record.js";
+import type { Network } from "../environment.js";
 import { CommandError } from "../errors.js";
 import { command } from "./command.js";
 import { accepted, namedMember, requester, requireNoConflict } from "./context.js";
@@ -14,7 +15,12 @@ export const startOperation = command({
   permission: "operate",
   runsOn: "receiver",
   protocol: 3,
-  async run(context, { id, plan: input, user }) {
+  async run(context, { id, plan: input, user }, { network }: { readonly network: Pick<Network, "isAuthenticated"> }) {
+    // The leader's requests would be refused by the other nodes.
+    if (!network.isAuthenticated()) {
+      const hint = "Set pg_replica.secret_file on every node first.";
+      throw new CommandError("not-authenticated", "operations require a cluster secret or certificates", hint);
+    }
     const plan = parsePlan(input);
     for (const { node } of plan.steps) namedMember(context, node);
     requireNoConflict(context);

@@ -57,6 +57,8 @@ export interface Limit {
 const pollMs = 200;
 /** An accepted request is lost if its agent dies before it has acted. */
 const askAgainMs = 5000;
+/** After a temporary refusal. Each request costs its receiver a round of checks. */
+const retryMs = 1000;
 
 /** Calls `look` until it returns an object, or the time is up. A string or an error says what is still missing. */
 export async function poll<T extends object>(
@@ -87,33 +89,47 @@ const temporaryRefusals = ["no-agent", "starting", "in-progress", "no-leader", "
 /** The request that causes a step's effect. Call `send` whenever the effect is seen not to have happened. */
 export class StepRequest {
   readonly #context: StepContext;
+  readonly #isRepeatable: boolean;
   #dueAtMs = Number.NEGATIVE_INFINITY;
-  #refusal: OperationError | null = null;
+  /** Why the last request failed, which is then the best explanation of the wait. */
+  #error: unknown = null;
 
-  constructor(context: StepContext) {
+  /** @param isRepeatable true if a second request does no harm, as is the case for any that carries the ID of its step */
+  constructor(context: StepContext, isRepeatable = context.id !== undefined) {
     this.#context = context;
+    this.#isRepeatable = isRepeatable;
   }
 
   /** @param recheck throws unless the step's preconditions still hold */
   async send(command: string, args: object, recheck: () => Promise<unknown>): Promise<void> {
     const { clock, call, id, isObsolete } = this.#context;
     // A refusal counts only after another look, because the request of an earlier runner may have caused it.
-    if (this.#refusal !== null) throw this.#refusal;
-    if (clock.now() < this.#dueAtMs) return;
+    if (clock.now() < this.#dueAtMs) {
+      if (this.#error === null) return;
+      throw this.#error;
+    }
     await recheck();
     if (isObsolete()) return;
+    this.#error = null;
+    let waitMs = this.#isRepeatable ? askAgainMs : Number.POSITIVE_INFINITY;
     try {
       await call(command, { ...args, ...(id && { step: id }) });
     } catch (error) {
       const code = codeOf(error);
-      if (!unknownOutcomes.includes(code)) {
-        if (!temporaryRefusals.includes(code))
-          this.#refusal = new OperationError(code, describeError(error), hintOf(error), true);
-        throw error;
-      }
+      const isRefusal = !unknownOutcomes.includes(code) && !temporaryRefusals.includes(code);
+      this.#error = isRefusal ? refusalOf(error) : error;
+      if (isRefusal) waitMs = Number.POSITIVE_INFINITY;
+      // The usual cause of "in-progress" is the drain that an earlier request has started.
+      else if (temporaryRefusals.includes(code)) waitMs = code === "in-progress" ? askAgainMs : retryMs;
+      throw error;
+    } finally {
+      this.#dueAtMs = clock.now() + waitMs;
     }
-    this.#dueAtMs = id === undefined ? Number.POSITIVE_INFINITY : clock.now() + askAgainMs;
   }
+}
+
+export function refusalOf(error: unknown): OperationError {
+  return new OperationError(codeOf(error), describeError(error), hintOf(error), true);
 }
 
 export function codeOf(error: unknown): string {

@@ -1,4 +1,4 @@
-/** Has the cluster run an operation, or runs its steps in this process if an agent is too old for that. */
+/** Has the cluster run an operation, or runs its steps in this process if the cluster cannot. */
 import { userInfo } from "node:os";
 import { isDeepStrictEqual } from "node:util";
 import type { CommandName } from "../../agent/commands/table.js";
@@ -19,17 +19,18 @@ import { progressPrinter, requireSuccess } from "./progress.js";
 /** @throws CliError unless the operation succeeds */
 export async function runOperation(agent: AgentClient, plan: Plan, terminal: Terminal): Promise<void> {
   const id = nextOperationId(await readView(agent));
-  if (await start(agent, id, plan, terminal)) {
+  const obstacle = await start(agent, id, plan, terminal);
+  if (obstacle === null) {
     terminal.note(`operation ${id} has started, and continues if this command is interrupted`);
     requireSuccess(await follow(agent, id, plan.timeoutMs, terminal, progressPrinter(terminal)));
   } else {
-    terminal.note("not every node is known to run pg_replica 0.4.0, so this stops if the command is interrupted");
+    terminal.note(`${obstacle}, so this stops if the command is interrupted`);
     requireSuccess(await runHere(agent, plan, terminal));
   }
 }
 
-/** Returns false if the cluster cannot record operations. */
-async function start(agent: AgentClient, id: number, plan: Plan, terminal: Terminal): Promise<boolean> {
+/** Returns why the cluster cannot run operations, or null if this one has started. */
+async function start(agent: AgentClient, id: number, plan: Plan, terminal: Terminal): Promise<string | null> {
   const isOurs = (one: Operation) => one.id === id && isDeepStrictEqual(one.plan, plan);
   const isDone = async () => (await readView(agent)).operations?.some(isOurs) === true;
   try {
@@ -39,9 +40,11 @@ async function start(agent: AgentClient, id: number, plan: Plan, terminal: Termi
       { id, plan, user: userName() },
       { deadlineMs: plan.timeoutMs, terminal, isDone },
     );
-    return true;
+    return null;
   } catch (error) {
-    if (error instanceof CliError && ["unknown-command", "old-member"].includes(error.code)) return false;
+    const code = error instanceof CliError ? error.code : "";
+    if (code === "unknown-command" || code === "old-member") return "not every node is known to run pg_replica 0.4.0";
+    if (code === "not-authenticated") return "the cluster has no secret";
     throw error;
   }
 }

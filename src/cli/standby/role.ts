@@ -167,14 +167,15 @@ async function waitFor(
 export async function moveStandbyLeader(
   agent: AgentClient,
   before: NodeView,
-  options: ChangeOptions & { readonly candidate: string | null; readonly deadlineMs: number },
+  options: ChangeOptions & { readonly kind: string; readonly candidate: string | null; readonly deadlineMs: number },
   terminal: Terminal,
 ): Promise<void> {
   const { candidate: target, deadlineMs } = options;
-  await agent.call("failover", { target, dry_run: true });
+  const args = { target, planned: options.kind === "switchover" };
+  await agent.call("failover", { ...args, dry_run: true });
   const what = `make ${target ?? "the most advanced other node"} the standby leader`;
   if (!(await isAgreed(terminal, what, options, ` (in cluster ${before.clusterId})`))) return;
-  const text = await agent.call("failover", { target });
+  const text = await agent.call("failover", args);
   await waitFor(
     agent,
     deadlineMs,

@@ -90,7 +90,13 @@ export type StepCommand =
   /** Without a failure, this completes a cancellation. */
   | { readonly type: "abortOperation"; readonly step: StepId; readonly failure: Failure | null };
 
-const stepFields = { node: c.name, text: c.name };
+/** A plan is part of every snapshot and view, and history and terminals quote its steps. */
+const mostSteps = 256;
+const longestWaitMs = 3_600_000;
+const phrase = c.where(c.name, (text) => /^\P{Cc}{1,500}$/u.test(text), "one line of at most 500 characters");
+const waitMs = (leastMs: Millis) => c.where(c.integer(leastMs), (ms) => ms <= longestWaitMs, "at most an hour");
+
+const stepFields = { node: phrase, text: phrase };
 const plainStep = c.object<Exclude<Step, { action: "switchover" }>>({
   action: c.oneOf("restart", "awaitReplay", "checkLimits"),
   ...stepFields,
@@ -102,16 +108,16 @@ const step = c.tagged<Step>("action", {
   switchover: c.object<Extract<Step, { action: "switchover" }>>({
     action: c.oneOf("switchover"),
     ...stepFields,
-    to: c.name,
+    to: phrase,
   }),
 });
 
 export const checkPlan = c.object<Plan>({
   kind: c.oneOf("rollingRestart"),
-  steps: c.list(step),
-  primary: c.nullable(c.name),
-  timeoutMs: c.integer(1),
-  drain: c.optional(c.object<NonNullable<Plan["drain"]>>({ timeoutMs: c.nullable(c.integer(0)), force: c.boolean })),
+  steps: c.where(c.list(step), (steps) => steps.length <= mostSteps, `at most ${mostSteps} steps`),
+  primary: c.nullable(phrase),
+  timeoutMs: waitMs(1),
+  drain: c.optional(c.object<NonNullable<Plan["drain"]>>({ timeoutMs: c.nullable(waitMs(0)), force: c.boolean })),
 });
 export const checkStepId = c.object<StepId>({ operation: c.integer(1), index: c.integer(0) });
 export const checkBaseline = c.object<Baseline>({

@@ -50,6 +50,15 @@ export function oneOf<const T extends string | number>(...allowed: readonly T[])
   };
 }
 
+/** Narrows a check. `expected` describes the values that meet the condition. */
+export function where<T>(check: Check<T>, condition: (value: T) => boolean, expected: string): Check<T> {
+  return (value, path) => {
+    const checked = check(value, path);
+    if (!condition(checked)) throw new Mismatch(path, expected);
+    return checked;
+  };
+}
+
 export function nullable<T>(check: Check<T>): Check<T | null> {
   return (value, path) => (value === null ? null : check(value, path));
 }

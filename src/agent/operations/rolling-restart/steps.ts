@@ -5,7 +5,7 @@ import type { NodeView } from "../../../control/types.js";
 import { compareLsn } from "../../../control/values/lsn.js";
 import { formatToken } from "../../../control/values/token.js";
 import type { PendingRestart } from "../../../postgres/types.js";
-import { codeOf, type Kind, OperationError, poll, type StepContext, StepRequest } from "../step.js";
+import { codeOf, type Kind, OperationError, poll, refusalOf, type StepContext, StepRequest } from "../step.js";
 import { awaitAllUp, awaitReturn, nodeView, ownView, requireAllUp, restartReport } from "./servers.js";
 
 /** The wait for replay on a standby that may be delayed on purpose. */
@@ -38,6 +38,8 @@ export const rollingRestart: Kind = {
         const { self } = await nodeView(context, node);
         replayed = self.replayLsn;
         if (replayed !== null && compareLsn(replayed, target) >= 0) return self;
+        // PostgreSQL pauses replay at that record if another limit has risen, and only the restart resumes it.
+        if (self.replayPaused && self.pendingRestart) return self;
         const mayBeDelayed = self.tags.nofailover && context.clock.now() >= delayedUntilMs;
         return mayBeDelayed ? self : `it is at ${replayed ?? "an unknown position"}`;
       });
@@ -52,7 +54,14 @@ export const rollingRestart: Kind = {
 
   /** The old primary restarts in order to become a standby. */
   switchover: {
-    prepare: awaitAllUp,
+    async prepare(context, step, plan) {
+      const baseline = await awaitAllUp(context, step, plan);
+      // Only a failed check refuses the step. An agent that is too old or unreachable does not.
+      await context.call("preflight", { restart: step.node }).catch((error: unknown) => {
+        if (codeOf(error) === "not-ready") throw refusalOf(error);
+      });
+      return baseline;
+    },
     async run(context, step, plan, baseline) {
       const view = await switchOver(context, step, plan, baseline.historyIndex);
       const restarted = restartReport(await awaitReturn(context, step.node, baseline, plan.timeoutMs), baseline, false);
@@ -93,7 +102,8 @@ async function switchOver(
   plan: Plan,
   afterIndex: number,
 ): Promise<NodeView> {
-  const request = new StepRequest(context);
+  // With `from`, a repeated request cannot move the role a second time.
+  const request = new StepRequest(context, true);
   const args = { target: to, from, planned: true, warned: true, allow_data_loss: false, ...drainArgs(plan) };
   let preparingAtMs: string | null = null;
   const seen = await poll(context, { ms: plan.timeoutMs, progress: () => preparingAtMs }, async () => {

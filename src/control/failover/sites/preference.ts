@@ -5,6 +5,7 @@
  */
 
 import { byPreference, isElectable, isInPreferredSite, promotionOf } from "../../membership/members.js";
+import { conflictOf } from "../../operations/conflict.js";
 import type { Member } from "../../types.js";
 import { tokensEqual } from "../../values/token.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
@@ -26,6 +27,7 @@ export function returnToPreferredSite(input: LeaderInput): LeaderAction | null {
   const { state, gossip } = input;
   const promotion = promotionOf(state, state.current);
   if (promotion?.interim !== true || state.paused || state.durability.target !== null) return null;
+  if (conflictOf(state) !== null) return null;
   const { token, holder } = promotion;
   const entry = (wanted: string) => state.history.find((one) => one.kind === wanted && tokensEqual(one.token, token));
   // Both times come from the primary's clock, so a change of Raft leader does not restart the limit.

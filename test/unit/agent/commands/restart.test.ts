@@ -68,7 +68,7 @@ const step = { operation: 1, index: 0 };
 
 /** The agent of `node` while a step that has seen the start time "1" restarts it. */
 function inStep(node: "a" | "b", self: object, overrides: Partial<CommandContext> = {}) {
-  const found = agent(node, {}, { view: () => ({ self, members: [] }) as never, ...overrides });
+  const found = agent(node, {}, { view: () => ({ self, members: [], quorum: true }) as never, ...overrides });
   const steps = [{ action: "restart", node, text: "restart" }] as const;
   const plan = { kind: "rollingRestart", primary: "a", timeoutMs: 1, steps } as const;
   found.cluster.apply({ type: "startOperation", id: 1, plan, requestedBy: "ann" });
@@ -87,6 +87,12 @@ test("during an operation, only its step restarts a server, and only the run of 
     Object.assign(self, change);
     await assert.rejects(run("restart", { step }), { code: "stale-step" });
   }
+  assert.deepEqual(events, ["restart"]);
+});
+
+test("an operation does not keep a node without a majority from restarting", async () => {
+  const { run, events } = inStep("b", {}, { view: () => ({ self: {}, members: [], quorum: false }) as never });
+  await run("restart");
   assert.deepEqual(events, ["restart"]);
 });
 

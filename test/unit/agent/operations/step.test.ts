@@ -18,28 +18,30 @@ test("a wait ends when another runner has taken over", async () => {
   await assert.rejects(clock.finish(seen), Obsolete);
 });
 
-/** Returns how often a request is sent in 12 s during which it has no effect. */
-async function timesSent(id: StepId | undefined, errorCode?: string): Promise<number> {
+/** Makes a request for 12 s, during which it has no effect. The first `failures` attempts fail with `errorCode`. */
+async function keepAsking(id: StepId | undefined, errorCode?: string, failures = 1, isRepeatable?: boolean) {
   const clock = new SteppedClock();
   let count = 0;
   const call = async (_: string, args: Readonly<Record<string, unknown>>) => {
     assert.equal(args.step, id);
-    if (count++ === 0 && errorCode !== undefined) throw new CommandError(errorCode, "no", "Fix it.");
+    if (count++ < failures && errorCode !== undefined) throw new CommandError(errorCode, "no", "Fix it.");
   };
   const context = { clock, call, isObsolete: () => false, ...(id && { id }) };
-  const request = new StepRequest(context);
+  const request = new StepRequest(context, isRepeatable);
   const look = () => request.send("restart", {}, async () => undefined).then(() => "not yet");
-  assert.equal(await clock.finish(poll(context, { ms: 12_000 }, look)), "not yet");
-  return count;
+  const seen = await clock.finish(poll(context, { ms: 12_000 }, look));
+  return [count, seen];
 }
 
-test("a request that may have arrived is repeated only if it carries the ID of its step", async () => {
-  assert.equal(await timesSent({ operation: 1, index: 0 }), 3);
-  assert.equal(await timesSent(undefined), 1);
-  assert.equal(await timesSent(undefined, "unreachable"), 1);
+test("a request that may have arrived is repeated only if that does no harm", async () => {
+  assert.deepEqual(await keepAsking({ operation: 1, index: 0 }), [3, "not yet"]);
+  assert.deepEqual(await keepAsking(undefined), [1, "not yet"]);
+  assert.deepEqual(await keepAsking(undefined, "unreachable"), [1, "no"]);
+  assert.deepEqual(await keepAsking(undefined, "lost", 1, true), [3, "not yet"]);
 });
 
 test("a temporary refusal is retried, and any other ends the step", async () => {
-  assert.equal(await timesSent(undefined, "starting"), 2);
-  await assert.rejects(timesSent(undefined, "not-ready"), { code: "not-ready", hint: "Fix it.", isRefusal: true });
+  assert.deepEqual(await keepAsking(undefined, "starting"), [2, "not yet"]);
+  assert.deepEqual(await keepAsking({ operation: 1, index: 0 }, "in-progress", 100), [3, "no"]);
+  await assert.rejects(keepAsking(undefined, "not-ready"), { code: "not-ready", hint: "Fix it.", isRefusal: true });
 });

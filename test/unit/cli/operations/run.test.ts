@@ -27,7 +27,7 @@ async function run(t: TestContext, answer: Parameters<typeof startFakeAgent>[0],
   return terminal.lines.filter((line) => !line.startsWith("note: "));
 }
 
-for (const code of ["unknown-command", "old-member"]) {
+for (const code of ["unknown-command", "old-member", "not-authenticated"]) {
   test(`the CLI runs the steps itself if the operation is refused as ${code}`, async (t) => {
     const restarts: unknown[] = [];
     const printed = await run(t, (command, { node, step }) => {

@@ -4,7 +4,7 @@ import { decodeState, encodeState } from "../../../../src/control/consensus/code
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import { forceQuorum } from "../../../../src/control/membership/force-quorum.js";
 import { conflictOf } from "../../../../src/control/operations/conflict.js";
-import type { Plan } from "../../../../src/control/operations/record.js";
+import { checkPlan, type Plan } from "../../../../src/control/operations/record.js";
 import { operationFindings, operationsView } from "../../../../src/control/operations/view.js";
 import type { CommandBody } from "../../../../src/control/types.js";
 import { operationBody } from "../../../../src/http/operation-body.js";
@@ -145,4 +145,18 @@ test("doctor warns of a failure until it is dismissed or superseded, and of an o
   assert.deepEqual(problems(62_000, start()), []);
   assert.match(problems(63_000, start()).join(), /is at step 1 of 2 \(restart b\), and has not advanced for 63 s/);
   assert.deepEqual(problems(1e9, start(), complete(0), complete(1)), []);
+});
+
+test("a plan is refused if it is too long, waits too long or has control characters", () => {
+  const [step] = plan.steps;
+  for (const [change, expected] of [
+    [{ steps: [{ ...step, text: "x".repeat(501) }] }, /steps\[0\]\.text: expected one line/],
+    [{ steps: [{ ...step, text: "\u001b[2J" }] }, /expected one line/],
+    [{ steps: Array(257).fill(step) }, /at most 256 steps/],
+    [{ timeoutMs: 3_600_001 }, /at most an hour/],
+    [{ drain: { timeoutMs: 3_600_001, force: false } }, /at most an hour/],
+  ] as const) {
+    assert.throws(() => checkPlan({ ...plan, ...change }, "plan"), expected);
+  }
+  assert.equal(checkPlan({ ...plan, timeoutMs: 3_600_000 }, "plan").timeoutMs, 3_600_000);
 });

@@ -88,6 +88,14 @@ test("an interim primary stays if the preferred node has another collation versi
   assert.equal(returnsTo(withInterim(steadyCluster()), "2.41"), null);
 });
 
+test("an interim primary stays while an operation runs", () => {
+  const cluster = withInterim(steadyCluster());
+  const steps = [{ action: "restart", node: "a", text: "restart a" }] as const;
+  const plan = { kind: "rollingRestart", primary: "b", timeoutMs: 1000, steps } as const;
+  cluster.apply({ type: "startOperation", id: 1, plan, requestedBy: "ann" });
+  assert.equal(returnsTo(cluster), null);
+});
+
 test("an interim primary stays while automatic failover is paused", () => {
   const cluster = withInterim(steadyCluster());
   pause(cluster);
