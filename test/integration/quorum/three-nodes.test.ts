@@ -139,7 +139,8 @@ scenario("a standby restored from a snapshot is not promoted without the WAL it 
     const lsn = await writtenBy(cluster, primary);
     const isHeard = () => knowsOf(lsn, older, cluster.node(other));
     await waitFor(`${other} to hear that ${older} has the rows`, isHeard, deadlineMs);
-    for (const name of [primary, older]) await cluster.node(name).killHost();
+    // If it outlived the primary it could vote, and would then refuse to run on the snapshot's older Raft state.
+    for (const name of [older, primary]) await cluster.node(name).killHost();
   } finally {
     receivers.end();
   }
