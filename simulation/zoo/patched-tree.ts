@@ -3,7 +3,8 @@
  *
  * All mutants share one copy of the simulator, because warming up the JIT compiler costs as much as a hundred schedules.
  * Each module of that copy can rebind its exports to those of a patched version. A value that another module captures
- * while it loads is not rebound, so a patch of it has no effect and its mutant survives.
+ * while it loads is not rebound, so a patch of it has no effect and its mutant survives. The command table captures every
+ * command, so their handlers are replaced in place.
  */
 
 import { createHash } from "node:crypto";
@@ -59,19 +60,32 @@ export async function withPatches<T>(patches: readonly Patch[], use: (simulator:
   copyDirectory ??= writeCopy();
   const url = (file: string) => pathToFileURL(`${copyDirectory}/${file}`);
   const simulator: Simulator = await import(url(entry).href);
-  const originals: Array<{ rebind(exports: object): void }> = [];
+  const undo: Array<() => void> = [];
   try {
     for (const [file, text] of patchedSources(patches)) {
       const patched = url(`${file}.${createHash("sha256").update(text).digest("hex")}.js`);
       if (!existsSync(patched)) writeFileSync(patched, text);
       const original = { ...(await import(url(file).href)) };
-      originals.push(original);
-      original.rebind(await import(patched.href));
+      const replacement = await import(patched.href);
+      undo.push(() => original.rebind(original), ...replaceHandlers(original, replacement));
+      original.rebind(replacement);
     }
     return await use(simulator);
   } finally {
-    for (const original of originals) original.rebind(original);
+    for (const restore of undo) restore();
   }
+}
+
+type Exports = Record<string, { run?: unknown } | null | undefined>;
+
+/** Returns the functions that restore the handlers. */
+function replaceHandlers(original: Exports, replacement: Exports): Array<() => void> {
+  return Object.entries(original).flatMap(([name, command]) => {
+    const run = command?.run;
+    if (!command || typeof run !== "function") return [];
+    command.run = replacement[name]?.run;
+    return () => Object.assign(command, { run });
+  });
 }
 
 /** Returns the new text of each patched file. @throws PatchError */
