@@ -18,6 +18,16 @@ export function handicapOf(input: Input, member: Member): number {
   return Number(differingLibraries(own, primary).length > 0);
 }
 
+/**
+ * True if only an operator may switch over to this node. Unlike a failover, a switchover leaves the old primary running, and
+ * it has to follow its successor.
+ */
+export function needsConsent(input: Input, member: Member): boolean {
+  const primary = input.gossip.get(input.state.lastGranted?.holder ?? 0)?.gossip;
+  const isCutOff = blockerOf(primary?.readiness?.findings, "replication", member.id) !== undefined;
+  return isCutOff || handicapOf(input, member) > 0;
+}
+
 /** True if no other server reaches this node's port, or too few could replicate from it to confirm its commits. */
 function isOutOfReach(input: Input, { id }: Member): boolean {
   const { state, gossip } = input;

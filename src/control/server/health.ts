@@ -4,7 +4,7 @@
  */
 
 import type { Millis, NodeId } from "../../raft/types.js";
-import { handicapOf } from "../failover/handicap.js";
+import { needsConsent } from "../failover/handicap.js";
 import { isElectable } from "../membership/members.js";
 import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState, Lsn } from "../types.js";
@@ -48,7 +48,7 @@ export interface Successor {
   /** Free WAL space beyond the node's reserve; null if unknown. */
   readonly walRoomBytes: number | null;
   readonly replayLsn: Lsn | null;
-  /** True if only an operator may switch over to it: it sorts text differently, or is not expected to serve as the primary. */
+  /** True if only an operator may switch over to it. */
   readonly needsConsent: boolean;
 }
 
@@ -227,7 +227,7 @@ export function successorsOf(
     const { state: seen, token, walRoomBytes: room = null, replayLsn } = heard.gossip;
     const isFit = nowMs - heard.receivedAtMs <= state.leaseMs && seen === "streaming";
     if (!isFit || !tokensEqual(token, state.current)) return [];
-    const needsConsent = handicapOf({ state, gossip, now: nowMs }, member) > 0;
-    return [{ id: member.id, name: member.name, walRoomBytes: room, replayLsn, needsConsent }];
+    const isUnfit = needsConsent({ state, gossip, now: nowMs }, member);
+    return [{ id: member.id, name: member.name, walRoomBytes: room, replayLsn, needsConsent: isUnfit }];
   });
 }

@@ -4,14 +4,21 @@
  * outage, and would move positions that the election has counted as final.
  */
 
-import { byPreference, isElectable, isInPreferredSite, promotionOf } from "../../membership/members.js";
+import type { NodeId } from "../../../raft/types.js";
+import {
+  byPreference,
+  isElectable,
+  isInPreferredSite,
+  promotionOf,
+  unopenedPromotions,
+} from "../../membership/members.js";
 import { conflictOf } from "../../operations/conflict.js";
 import type { Member } from "../../types.js";
 import { tokensEqual } from "../../values/token.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
 import { hasSet } from "../durability/rules.js";
 import { hasCaughtUp } from "../durability/set-change.js";
-import { handicapOf } from "../handicap.js";
+import { needsConsent } from "../handicap.js";
 import { positionOf, type Recruit } from "../positions.js";
 
 /** After this time a switchover would come as a surprise, so the interim primary stays. */
@@ -19,7 +26,9 @@ const catchUpLimitMs = 60_000;
 
 export function isInterim(input: LeaderInput, { target, reason }: Recruit, chosen: Member): boolean {
   if (target !== null || reason === "switchover" || isInPreferredSite(input.state, chosen)) return false;
-  return preferredNodes(input).some(({ id }) => positionOf(input, id) !== null);
+  // Otherwise the role could go back and forth for as long as the cause of that failure lasts.
+  const hasFailed = (id: NodeId) => unopenedPromotions(input.state).some(({ holder }) => holder === id);
+  return preferredNodes(input).some(({ id }) => positionOf(input, id) !== null && !hasFailed(id));
 }
 
 /** The switchover is attempted once. */
@@ -34,7 +43,7 @@ export function returnToPreferredSite(input: LeaderInput): LeaderAction | null {
   const openForMs = (gossip.get(holder)?.gossip.atMs ?? Number.NaN) - (entry("opened")?.atMs ?? Number.NaN);
   if (!(Math.abs(openForMs) < catchUpLimitMs) || entry("handover") !== undefined) return null;
   const isSafe = ({ id }: Member) => !hasSet(state.durability) || state.durability.members.includes(id);
-  const isFit = (member: Member) => hasCaughtUp(input, member.id) && handicapOf(input, member) === 0;
+  const isFit = (member: Member) => hasCaughtUp(input, member.id) && !needsConsent(input, member);
   const target = preferredNodes(input).find((member) => isSafe(member) && isFit(member));
   if (target === undefined) return null;
   const why = `${target.name} has caught up and is in the preferred site`;

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { type Finding, warning } from "../../../../../src/control/api/findings.js";
 import type { Recruit } from "../../../../../src/control/failover/positions.js";
 import { isInterim, returnToPreferredSite } from "../../../../../src/control/failover/sites/preference.js";
 import type { Report } from "../../../../../src/control/types.js";
@@ -64,11 +65,18 @@ function withInterim(cluster: ReturnType<typeof steadyCluster>): Cluster {
 }
 
 /** The target of the switchover that is proposed when both standbys have caught up with node 2, or null. */
-function returnsTo({ state }: Cluster, preferredLibc = "2.36"): number | null {
+function returnsTo({ state }: Cluster, preferredLibc = "2.36", findings: Finding[] = []): number | null {
   const token = state.current;
   const gossip = heard({
     1: { token },
-    2: { role: "primary", state: "running", token, writeLsn: "0/200", collations: { libc: "2.36" } },
+    2: {
+      role: "primary",
+      state: "running",
+      token,
+      writeLsn: "0/200",
+      collations: { libc: "2.36" },
+      readiness: { findings, hbaRevision: 0 },
+    },
     3: { token, collations: { libc: preferredLibc } },
   });
   const action = returnToPreferredSite(leaderInput(state, { gossip }));
@@ -86,6 +94,24 @@ test("only an interim primary switches over to the preferred site", () => {
 
 test("an interim primary stays if the preferred node has another collation version", () => {
   assert.equal(returnsTo(withInterim(steadyCluster()), "2.41"), null);
+});
+
+test("an interim primary stays if it could not replicate from the preferred node", () => {
+  const closed = (peer: number) => [{ ...warning("port", "", "", ""), blocks: ["replication"], peer }];
+  assert.equal(returnsTo(withInterim(steadyCluster()), "2.36", closed(3)), null);
+  assert.equal(returnsTo(withInterim(steadyCluster()), "2.36", closed(1)), 3);
+});
+
+test("a promotion is permanent if the preferred node has just failed to open", () => {
+  const cluster = preferringThird(steadyCluster());
+  const token = cluster.begin();
+  cluster.apply({ type: "promote", token, node: 3, parent: cluster.first, lsn: "0/200", text: "" });
+  cluster.grant();
+  cluster.begin({ reason: "open-timeout" });
+  const { state } = cluster;
+  assert(state.phase.kind === "recruit");
+  const input = leaderInput(state, { reports: reports({ 2: position({ lsn: "0/300" }), 3: position() }) });
+  assert.equal(isInterim(input, state.phase, state.members[1] ?? assert.fail()), false);
 });
 
 test("an interim primary stays while an operation runs", () => {
