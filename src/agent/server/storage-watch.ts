@@ -21,7 +21,7 @@ interface Volume {
   readonly name: string;
   readonly blocks: readonly Operation[];
   readonly write: () => Promise<void>;
-  pending: { readonly sinceMs: Millis; readonly done: Promise<void> } | null;
+  pending: { readonly sinceMs: Millis; readonly done: Promise<void>; hasTimedOut?: true } | null;
   error: string | null;
 }
 
@@ -59,13 +59,17 @@ export class StorageWatch {
 
   /** Resolves when `findings` is up to date. */
   async check(): Promise<void> {
-    await withTimeout(this.#options.clock, stallMs + 500, this.#test());
+    const written = this.#test();
+    const awaited = this.#volumes.map(({ pending }) => pending);
+    await withTimeout(this.#options.clock, stallMs + 500, written);
+    // The loop's time advances in steps, and may not show yet that these writes have stalled.
+    for (const pending of awaited) if (pending !== null) pending.hasTimedOut = true;
   }
 
   get findings(): Finding[] {
     const { activeMs } = this.#options.loop;
     return this.#volumes.flatMap(({ name, blocks, pending, error }): Finding[] => {
-      const isStalled = pending !== null && activeMs - pending.sinceMs >= stallMs;
+      const isStalled = pending !== null && (pending.hasTimedOut || activeMs - pending.sinceMs >= stallMs);
       if (!isStalled && error === null) return [];
       const problem = `a test write to ${name} ${isStalled ? `has taken more than ${stallMs / 1000} s` : `failed: ${error}`}`;
       const fix = "Check this node's storage and its kernel log.";

@@ -54,9 +54,16 @@ export function failoverOutlook(view: NodeView): Outlook {
     return own.includes(null) ? null : (own[0] ?? `${member.name} cannot reach a majority of the other agents`);
   });
   const candidates = standbys.filter((_, index) => obstacles[index] === null).map(({ name }) => name);
-  if (candidates.length > 0) return { ready: true, candidates };
+  if (candidates.length > 0) return outdatedView(view) ?? { ready: true, candidates };
   if (standbys.length === 0) return notReady("no standby is running", "Start or add a standby.");
   return notReady([...new Set(obstacles)].join("; "), "Make at least one standby eligible for promotion.");
+}
+
+/** A node that cannot write its log applies no entries, so it may not know the current synchronous set or members. */
+function outdatedView({ members, self }: NodeView): Outlook | null {
+  if (blockerOf(members.find(({ id }) => id === self.id)?.findings, "voting") === undefined) return null;
+  const problem = `${self.name} cannot write to its storage, so its view of the cluster may be outdated`;
+  return notReady(problem, "Ask another node.");
 }
 
 function votes({ raftRole }: MemberView): boolean {

@@ -4,14 +4,14 @@ import { sleep } from "../../../../src/agent/runtime/clock.js";
 import { StorageWatch } from "../../../../src/agent/server/storage-watch.js";
 import { SteppedClock } from "../stepped-clock.js";
 
-function watched() {
+function watched(loopStepMs = 1) {
   const clock = new SteppedClock();
   const node = { stateMs: 1, walError: "", isServerUp: true };
   const watch = new StorageWatch({
     clock,
     loop: {
       get activeMs() {
-        return clock.nowMs;
+        return clock.nowMs - (clock.nowMs % loopStepMs);
       },
     },
     store: { probeWrite: () => sleep(clock, node.stateMs) },
@@ -31,6 +31,13 @@ test("a stalled state directory blocks voting until the write ends", async () =>
   assert.deepEqual(blocked(), ["the state directory: voting,promotion"]);
   await clock.advance(7000);
   assert.deepEqual(blocked(), []);
+});
+
+test("a check that times out reports the stall even if the loop's time has not caught up", async () => {
+  const { clock, node, watch, blocked } = watched(2500);
+  node.stateMs = 10_000;
+  await clock.finish(watch.check(), 4000);
+  assert.deepEqual(blocked(), ["the state directory: voting,promotion"]);
 });
 
 test("a failing WAL volume is found without a request, and only while the server runs", async () => {

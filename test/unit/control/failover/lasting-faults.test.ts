@@ -224,6 +224,10 @@ describe("doctor's verdict", () => {
     assert.match(verdict([{}, { findings: [blocking(["voting", "promotion"])] }]), /1 of 3 voters would be left/);
   });
 
+  test("is never favorable on a node whose own storage has stalled", () => {
+    assert.match(verdict([{}, {}], {}, { findings: [blocking(["voting"])] }), /a cannot write .* may be outdated/);
+  });
+
   test("does not count on a server that no node can connect to", () => {
     const findings = [closed(2)];
     assert.equal(verdict([{}, { findings }], {}, { findings }), "c");
