@@ -21,8 +21,10 @@ export function mayLose(world: World, node: SimulatedNode, committed: Committed 
   // A configuration in flight may be on no disk yet.
   if (world.configurationUnderWayAfter(committed.index)) return false;
   for (const other of nodes) {
-    if (other === undefined || other.halted || other.disk.snapshot.index === 0) continue;
+    if (other === undefined || other.halted) continue;
+    // The node that created the cluster has a log before it has a snapshot.
     if (other.disk.mayHoldConfigurationAfter(committed.index)) return false;
+    if (other.disk.snapshot.index === 0) continue;
     if (other.running && other.seen.configurationAfter(committed.index)) return false;
     if (
       other.running &&
