@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { bracketed, splitAddress } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
+import { describeIncompleteSource } from "../../control/server/volumes/findings.js";
 import type { CloneCommand } from "../../postgres/bootstrap/restored-copy.js";
 import { withConnection } from "../../postgres/client/connection.js";
 import { describeConninfo, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
@@ -207,7 +208,7 @@ async function nearbyStandby(flags: JoinFlags, info: ClusterInfo, terminal: Term
 export function requireWholeSource(source: string, { members }: ClusterInfo): void {
   if (!members.some(({ name, lacksVolume }) => name === source && lacksVolume)) return;
   const hint = 'Run "pg_replica doctor" to see which. Mount the volume or drop the tablespace, and join again.';
-  throw new CliError("not-copyable", `node "${source}" lacks a volume, so its copy would be incomplete`, hint);
+  throw new CliError("not-copyable", describeIncompleteSource(source), hint);
 }
 
 /** Makes the connection that pg_basebackup would make. */

@@ -1,6 +1,6 @@
 /** Where a node gets a full copy from. */
 
-import { lacksVolume } from "../../server/volumes/findings.js";
+import { describeIncompleteSource, lacksVolume } from "../../server/volumes/findings.js";
 import type { Lsn, NodeView } from "../../types.js";
 import { compareLsn } from "../../values/lsn.js";
 
@@ -77,7 +77,7 @@ export function whyNotCloneSource(
   if (requested === "standby" && standbys.length === 0) return "no other standby is streaming";
   const meant = standbys.filter(({ name }) => requested === "standby" || requested === name);
   if (meant[0] !== undefined && meant.every(({ findings }) => lacksVolume(findings)))
-    return `node "${meant[0].name}" lacks a volume, so its copy would be incomplete`;
+    return describeIncompleteSource(meant[0].name);
   if (keywords.includes(requested) || requested === primary || standbys.some(({ name }) => name === requested))
     return null;
   if (requested === node) return `node "${node}" cannot be copied from itself`;

@@ -1,6 +1,6 @@
 /** Decides from another member's view whether a node whose data directory was emptied may copy the cluster. */
 import { leadingMember } from "../../api/progress.js";
-import { lacksVolume } from "../../server/volumes/findings.js";
+import { describeIncompleteSource, lacksVolume } from "../../server/volumes/findings.js";
 import type { MemberView, NodeView, Token } from "../../types.js";
 
 export type RecloneVerdict =
@@ -30,7 +30,7 @@ export function judgeReclone(
   if (!view.members.some(({ name }) => name === node.name)) return { kind: "removed" };
   // The copy would replace this node's tablespaces, which may be the last to have that data.
   if (lacksVolume(source.findings)) {
-    return wait(`node "${source.name}" lacks a volume, so its copy would be incomplete`);
+    return wait(describeIncompleteSource(source.name));
   }
   return { kind: "copy", view, source, token: view.token, systemIdentifier };
 }

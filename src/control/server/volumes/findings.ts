@@ -15,6 +15,10 @@ export function lacksVolume(findings: readonly Finding[] | undefined): boolean {
   return findings?.some(({ check, level }) => check === volumeCheck && level === "error") === true;
 }
 
+export function describeIncompleteSource(nodeName: string): string {
+  return `node "${nodeName}" lacks a volume, so its copy would be incomplete`;
+}
+
 export function volumeName({ id }: Pick<Named, "id">): string {
   if (isTablespace(id)) return `tablespace ${id}`;
   return id === fixedVolumes.wal ? "the WAL directory" : "the data directory";
