@@ -31,7 +31,7 @@ export const liveness: readonly Mutant[] = [
       "2",
       "The primary moves to a node that no standby can connect to either.",
       "src/control/failover/stranded.js",
-      { " && canCommit(member)": "", " && handicapOf(input, member) === 0": "" },
+      { " && canCommit(member)": "", " && ownHandicapOf(input, member) === 0": "" },
     ),
   ),
 ];

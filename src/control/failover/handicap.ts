@@ -11,8 +11,13 @@ type Input = Pick<LeaderInput, "state" | "gossip" | "now">;
 
 /** 2 if the node is not expected to serve as the primary, 1 if its text indexes would be invalid, and otherwise 0. */
 export function handicapOf(input: Input, member: Member): number {
+  return isOutOfReach(input, member) ? 2 : ownHandicapOf(input, member);
+}
+
+/** The part of the handicap that does not depend on which nodes can connect to this one. */
+export function ownHandicapOf(input: Input, member: Member): number {
   const said = input.gossip.get(member.id)?.gossip;
-  if (blockerOf(said?.readiness?.findings, "promotion") !== undefined || isOutOfReach(input, member)) return 2;
+  if (blockerOf(said?.readiness?.findings, "promotion") !== undefined) return 2;
   const own = said?.collations ?? {};
   const primary = input.gossip.get(input.state.lastGranted?.holder ?? 0)?.gossip.collations ?? {};
   return Number(differingLibraries(own, primary).length > 0);

@@ -4,14 +4,14 @@
  */
 import type { NodeId } from "../../raft/types.js";
 import { blockerOf } from "../api/findings.js";
-import { byPreference, currentHolder, isElectable } from "../membership/members.js";
+import { byPreference, currentHolder, isElectable, majorityOf } from "../membership/members.js";
 import type { Gossip, Member } from "../types.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
 import { neededPositions, wantedList } from "./durability/rules.js";
-import { handicapOf } from "./handicap.js";
-import { electors, heardWithin, isActive } from "./positions.js";
+import { handicapOf, ownHandicapOf } from "./handicap.js";
+import { electors, heardWithin, isActive, onlyVotes } from "./positions.js";
 import { quorumPolicy, strongestSet } from "./sites/sync-set.js";
 
 export function replacementOfStranded(input: LeaderInput): Member | undefined {
@@ -50,9 +50,10 @@ export function replacementOfStranded(input: LeaderInput): Member | undefined {
     const followers = state.members.filter((other) => other !== candidate && canFollow(other));
     return confirmsWith(input, candidate, followers.filter(isUp), standbys.length - 1);
   };
+  const byHandicap = (a: Member, b: Member) => handicapOf(input, a) - handicapOf(input, b);
   return standbys
-    .filter((member) => isElectable(member) && handicapOf(input, member) === 0)
-    .sort((a, b) => compareLsn(received(b), received(a)) || byPreference(state, a, b))
+    .filter((member) => isElectable(member) && ownHandicapOf(input, member) === 0)
+    .sort((a, b) => compareLsn(received(b), received(a)) || byHandicap(a, b) || byPreference(state, a, b))
     .find((member) => isElected(member) && canCommit(member));
 }
 
@@ -62,5 +63,10 @@ function confirmsWith(input: LeaderInput, primary: Member, followers: readonly M
   const policy = quorumPolicy(input.state);
   if (policy !== undefined) return (strongestSet(policy, primary, followers, input.raft.voters)?.acks ?? 0) > 0;
   const confirming = followers.filter(({ id }) => durability.members.includes(id));
-  return confirming.length >= Math.max(1, Math.min(durability.acks, running));
+  // The successor reduces the set to the standbys that stream, if a majority remains without the others.
+  const { voters } = input.raft;
+  const isOutside = (id: NodeId) => !durability.members.includes(id) && isActive(input, id) && !onlyVotes(input, id);
+  const left = voters.filter((id) => id === primary.id || confirming.some((one) => one.id === id) || isOutside(id));
+  const needed = left.length >= majorityOf(voters.length) ? 1 : Math.min(durability.acks, running);
+  return confirming.length >= Math.max(1, needed);
 }
