@@ -1,0 +1,85 @@
+#!/usr/bin/env bash
+# Unpacks programs of Debian 13 that older releases lack into the tests' cache, and prints the directory that has them.
+#   scripts/debian-programs.sh PROGRAM...   any of: patroni (with patronictl), check_patroni, vip-manager
+#   scripts/debian-programs.sh --where      only prints the directory, which need not exist
+# They come from the Debian mirror that is configured in apt, which checks their signatures. Their packages are not
+# installed, so no service starts. The Python libraries that they need are installed from this machine's own release.
+set -euo pipefail
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+
+suite=trixie
+keyring=/usr/share/keyrings/debian-archive-keyring.gpg
+directory=$test_cache/debian-$suite
+declare -A packages=(
+  [patroni]="patroni python3-ydiff"
+  [check_patroni]=check-patroni
+  [vip-manager]=vip-manager2
+)
+declare -A libraries=(
+  [patroni]="python3-click python3-dateutil python3-etcd python3-prettytable python3-psutil python3-psycopg2 python3-urllib3 python3-yaml"
+  [check_patroni]="python3-attr python3-click python3-nagiosplugin python3-requests"
+  [vip-manager]=iproute2
+)
+
+# Runs apt-get with package lists of its own, in $work.
+private_apt() {
+  apt-get -qq -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=- -o Dir::State::Lists="$work/lists" \
+    -o Dir::State::Status=/dev/null -o Dir::Cache="$work/cache" -o Acquire::Languages=none -o Acquire::Retries=2 "$@" >&2
+}
+
+fetch_lists() {
+  local mirror
+  update_apt
+  # shellcheck disable=SC2016
+  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Label: Debian' | sed -n 1p)
+  [ -n "$mirror" ] || die "apt has no Debian mirror" "Run this on Debian, after apt-get update."
+  mkdir -p "$work/lists/partial" "$work/cache"
+  echo "deb [signed-by=$keyring] $mirror $suite main" >"$work/sources.list"
+  private_apt update --error-on=any ||
+    die "could not read the package list of Debian $suite" "Check the mirror, and upgrade debian-archive-keyring."
+}
+
+unpack() {
+  local name=$1 archive program
+  say "unpacking ${packages[$name]} from Debian $suite into $directory"
+  mkdir -p "$work/$name/root"
+  # shellcheck disable=SC2086
+  (cd "$work/$name" && private_apt -o APT::Sandbox::User="$(id -un)" download ${packages[$name]})
+  for archive in "$work/$name"/*.deb; do dpkg-deb --extract "$archive" "$work/$name/root"; done
+  rm -rf "${directory:?}/$name"
+  mv "$work/$name/root" "$directory/$name"
+  for program in "$directory/$name"/usr/*bin/*; do
+    printf '#!/usr/bin/env bash\nPYTHONPATH=%q exec %q "$@"\n' "$directory/$name/usr/lib/python3/dist-packages" "$program" \
+      >"$directory/bin/${program##*/}"
+    chmod 755 "$directory/bin/${program##*/}"
+  done
+  # Most users cannot write Python's bytecode here, and compiling at every start would distort a benchmark.
+  [ ! -d "$directory/$name/usr/lib/python3" ] || /usr/bin/python3 -m compileall -q "$directory/$name/usr/lib/python3" >&2
+  touch "$directory/$name/.ready"
+}
+
+case ${1:-} in
+  --where) echo "$directory/bin"; exit ;;
+  "" | -h | --help) usage "${BASH_SOURCE[0]}"; exit ;;
+esac
+for name; do
+  [ -n "${packages[$name]:-}" ] || die "unknown program \"$name\"" "Choose from: ${!packages[*]}."
+  # shellcheck disable=SC2086
+  plan_debian_packages ${libraries[$name]}
+done
+have apt-get || die "this script needs apt" "Run it on Debian."
+install_planned
+
+umask 022
+mkdir -p "$directory/bin"
+exec {lock}>"$directory/lock"
+flock "$lock"
+work=$(mktemp -d "$directory/partial.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+chmod 755 "$work"
+for name; do
+  [ ! -e "$directory/$name/.ready" ] || continue
+  [ -d "$work/lists" ] || fetch_lists
+  unpack "$name"
+done
+echo "$directory/bin"
