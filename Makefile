@@ -19,6 +19,8 @@ FAULT_INJECTION_DIR = $(pkglibdir)/pg_replica_fault_injection
 UNIT_DIR = /usr/local/lib/systemd/system
 POSTGRES_HOME = $(or $(shell getent passwd postgres | cut -d: -f6),/var/lib/postgresql)
 BUNDLE = dist/pg_replica.mjs
+# The agent's own bundle and the files that it uses.
+AGENT_FILES = $(addprefix dist/agent/,agent.cjs tasks.cjs page.html page.js page.css page.svg)
 STANDALONE = dist/pg_replica
 # No function here benefits from JIT inlining, and building the bitcode would require clang.
 EXTENSION_MAKE = $(MAKE) -C extension PG_CONFIG="$(PG_CONFIG)" with_llvm=no $(if $(filter environment,$(origin CC)),CC="$(CC)")
@@ -53,7 +55,9 @@ install-fault-injection-id:
 install-agent:
 	@if [ ! -f $(BUNDLE) ]; then \
 	  echo "$(BUNDLE) does not exist: run \"npm ci && make\" first" >&2; exit 1; fi
-	install -d "$(DESTDIR)$(AGENT_DIR)" "$(DESTDIR)$(BINDIR)"
+	install -d "$(DESTDIR)$(AGENT_DIR)" "$(DESTDIR)$(AGENT_DIR)/agent" "$(DESTDIR)$(BINDIR)"
+# A running agent has these files open. "install" replaces a file instead of writing to it.
+	install -m 644 $(AGENT_FILES) "$(DESTDIR)$(AGENT_DIR)/agent"
 	install -m 644 $(BUNDLE) "$(DESTDIR)$(AGENT_DIR)/pg_replica.mjs"
 	$(BUILD_ID) > "$(DESTDIR)$(AGENT_DIR)/build-id"
 	chmod 644 "$(DESTDIR)$(AGENT_DIR)/build-id"
@@ -89,7 +93,7 @@ install-standalone: install-extension
 uninstall:
 	$(EXTENSION_MAKE) uninstall DESTDIR="$(DESTDIR)"
 	rm -f "$(DESTDIR)$(AGENT_DIR)/pg_replica.mjs" "$(DESTDIR)$(AGENT_DIR)/build-id" "$(DESTDIR)$(BINDIR)/pg_replica"
-	rm -rf "$(DESTDIR)$(RUNTIME_DIR)" "$(DESTDIR)$(BINDIR)/pg_replica_node"
+	rm -rf "$(DESTDIR)$(AGENT_DIR)/agent" "$(DESTDIR)$(RUNTIME_DIR)" "$(DESTDIR)$(BINDIR)/pg_replica_node"
 	-rmdir "$(DESTDIR)$(AGENT_DIR)"
 
 build-id:

@@ -1,13 +1,14 @@
-// Bundles the agent and the CLI into dist/pg_replica.mjs. With --standalone FILE, writes the input for standalone.sh.
-import { chmodSync, readFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
+// Bundles pg_replica into dist/. With --standalone FILE, writes only the input for standalone.sh.
+//   pg_replica.mjs    the complete program, which needs no other file
+//   agent/agent.cjs   only what a running agent needs; the server prefers it, because it takes less memory
+//   agent/tasks.cjs   that agent's rare work
+//   agent/page.*      that agent's status page
+import { createHash } from "node:crypto";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { build, transform } from "esbuild";
+import { agentEntry, bundle, file } from "./bundle/node.mjs";
 
-/** Resolves a path in the repository. */
-const file = (path) => fileURLToPath(new URL(`../${path}`, import.meta.url));
-
-/** The status page, which is embedded in the agent so that it needs no other files. */
-async function page() {
+async function pageFiles() {
   const { outputFiles } = await build({
     absWorkingDir: file("."),
     entryPoints: [file("src/page/main.ts")],
@@ -25,58 +26,33 @@ async function page() {
     minify: true,
   });
   return {
-    html: read("src/page/index.html"),
-    script: outputFiles[0].text,
-    style: style.code,
-    icon: read("src/page/icon.svg"),
+    "page.html": read("src/page/index.html"),
+    "page.js": outputFiles[0].text,
+    "page.css": style.code,
+    "page.svg": read("src/page/icon.svg"),
   };
 }
 
-const { version } = JSON.parse(readFileSync(file("package.json"), "utf8"));
-const common = {
-  // Makes the output independent of the current directory.
-  absWorkingDir: file("."),
-  entryPoints: [file("src/cli/main.ts")],
-  bundle: true,
-  platform: "node",
-  target: "node20",
-  // scripts/package.sh links node_modules into its build directory. The link's target must not appear in the bundle.
-  preserveSymlinks: true,
-  external: ["pg-native"],
-  // require() loads a built-in module only when a command needs it, and is all that a standalone executable supports.
-  format: "cjs",
-  supported: { "dynamic-import": false },
-  // V8 keeps the source in memory, at twice the size if any comment has a non-Latin-1 character. Names are kept for
-  // stack traces.
-  minifyWhitespace: true,
-  minifySyntax: true,
-  lineLimit: 160,
-  define: {
-    "globalThis.PG_REPLICA_VERSION": JSON.stringify(version),
-    "globalThis.PG_REPLICA_PAGE": JSON.stringify(await page()),
-    // node-postgres probes its runtime. Without this, Node.js 20 would load all of fetch() to answer.
-    navigator: JSON.stringify({ userAgent: "Node.js" }),
-  },
-  legalComments: "none",
-};
+const page = await pageFiles();
+const completeProgram = (define) =>
+  bundle("src/cli/main.ts", { "globalThis.PG_REPLICA_PAGE": JSON.stringify(page), ...define });
 
 if (process.argv[2] === "--standalone") {
-  await build({
-    ...common,
-    define: { ...common.define, "globalThis.PG_REPLICA_STANDALONE": "true" },
-    outfile: process.argv[3],
-  });
+  writeFileSync(process.argv[3], (await completeProgram({ "globalThis.PG_REPLICA_STANDALONE": "true" })).text);
 } else {
-  await build({
-    ...common,
-    outfile: file("dist/pg_replica.mjs"),
-    banner: {
-      js: '#!/usr/bin/env node\nimport { createRequire as pgReplicaCreateRequire } from "node:module";\nconst require = pgReplicaCreateRequire(import.meta.url);',
-    },
-  });
-  chmodSync(file("dist/pg_replica.mjs"), 0o755);
-  // esbuild escapes such characters in strings, but not in regular expressions.
-  const wide = /[\u0100-\uffff].*/.exec(readFileSync(file("dist/pg_replica.mjs"), "utf8"));
-  if (wide !== null)
-    throw new Error(`write this character as an escape, or the agent's source doubles in memory: ${wide[0]}`);
+  const [program, agent, tasks] = await Promise.all([
+    completeProgram(),
+    bundle(agentEntry),
+    bundle("src/agent/process/tasks/main.ts"),
+  ]);
+  // The server runs agent.cjs only if it begins like pg_replica.mjs; see extension/supervisor/agent_process.c.
+  const digest = createHash("sha256").update(program.text).update(agent.text).update(tasks.text).digest("hex");
+  const head = `#!/usr/bin/env node\n// build ${digest}\n`;
+  const requireInModule =
+    'import { createRequire as pgReplicaCreateRequire } from "node:module";\nconst require = pgReplicaCreateRequire(import.meta.url);\n';
+  const files = { "agent.cjs": head + agent.text, "tasks.cjs": head + tasks.text, ...page };
+  for (const path of ["dist/agent", "dist/pg_replica.mjs"]) rmSync(file(path), { recursive: true, force: true });
+  mkdirSync(file("dist/agent"), { recursive: true });
+  for (const [name, text] of Object.entries(files)) writeFileSync(file(`dist/agent/${name}`), text);
+  writeFileSync(file("dist/pg_replica.mjs"), head + requireInModule + program.text, { mode: 0o755 });
 }

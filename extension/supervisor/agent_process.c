@@ -24,6 +24,8 @@
 #include "supervisor/agent_process.h"
 
 #define AGENT_OUT_MAX (1024 * 1024)
+/* "#!/usr/bin/env node", and a comment with a SHA-256 digest; see scripts/bundle.mjs. */
+#define BUILD_LINES_LENGTH 94
 
 /* Everything the child needs. It is prepared before fork, after which only async-signal-safe calls are allowed. */
 typedef struct SpawnPlan
@@ -89,13 +91,45 @@ find_program(const char *name)
 	return NULL;
 }
 
+/* Reads the first lines of a bundle, which name its build. */
+static bool
+read_build(const char *path, char *build)
+{
+	int			fd = open(path, O_RDONLY | O_CLOEXEC);
+	bool		whole = fd >= 0 && read(fd, build, BUILD_LINES_LENGTH) == BUILD_LINES_LENGTH;
+
+	if (fd >= 0)
+		close(fd);
+	return whole;
+}
+
+static bool
+is_same_build(const char *path, const char *other_path)
+{
+	char		build[BUILD_LINES_LENGTH];
+	char		other_build[BUILD_LINES_LENGTH];
+
+	return read_build(path, build) && read_build(other_path, other_build) &&
+		memcmp(build, other_build, BUILD_LINES_LENGTH) == 0;
+}
+
+/*
+ * Every release installs the complete program, pg_replica.mjs. The agent's own bundle takes less memory, but may be
+ * left over from before a downgrade, or belong to an installation that has not finished.
+ */
 static char *
 bundle_path(void)
 {
 	char		share[MAXPGPATH];
+	char	   *complete;
+	char	   *agent;
 
 	get_share_path(my_exec_path, share);
-	return psprintf("%s/pg_replica/pg_replica.mjs", share);
+	complete = psprintf("%s/pg_replica/pg_replica.mjs", share);
+	agent = psprintf("%s/pg_replica/agent/agent.cjs", share);
+	if (is_same_build(complete, agent) && is_same_build(complete, psprintf("%s/pg_replica/agent/tasks.cjs", share)))
+		return agent;
+	return complete;
 }
 
 /* Duplicates fd above 0..4, so that dup2 in the child cannot overwrite its own source. */

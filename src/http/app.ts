@@ -11,13 +11,15 @@ import { EventStream } from "./event-stream.js";
 import { healthChecks, tagsMatch } from "./health.js";
 import { metricsContentType, renderMetrics } from "./metrics.js";
 import { operationBody } from "./operation-body.js";
-import { eventHeaders, pageFile, wantsPage } from "./page.js";
+import { eventHeaders, pageFile, type ReadPageFile, wantsPage } from "./page.js";
 import { parseHealthQuery } from "./query.js";
 import { always, content, json } from "./responses.js";
 import { answerWrite, callerOf, denied, isWrite, type WriteOptions, writeMethods } from "./writes.js";
 
 export interface AppOptions {
   readonly view: () => NodeView;
+  /** Absent in a build without the status page. */
+  readonly page?: ReadPageFile | undefined;
   /** Whether reads need the token or a certificate too. */
   readonly protectReads?: (() => boolean) | undefined;
   /** Called when a request fails with status 500, which indicates a bug. */
@@ -54,8 +56,9 @@ export function createApp(options: AppOptions): Hono<{ Bindings: Bindings }> {
       const command = onBehalfOf(isPrivileged ? "httpAdmin" : "httpReader", options.writes.command);
       if (isPrivileged || access.denial === null) return getConfig({ view: options.view, command }, isPrivileged);
     }
+    const isForPage = options.page !== undefined && wantsPage(method, path, context.req.header("accept") ?? null);
     if (access.denial !== null) {
-      return Object.hasOwn(healthChecks, path) && !wantsPage(method, path, context.req.header("accept") ?? null)
+      return Object.hasOwn(healthChecks, path) && !isForPage
         ? bare(await answer(options, method, path, url.searchParams))
         : deniedRead(access.denial, context.req.header("accept") ?? null);
     }
@@ -64,8 +67,8 @@ export function createApp(options: AppOptions): Hono<{ Bindings: Bindings }> {
         options.protectReads?.() !== true || (await readAccess(options, context.req.raw, certified)).denial === null;
       return events.open(eventHeaders(options.view(), context.req.header("origin") ?? null), isAllowed);
     }
-    if (wantsPage(method, path, context.req.header("accept") ?? null) || (method === "GET" && path.startsWith("/ui"))) {
-      const file = pageFile(path, options.view());
+    if (options.page !== undefined && (isForPage || (method === "GET" && path.startsWith("/ui")))) {
+      const file = await pageFile(path, options.view(), options.page);
       if (file !== null) return file;
     }
     const response = await answer(

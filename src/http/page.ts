@@ -1,36 +1,29 @@
-/** Serves the bundled files of the status page with their security headers. */
+/** Serves the files of the status page with their security headers. */
 import type { NodeView } from "../control/types.js";
 import { memberOrigin } from "./page-model.js";
 import { content } from "./responses.js";
 
-export interface PageFiles {
-  readonly html: string;
-  readonly script: string;
-  readonly style: string;
-  readonly icon: string;
-}
-
-/** Set by the bundle from src/page; absent in a build without it. */
-const bundled = (): PageFiles | null => (globalThis as { PG_REPLICA_PAGE?: PageFiles }).PG_REPLICA_PAGE ?? null;
+/** scripts/bundle.mjs builds these from src/page. */
+export const pageFiles = ["page.html", "page.js", "page.css", "page.svg"] as const;
+export type PageFile = (typeof pageFiles)[number];
+export type ReadPageFile = (name: PageFile) => Promise<string>;
 
 /** True for a browser's page request. Health checks and programs do not ask for HTML. */
 export function wantsPage(method: string, path: string, accept: string | null): boolean {
-  return method === "GET" && path === "/" && /\btext\/html\b/.test(accept ?? "") && bundled() !== null;
+  return method === "GET" && path === "/" && /\btext\/html\b/.test(accept ?? "");
 }
 
-export function pageFile(path: string, view: NodeView): Response | null {
-  const files = bundled();
-  if (files === null) return null;
+export async function pageFile(path: string, view: NodeView, read: ReadPageFile): Promise<Response | null> {
   switch (path) {
     case "/":
     case "/ui":
-      return content("text/html; charset=utf-8", files.html, pageHeaders(view));
+      return content("text/html; charset=utf-8", await read("page.html"), pageHeaders(view));
     case "/ui/page.js":
-      return content("text/javascript; charset=utf-8", files.script);
+      return content("text/javascript; charset=utf-8", await read("page.js"));
     case "/ui/page.css":
-      return content("text/css; charset=utf-8", files.style);
+      return content("text/css; charset=utf-8", await read("page.css"));
     case "/ui/icon.svg":
-      return content("image/svg+xml", files.icon);
+      return content("image/svg+xml", await read("page.svg"));
     default:
       return null;
   }

@@ -17,6 +17,7 @@ export interface HttpServerOptions {
   readonly view: () => NodeView;
   /** Null or absent: plain HTTP. */
   readonly tls?: HttpTls | null;
+  readonly page?: AppOptions["page"];
   readonly protectReads?: AppOptions["protectReads"];
   readonly onRequestError: (text: string) => void;
   readonly writes?: AppOptions["writes"];

@@ -3,6 +3,7 @@
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig, NodeView } from "../../control/types.js";
 import type { Dispatch } from "../../http/commands.js";
+import type { ReadPageFile } from "../../http/page.js";
 import { createHttpServer, type HttpServer, type HttpTls } from "../../http/server.js";
 import { loadHttpConfigToken, loadHttpToken } from "../process/credentials.js";
 import type { Logger } from "../runtime/logger.js";
@@ -10,6 +11,7 @@ import type { Logger } from "../runtime/logger.js";
 export interface HttpEndpointOptions {
   readonly config: () => AgentConfig;
   readonly tls: () => HttpTls | null;
+  readonly page: ReadPageFile | undefined;
   readonly view: () => NodeView;
   readonly command: Dispatch;
   readonly log: Logger;
@@ -37,13 +39,14 @@ export class HttpEndpoint {
 
   /** Returns null if the endpoint is disabled. */
   #create(): HttpServer | null {
-    const { config, tls, view, command, log } = this.#options;
+    const { config, tls, page, view, command, log } = this.#options;
     const { httpPort, listenAddresses } = config();
     if (httpPort === 0) return null;
     return createHttpServer({
       host: listenAddresses,
       port: httpPort,
       view,
+      page,
       tls: tls(),
       protectReads: () => config().httpProtectReads,
       onRequestError: (text) => log.warning(text),

@@ -6,12 +6,13 @@ import { useLibpqOf } from "../../postgres/client/libpq.js";
 import { Agent } from "../agent.js";
 import { AgentError, describeWithHint } from "../errors.js";
 import { keepStdioBlocking } from "./blocking-stdio.js";
+import type { Parts } from "./parts.js";
 import { SupervisorLink } from "./supervisor-link.js";
 import { systemEnvironment } from "./system-environment.js";
 
 const configDeadlineMs = 10_000;
 
-export async function runAgent(): Promise<void> {
+export async function runAgent(openParts: () => Parts): Promise<void> {
   // The agent has no hot loops, so V8 would waste CPU time optimizing the same code repeatedly.
   setFlagsFromString("--no-opt");
   keepStdioBlocking();
@@ -37,6 +38,7 @@ export async function runAgent(): Promise<void> {
   process.on("SIGTERM", () => (agent === null ? process.exit(0) : agent.terminate()));
   process.on("SIGINT", () => (agent === null ? process.exit(0) : agent.terminate()));
   try {
+    const parts = openParts();
     const config = await new Promise<AgentConfig>((resolve, reject) => {
       firstConfig = resolve;
       setTimeout(
@@ -47,7 +49,7 @@ export async function runAgent(): Promise<void> {
     useLibpqOf(config.server.bindir);
     agent = new Agent(
       config,
-      systemEnvironment(link, (code) => end(link, code, null)),
+      systemEnvironment(link, parts, (code) => end(link, code, null)),
     );
     await agent.start();
   } catch (error) {

@@ -3,8 +3,6 @@
 import { type Finding, restartBlocker, skipped, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig, ControlState, Member } from "../../control/types.js";
-import { findUncopyable } from "../../postgres/bootstrap/copyable.js";
-import { checkArchive } from "../../postgres/checks/archive.js";
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkPeerLogin } from "../../postgres/client/peer-login.js";
@@ -15,12 +13,12 @@ import { checkExpiry } from "./certificate-expiry.js";
 import { loadCredentials, loadHttpConfigToken, loadHttpTls, loadHttpToken } from "./credentials.js";
 import { isProvisioned } from "./provisioning/files.js";
 import { createResourceProbe } from "./resource-probe.js";
-
-const maxUncopyable = 5;
+import type { RunTask } from "./tasks/protocol.js";
 
 export function createProbes(
   config: () => AgentConfig,
   server: Pick<LocalServer, "inspect">,
+  runTask: RunTask,
   state: () => ControlState | null = () => null,
 ): ReadinessProbes {
   const checkShares = createResourceProbe(config, server, state);
@@ -42,17 +40,7 @@ export function createProbes(
         hasPriorityTag: /failover_priority/i.test(setting("tags")),
       };
     },
-    copy: async () => [
-      ...(await checkArchive(installation).catch((error: unknown) => [skipped("archive", error)])),
-      ...(await findUncopyable(installation.pgdata, maxUncopyable)).map(({ path, cause }) =>
-        warning(
-          "copy",
-          path,
-          `the data directory cannot be copied to another node: "${path}" ${cause}`,
-          "Correct this, or move it out of the data directory.",
-        ),
-      ),
-    ],
+    copy: () => runTask("checkCopying", installation),
     login: checkLogins,
   };
 }

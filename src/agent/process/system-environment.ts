@@ -7,10 +7,9 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { splitAddress } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
-import { askCandidate, inspectCandidate } from "../../postgres/client/remote-server.js";
 import { createServerConfiguration } from "../../postgres/cluster-config/server-configuration.js";
 import { createLocalServer } from "../../postgres/local-server.js";
-import { whyNoPrimary, whyNotCopyable } from "../../postgres/prepare/index.js";
+import { whyNoPrimary } from "../../postgres/prepare/source.js";
 import { hasCrashed, pollControlFile, readControlFile } from "../../postgres/server/control-file.js";
 import * as postmaster from "../../postgres/server/postmaster.js";
 import { readShutdownProgress } from "../../postgres/server/shutdown-progress.js";
@@ -30,6 +29,7 @@ import { loadCredentials } from "./credentials.js";
 import { directoryProbes } from "./directory-probes.js";
 import { collectEveryMs, garbageCollector } from "./gc.js";
 import { noServer } from "./no-server.js";
+import type { Parts } from "./parts.js";
 import { whyNoConnection } from "./port-probe.js";
 import { Provisioning } from "./provisioning/provisioning.js";
 import { createProbes, createWitnessProbes } from "./readiness-probes.js";
@@ -40,15 +40,21 @@ import { SecretFiles } from "./secret-files.js";
 import type { Link } from "./supervisor-link.js";
 import { systemClock } from "./system-clock.js";
 import { systemStore } from "./system-store.js";
+import { type RunTask, taskCaller } from "./tasks/protocol.js";
 import { createVolumeProbes } from "./volume-probes.js";
 
 const restoreSocketEveryMs = 10_000;
 const checkExpiryEveryMs = 3_600_000;
 
-export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent: AgentHandle) => Environment {
+export function systemEnvironment(
+  link: Link,
+  parts: Parts,
+  exit: Environment["exit"],
+): (agent: AgentHandle) => Environment {
   return (agent) => {
     const server = agent.hasServer ? localServer(agent, link) : noServer;
-    const { network, endpoints, provisioning } = sockets(agent);
+    const runTask = taskCaller(parts.tasks, agent.config().server.bindir);
+    const { network, endpoints, provisioning } = sockets(agent, parts, runTask);
     const processes = localPostmaster(agent, link);
     const configured = { installation: agent.config().server, inspect: server.inspect, parser: server.parser };
     return {
@@ -64,13 +70,16 @@ export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent
       link,
       runHook,
       probes: agent.hasServer
-        ? createProbes(agent.config, server, () => agent.state())
+        ? createProbes(agent.config, server, runTask, () => agent.state())
         : createWitnessProbes(agent.config),
       restartProbes: agent.hasServer ? createRestartProbes(agent.config().server.pgdata, server) : undefined,
       volumeProbes: createVolumeProbes(agent.config()),
       saveNode: agent.hasServer ? (facts) => saveLocalNode(agent.config(), facts) : undefined,
       host: {
-        candidateAccess: () => ({ inspect: inspectCandidate, ask: askCandidate }),
+        candidateAccess: () => ({
+          inspect: (dsn) => runTask("inspectCandidate", dsn),
+          ask: (dsn, command, args) => runTask("askCandidate", { dsn, command, args }),
+        }),
         directories: directoryProbes,
         provisioner: () => provisioning.provisioner,
       },
@@ -137,7 +146,11 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
 }
 
 /** The peer network and the endpoints share one set of credential files. */
-function sockets(agent: AgentHandle): { network: Network; endpoints: Endpoints; provisioning: Provisioning } {
+function sockets(
+  agent: AgentHandle,
+  { page }: Parts,
+  runTask: RunTask,
+): { network: Network; endpoints: Endpoints; provisioning: Provisioning } {
   const { config, log } = agent;
   let transport: Transport | null = null;
   let socket: LocalSocket | null = null;
@@ -151,6 +164,7 @@ function sockets(agent: AgentHandle): { network: Network; endpoints: Endpoints; 
   const http = new HttpEndpoint({
     config,
     tls: () => files.httpTls,
+    page,
     view: () => agent.view(),
     command: (name, args, kind) => agent.command({ kind }, name, args),
     log,
@@ -177,7 +191,7 @@ function sockets(agent: AgentHandle): { network: Network; endpoints: Endpoints; 
     addressesOf: async (host) => (isIP(host) === 0 ? addressesOf(host) : []),
     whyNoConnection,
     whyNoPrimary,
-    whyNotCopyable: (dsn) => whyNotCopyable(dsn, { isStopped: false, files: true }),
+    whyNotCopyable: (dsn) => runTask("whyNotCopyable", dsn).catch(describeError),
     isAuthenticated: () => files.credentials.secrets.length > 0 || files.credentials.tls !== null,
     certificateEndMs: () => files.certificateEndMs,
   };

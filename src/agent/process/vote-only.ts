@@ -11,6 +11,7 @@ import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primar
 import { readMeta } from "../../storage/index.js";
 import { Agent } from "../agent.js";
 import { AgentError } from "../errors.js";
+import { builtInParts } from "./built-in-parts.js";
 import { noSupervisor as link } from "./no-supervisor.js";
 import { systemEnvironment } from "./system-environment.js";
 import { readVoteOnlyConfig } from "./vote-only-config.js";
@@ -35,7 +36,7 @@ export async function runVoteOnlyAgent(
   for (const event of ["end", "close", "error"]) process.stdin.on(event, () => process.exit(0));
   const input = createInterface({ input: process.stdin });
   try {
-    const agent = new Agent(await memberConfig(stateDir, task), systemEnvironment(link, process.exit));
+    const agent = new Agent(await memberConfig(stateDir, task), systemEnvironment(link, builtInParts, process.exit));
     // Each line is the progress of the rewind or clone, in percent.
     input.on("line", (line) => {
       agent.rejoinPercent = Math.trunc(Number(line));

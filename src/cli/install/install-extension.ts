@@ -16,7 +16,14 @@ export interface InstallFlags {
   readonly dryRun?: boolean;
 }
 
-const sources = ["Makefile", "dist/pg_replica.mjs", "extension", "packaging/systemd", "scripts/copy-runtime.mjs"];
+const sources = [
+  "Makefile",
+  "dist/pg_replica.mjs",
+  "dist/agent",
+  "extension",
+  "packaging/systemd",
+  "scripts/copy-runtime.mjs",
+];
 const unitDirectory = "/usr/local/lib/systemd/system";
 
 export function installExtension(flags: InstallFlags, terminal: Terminal): void {

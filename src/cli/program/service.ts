@@ -146,7 +146,10 @@ export function addInternalCommands(program: Command): void {
   program
     .command("agent", { hidden: true })
     .description("run the agent (started by the background worker)")
-    .action(async () => (await import("../../agent/process/main.js")).runAgent());
+    .action(async () => {
+      const { builtInParts } = await import("../../agent/process/built-in-parts.js");
+      await (await import("../../agent/process/main.js")).runAgent(() => builtInParts);
+    });
   program
     .command("stand-in <state-directory>", { hidden: true })
     .description("vote for a node while its server cannot run (started by prepare)")

@@ -45,6 +45,7 @@ async function extract(commit: string, directory: string): Promise<void> {
   await run("tar", ["-xf", archive, "-C", directory]);
 }
 
+const agentDirectory = join(sharedir, "pg_replica", "agent");
 const isOurs = (name: string) => name.startsWith("pg_replica");
 
 /** PostgreSQL finds its libraries and shared files relative to its executable, so a copy works in any directory. */
@@ -72,9 +73,11 @@ export class Installation {
 
   /** Replaces pg_replica's files as a package manager does: running processes keep the files they have loaded. */
   async install(build: string): Promise<void> {
-    for (const directory of [pkglibdir, join(sharedir, "extension"), join(sharedir, "pg_replica")]) {
+    for (const directory of [pkglibdir, join(sharedir, "extension"), join(sharedir, "pg_replica"), agentDirectory]) {
+      // An older release leaves the agent's directory alone, as its "make install" does.
+      if (directory === agentDirectory && !existsSync(join(build, directory))) continue;
       for (const entry of await readdir(join(build, directory), { withFileTypes: true })) {
-        if (entry.isDirectory() || !isOurs(entry.name)) continue;
+        if (entry.isDirectory() || !(isOurs(entry.name) || directory === agentDirectory)) continue;
         const target = join(this.#root, directory, entry.name);
         await cp(join(build, directory, entry.name), `${target}.new`, { dereference: true });
         await rename(`${target}.new`, target);

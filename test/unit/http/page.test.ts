@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { afterEach, test } from "node:test";
+import { test } from "node:test";
 import { newOperation } from "../../../src/control/operations/progress.js";
 import { createApp } from "../../../src/http/app.js";
 import { EventStream } from "../../../src/http/event-stream.js";
@@ -8,35 +8,29 @@ import { headline, layOut, memberTone, pill } from "../../../src/page/layout.js"
 import { waitFor } from "../../harness/wait.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
 
-const holder = globalThis as { PG_REPLICA_PAGE?: unknown };
-const files = { html: "<!doctype html>", script: "js", style: "css", icon: "<svg/>" };
-afterEach(() => {
-  delete holder.PG_REPLICA_PAGE;
-});
+const files = { "page.html": "<!doctype html>", "page.js": "js", "page.css": "css", "page.svg": "<svg/>" };
 
 /** One object, because the event stream detects a new history by its identity, as in the agent's immutable state. */
 const unchanging = standbyView();
-const app = () => createApp({ view: () => unchanging, onRequestError: assert.fail });
+const app = () => createApp({ view: () => unchanging, page: async (name) => files[name], onRequestError: assert.fail });
 const get = (path: string, accept = "*/*", method = "GET") =>
   app().request(path, { method, headers: { Accept: accept } });
 
 test("/ is a page for browsers and a health check for other clients", async () => {
-  holder.PG_REPLICA_PAGE = files;
   const browser = "text/html,application/xhtml+xml,*/*;q=0.8";
   const page = await get("/", browser);
   assert.equal(page.status, 200);
-  assert.equal(await page.text(), files.html);
+  assert.equal(await page.text(), files["page.html"]);
   assert.equal((await get("/")).status, 503, "this node is a standby");
   assert.equal((await get("/", browser, "OPTIONS")).status, 503);
   assert.equal((await get("/", browser, "HEAD")).status, 503);
   assert.equal((await get("/primary", browser)).status, 503);
-  assert.equal(await (await get("/ui")).text(), files.html);
+  assert.equal(await (await get("/ui")).text(), files["page.html"]);
   assert.equal(await (await get("/ui/page.js")).text(), "js");
   assert.equal((await get("/ui/other")).status, 404);
 });
 
 test("the page may run only its own scripts and connect only to members", async () => {
-  holder.PG_REPLICA_PAGE = files;
   const policy = (await get("/ui")).headers.get("content-security-policy") ?? "";
   assert.match(policy, /default-src 'none'; script-src 'self'; style-src 'self'/);
   assert.match(
@@ -54,8 +48,9 @@ test("an address that could break out of the header is left out", () => {
 });
 
 test("a build without the page answers as before", async () => {
-  assert.equal((await get("/", "text/html")).status, 503);
-  assert.equal((await get("/ui")).status, 404);
+  const bare = createApp({ view: () => unchanging, onRequestError: assert.fail });
+  assert.equal((await bare.request("/", { headers: { Accept: "text/html" } })).status, 503);
+  assert.equal((await bare.request("/ui")).status, 404);
 });
 
 test("/events begins with the history and the state, for members' pages too", async () => {

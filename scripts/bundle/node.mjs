@@ -1,0 +1,49 @@
+// Bundles one program for Node.js.
+import { readFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { build } from "esbuild";
+
+/** Resolves a path in the repository. */
+export const file = (path) => fileURLToPath(new URL(`../../${path}`, import.meta.url));
+
+export const agentEntry = "src/agent/process/entry.ts";
+
+const { version } = JSON.parse(readFileSync(file("package.json"), "utf8"));
+
+/** Returns the program's text, and esbuild's account of its inputs. */
+export async function bundle(entry, define = {}) {
+  const { outputFiles, metafile } = await build({
+    // Makes the output independent of the current directory.
+    absWorkingDir: file("."),
+    entryPoints: [file(entry)],
+    write: false,
+    metafile: true,
+    bundle: true,
+    platform: "node",
+    target: "node20",
+    // scripts/package.sh links node_modules into its build directory. The link's target must not appear in the bundle.
+    preserveSymlinks: true,
+    external: ["pg-native"],
+    // require() loads a built-in module only when a command needs it, and is all that a standalone executable supports.
+    format: "cjs",
+    supported: { "dynamic-import": false },
+    // V8 keeps the source in memory, at twice the size if any comment has a non-Latin-1 character. Names are kept for
+    // stack traces.
+    minifyWhitespace: true,
+    minifySyntax: true,
+    lineLimit: 160,
+    define: {
+      "globalThis.PG_REPLICA_VERSION": JSON.stringify(version),
+      // node-postgres probes its runtime. Without this, Node.js 20 would load all of fetch() to answer.
+      navigator: JSON.stringify({ userAgent: "Node.js" }),
+      ...define,
+    },
+    legalComments: "none",
+  });
+  const { text } = outputFiles[0];
+  // esbuild escapes such characters in strings, but not in regular expressions.
+  const wide = /[\u0100-\uffff].*/.exec(text);
+  if (wide !== null)
+    throw new Error(`write this character as an escape, or the agent's source doubles in memory: ${wide[0]}`);
+  return { text, metafile };
+}

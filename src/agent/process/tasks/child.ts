@@ -1,0 +1,55 @@
+/** Runs each task in a new process. */
+import { spawn } from "node:child_process";
+import { existsSync } from "node:fs";
+import { AgentError } from "../../errors.js";
+import type { TaskMessage, TaskRunner } from "./protocol.js";
+
+const maxErrorLength = 1000;
+
+/** @param programFd the open file of the tasks' program, which an upgrade may have replaced since */
+export function inChildProcess(programFd: number): TaskRunner {
+  return (request, { signal, onProgress }) =>
+    new Promise((resolve, reject) => {
+      const node = existsSync(process.execPath) ? process.execPath : "/proc/self/exe";
+      // The name is only for ps. The input is sent through the pipe, because it may contain secrets.
+      const child = spawn(node, ["--preserve-symlinks-main", "/proc/self/fd/3", request.name], {
+        stdio: ["pipe", "pipe", "pipe", programFd],
+      });
+      let outcome: TaskMessage | undefined;
+      let partial = "";
+      let errors = "";
+      const cancel = () => child.stdin?.end();
+      const fail = (how: string) => reject(new AgentError("task-failed", `the process for "${request.name}" ${how}`));
+      signal?.addEventListener("abort", cancel);
+      // The streams are missing if the agent is out of file descriptors; an "error" event follows.
+      child.stdin?.on("error", () => undefined).write(`${JSON.stringify(request)}\n`);
+      child.stdout?.setEncoding("utf8").on("data", (chunk: string) => {
+        const lines = (partial + chunk).split("\n");
+        partial = lines.pop() ?? "";
+        for (const message of lines.flatMap(parseMessage)) {
+          if (message.type === "progress") onProgress?.(message.value);
+          else outcome = message;
+        }
+      });
+      child.stderr?.setEncoding("utf8").on("data", (chunk: string) => {
+        errors = (errors + chunk).slice(-maxErrorLength);
+      });
+      child.on("error", (error) => fail(`could not be started: ${error.message}`));
+      child.on("close", (status, signalName) => {
+        signal?.removeEventListener("abort", cancel);
+        const how = status === null ? `was terminated by ${signalName}` : `exited with status ${status}`;
+        if (outcome !== undefined) resolve(outcome);
+        else fail(errors.trim() === "" ? how : `${how}: ${errors.trim()}`);
+      });
+    });
+}
+
+/** A module that NODE_OPTIONS preloads may print lines of its own. */
+function parseMessage(line: string): TaskMessage[] {
+  try {
+    const message = JSON.parse(line) as TaskMessage;
+    return ["progress", "result", "error"].includes(message.type) ? [message] : [];
+  } catch {
+    return [];
+  }
+}

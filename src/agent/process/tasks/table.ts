@@ -1,0 +1,25 @@
+/**
+ * The agent's rare work. Each task runs in a process of its own, so its code and garbage never stay in the agent.
+ * See docs/contributing/tasks.md.
+ */
+import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-server.js";
+import { whyNotCopyable } from "../../../postgres/prepare/copy-check.js";
+import { checkCopying } from "./copying.js";
+
+export interface TaskContext {
+  /** Aborted when the caller cancels the task, or the agent exits. */
+  readonly signal: AbortSignal;
+  /** Passes a JSON value to the caller's `onProgress`. */
+  readonly progress: (value: unknown) => void;
+}
+
+/** The input and the result travel as JSON. A task limits its own waits. */
+export type Task = (input: never, context: TaskContext) => Promise<unknown>;
+
+export const tasks = {
+  askCandidate: ({ dsn, command, args }: { dsn: string; command: string; args: object }) =>
+    askCandidate(dsn, command, args),
+  checkCopying,
+  inspectCandidate,
+  whyNotCopyable: (dsn: string) => whyNotCopyable(dsn, { isStopped: false, files: true }),
+} satisfies Record<string, Task>;

@@ -1,0 +1,67 @@
+import assert from "node:assert/strict";
+import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, describe, test } from "node:test";
+import { CommandError } from "../../../../src/agent/errors.js";
+import { inChildProcess } from "../../../../src/agent/process/tasks/child.js";
+import { inThisProcess } from "../../../../src/agent/process/tasks/inline.js";
+import { type TaskOptions, type TaskRunner, taskCaller } from "../../../../src/agent/process/tasks/protocol.js";
+import { sampleTasks } from "./sample-tasks.js";
+
+/** Opens a program and deletes it, as a downgrade does to a running agent. */
+function removedProgram(text: string): number {
+  const directory = mkdtempSync(join(tmpdir(), "pgr-"));
+  writeFileSync(join(directory, "tasks.cjs"), text);
+  const fd = openSync(join(directory, "tasks.cjs"), "r");
+  rmSync(directory, { recursive: true });
+  after(() => closeSync(fd));
+  return fd;
+}
+
+const caller = (runner: TaskRunner) =>
+  taskCaller(runner, "") as (name: string, input?: unknown, options?: TaskOptions) => Promise<unknown>;
+
+const inChild = inChildProcess(
+  removedProgram(`console.log("a preloaded module's line");
+    Promise.all([
+      import("${import.meta.resolve("../../../../src/agent/process/tasks/serve.js")}"),
+      import("${import.meta.resolve("./sample-tasks.js")}"),
+    ]).then(([{ serveTask }, { sampleTasks }]) => serveTask(sampleTasks));`),
+);
+
+for (const [where, runner] of [
+  ["in a child process whose program was removed", inChild],
+  ["in the agent's process", inThisProcess(async () => sampleTasks)],
+] as const) {
+  describe(`a task ${where}`, () => {
+    const run = caller(runner);
+
+    test("receives and returns JSON of any size", async () => {
+      const text = "é\u2028\n".repeat(100_000);
+      assert.deepEqual(await run("echo", { text, at: new Date(0) }), { text, at: "1970-01-01T00:00:00.000Z" });
+    });
+
+    test("fails with the class, code and hint of its error", async () => {
+      const error = await run("refuse").catch((thrown: unknown) => thrown);
+      assert(error instanceof CommandError);
+      assert.deepEqual([error.code, error.message, error.hint, error.sqlstate], ["busy", "no", "Wait.", "55000"]);
+    });
+
+    test("reports progress, and cleans up before a canceled call settles", async () => {
+      const controller = new AbortController();
+      const seen: unknown[] = [];
+      const onProgress = (value: unknown) => {
+        seen.push(value);
+        controller.abort();
+      };
+      await assert.rejects(run("wait", null, { signal: controller.signal, onProgress }), { name: "AbortError" });
+      assert.deepEqual(seen, ["waiting", "cleaned up"]);
+    });
+  });
+}
+
+test("a task whose process dies fails with its last output", async () => {
+  const run = caller(inChildProcess(removedProgram('console.error("out of memory"); process.exit(3)')));
+  await assert.rejects(run("echo"), /the process for "echo" exited with status 3: out of memory/);
+});
