@@ -15,7 +15,7 @@ import { parseSecretFile, parseTokenFile } from "../../transport/secret-text.js"
 import { findAgent } from "../client/agent-client.js";
 import { standbyDrift } from "../config/standby-drift.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
-import { findBindir } from "../node/bindir.js";
+import { findNodeBindir } from "../node/bindir.js";
 import { isNeverPromoted } from "../node/first-node.js";
 import { isLoopback, nodeId, type Peer, parsePeers } from "../node/peers.js";
 import { formatted, parseFormat, prettyTable, type Rows } from "../output/formats.js";
@@ -130,7 +130,7 @@ function findInstallation(flags: ConfigFlags): Installation {
   if (!existsSync(pgdata))
     throw new CliError("no-pgdata", `directory "${pgdata}" does not exist`, "Check -D and PGDATA.");
   const configFile = resolve(flags.configFile ?? configFileInUse(pgdata));
-  return { pgdata, bindir: findBindir(flags.bindir), configFile };
+  return { pgdata, bindir: findNodeBindir(pgdata, flags.bindir), configFile };
 }
 
 function configFileInUse(pgdata: string): string {

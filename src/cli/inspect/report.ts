@@ -30,7 +30,7 @@ import { runTool } from "../../postgres/server/tools.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { type AgentClient, findAgent, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
-import { findBindir } from "../node/bindir.js";
+import { findNodeBindir } from "../node/bindir.js";
 import { showCluster, showHistory } from "../output/cluster-output.js";
 import type { Terminal } from "../output/terminal.js";
 import { version } from "../run.js";
@@ -108,7 +108,7 @@ function placeOf(flags: ReportFlags): Place {
   if (!existsSync(pgdata))
     throw new CliError("no-pgdata", `directory "${pgdata}" does not exist`, "Check -D and PGDATA.");
   const configFile = flags.configFile ?? lastConfigFile(pgdata) ?? join(pgdata, "postgresql.conf");
-  return { pgdata, bindir: findBindir(flags.bindir), configFile };
+  return { pgdata, bindir: findNodeBindir(pgdata, flags.bindir), configFile };
 }
 
 function contents(parts: readonly Part[]): string {

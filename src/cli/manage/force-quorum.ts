@@ -23,7 +23,7 @@ import {
 } from "../../storage/index.js";
 import { requireDirectory } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
-import { findBindir } from "../node/bindir.js";
+import { findNodeBindir } from "../node/bindir.js";
 import { confirm, type Terminal } from "../output/terminal.js";
 import { describeLosses, describePoolerKeys, findSurvivors, refuseOthers } from "./survivors.js";
 
@@ -46,7 +46,7 @@ export async function runForceQuorum(
 ): Promise<void> {
   const pgdata = resolve(flags.pgdata);
   await requireDirectory(pgdata);
-  const bindir = findBindir(flags.bindir);
+  const bindir = findNodeBindir(pgdata, flags.bindir);
   const place = { pgdata, bindir, configFile: flags.configFile ?? lastConfigFile(pgdata) };
   const stateDir = flags.stateDir === undefined ? await readStateDirectory(place) : resolve(flags.stateDir);
   if (serversIn(pgdata).length > 0) {

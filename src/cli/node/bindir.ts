@@ -2,6 +2,7 @@
 import { accessSync, constants, readdirSync, realpathSync } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
 import { useLibpqOf } from "../../postgres/client/libpq.js";
+import { binariesFor } from "../../postgres/upgrade/binaries.js";
 import { CliError } from "../errors.js";
 
 const debianRoot = "/usr/lib/postgresql";
@@ -14,6 +15,23 @@ export function findBindir(given: string | undefined): string {
   const bindir = searchBindir(given);
   useLibpqOf(bindir);
   return bindir;
+}
+
+/**
+ * Like `findBindir`, for an existing node. After a major upgrade, `given` may name the former version or no longer exist.
+ * @param major the version to assume if the directory has been emptied
+ */
+export function findNodeBindir(pgdata: string, given: string | undefined, major: number | null = null): string {
+  return findBindir(binariesFor(pgdata, configuredBindir(given), major) ?? given);
+}
+
+/** The directory that a launcher falls back on. It need not exist. */
+export function configuredBindir(given: string | undefined): string | null {
+  try {
+    return searchBindir(given);
+  } catch {
+    return given === undefined ? null : resolve(given);
+  }
 }
 
 function searchBindir(given: string | undefined): string {

@@ -53,13 +53,13 @@ export async function superviseNode(flags: {
   readonly restartDelayMs?: number;
   readonly log?: string;
 }): Promise<void> {
-  const [{ supervise }, { findBindir }] = await Promise.all([
+  const [{ supervise }, { findNodeBindir }] = await Promise.all([
     import("../service/supervise.js"),
     import("../node/bindir.js"),
   ]);
   process.exitCode = await supervise({
     pgdata: flags.pgdata,
-    bindir: findBindir(flags.bindir),
+    bindir: findNodeBindir(flags.pgdata, flags.bindir),
     configFile: flags.configFile,
     restartDelayMs: flags.restartDelayMs ?? defaultRestartDelayMs,
     logFile: flags.log ?? null,

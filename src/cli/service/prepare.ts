@@ -8,10 +8,11 @@ import { type Configured, readOwnSetting, readStateDirectory } from "../../postg
 import { keepOutWithoutLibrary } from "../../postgres/config/standby-signal.js";
 import type { PrepareOutcome } from "../../postgres/prepare/index.js";
 import { readSavedNode, startConfigFile } from "../../postgres/prepare/saved-node.js";
+import { recordBinaries } from "../../postgres/upgrade/binaries.js";
 import { errorCode } from "../../storage/errors.js";
 import { chooseStartSettings } from "../config/before-start.js";
 import { CliError, exitCodes } from "../errors.js";
-import { findBindir } from "../node/bindir.js";
+import { configuredBindir, findNodeBindir } from "../node/bindir.js";
 import { configuredRate } from "../node/rate.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
@@ -49,10 +50,10 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
   // SIGHUP is meant for the server. Unhandled, it would abort a rewind.
   process.on("SIGHUP", () => undefined);
   const pgdata = resolve(flags.pgdata);
-  const bindir = findBindir(flags.bindir);
   const usualStateDir = flags.stateDir ?? join(pgdata, "pg_replica");
   try {
     const saved = readSavedNode(pgdata);
+    const bindir = findNodeBindir(pgdata, flags.bindir, saved?.layout.major);
     const isEmptied = saved !== null && (await requestCopyIfEmptied(saved, terminal));
     const configFile = flags.configFile ?? startConfigFile(pgdata);
     await restoreBeforeStart(pgdata, configFile, warn);
@@ -92,6 +93,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
           : new VoteOnlyAgent({ stateDir: directory, warn }),
     });
     bar.end();
+    recordBinaries(pgdata, findNodeBindir(pgdata, flags.bindir), configuredBindir(flags.bindir));
     if (libraries !== null && keepOutWithoutLibrary(pgdata, stateDir, libraries)) {
       terminal.note(
         "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby without replication, because it could otherwise be a second primary. Add pg_replica to the setting and restart the server",

@@ -24,6 +24,7 @@ import { findPlace, Server } from "../../harness/server.js";
 import { ask, expectIdentical } from "../../support/checks.js";
 import { command } from "../../support/commands.js";
 import { plainServer } from "../../support/plain-server.js";
+import { runUnitLine } from "../../support/unit-file.js";
 import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
 
 const role = "replicator";
@@ -261,16 +262,9 @@ test("with an external postgresql.conf, both the printed command and the systemd
   await once(supervisor, "exit");
 
   const option = /Environment=CONFIG_OPTION=(\S+)\)$/m.exec(adopted.text)?.[1] ?? "";
-  const unit = readFileSync("packaging/systemd/pg_replica.service", "utf8");
-  const lineOf = (key: string) =>
-    (new RegExp(`^${key}=/usr/bin/env \\S+ (.*)$`, "m").exec(unit)?.[1] ?? "")
-      .replace("$CONFIG_OPTION", option)
-      .replace(/\$\{PGDATA\}/, a.pgdata)
-      .replace(/\$\{PGBIN\}/, cluster.bindir)
-      .split(" ");
-  const prepared = await pgReplica(cluster, ...lineOf("ExecStartPre"));
-  assert.equal(prepared.code, 0, prepared.text);
-  assert.equal((await runTool("postgres", [...lineOf("ExecStart"), "-C", "port"])).trim(), String(a.port));
+  const variables = { PGDATA: a.pgdata, PGBIN: cluster.bindir, CONFIG_OPTION: option };
+  await runUnitLine("ExecStartPre", variables);
+  assert.equal((await runUnitLine("ExecStart", variables, "-C", "port")).trim(), String(a.port));
 
   // From now on, postmaster.opts locates the file.
   a.startHost();

@@ -125,7 +125,7 @@ test("the systemd units and the drop-in are valid, and run prepare before each s
   unit("postgresql-15.service.d/drop-in.conf", dropIn);
   assert.equal(verify(path), "");
   for (const text of [whole, dropIn]) {
-    assert.match(text, /^ExecStartPre=.+\/pg_replica prepare -D \$\{PGDATA\}/m);
+    assert.match(text, /^ExecStartPre=.+\/pg_replica"? prepare -D (?:"\$\$PGDATA"|\$\{PGDATA\})/m);
     assert.match(text, /^Restart=always$/m);
     assert.match(text, /^KillMode=process$/m);
   }

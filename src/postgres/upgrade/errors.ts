@@ -1,0 +1,12 @@
+/** Why a step of a major upgrade cannot proceed. */
+export class UpgradeError extends Error {
+  override readonly name = "UpgradeError";
+  constructor(
+    readonly code: "no-binaries" | "no-superuser" | "pg-upgrade" | "not-identical" | "bad-package",
+    message: string,
+    readonly hint = "",
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
