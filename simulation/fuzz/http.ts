@@ -3,7 +3,7 @@
  * kind that is documented, none is an error of this program, and none without the token reaches a command.
  */
 import { setImmediate } from "node:timers/promises";
-import { knownPaths } from "../../src/http/app.js";
+import { knownPaths } from "../../src/http/reads.js";
 import { makeServer } from "../../src/http/server.js";
 import { writeMethods } from "../../src/http/writes.js";
 import { primaryView, standbyView } from "../../test/unit/http/fake-view.js";

@@ -1,37 +1,13 @@
-/** The routes of the HTTP endpoint. Reads are answered from the node's view without touching PostgreSQL. */
+/** Every route of the HTTP endpoint, including those that read a body or send a stream. */
 
+import type { RequestListener } from "node:http";
+import { getRequestListener } from "@hono/node-server";
 import { Hono } from "hono";
-import type { NodeView } from "../control/types.js";
-import { authorize, type Denial } from "./auth.js";
-import { clusterBody, configBody, historyBody, nodeBody, withoutVersions } from "./bodies.js";
-import { onBehalfOf } from "./commands.js";
-import { getConfig, hasConfigToken } from "./config.js";
-import { QueryError } from "./errors.js";
 import { EventStream } from "./event-stream.js";
-import { healthChecks, tagsMatch } from "./health.js";
-import { metricsContentType, renderMetrics } from "./metrics.js";
-import { operationBody } from "./operation-body.js";
-import { eventHeaders, pageFile, type ReadPageFile, wantsPage } from "./page.js";
-import { parseHealthQuery } from "./query.js";
-import { always, content, json } from "./responses.js";
-import { answerWrite, callerOf, denied, isWrite, type WriteOptions, writeMethods } from "./writes.js";
-
-export interface AppOptions {
-  readonly view: () => NodeView;
-  /** Absent in a build without the status page. */
-  readonly page?: ReadPageFile | undefined;
-  /** Whether reads need the token or a certificate too. */
-  readonly protectReads?: (() => boolean) | undefined;
-  /** Called when a request fails with status 500, which indicates a bug. */
-  readonly onRequestError: (text: string) => void;
-  /** If absent, the endpoint is read-only. */
-  readonly writes?: (Omit<WriteOptions, "view"> & { readonly isConfigured: () => boolean }) | undefined;
-}
-
-const readMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "OPTIONS"]);
-const allow = "GET, HEAD, OPTIONS";
-
-type Page = (view: NodeView, query: URLSearchParams) => Promise<Response> | Response;
+import { eventHeaders } from "./page.js";
+import { type AppOptions, answerRead, deniedRead, hasCertificate, internalError, pathOf, readAccess } from "./reads.js";
+import { json, toResponse } from "./responses.js";
+import { answerWrite, isWrite, type WriteOptions } from "./writes.js";
 
 /** Connection details that the server passes with each request. */
 interface Bindings {
@@ -42,143 +18,32 @@ interface Bindings {
 export function createApp(options: AppOptions): Hono<{ Bindings: Bindings }> {
   const app = new Hono<{ Bindings: Bindings }>();
   const events = new EventStream(options.view, () => options.writes?.isConfigured() ?? false);
-  app.all("*", async (context) => {
-    const { method } = context.req;
+  app.all("*", async ({ req: { raw: request }, env }) => {
     // An invalid Host header, such as "008", is a client error and is not logged.
-    if (!URL.canParse(context.req.url)) return json(400, { error: "bad-request", message: "invalid Host header" });
-    const url = new URL(context.req.url);
-    const path = url.pathname.length > 1 ? url.pathname.replace(/\/$/, "") : url.pathname;
-    const certified = hasCertificate(context.env?.incoming?.socket);
-    if (isWrite(method, path)) return answerWrite(context.req.raw, path, certified, writeOptions(options));
-    const access = await readAccess(options, context.req.raw, certified);
-    if (method === "GET" && path === "/config" && options.writes !== undefined) {
-      const isPrivileged = await hasConfigToken(context.req.raw, options.writes);
-      const command = onBehalfOf(isPrivileged ? "httpAdmin" : "httpReader", options.writes.command);
-      if (isPrivileged || access.denial === null) return getConfig({ view: options.view, command }, isPrivileged);
-    }
-    const isForPage = options.page !== undefined && wantsPage(method, path, context.req.header("accept") ?? null);
-    if (access.denial !== null) {
-      return Object.hasOwn(healthChecks, path) && !isForPage
-        ? bare(await answer(options, method, path, url.searchParams))
-        : deniedRead(access.denial, context.req.header("accept") ?? null);
-    }
-    if (method === "GET" && path === "/events") {
-      const isAllowed = async () =>
-        options.protectReads?.() !== true || (await readAccess(options, context.req.raw, certified)).denial === null;
-      return events.open(eventHeaders(options.view(), context.req.header("origin") ?? null), isAllowed);
-    }
-    if (options.page !== undefined && (isForPage || (method === "GET" && path.startsWith("/ui")))) {
-      const file = await pageFile(path, options.view(), options.page);
-      if (file !== null) return file;
-    }
-    const response = await answer(
-      access.versions ? options : { ...options, view: () => withoutVersions(options.view()) },
-      method,
-      path,
-      url.searchParams,
-    );
-    // HAProxy's httpchk sends OPTIONS and needs only the status. A reply to HEAD must not have a body.
-    return method === "GET" || response.status === 405
-      ? response
-      : new Response(null, { status: response.status, headers: response.headers });
+    if (!URL.canParse(request.url))
+      return toResponse(json(400, { error: "bad-request", message: "invalid Host header" }));
+    const url = new URL(request.url);
+    const path = pathOf(url);
+    const certified = hasCertificate(env?.incoming?.socket);
+    if (isWrite(request.method, path))
+      return toResponse(await answerWrite(request, path, certified, writeOptions(options)));
+    if (request.method !== "GET" || path !== "/events")
+      return toResponse(await answerRead(options, request, url, certified));
+    const { denial } = await readAccess(options, request, certified);
+    if (denial !== null) return toResponse(deniedRead(denial, request.headers.get("accept")));
+    const isAllowed = async () =>
+      options.protectReads?.() !== true || (await readAccess(options, request, certified)).denial === null;
+    return events.open(eventHeaders(options.view(), request.headers.get("origin")), isAllowed);
   });
-  app.onError((error, context) => {
-    options.onRequestError(`HTTP ${context.req.method} ${context.req.path.slice(0, 100)}: ${error.message}`);
-    return json(500, { error: "internal", message: "the request failed; see the server log" });
-  });
+  app.onError((error, { req }) => toResponse(internalError(options, req.method, req.path, error)));
   return app;
 }
 
-function hasCertificate(socket: object | undefined): boolean {
-  return socket !== undefined && "authorized" in socket && socket.authorized === true;
-}
-
-/**
- * `versions` is true if software versions may be shown: to authenticated clients, or to all if no authentication is
- * configured.
- */
-async function readAccess(
-  { protectReads, writes }: AppOptions,
-  request: Request,
-  certified: boolean,
-): Promise<{ readonly denial: Denial | null; readonly versions: boolean }> {
-  const isProtected = protectReads?.() === true;
-  if (!isProtected && writes?.isConfigured() !== true) return { denial: null, versions: true };
-  const denial = await authorize(callerOf(request, certified), writes?.token ?? (() => Promise.resolve(null)));
-  return { denial: isProtected ? denial : null, versions: denial === null };
-}
-
-/**
- * A Basic challenge makes a browser prompt for the token and send it with the page's reads. Cross-origin changes are
- * still rejected.
- */
-function deniedRead(denial: Denial, accept: string | null): Response {
-  const response = denied(denial);
-  if (denial.status === 401 && /\btext\/html\b/.test(accept ?? "")) {
-    response.headers.set("WWW-Authenticate", 'Basic realm="pg_replica"');
-  }
-  return response;
-}
-
-/** Returns only the status, which is all that a load balancer needs. */
-function bare({ status }: Response): Response {
-  return new Response(null, { status, headers: always });
+export function createAppListener(options: AppOptions): RequestListener {
+  // HAProxy's checks send no Host header, even with HTTP/1.1, so supply a default instead of returning 400.
+  return getRequestListener(createApp(options).fetch, { hostname: "localhost" });
 }
 
 function writeOptions({ view, writes }: AppOptions): WriteOptions | null {
   return writes === undefined ? null : { ...writes, view };
-}
-
-async function answer(options: AppOptions, method: string, path: string, query: URLSearchParams): Promise<Response> {
-  const page = pages.get(path);
-  if (page === undefined && !writeMethods.has(path)) return notFound(path);
-  if (page === undefined || !readMethods.has(method)) return methodNotAllowed(method, path, page !== undefined);
-  try {
-    return await page(options.view(), query);
-  } catch (error) {
-    if (!(error instanceof QueryError)) throw error;
-    return json(400, { error: error.code, parameter: error.parameter, message: error.message });
-  }
-}
-
-const pages: ReadonlyMap<string, Page> = new Map<string, Page>([
-  ...Object.entries(healthChecks).map(([path, check]): [string, Page] => [
-    path,
-    (view, parameters) => {
-      const query = parseHealthQuery(parameters);
-      return json(check(view, query) && tagsMatch(view, query.tags) ? 200 : 503, nodeBody(view));
-    },
-  ]),
-  ["/patroni", (view) => json(200, nodeBody(view))],
-  ["/cluster", (view) => json(200, clusterBody(view))],
-  ["/history", (view) => json(200, historyBody(view))],
-  ["/operations", (view) => json(200, (view.operations ?? []).map(operationBody))],
-  ["/config", (view) => json(200, configBody(view))],
-  ["/metrics", async (view) => content(metricsContentType, await renderMetrics(view))],
-]);
-
-/** Every path that the server handles. */
-export const knownPaths: readonly string[] = [...pages.keys()];
-
-function notFound(path: string): Response {
-  return json(404, {
-    error: "not-found",
-    message: `path ${path.slice(0, 100)} does not exist`,
-    paths: knownPaths,
-  });
-}
-
-function methodNotAllowed(method: string, path: string, readable: boolean): Response {
-  const allowed = [...(readable ? [allow] : []), ...(writeMethods.has(path) ? [writeMethods.get(path)] : [])].join(
-    ", ",
-  );
-  return json(
-    405,
-    {
-      error: "method-not-allowed",
-      message: `${method.slice(0, 20)} ${path} is not supported`,
-      hint: `use one of: ${allowed}`,
-    },
-    { Allow: allowed },
-  );
 }

@@ -13,7 +13,7 @@ import { readBody } from "./body.js";
 import type { RunCommand } from "./commands.js";
 import { BodyError } from "./errors.js";
 import { fromPatroni, toPatroni } from "./patroni-config.js";
-import { json } from "./responses.js";
+import { json, type Reply, type RequestHead } from "./responses.js";
 
 export interface ConfigOptions {
   readonly view: () => NodeView;
@@ -32,7 +32,7 @@ const maxBodyBytes = 2 * maxDocumentBytes;
 const maxAttempts = 5;
 
 export async function hasConfigToken(
-  request: Request,
+  request: RequestHead,
   options: Pick<ConfigOptions, "configToken"> | null | undefined,
 ): Promise<boolean> {
   const header = request.headers.get("authorization");
@@ -40,12 +40,12 @@ export async function hasConfigToken(
   return (await authorize({ header, hasCertificate: false }, options.configToken)) === null;
 }
 
-export async function getConfig(options: ConfigOptions, withSecrets: boolean): Promise<Response> {
+export async function getConfig(options: ConfigOptions, withSecrets: boolean): Promise<Reply> {
   return respond(options.view(), await read(options, withSecrets));
 }
 
 /** Handles PATCH and PUT. Unless the body has `pause`, automatic failover stays as it is. */
-export async function writeConfig(request: Request, options: ConfigOptions): Promise<Response> {
+export async function writeConfig(request: Request, options: ConfigOptions): Promise<Reply> {
   const { pause, ...body } = await readBody(request, v.record(v.string(), v.unknown()), maxBodyBytes);
   const paused = pause === undefined ? undefined : parseBoolean(String(pause ?? false));
   if (paused === null) throw new BodyError(400, 'field "pause" must be true or false');
@@ -106,6 +106,6 @@ async function read({ view, command }: ConfigOptions, withSecrets: boolean): Pro
   return (await command(withSecrets ? "configGet" : "publicConfig", {})) as Versioned;
 }
 
-function respond(view: NodeView, { version, document }: Versioned): Response {
+function respond(view: NodeView, { version, document }: Versioned): Reply {
   return json(200, toPatroni(view, document), { ETag: `"${version}"` });
 }

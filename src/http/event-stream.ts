@@ -5,7 +5,7 @@
  */
 import type { NodeView } from "../control/types.js";
 import { pageEvents, pageState } from "./page-model.js";
-import { always, json } from "./responses.js";
+import { always, json, toResponse } from "./responses.js";
 
 const tickMs = 250;
 /** Checking access reads the token file. */
@@ -39,10 +39,12 @@ export class EventStream {
   /** @param headers additional response headers @param isAllowed whether the request would still be accepted */
   open(headers: Readonly<Record<string, string>>, isAllowed: AccessCheck): Response {
     if (this.#readers.size >= maxReaders) {
-      return json(503, {
-        error: "too-many",
-        message: `too many event stream clients on this node (limit ${maxReaders})`,
-      });
+      return toResponse(
+        json(503, {
+          error: "too-many",
+          message: `too many event stream clients on this node (limit ${maxReaders})`,
+        }),
+      );
     }
     let reader: Reader | null = null;
     const stream = new ReadableStream<Uint8Array>(

@@ -3,7 +3,8 @@
  * (labels scope and name), so that dashboards and alerts made for Patroni keep working. Unknown values are omitted
  * rather than shown as 0.
  */
-import { Gauge, Registry } from "prom-client";
+import Gauge from "prom-client/lib/gauge.js";
+import Registry from "prom-client/lib/registry.js";
 import { diagnose } from "../control/api/diagnosis.js";
 import type { Finding } from "../control/api/findings.js";
 import { failoverOutlook } from "../control/api/outlook.js";

@@ -1,7 +1,7 @@
 /** Serves the files of the status page with their security headers. */
 import type { NodeView } from "../control/types.js";
 import { memberOrigin } from "./page-model.js";
-import { content } from "./responses.js";
+import { content, type Reply } from "./responses.js";
 
 /** scripts/bundle.mjs builds these from src/page. */
 export const pageFiles = ["page.html", "page.js", "page.css", "page.svg"] as const;
@@ -13,7 +13,7 @@ export function wantsPage(method: string, path: string, accept: string | null): 
   return method === "GET" && path === "/" && /\btext\/html\b/.test(accept ?? "");
 }
 
-export async function pageFile(path: string, view: NodeView, read: ReadPageFile): Promise<Response | null> {
+export async function pageFile(path: string, view: NodeView, read: ReadPageFile): Promise<Reply | null> {
   switch (path) {
     case "/":
     case "/ui":

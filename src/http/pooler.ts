@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import * as v from "valibot";
 import { readBody } from "./body.js";
 import type { RunCommand } from "./commands.js";
-import { json } from "./responses.js";
+import { json, type Reply } from "./responses.js";
 
 const reportSchema = v.object({
   name: v.pipe(v.string(), v.regex(/^[!-~]{1,100}$/)),
@@ -17,7 +17,7 @@ export function poolerKeyDigest(key: string): string {
   return createHash("sha256").update(key).digest("hex");
 }
 
-export async function answerPooler(request: Request, { command }: { readonly command: RunCommand }): Promise<Response> {
+export async function answerPooler(request: Request, { command }: { readonly command: RunCommand }): Promise<Reply> {
   const key = request.headers.get("authorization")?.replace(/^Bearer +/i, "") ?? "";
   const report = await readBody(request, reportSchema);
   return json(200, await command("pooler", { ...report, digest: poolerKeyDigest(key) }));

@@ -7,17 +7,31 @@ export const always = {
   "Content-Security-Policy": "default-src 'none'; frame-ancestors 'none'",
 };
 
-export function json(status: number, body: unknown, headers: Readonly<Record<string, string>> = {}): Response {
-  return new Response(`${JSON.stringify(body)}\n`, {
-    status,
-    headers: { "Content-Type": "application/json; charset=utf-8", ...always, ...headers },
-  });
+/** The part of a request that a read needs. Header names are in lower case. */
+export interface RequestHead {
+  readonly method: string;
+  readonly headers: { get(name: string): string | null };
 }
 
-export function text(status: number, line: string): Response {
-  return new Response(`${line}\n`, { status, headers: { "Content-Type": "text/plain; charset=utf-8", ...always } });
+/** Unlike a Response, this does not make Node.js load fetch(); see listener.ts. */
+export interface Reply {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: string | null;
 }
 
-export function content(type: string, body: string, headers: Readonly<Record<string, string>> = {}): Response {
-  return new Response(body, { status: 200, headers: { "Content-Type": type, ...always, ...headers } });
+export function json(status: number, body: unknown, headers: Reply["headers"] = {}): Reply {
+  return { ...content("application/json; charset=utf-8", `${JSON.stringify(body)}\n`, headers), status };
+}
+
+export function text(status: number, line: string): Reply {
+  return { ...content("text/plain; charset=utf-8", `${line}\n`), status };
+}
+
+export function content(type: string, body: string, headers: Reply["headers"] = {}): Reply {
+  return { status: 200, headers: { "Content-Type": type, ...always, ...headers }, body };
+}
+
+export function toResponse({ status, headers, body }: Reply): Response {
+  return new Response(body, { status, headers });
 }

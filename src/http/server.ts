@@ -2,12 +2,12 @@
 import { createServer, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import type { Server as Entrance, Socket } from "node:net";
-import { getRequestListener } from "@hono/node-server";
 import type { NodeView } from "../control/types.js";
 import { closeAll, listen } from "../transport/listener.js";
 import { Lobby } from "../transport/lobby.js";
 import { TlsQueue } from "../transport/tls-queue.js";
-import { type AppOptions, createApp } from "./app.js";
+import { createListener } from "./listener.js";
+import type { AppOptions } from "./reads.js";
 
 export interface HttpServerOptions {
   /** Same format as pg_replica.listen_addresses. */
@@ -95,9 +95,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
 
 /** Creates a server that does not listen. It receives the connections that the limiter admits. */
 export function makeServer(options: HttpServerOptions): Server | TlsServer {
-  const app = createApp(options);
-  // HAProxy's checks send no Host header, even with HTTP/1.1, so supply a default instead of returning 400.
-  const listener = getRequestListener(app.fetch, { hostname: "localhost" });
+  const listener = createListener(options);
   const timeoutMs = options.requestTimeoutMs ?? requestTimeoutMs;
   const limits = {
     requireHostHeader: false,

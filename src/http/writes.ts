@@ -14,7 +14,7 @@ import { hasConfigToken, writeConfig } from "./config.js";
 import { BodyError } from "./errors.js";
 import { reinitialize, reload } from "./node-writes.js";
 import { answerPooler } from "./pooler.js";
-import { json, text } from "./responses.js";
+import { json, type Reply, type RequestHead, text } from "./responses.js";
 import { cancelRestart, restart } from "./restart.js";
 
 export interface WriteOptions {
@@ -30,7 +30,7 @@ const defaultResultTimeoutMs = 60_000;
 const pollMs = 50;
 
 type RouteOptions = Omit<WriteOptions, "command"> & { readonly command: RunCommand };
-type Handler = (request: Request, options: RouteOptions) => Promise<Response>;
+type Handler = (request: Request, options: RouteOptions) => Promise<Reply>;
 
 const nameField = v.pipe(
   textField,
@@ -89,7 +89,7 @@ export async function answerWrite(
   path: string,
   hasCertificate: boolean,
   options: WriteOptions | null,
-): Promise<Response> {
+): Promise<Reply> {
   const handler = handlers[`${request.method} ${path}`];
   if (handler === undefined) throw new Error(`no handler for ${request.method} ${path}`);
   const isPrivileged = path === "/config" && (await hasConfigToken(request, options));
@@ -110,11 +110,11 @@ export async function answerWrite(
   }
 }
 
-export function callerOf(request: Request, hasCertificate: boolean): Caller {
+export function callerOf(request: RequestHead, hasCertificate: boolean): Caller {
   return { header: request.headers.get("authorization"), hasCertificate };
 }
 
-export function denied(denial: Denial | null): Response {
+export function denied(denial: Denial | null): Reply {
   const { status, ...body } = denial ?? {
     status: 403,
     error: "read-only",
@@ -137,7 +137,7 @@ function foreignOrigin(request: Request): Denial | null {
   };
 }
 
-async function switchover(request: Request, options: RouteOptions): Promise<Response> {
+async function switchover(request: Request, options: RouteOptions): Promise<Reply> {
   const body = await readBody(request, switchoverSchema);
   const { leader, candidate } = nodesOf(body);
   if (leader === undefined) throw new BodyError(400, 'field "leader" is required; set it to the current primary');
@@ -159,7 +159,7 @@ function commanding(command: string): Handler {
   };
 }
 
-async function failover(request: Request, options: RouteOptions): Promise<Response> {
+async function failover(request: Request, options: RouteOptions): Promise<Reply> {
   const body = await readBody(request, failoverSchema);
   const { leader, candidate } = nodesOf(body);
   if (candidate === undefined) throw new BodyError(400, 'field "candidate" is required; set it to the node to promote');
@@ -189,7 +189,7 @@ function nodesOf({ leader, member, candidate = member }: v.InferOutput<typeof sw
   return { leader, candidate };
 }
 
-async function handOver(kind: "switchover" | "failover", change: RoleChange, options: RouteOptions): Promise<Response> {
+async function handOver(kind: "switchover" | "failover", change: RoleChange, options: RouteOptions): Promise<Reply> {
   const before = options.view();
   const started = await options.command("failover", {
     target: change.candidate,
@@ -209,7 +209,7 @@ async function result(
   candidate: string | null,
   before: NodeView,
   { view, resultTimeoutMs }: RouteOptions,
-): Promise<Response> {
+): Promise<Reply> {
   const timeoutMs = resultTimeoutMs ?? defaultResultTimeoutMs;
   for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
     const now = view();
@@ -275,7 +275,7 @@ export function statusOf(code: string, path: string): number {
   return precondition.has(code) ? 412 : 409;
 }
 
-function refused({ code, message, hint }: Refusal, path: string): Response {
+function refused({ code, message, hint }: Refusal, path: string): Reply {
   const status = statusOf(code, path);
   return json(status, { error: code, message, hint });
 }

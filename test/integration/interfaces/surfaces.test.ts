@@ -9,7 +9,7 @@ import { appendFile, chmod, readFile, rm, stat, writeFile } from "node:fs/promis
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
-import { knownPaths } from "../../../src/http/app.js";
+import { knownPaths } from "../../../src/http/reads.js";
 import { failoverTimeoutMs, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";

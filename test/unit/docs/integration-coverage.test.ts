@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { Command } from "commander";
 import { realTerminal } from "../../../src/cli/output/terminal.js";
 import { buildProgram } from "../../../src/cli/program.js";
-import { knownPaths } from "../../../src/http/app.js";
+import { knownPaths } from "../../../src/http/reads.js";
 import { writeMethods } from "../../../src/http/writes.js";
 
 const read = (path: string) => readFileSync(path, "utf8");

@@ -5,8 +5,8 @@ import { test } from "node:test";
 import type { Command } from "commander";
 import { realTerminal } from "../../../src/cli/output/terminal.js";
 import { buildProgram } from "../../../src/cli/program.js";
-import { knownPaths } from "../../../src/http/app.js";
 import { renderMetrics } from "../../../src/http/metrics.js";
+import { knownPaths } from "../../../src/http/reads.js";
 import { writeMethods } from "../../../src/http/writes.js";
 import { primaryView, standbyView } from "../http/fake-view.js";
 

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { createConnection, createServer, type Server } from "node:net";
 import { after, before, test } from "node:test";
 import { exchange } from "../../../simulation/fuzz/memory-socket.js";
@@ -88,4 +89,47 @@ test("a check without a Host header, as HAProxy sends it, is answered", async ()
   }
   assert.match(await answer("GET /replica HTTP/1.0"), / 503 /);
   await server.stop();
+});
+
+test("a read gets the same answer with and without a body, which takes it through the framework", async () => {
+  const token = "0123456789abcdef0123456789abcdef";
+  const writes = { isConfigured: () => true, token: async () => token, command: () => assert.fail("a command ran") };
+  const options = { host: "", port: 0, view: primaryView, protectReads: () => true, page: async () => "é" };
+  const server = makeServer({ ...options, writes, onRequestError: assert.fail });
+  Object.assign(server, { httpAllowHalfOpen: true });
+  const ask = async (request: string) => {
+    const answer = await exchange(Buffer.from(request), (socket) => void server.emit("connection", socket));
+    const [head = "", body = ""] = answer.toString().split("\r\n\r\n");
+    const lines = head.toLowerCase().split("\r\n");
+    return { lines: lines.filter((line) => !/^(date|content-length):/.test(line)).sort(), body };
+  };
+  const bearer = `Authorization: Bearer ${token}\r\n`;
+  for (const target of ["/", "/replica/", "/replica?lag=x", "/a/../history", "//primary", "/ui", "/switchover"]) {
+    for (const method of ["GET", "HEAD", "OPTIONS"]) {
+      for (const headers of ["", bearer, bearer + bearer, "Accept: text/html\r\n"]) {
+        const head = `${method} ${target} HTTP/1.0\r\n${headers}`;
+        assert.deepEqual(await ask(`${head}\r\n`), await ask(`${head}Content-Length: 1\r\n\r\nx`), head);
+      }
+    }
+  }
+});
+
+test("health checks and metrics do not load fetch()", () => {
+  const url = (path: string) => JSON.stringify(import.meta.resolve(path));
+  const script = `
+    const { makeServer } = await import(${url("../../../src/http/server.js")});
+    const { exchange } = await import(${url("../../../simulation/fuzz/memory-socket.js")});
+    const { primaryView } = await import(${url("./fake-view.js")});
+    const server = Object.assign(makeServer({ view: primaryView, onRequestError: console.log }), { httpAllowHalfOpen: true });
+    let uses = 0;
+    for (const name of ["Headers", "Request", "Response"]) {
+      const value = globalThis[name];
+      Object.defineProperty(globalThis, name, { get: () => (uses++, value), configurable: true });
+    }
+    for (const line of ["OPTIONS /", "GET /primary", "GET /metrics", "POST /pause"]) {
+      const answer = await exchange(Buffer.from(line + " HTTP/1.0\\r\\n\\r\\n"), (socket) => server.emit("connection", socket));
+      console.log(answer.toString().split(" ")[1], uses > 0);
+    }`;
+  const output = execFileSync(process.execPath, ["--input-type=module", "-e", script], { encoding: "utf8" });
+  assert.deepEqual(output.trim().split("\n"), ["200 false", "200 false", "200 false", "403 true"]);
 });

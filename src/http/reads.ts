@@ -1,0 +1,167 @@
+/** The routes that only read. They are answered from the node's view without touching PostgreSQL. */
+
+import { describeError } from "../control/errors.js";
+import type { NodeView } from "../control/types.js";
+import { authorize, type Denial } from "./auth.js";
+import { clusterBody, configBody, historyBody, nodeBody, withoutVersions } from "./bodies.js";
+import { onBehalfOf } from "./commands.js";
+import { getConfig, hasConfigToken } from "./config.js";
+import { QueryError } from "./errors.js";
+import { healthChecks, tagsMatch } from "./health.js";
+import { metricsContentType, renderMetrics } from "./metrics.js";
+import { operationBody } from "./operation-body.js";
+import { pageFile, type ReadPageFile, wantsPage } from "./page.js";
+import { parseHealthQuery } from "./query.js";
+import { always, content, json, type Reply, type RequestHead } from "./responses.js";
+import { callerOf, denied, type WriteOptions, writeMethods } from "./writes.js";
+
+export interface AppOptions {
+  readonly view: () => NodeView;
+  /** Absent in a build without the status page. */
+  readonly page?: ReadPageFile | undefined;
+  /** Whether reads need the token or a certificate too. */
+  readonly protectReads?: (() => boolean) | undefined;
+  /** Called when a request fails with status 500, which indicates a bug. */
+  readonly onRequestError: (text: string) => void;
+  /** If absent, the endpoint is read-only. */
+  readonly writes?: (Omit<WriteOptions, "view"> & { readonly isConfigured: () => boolean }) | undefined;
+}
+
+export const readMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "OPTIONS"]);
+const allow = "GET, HEAD, OPTIONS";
+
+type Page = (view: NodeView, query: URLSearchParams) => Promise<Reply> | Reply;
+
+export function pathOf({ pathname }: URL): string {
+  return pathname.length > 1 ? pathname.replace(/\/$/, "") : pathname;
+}
+
+/** Answers any request other than a change or /events. */
+export async function answerRead(
+  options: AppOptions,
+  request: RequestHead,
+  url: URL,
+  certified: boolean,
+): Promise<Reply> {
+  const { method } = request;
+  const path = pathOf(url);
+  const accept = request.headers.get("accept");
+  const access = await readAccess(options, request, certified);
+  if (method === "GET" && path === "/config" && options.writes !== undefined) {
+    const isPrivileged = await hasConfigToken(request, options.writes);
+    const command = onBehalfOf(isPrivileged ? "httpAdmin" : "httpReader", options.writes.command);
+    if (isPrivileged || access.denial === null) return getConfig({ view: options.view, command }, isPrivileged);
+  }
+  const isForPage = options.page !== undefined && wantsPage(method, path, accept);
+  if (access.denial !== null) {
+    return Object.hasOwn(healthChecks, path) && !isForPage
+      ? bare(await answer(options, method, path, url.searchParams))
+      : deniedRead(access.denial, accept);
+  }
+  if (options.page !== undefined && (isForPage || (method === "GET" && path.startsWith("/ui")))) {
+    const file = await pageFile(path, options.view(), options.page);
+    if (file !== null) return file;
+  }
+  const reply = await answer(
+    access.versions ? options : { ...options, view: () => withoutVersions(options.view()) },
+    method,
+    path,
+    url.searchParams,
+  );
+  // HAProxy's httpchk sends OPTIONS and needs only the status. A reply to HEAD must not have a body.
+  return method === "GET" || reply.status === 405 ? reply : { ...reply, body: null };
+}
+
+/** Reports an error that no route expected. */
+export function internalError(options: AppOptions, method: string, path: string, error: unknown): Reply {
+  options.onRequestError(`HTTP ${method} ${path.slice(0, 100)}: ${describeError(error)}`);
+  return json(500, { error: "internal", message: "the request failed; see the server log" });
+}
+
+export function hasCertificate(socket: object | undefined): boolean {
+  return socket !== undefined && "authorized" in socket && socket.authorized === true;
+}
+
+/**
+ * `versions` is true if software versions may be shown: to authenticated clients, or to all if no authentication is
+ * configured.
+ */
+export async function readAccess(
+  { protectReads, writes }: AppOptions,
+  request: RequestHead,
+  certified: boolean,
+): Promise<{ readonly denial: Denial | null; readonly versions: boolean }> {
+  const isProtected = protectReads?.() === true;
+  if (!isProtected && writes?.isConfigured() !== true) return { denial: null, versions: true };
+  const denial = await authorize(callerOf(request, certified), writes?.token ?? (() => Promise.resolve(null)));
+  return { denial: isProtected ? denial : null, versions: denial === null };
+}
+
+/**
+ * A Basic challenge makes a browser prompt for the token and send it with the page's reads. Cross-origin changes are
+ * still rejected.
+ */
+export function deniedRead(denial: Denial, accept: string | null): Reply {
+  const reply = denied(denial);
+  if (denial.status !== 401 || !/\btext\/html\b/.test(accept ?? "")) return reply;
+  return { ...reply, headers: { ...reply.headers, "WWW-Authenticate": 'Basic realm="pg_replica"' } };
+}
+
+/** Returns only the status, which is all that a load balancer needs. */
+function bare({ status }: Reply): Reply {
+  return { status, headers: always, body: null };
+}
+
+async function answer(options: AppOptions, method: string, path: string, query: URLSearchParams): Promise<Reply> {
+  const page = pages.get(path);
+  if (page === undefined && !writeMethods.has(path)) return notFound(path);
+  if (page === undefined || !readMethods.has(method)) return methodNotAllowed(method, path, page !== undefined);
+  try {
+    return await page(options.view(), query);
+  } catch (error) {
+    if (!(error instanceof QueryError)) throw error;
+    return json(400, { error: error.code, parameter: error.parameter, message: error.message });
+  }
+}
+
+const pages: ReadonlyMap<string, Page> = new Map<string, Page>([
+  ...Object.entries(healthChecks).map(([path, check]): [string, Page] => [
+    path,
+    (view, parameters) => {
+      const query = parseHealthQuery(parameters);
+      return json(check(view, query) && tagsMatch(view, query.tags) ? 200 : 503, nodeBody(view));
+    },
+  ]),
+  ["/patroni", (view) => json(200, nodeBody(view))],
+  ["/cluster", (view) => json(200, clusterBody(view))],
+  ["/history", (view) => json(200, historyBody(view))],
+  ["/operations", (view) => json(200, (view.operations ?? []).map(operationBody))],
+  ["/config", (view) => json(200, configBody(view))],
+  ["/metrics", async (view) => content(metricsContentType, await renderMetrics(view))],
+]);
+
+/** Every path that the server handles. */
+export const knownPaths: readonly string[] = [...pages.keys()];
+
+function notFound(path: string): Reply {
+  return json(404, {
+    error: "not-found",
+    message: `path ${path.slice(0, 100)} does not exist`,
+    paths: knownPaths,
+  });
+}
+
+function methodNotAllowed(method: string, path: string, readable: boolean): Reply {
+  const allowed = [...(readable ? [allow] : []), ...(writeMethods.has(path) ? [writeMethods.get(path)] : [])].join(
+    ", ",
+  );
+  return json(
+    405,
+    {
+      error: "method-not-allowed",
+      message: `${method.slice(0, 20)} ${path} is not supported`,
+      hint: `use one of: ${allowed}`,
+    },
+    { Allow: allowed },
+  );
+}
