@@ -588,6 +588,7 @@ export class Components implements NodeContext {
       poolers: this.poolers.connected(),
       lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
       leaderSeenAgoMs: this.quorumStatus.leaderSeenAgoMs,
+      uncommittedForMs: this.driver.uncommittedForMs,
       loopAgeMs: this.clock.now() - Math.max(this.#stalledAtMs, this.reconciler.progressAtMs),
       loopLagMs: this.loop.worstLagMs,
       unfit: this.lease.token === null ? null : (this.reconciler.unfit() ?? this.health.unresponsive()),

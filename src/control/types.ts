@@ -780,6 +780,8 @@ export interface NodeView {
   readonly poolers?: readonly string[];
   /** False when no quorum has confirmed this node's knowledge within a lease. */
   readonly quorum: boolean;
+  /** True if this node's log has held an uncommitted entry for more than a lease. */
+  readonly commitStalled?: true;
   readonly leaseMs: Millis;
   readonly commit: LogIndex;
   readonly applied: LogIndex;

@@ -69,6 +69,7 @@ export interface ViewSources {
   readonly lease: { readonly token: Token | null; readonly remainingMs: number; readonly open: boolean };
   /** The time since this node last knew a Raft leader. */
   readonly leaderSeenAgoMs: number;
+  readonly uncommittedForMs?: number;
   readonly loopAgeMs: number;
   readonly loopLagMs: number;
   readonly unfit: string | null;
@@ -188,6 +189,7 @@ export function buildView(sources: ViewSources): NodeView {
     ...(sources.poolers?.length ? { poolers: sources.poolers } : {}),
     quorum:
       raft.leader !== 0 && sources.leaderSeenAgoMs <= (state.leaseMs > 0 ? state.leaseMs : config.failoverTimeoutMs),
+    ...(state.leaseMs > 0 && (sources.uncommittedForMs ?? 0) > state.leaseMs && { commitStalled: true }),
     leaseMs: state.leaseMs,
     commit: raft.commit,
     applied: raft.applied,

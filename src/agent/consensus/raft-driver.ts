@@ -88,6 +88,8 @@ export class RaftDriver<State = ControlState, Input = Command> {
   #ledAtMs: Millis | null = null;
   /** Caches the core's status, which is read often. Cleared by anything that may change it. */
   #status: Status | null = null;
+  /** The first entry that is not known to be committed, and since when it has been the first. */
+  #uncommitted: { readonly index: LogIndex; readonly sinceMs: Millis } | null = null;
 
   constructor(options: DriverOptions<State, Input>) {
     this.#options = options;
@@ -112,6 +114,11 @@ export class RaftDriver<State = ControlState, Input = Command> {
   status(): Status {
     this.#status ??= this.#options.node.status();
     return this.#status;
+  }
+
+  /** For how long this node's log has held entries without any of them being committed. */
+  get uncommittedForMs(): Millis {
+    return this.#uncommitted === null ? 0 : this.#options.clock.now() - this.#uncommitted.sinceMs;
   }
 
   /** The time since the last commit, or the last input other than heartbeat traffic. */
@@ -324,12 +331,20 @@ export class RaftDriver<State = ControlState, Input = Command> {
       this.#status = null;
       for (const readState of ready.readStates) this.#options.onReadState(readState);
       this.#failLostProposals();
+      if (needsStorage(ready) || ready.committedEntries.length > 0) this.#noteUncommitted();
       if (ready.committedEntries.length > 0 || ready.snapshot !== undefined) {
         this.#markActive();
         this.#options.onApplied();
         this.#compact();
       }
     }
+  }
+
+  #noteUncommitted(): void {
+    const { commit, lastIndex } = this.status();
+    const index = commit + 1;
+    if (lastIndex < index) this.#uncommitted = null;
+    else if (this.#uncommitted?.index !== index) this.#uncommitted = { index, sinceMs: this.#options.clock.now() };
   }
 
   #apply(ready: Ready): void {

@@ -59,8 +59,15 @@ export function failoverOutlook(view: NodeView): Outlook {
   return notReady([...new Set(obstacles)].join("; "), "Make at least one standby eligible for promotion.");
 }
 
-/** A node that cannot write its log applies no entries, so it may not know the current synchronous set or members. */
-function outdatedView({ members, self }: NodeView): Outlook | null {
+/**
+ * A node that cannot write its log applies no entries, so it may not know the current synchronous set or members. An entry
+ * that the leader cannot commit may still change them, because the next leader commits it.
+ */
+function outdatedView({ members, self, commitStalled }: NodeView): Outlook | null {
+  if (commitStalled) {
+    const problem = "a change to the cluster's state is waiting to be committed, and may alter who can take over";
+    return notReady(problem, "Repair the nodes' storage, and open pg_replica.raft_port between all nodes.");
+  }
   if (blockerOf(members.find(({ id }) => id === self.id)?.findings, "voting") === undefined) return null;
   const problem = `${self.name} cannot write to its storage, so its view of the cluster may be outdated`;
   return notReady(problem, "Ask another node.");

@@ -228,6 +228,10 @@ describe("doctor's verdict", () => {
     assert.match(verdict([{}, {}], {}, { findings: [blocking(["voting"])] }), /a cannot write .* may be outdated/);
   });
 
+  test("is never favorable while a log entry cannot be committed", () => {
+    assert.match(verdict([{}, {}], { commitStalled: true }), /waiting to be committed/);
+  });
+
   test("does not count on a server that no node can connect to", () => {
     const findings = [closed(2)];
     assert.equal(verdict([{}, { findings }], {}, { findings }), "c");
