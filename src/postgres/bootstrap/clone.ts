@@ -11,6 +11,7 @@ import { clearPrimaryConninfo, readNodeSettings } from "../config/settings.js";
 import { emptyDirectory, isThere, moveIn, ownEntries } from "../prepare/entries.js";
 import { acquireToolLock, type ToolLock } from "../prepare/lock.js";
 import { stagingPlace } from "../prepare/mounts.js";
+import { NoRoomError, Room } from "../prepare/room.js";
 import { copyWalGuard } from "../prepare/wal-guard.js";
 import { type ControlFileDetails, readControlFile } from "../server/control-file.js";
 import { type Bytes, runBaseBackup } from "../server/tools.js";
@@ -66,11 +67,12 @@ const left: ReadonlySet<string> = new Set([
 /**
  * Leaves a standby that is ready to start, with the source's configuration (except `pg_replica.conf`) and no
  * primary_conninfo. Can be called again after a kill at any point.
- * @throws CloneError, ToolError (with pg_basebackup's output), RestoredCopyError, PrepareError `PREPARE_LOCKED`
+ * @throws CloneError, NoRoomError, ToolError (with pg_basebackup's output), RestoredCopyError, PrepareError `PREPARE_LOCKED`
  */
 export async function clone(options: CloneOptions): Promise<ControlFileDetails> {
   const pgdata = resolve(options.pgdata);
   checkDirectory(pgdata);
+  if (readClonePhase(pgdata) !== "move-in") await requireRoom(options, pgdata);
   const state = join(pgdata, "pg_replica");
   mkdirSync(state, { recursive: true, mode: 0o700 });
   const lock = await acquireToolLock(state, options.log ?? (() => {}));
@@ -103,6 +105,17 @@ function checkDirectory(pgdata: string): void {
   const what = foreign.includes("PG_VERSION") ? "a PostgreSQL data directory" : `"${foreign.slice(0, 3).join('", "')}"`;
   const message = `${pgdata} is not empty: it contains ${what}. Nothing was changed; specify an empty directory or empty this one`;
   throw new CloneError("CLONE_DIRECTORY_NOT_EMPTY", message);
+}
+
+/** A command may share blocks with a snapshot, or put tablespaces elsewhere, so it only gets a warning. */
+async function requireRoom({ sourceDsn, command, log }: CloneOptions, pgdata: string): Promise<void> {
+  if (sourceDsn === "") return;
+  const warn = (text: string) => log?.(`warning: ${text}`);
+  const room = await Room.measure(sourceDsn, { pgdata }, warn);
+  const shortage = room.findShortage([join(stagingPlace(pgdata), "staging")]);
+  if (shortage === null) return;
+  if (shortage.isCertain && command === undefined) throw new NoRoomError(shortage.message);
+  warn(shortage.message);
 }
 
 const phasePath = (pgdata: string) => join(pgdata, "pg_replica", "clone.phase");

@@ -1,10 +1,12 @@
 /**
  * Replaces the node's data with a full copy. Usable data is deleted only after a base backup of the source
- * has succeeded: the copy itself if it fits beside the old data, and otherwise a trial backup that is discarded.
+ * has succeeded: the copy itself if it fits beside the old data, and otherwise a trial backup that is discarded. A copy
+ * that would not fit even in place of the old data is not begun.
  */
 
-import { existsSync, statfsSync, statSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { describeError } from "../../control/errors.js";
 import {
@@ -14,6 +16,7 @@ import {
   considersStandbys,
   describeCloneSource,
 } from "../../control/failover/lineage/clone-source.js";
+import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
 import { errorCode } from "../../storage/errors.js";
 import { runBaseBackup, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
@@ -24,15 +27,14 @@ import { PrepareError } from "./errors.js";
 import { keepDivergedWal } from "./keep-wal.js";
 import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
 import type { Rejoin } from "./rejoin.js";
-import { connected, type Source } from "./source.js";
-import { emptySpaces, incoming, settleSpaces, settleVolume, spaceMapping } from "./spaces.js";
+import { NoRoomError, Room } from "./room.js";
+import type { Source } from "./source.js";
+import { dataDirectoriesOf, emptySpaces, incoming, settleSpaces, settleVolume, spaceMapping } from "./spaces.js";
 import { type Layout, notePostponed, readLayout, surveyLayout, wasPostponed, writeLayout } from "./state.js";
 import { removeDataIn } from "./strays.js";
 import type { PrepareOutcome } from "./types.js";
 
-/** Space to leave on each volume beside both copies, for WAL and growth. */
-const reserveBytes = 2 ** 30;
-const growthFactor = 1.2;
+const roomPollMs = 2000;
 
 /** One way of filling the staging directory. */
 interface Method {
@@ -41,6 +43,8 @@ interface Method {
   readonly server: Source;
   /** True if tablespaces are written to their final directories, which must then be empty. */
   readonly isInPlace: boolean;
+  /** True if the copy may share blocks with a snapshot. */
+  readonly maySaveSpace?: boolean;
   readonly run: () => Promise<void>;
 }
 
@@ -106,7 +110,8 @@ function methodOf(
   const { rejoin, intent, primary, layout, command } = job;
   if (choice.kind === "command") {
     const run = () => restoreBackup(rejoin, intent, primary, layout, command);
-    return { name: "the clone command", server: primary, isInPlace: Object.keys(layout.tablespaces).length > 0, run };
+    const isInPlace = Object.keys(layout.tablespaces).length > 0;
+    return { name: "the clone command", server: primary, isInPlace, maySaveSpace: true, run };
   }
   const server = choice.kind === "standby" ? choice.standby : primary;
   const run = async () => {
@@ -146,8 +151,12 @@ async function planLayout(rejoin: Rejoin, source: Source): Promise<Layout> {
 /** On success the copy is complete and the old data is gone. */
 async function copy(rejoin: Rejoin, method: Method, layout: Layout): Promise<void> {
   const source = method.server;
+  const warn = (text: string) => rejoin.options.log("warning", text);
+  const room = await Room.measure(source.dsn, { ...layout, pgdata: rejoin.pgdata }, warn);
+  const fitsBeside = rejoin.isRecoverable() && !method.isInPlace && room.isAmple;
+  if (fitsBeside && (await copyBesideOldData(rejoin, method))) return deleteOldData(rejoin, layout);
+  await requireRoom(rejoin, method, layout, room);
   if (rejoin.isRecoverable()) {
-    if (!method.isInPlace && (await copyBesideOldData(rejoin, method, layout))) return deleteOldData(rejoin, layout);
     const cause = method.isInPlace ? "the tablespace directories must be empty" : "not enough space for two copies";
     rejoin.info(`${cause}: taking a trial backup of ${source.node} before deleting the old data`);
     await runTrialBackup(rejoin.tool, source.dsn, layout.major, rejoin.options.maxRateKb ?? 0);
@@ -157,8 +166,7 @@ async function copy(rejoin: Rejoin, method: Method, layout: Layout): Promise<voi
 }
 
 /** Returns false if there is not enough space. */
-async function copyBesideOldData(rejoin: Rejoin, method: Method, layout: Layout): Promise<boolean> {
-  if (!(await hasRoom(rejoin, method.server, layout))) return false;
+async function copyBesideOldData(rejoin: Rejoin, method: Method): Promise<boolean> {
   try {
     await method.run();
     return true;
@@ -169,21 +177,26 @@ async function copyBesideOldData(rejoin: Rejoin, method: Method, layout: Layout)
   }
 }
 
-async function hasRoom({ pgdata }: Rejoin, source: Source, layout: Layout): Promise<boolean> {
-  const sql = "SELECT oid::text AS oid, pg_tablespace_size(oid)::text AS bytes FROM pg_tablespace";
-  const sizes = await connected(source, (client) => client.query<{ oid: string; bytes: string }>(sql)).catch(
-    () => null,
-  );
-  // The trial backup reports the cause if it also prevents a copy.
-  if (sizes === null) return false;
-  const needs = sizes.rows.map(({ oid, bytes }) => ({ path: layout.tablespaces[oid] ?? pgdata, bytes: Number(bytes) }));
-  const freeByDevice = new Map<number, number>();
-  for (let { path, bytes } of [...needs, { path: layout.walDirectory ?? pgdata, bytes: 0 }]) {
-    while (!existsSync(path)) path = dirname(path);
-    const [{ dev }, { bavail, bsize }] = [statSync(path), statfsSync(path)];
-    freeByDevice.set(dev, (freeByDevice.get(dev) ?? bavail * bsize) - bytes * growthFactor);
+/** A node that cannot start anyway waits for space, because its vote-only agent runs only as long as `prepare` does. */
+async function requireRoom(rejoin: Rejoin, method: Method, layout: Layout, room: Room): Promise<void> {
+  const replaced = [
+    ...[rejoin.pgdata, rejoin.staging].flatMap((directory) => ownEntries.map((name) => join(directory, name))),
+    ...(layout.walDirectory === null ? [] : [layout.walDirectory]),
+    ...dataDirectoriesOf(layout),
+    // It is given up if the copy runs out of space.
+    join(rejoin.stateDir, divergedWalDirectory),
+  ];
+  const deadline = performance.now() + (rejoin.isIntact() ? 0 : (rejoin.options.sourceDeadlineMs ?? 60_000));
+  for (let isFirst = true; ; isFirst = false) {
+    const shortage = room.findShortage(replaced);
+    if (shortage === null) return;
+    if (!rejoin.isRecoverable() && (!shortage.isCertain || method.maySaveSpace)) {
+      return rejoin.options.log("warning", shortage.message);
+    }
+    if (performance.now() >= deadline) throw new NoRoomError(shortage.message);
+    if (isFirst) rejoin.info(`waiting: ${shortage.message}`);
+    await sleep(roomPollMs);
   }
-  return [...freeByDevice.values()].every((bytes) => bytes >= reserveBytes);
 }
 
 function deleteOldData(rejoin: Rejoin, layout: Layout): void {

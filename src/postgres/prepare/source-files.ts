@@ -58,7 +58,7 @@ export async function findExtraFiles(client: pg.Client, topLevel: boolean): Prom
 }
 
 /** The name of this server's directory within a tablespace. */
-const versionDirectorySql = `(SELECT format('PG_%s_%s', current_setting('server_version_num')::int / 10000,
+export const versionDirectorySql = `(SELECT format('PG_%s_%s', current_setting('server_version_num')::int / 10000,
   catalog_version_no) FROM pg_control_system())`;
 
 /**

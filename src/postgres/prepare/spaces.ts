@@ -57,10 +57,13 @@ function dataIn(space: string, major: number): string[] {
   return names.filter((name) => name.startsWith(`PG_${major}_`) && isPostgresName(name));
 }
 
-export function emptySpaces({ major, tablespaces }: Layout): void {
-  for (const space of Object.values(tablespaces)) {
-    for (const name of dataIn(space, major)) removeData(join(space, name));
-  }
+/** This server's directories in its tablespaces. */
+export function dataDirectoriesOf({ major, tablespaces }: Layout): string[] {
+  return Object.values(tablespaces).flatMap((space) => dataIn(space, major).map((name) => join(space, name)));
+}
+
+export function emptySpaces(layout: Layout): void {
+  for (const directory of dataDirectoriesOf(layout)) removeData(directory);
 }
 
 /** Removes what an unfinished copy has left on the WAL and tablespace volumes. */

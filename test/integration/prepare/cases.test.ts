@@ -231,13 +231,12 @@ describe("prepare", () => {
     assert.deepEqual(refused.steps, []);
   });
 
-  it("reports pg_basebackup's error if the disk fills during a full copy, and succeeds once there is space", async () => {
+  it("deletes nothing for a copy that cannot fit, and reports pg_basebackup's error if the disk fills anyway", async () => {
     disk = smallDisk(join(directory, "d-disk"), 90);
     const d = await RejoinServer.create("d", disk.path, { checksums: true });
     const source = await present();
     await makeStandby(d, source);
     await d.stop();
-    await source.query("CREATE TABLE ballast AS SELECT repeat(md5(n::text), 30) AS t FROM generate_series(1, 90000) n");
     await d.ask(source, { method: "rebuild" });
     // Two copies do not fit, so a trial backup has to find the unreadable file.
     const stray = join(source.pgdata, "nohup.out");
@@ -245,6 +244,16 @@ describe("prepare", () => {
     assert.match((await d.prepare()).text, /trial backup.*keeps its data.*nohup\.out/s);
     assert.ok(existsSync(join(d.pgdata, "PG_VERSION")));
     rmSync(stray);
+
+    await source.query("CREATE TABLE ballast AS SELECT repeat(md5(n::text), 30) AS t FROM generate_series(1, 50000) n");
+    await d.ask(source, { method: "rebuild" });
+    const refused = await d.prepare();
+    assert.match(refused.text, /keeps its data: the copy needs at least \d+ MB on the volume of ".*d-disk\/d"/);
+    assert.deepEqual([refused.action, refused.steps], ["given-up", ["given-up"]]);
+    await source.query("DROP TABLE ballast");
+
+    // The check does not count files that are not PostgreSQL's.
+    writeFileSync(stray, Buffer.alloc(90 * 2 ** 20));
     await d.ask(source, { method: "rebuild" });
     const full = (result: Run) => {
       assert.equal(result.status, 1, result.text);
@@ -256,6 +265,13 @@ describe("prepare", () => {
     fillDisk(join(d.pgdata, "pg_replica", "staging.new", "half"));
     own(join(d.pgdata, "pg_replica", "staging.new"));
     full(await d.prepare());
+    rmSync(stray);
+
+    // Without data to start with, the node waits for space.
+    disk.resize(30);
+    const waited = await d.prepare({ sourceDeadlineMs: 1000 });
+    assert.match(waited.text, /failed: CLONE_NO_ROOM the copy needs/);
+    assert.doesNotMatch(waited.text, /copying everything/);
     disk.resize(400);
     assert.equal((await d.prepare()).action, "rebuilt");
     try {

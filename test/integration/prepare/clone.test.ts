@@ -5,13 +5,17 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, wri
 import { dirname, join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
+import { Room } from "../../../src/postgres/prepare/room.js";
 import { account, bindir, own, temporaryDirectory } from "../../harness/installation.js";
 import { caughtUp, RejoinServer, segmentsToArchiveAgain } from "./servers.js";
+import { smallDisk } from "./small-disk.js";
 
 let directory: string;
 let a: RejoinServer;
 let b: RejoinServer;
 
+/** About 24 MB. */
+const ballast = "SELECT repeat(md5(n::text), 30) AS t FROM generate_series(1, 24000) n";
 const driver = join(dirname(fileURLToPath(import.meta.url)), "clone-driver.js");
 
 function runDriver(input: Record<string, unknown>): Promise<{ status: number | null; text: string; out: string }> {
@@ -72,6 +76,41 @@ describe("clone", () => {
     assert.equal(status, 1);
     assert.match(text, /CLONE_DIRECTORY_NOT_EMPTY.*"letter"/);
     assert.deepEqual(readdirSync(foreign), ["letter"]);
+  });
+
+  it("refuses a volume that is too small before it writes anything, and does not count unlogged tables", async (t) => {
+    const disk = smallDisk(join(directory, "small"), 70);
+    t.after(() => disk.remove());
+    const input = { action: "clone", pgdata: join(disk.path, "data"), sourceDsn: a.dsn };
+    await a.query(`CREATE TABLE ballast AS ${ballast}`);
+    const { status, text } = await runDriver(input);
+    assert.equal(status, 1);
+    assert.match(text, /CLONE_NO_ROOM the copy needs at least \d+ MB on the volume of ".*small\/data", .* 70 MB/);
+    assert.deepEqual(readdirSync(input.pgdata), []);
+    await a.query(`DROP TABLE ballast; CREATE UNLOGGED TABLE scratch AS ${ballast}`);
+    const second = await runDriver(input);
+    assert.equal(second.status, 0, second.text);
+    await a.query("DROP TABLE scratch");
+  });
+
+  it("measures a tablespace and the WAL against their own volumes", async (t) => {
+    const [space, wal] = [smallDisk(join(directory, "space"), 10), smallDisk(join(directory, "wal"), 20)];
+    t.after(() => [space, wal].map((disk) => disk.remove()));
+    const location = join(directory, "space-a");
+    mkdirSync(location);
+    own(location);
+    await a.query(`CREATE TABLESPACE space LOCATION '${location}'`);
+    await a.query(`CREATE TABLE spaced TABLESPACE space AS ${ballast}`);
+    const oid = String(await a.value("SELECT oid FROM pg_tablespace WHERE spcname = 'space'"));
+    const tablespaces = { [oid]: join(space.path, "missing") };
+    const room = await Room.measure(a.dsn, { pgdata: directory, walDirectory: wal.path, tablespaces }, assert.fail);
+    assert.match(room.findShortage([])?.message ?? "", /missing", which has room for 10 MB, and at least 32 MB .*wal"/);
+    space.resize(30);
+    assert.doesNotMatch(room.findShortage([])?.message ?? "", /missing/);
+    wal.resize(32);
+    assert.equal(room.findShortage([]), null);
+    await a.query("DROP TABLE spaced");
+    await a.query("DROP TABLESPACE space");
   });
 
   it("is repeated or completed after a kill at each step, and then streams", async () => {
