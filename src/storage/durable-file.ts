@@ -18,7 +18,7 @@ import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { realDisk } from "./disk.js";
 import { errorCode } from "./errors.js";
-import { readBytesSync, readTextSync } from "./limited-read.js";
+import { readBytesSync } from "./limited-read.js";
 
 /** Makes created, renamed and removed entries of a directory durable. */
 export function fsyncDirectory(path: string): void {
@@ -153,9 +153,9 @@ export function removeFileDurably(path: string): void {
 }
 
 /** The content of a file, or null when it does not exist. */
-export function readFileIfThere(path: string): string | null {
+export function readFileIfThere(path: string, limit?: number): string | null {
   try {
-    return readTextSync(path);
+    return readBytesSync(path, limit).toString();
   } catch (error) {
     if (isMissing(error)) return null;
     throw error;

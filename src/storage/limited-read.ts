@@ -8,7 +8,7 @@ import { type FileHandle, open } from "node:fs/promises";
 const megabyte = 1024 * 1024;
 /** Also in extension/config/config_files.c and docs/reference/files.md. */
 export const maxFileBytes = 16 * megabyte;
-/** For programs, and for the logs of the demo. */
+/** For programs, the journal of a rewind, and the logs of the demo. */
 export const maxLargeFileBytes = 256 * megabyte;
 /** For the Raft log and its snapshot. Node.js cannot read more in one call. */
 export const maxStateFileBytes = 2047 * megabyte;

@@ -8,7 +8,7 @@ import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
 import type { ControlFileDetails } from "../server/control-file.js";
-import { missingSegment, runRewind, ToolError } from "../server/tools.js";
+import { missingSegment, runRewind, syncDataDirectory, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
 import { withoutUnreached } from "../wal/timeline-history.js";
 import { findDivergence, type Lineage } from "./divergence.js";
@@ -151,6 +151,7 @@ async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<boolean | strin
   } finally {
     relay?.close();
   }
+  if (changed) await syncDataDirectory(rejoin.tool, rejoin.shadow.path);
   rejoin.step("rewound");
   if (changed) return (await completeRewoundWal(rejoin, source, divergence)) ?? true;
   rejoin.enter("ready");

@@ -21,6 +21,7 @@ import {
   statSync,
   symlinkSync,
   truncateSync,
+  unlinkSync,
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
@@ -38,6 +39,7 @@ import { historyForks, isSegmentName, timelineName, timelineOf } from "./wal-cha
 export type FileSizes = Readonly<Record<string, number>>;
 
 const controlFile = "global/pg_control";
+const relationPath = /^(base|pg_tblspc)\/.+\/\d[^/]*$/;
 const isTablespace = (path: string) => /^pg_tblspc\/\d+$/.test(path);
 const isLink = (path: string) => lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
 
@@ -70,15 +72,15 @@ export class Shadow {
       this.#makeDirectory(directory);
       for (const path of this.#entries(this.#staging, directory)) {
         if (path === "pg_wal" || path === controlFile) continue;
-        const original = join(this.#staging, path);
+        const original = `${this.#staging}/${path}`;
         const stat = lstatSync(original);
-        if (isDirectory(original)) mirror(path);
+        if (stat.isSymbolicLink() ? isDirectory(original) : stat.isDirectory()) mirror(path);
         // pg_rewind fetches a whole file if it is missing here.
         else if (isOrdinary(stat)) {
           const size = Math.min(stat.size, earlierSizes[path] ?? stat.size);
           if (size < stat.size) truncateSync(original, size);
           sizes[path] = size;
-          linkOrCopy(original, join(this.path, path));
+          linkOrCopy(original, `${this.path}/${path}`);
         }
       }
     };
@@ -113,7 +115,8 @@ export class Shadow {
     const present = new Set(this.#entries(this.#staging, directory));
     for (const path of present) if (!wanted.has(path)) this.#drop(path);
     for (const path of wanted) {
-      const [from, to] = [join(this.path, path), join(this.#staging, path)];
+      const [from, to] = [`${this.path}/${path}`, `${this.#staging}/${path}`];
+      if (present.has(path) && isLinkedRelation(path, from)) continue;
       // A stray file has the same name.
       if (!present.has(path) && isThere(to)) continue;
       const stat = statSync(from, { bigint: true });
@@ -148,9 +151,9 @@ export class Shadow {
     const links = join(this.#staging, "pg_tblspc");
     const tablespaces = (existsSync(links) ? readdirSync(links) : []).map((oid) => `pg_tblspc/${oid}`);
     for (const volume of ["pg_wal", ...tablespaces.filter(isTablespace)]) {
-      rmSync(join(this.#staging, volume, this.#partName), { recursive: true, force: true });
+      removeTree(join(this.#staging, volume, this.#partName));
     }
-    rmSync(this.path, { recursive: true, force: true });
+    removeTree(this.path);
   }
 
   #makeDirectory(path: string): void {
@@ -159,26 +162,50 @@ export class Shadow {
     const directory = isVolume ? join(realpathSync(staged), this.#partName) : shadowed;
     mkdirSync(directory, { mode: this.#mode });
     if (isVolume) symlinkSync(directory, shadowed);
-    // pg_rewind syncs everything below these.
+    // Everything below these is synced after the rewind.
     if (isVolume || path === ".") fsyncDirectory(dirname(directory));
   }
 
   /** The entries of `directory` that belong to the database, relative to `root`. */
   #entries(root: string, directory: string): string[] {
+    const holdsVersions = isTablespace(directory);
     const belongs = (name: string) => {
       if (directory === ".") return ownEntries.includes(name);
-      if (isTablespace(directory)) return name.startsWith(`PG_${this.#major()}_`) && isPostgresName(name);
+      if (holdsVersions) return name.startsWith(`PG_${this.#major()}_`) && isPostgresName(name);
       if (directory === "pg_wal") return isPostgresName(name) && !/^\d{1,16}$/.test(name);
       return isPostgresName(name) || !isStray(name, lstatSync(join(root, directory, name)));
     };
     return readdirSync(join(root, directory))
       .filter(belongs)
-      .map((name) => join(directory, name));
+      .map((name) => (directory === "." ? name : `${directory}/${name}`));
   }
 }
 
 function isDirectory(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
+}
+
+/**
+ * True if a relation's file in the shadow is still the link to the staged file, which saves looking at that. A copy, and
+ * a file that pg_rewind has created, have only one link.
+ */
+function isLinkedRelation(path: string, shadowed: string): boolean {
+  if (!relationPath.test(path)) return false;
+  const stat = lstatSync(shadowed);
+  return stat.isFile() && stat.nlink === 2;
+}
+
+/** Like `rmSync`, which in Node.js 20 looks at every file before it removes it. */
+function removeTree(path: string): void {
+  if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
+    for (const entry of readdirSync(path, { withFileTypes: true })) {
+      // A name that is not valid UTF-8 is left to `rmSync`.
+      if (entry.name.includes("\ufffd")) continue;
+      if (entry.isDirectory()) removeTree(`${path}/${entry.name}`);
+      else unlinkSync(`${path}/${entry.name}`);
+    }
+  }
+  rmSync(path, { recursive: true, force: true });
 }
 
 /** Copies only if the file is on another volume, belongs to another user, or the file system has no hard links. */

@@ -3,6 +3,7 @@ import { existsSync, lstatSync, readdirSync, readlinkSync, renameSync } from "no
 import { dirname, join, resolve } from "node:path";
 import * as v from "valibot";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { maxLargeFileBytes } from "../../storage/limited-read.js";
 import type { RejoinIntent } from "../types.js";
 import { PrepareError } from "./errors.js";
 import { isMountPoint } from "./mounts.js";
@@ -135,8 +136,9 @@ export function hasJournal(stateDir: string): boolean {
   return existsSync(join(stateDir, journalFile));
 }
 
+/** It has an entry for every data file, so it can exceed the usual limit on a file's size. */
 export function readJournal(stateDir: string): Journal | null {
-  return readJson(join(stateDir, journalFile), journalSchema, "PREPARE_BAD_PHASE");
+  return readJson(join(stateDir, journalFile), journalSchema, "PREPARE_BAD_PHASE", maxLargeFileBytes);
 }
 
 export function writeJournal(stateDir: string, journal: Journal): void {
@@ -223,8 +225,9 @@ function readJson<T>(
   path: string,
   schema: v.GenericSchema<unknown, T>,
   code: "PREPARE_BAD_INTENT" | "PREPARE_BAD_PHASE",
+  limit?: number,
 ): T | null {
-  const text = readFileIfThere(path);
+  const text = readFileIfThere(path, limit);
   if (text === null) return null;
   let value: unknown;
   try {

@@ -54,8 +54,9 @@ export function removeData(path: string): void {
 
 /** Like `removeData`, but keeps the directory itself. */
 export function removeDataIn(directory: string): void {
-  for (const name of readdirSync(directory)) {
-    const path = join(directory, name);
-    if (!isStray(name, lstatSync(path))) removeData(path);
+  for (const entry of readdirSync(directory, { withFileTypes: true })) {
+    const path = join(directory, entry.name);
+    if (entry.isFile() && isPostgresName(entry.name)) unlinkSync(path);
+    else if (!isStray(entry.name, lstatSync(path))) removeData(path);
   }
 }

@@ -10,6 +10,8 @@ import { realDisk } from "../../storage/disk.js";
 import { readSourceSegment, type Source } from "./source.js";
 import { chainSegments, type WalChain } from "./wal-chain.js";
 
+const smallestSegmentBytes = 1 << 20;
+
 export interface WalWish {
   readonly source: Source;
   /** pg_wal of the rewound directory. */
@@ -33,25 +35,34 @@ export async function fetchWal({ source, directory, chain, toLsn }: WalWish): Pr
       if (names.some((candidate) => existsSync(join(directory, candidate)))) continue;
       return names[0] ?? "";
     }
-    if ((await fetchSegment(source, directory, name, chain.segmentBytes)) < needed) return name;
+    if ((await fetchSegment(source, directory, name, chain.segmentBytes, needed)) < needed) return name;
   }
   return null;
 }
 
-/** The file gets its name only when it is complete and durable. @returns the number of bytes that the source has */
+/**
+ * The file gets its name only when it is complete and durable.
+ * @param neededBytes the segment is fetched at least this far. The rest may be zeros, as in one that is being streamed.
+ * @returns the number of bytes fetched, which is less than needed if the source lacks the file
+ */
 export async function fetchSegment(
   source: Pick<Source, "dsn">,
   directory: string,
   name: string,
   segmentBytes: number,
+  neededBytes = segmentBytes,
 ): Promise<number> {
+  const wanted = Math.min(segmentBytes, Math.ceil(neededBytes / smallestSegmentBytes) * smallestSegmentBytes);
   const temporary = join(directory, `${name}.fetching`);
   const file = openSync(temporary, "w", 0o600);
   let bytes: number;
   try {
-    bytes = await readSourceSegment(source, name, segmentBytes, (piece) => {
+    const write = (piece: Buffer) => {
       for (let at = 0; at < piece.length; ) at += writeSync(file, piece, at);
-    });
+    };
+    bytes = await readSourceSegment(source, name, wanted, write);
+    // A hole would be allocated only when WAL arrives, and a full disk would then stop the server.
+    for (let at = wanted; at < segmentBytes; at += smallestSegmentBytes) write(Buffer.alloc(smallestSegmentBytes));
     await promisify(fsync)(file);
   } catch (error) {
     rmSync(temporary);
@@ -59,7 +70,7 @@ export async function fetchSegment(
   } finally {
     closeSync(file);
   }
-  if (bytes === segmentBytes) {
+  if (bytes === wanted) {
     renameSync(temporary, join(directory, name));
     await realDisk.syncDirectory(directory);
   } else {

@@ -14,6 +14,7 @@ import {
 } from "../client/conninfo.js";
 import { emptyDirectory } from "../prepare/entries.js";
 import { endAtOnce } from "../prepare/processes.js";
+import { volumesForSyncfs } from "../volumes/file-systems.js";
 import { StallGuard, type StallOptions, stallLimitOf, stallVariable } from "./stall-guard.js";
 
 export class ToolError extends Error {
@@ -232,13 +233,27 @@ export async function runBaseBackup(options: BaseBackup): Promise<void> {
     for (const directory of [...ours, walDirectory, target]) emptyDirectory(directory);
     await baseBackup(options, ["--no-verify-checksums"]);
   }
+  await syncDataDirectory(options, options.target);
+}
+
+/**
+ * Makes a new data directory durable, with its WAL and tablespaces. PostgreSQL's tools flush one file at a time, which
+ * takes most of their time if there are many.
+ * @throws ToolError
+ */
+export async function syncDataDirectory({ bindir }: ToolOptions, directory: string): Promise<void> {
+  const volumes = volumesForSyncfs(directory);
+  // The lock is not passed on, because neither program changes a file.
+  if (volumes !== null && existsSync("/bin/sync")) {
+    await runTool({ bindir: "/bin", tool: "sync", args: ["-f", "--", ...volumes] });
+  } else await runTool({ bindir, tool: "initdb", args: ["--sync-only", "-D", directory] });
 }
 
 async function baseBackup(options: BaseBackup, moreArguments: readonly string[] = []): Promise<void> {
   const { dsn, environment } = toolConnection(options.sourceDsn, "pg_replica clone");
   const args = [
     ...["-d", dsn, "-D", options.target, "-c", "fast", "-X", "stream"],
-    ...["--progress", "--no-manifest", "--no-password", ...moreArguments],
+    ...["--progress", "--no-sync", "--no-manifest", "--no-password", ...moreArguments],
   ];
   if (options.walDirectory !== undefined) args.push(`--waldir=${options.walDirectory}`);
   if (options.maxRateKb !== undefined && options.maxRateKb > 0) args.push(`--max-rate=${options.maxRateKb}k`);
@@ -265,12 +280,14 @@ export interface Rewind extends ToolOptions {
 
 /**
  * Runs pg_rewind on a cleanly shut down directory. It needs no configuration file, because recovery has already run.
+ * The changes are not durable until `syncDataDirectory` has run.
  * @returns whether anything had to be rewound; false means that pg_rewind found no divergence and changed nothing
  */
 export async function runRewind(options: Rewind): Promise<boolean> {
   const sourceDsn = withParameters(options.sourceDsn, { dbname: databaseOf(options.sourceDsn) });
   const { dsn, environment } = toolConnection(sourceDsn, "pg_replica rewind");
-  const args = ["--no-ensure-shutdown", `--target-pgdata=${options.target}`, `--source-server=${dsn}`, "--progress"];
+  const places = [`--target-pgdata=${options.target}`, `--source-server=${dsn}`];
+  const args = ["--no-ensure-shutdown", "--no-sync", "--progress", ...places];
   // Variables such as PGCHANNELBINDING and PGSERVICE apply to the relay's connection to the source, not to its socket.
   const unset = Object.keys(process.env).flatMap((name) => (/^PG[A-Z]/.test(name) ? [[name, undefined]] : []));
   const run = { ...options, environment: options.isRelayed ? Object.fromEntries(unset) : environment };

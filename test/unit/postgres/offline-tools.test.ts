@@ -188,6 +188,8 @@ echo 'WARNING:  checksum verification failed in file "./base/5/24576", block 2: 
 echo 'pg_basebackup: error: checksum error occurred' >&2
 exit 1`;
     tool("pg_basebackup", `[ -z "$(ls -A ${target} 2>/dev/null; ls -A ${space} 2>/dev/null)" ] || exit 2\n${script}`);
+    // Syncs the copy on some file systems.
+    tool("initdb", "exit 0");
     const warnings: string[] = [];
     await runBaseBackup({ bindir: directory, sourceDsn: "host=a", target, warn: (text) => warnings.push(text) });
     assert.equal(warnings.length, 1);
