@@ -1,6 +1,8 @@
 /** Operations that are interrupted, and requests of their steps that arrive late. */
+
+import type { RestartPlan, RestartStep } from "../../src/control/operations/kinds/rolling-restart.js";
 import { isActive, nextOperationId } from "../../src/control/operations/progress.js";
-import type { Operation, Plan, Step } from "../../src/control/operations/record.js";
+import type { Operation } from "../../src/control/operations/record.js";
 import type { NodeView } from "../../src/control/types.js";
 import { planRollingRestart } from "../faults/cluster/operations.js";
 import type { AgentHost } from "../world/agent/host.js";
@@ -10,8 +12,8 @@ const timeoutMs = 30_000;
 
 interface Sample {
   readonly name: string;
-  readonly actions: readonly Step["action"][];
-  plan(view: NodeView): Plan;
+  readonly actions: readonly RestartStep["action"][];
+  plan(view: NodeView): RestartPlan;
 }
 
 const withSwitchover: Sample = {
@@ -20,17 +22,15 @@ const withSwitchover: Sample = {
   plan: (view) => planRollingRestart(view, "switchover", timeoutMs),
 };
 
-/** For each kind, plans that together have all of its actions. */
-const samples: Readonly<Record<Plan["kind"], readonly Sample[]>> = {
-  rollingRestart: [
-    withSwitchover,
-    {
-      name: "lowering",
-      actions: ["restart", "awaitReplay", "restart", "awaitReplay", "restart", "checkLimits"],
-      plan: (view) => planRollingRestart(view, "lowering", timeoutMs),
-    },
-  ],
-};
+/** Together these have every action of a rolling restart. */
+const samples: readonly Sample[] = [
+  withSwitchover,
+  {
+    name: "lowering",
+    actions: ["restart", "awaitReplay", "restart", "awaitReplay", "restart", "checkLimits"],
+    plan: (view) => planRollingRestart(view, "lowering", timeoutMs),
+  },
+];
 
 /** The step has been reached; its baseline is committed; its server is stopping; that is back, but the record lags. */
 const moments = ["before", "begun", "during", "after"] as const;
@@ -52,16 +52,14 @@ const interruptions = {
 } satisfies Record<string, (script: Script, host: AgentHost) => unknown>;
 type Interruption = keyof typeof interruptions;
 
-/** Every interruption at every moment of every step of every kind. */
-export const interruptedOperations: readonly Scenario[] = Object.values(samples)
-  .flat()
-  .flatMap((sample) =>
-    sample.actions.flatMap((action, index) =>
-      (action === "restart" || action === "switchover" ? moments : (["before"] as const)).flatMap((moment) =>
-        (Object.keys(interruptions) as Interruption[]).map((how) => interrupted(sample, index, moment, how)),
-      ),
+/** Every interruption at every moment of every step. */
+export const interruptedOperations: readonly Scenario[] = samples.flatMap((sample) =>
+  sample.actions.flatMap((action, index) =>
+    (action === "restart" || action === "switchover" ? moments : (["before"] as const)).flatMap((moment) =>
+      (Object.keys(interruptions) as Interruption[]).map((how) => interrupted(sample, index, moment, how)),
     ),
-  );
+  ),
+);
 
 function interrupted(sample: Sample, index: number, moment: Moment, how: Interruption): Scenario {
   return {
@@ -70,7 +68,8 @@ function interrupted(sample: Sample, index: number, moment: Moment, how: Interru
     async run(script) {
       const plan = await planned(script, sample);
       const lives = new Map(script.hosts.map((host) => [host, host.life]));
-      const isRestarted = ({ node }: Step) => hostNamed(script, node).life !== lives.get(hostNamed(script, node));
+      const isRestarted = ({ node }: RestartStep) =>
+        hostNamed(script, node).life !== lives.get(hostNamed(script, node));
       await start(script, plan);
       const host = await reach(script, index, moment);
       const crashed = { "runner-host-crash": leader(script), "node-host-crash": host }[how as string];
@@ -132,7 +131,7 @@ export const operationAfterCancellation: Scenario = {
   },
 };
 
-async function planned(script: Script, { plan, actions }: Sample): Promise<Plan> {
+async function planned(script: Script, { plan, actions }: Sample): Promise<RestartPlan> {
   const primary = await script.steady();
   // Lets the Raft leadership reach the primary, and gossip the other nodes.
   await script.sleep(script.leaseMs);
@@ -141,7 +140,7 @@ async function planned(script: Script, { plan, actions }: Sample): Promise<Plan>
   return made;
 }
 
-async function start(script: Script, plan: Plan): Promise<void> {
+async function start(script: Script, plan: RestartPlan): Promise<void> {
   const id = nextOperationId(script.state);
   script.agent(leader(script).id).command("startOperation", { id, plan });
   await script.until(`operation ${id} to start`, () => nextOperationId(script.state) > id);

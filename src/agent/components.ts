@@ -42,6 +42,7 @@ import type { Identity, KnownPeer } from "./membership/bootstrap.js";
 import { MemberKeeper } from "./membership/member-record.js";
 import { NodeSaver } from "./membership/node-saver.js";
 import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
+import { NodeTasks } from "./operations/node-tasks.js";
 import { OperationRunner } from "./operations/runner.js";
 import { GossipTable } from "./peers/gossip.js";
 import { answerGuest, type GuestContext } from "./peers/guests.js";
@@ -138,6 +139,8 @@ export class Components implements NodeContext {
   readonly inPlace: RestartInPlace;
   readonly restartSchedule: RestartSchedule;
   readonly operations: OperationRunner;
+  readonly runStepTask: Environment["runStepTask"];
+  readonly tasks: NodeTasks;
   readonly health: HealthMonitor;
   readonly volumeProbes: Environment["volumeProbes"];
   readonly volumes: VolumeMonitor;
@@ -228,6 +231,8 @@ export class Components implements NodeContext {
       agent.command({ kind: "agent" }, "restart", { ...request, node: this.selfName }),
     );
     this.operations = new OperationRunner(this, (command, args) => agent.command({ kind: "agent" }, command, args));
+    this.runStepTask = env.runStepTask;
+    this.tasks = new NodeTasks(this);
     this.health = new HealthMonitor(this);
     this.volumeProbes = env.volumeProbes;
     this.volumes = new VolumeMonitor(this);
@@ -342,6 +347,7 @@ export class Components implements NodeContext {
     this.leader.evaluate();
     this.reconciler.stateChanged();
     this.applier.poll();
+    this.tasks.stateChanged();
     this.operations.poll();
   }
 
@@ -585,6 +591,7 @@ export class Components implements NodeContext {
       rejoinPercent: this.#agent.rejoinPercent,
       waitingFor: this.leader.waitingFor,
       switchover: this.reconciler.switchover.progress,
+      task: this.tasks.progress,
       poolers: this.poolers.connected(),
       lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
       leaderSeenAgoMs: this.quorumStatus.leaderSeenAgoMs,

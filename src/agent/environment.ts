@@ -11,6 +11,7 @@ import type { Caller } from "./commands/access.js";
 import type { Args } from "./commands/context.js";
 import type { Host } from "./commands/host.js";
 import type { NodeFacts } from "./membership/node-saver.js";
+import type { RunStepTask } from "./operations/node-tasks.js";
 import type { Link } from "./process/supervisor-link.js";
 import type { Clock } from "./runtime/clock.js";
 import type { Logger } from "./runtime/logger.js";
@@ -31,6 +32,7 @@ export interface Environment {
   readonly link: Omit<Link, "replay" | "status">;
   /** Resolves with null on success, or with a description of the failure. */
   readonly runHook: (call: HookCall) => Promise<string | null>;
+  readonly runStepTask?: RunStepTask | undefined;
   /** Null on a node without a server. */
   readonly probes: ReadinessProbes | null;
   /** Absent on a node without a server. */

@@ -652,6 +652,8 @@ export interface Gossip {
   /** Sent by a lease holder that is running `pre_promote` or needs a repair. Version 0.1.0 ignores it. */
   readonly promotionWait?: PromotionWait;
   readonly switchover?: SwitchoverProgress;
+  /** What a task of an operation is doing on this node. */
+  readonly task?: string;
   /** Absent if not reported. */
   readonly collations?: CollationVersions;
   /** Absent before the first check, and from 0.1.0 agents. */
@@ -841,6 +843,7 @@ export interface MemberView {
   readonly upstream: string | null;
   /** As in `Gossip`. */
   readonly rejoinPercent?: number;
+  readonly task?: string;
   /** The lease time left, extrapolated from the member's last report; null if it holds no lease. */
   readonly leaseRemainingMs: Millis | null;
 }

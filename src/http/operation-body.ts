@@ -1,6 +1,8 @@
 /** The public form of an operation's record, which HTTP, the page and the CLI share. */
+
+import { definitionOf } from "../control/operations/kinds.js";
 import { describeStatus, operationName } from "../control/operations/progress.js";
-import { type Operation, operationKinds } from "../control/operations/record.js";
+import type { Operation } from "../control/operations/record.js";
 
 export interface OperationBody {
   readonly id: number;
@@ -27,7 +29,7 @@ export function operationBody(operation: Operation): OperationBody {
   const { id, plan, status, reports, failure } = operation;
   return {
     id,
-    kind: operationKinds[plan.kind],
+    kind: definitionOf(plan).title,
     status,
     summary: `${operationName(operation)} ${describeStatus(operation)}`,
     requested_by: operation.requestedBy,

@@ -124,6 +124,7 @@ const gossip: Schema<Gossip> = v.object({
   restartWaitMs: v.exactOptional(integer),
   scheduledRestart: v.exactOptional(scheduledRestartSchema),
   switchover: v.exactOptional(v.object({ text, draining: v.boolean() })),
+  task: v.exactOptional(text),
   promotionWait: v.exactOptional(v.object({ token, reason: text })),
   collations: v.exactOptional(v.record(text, text)),
   readiness: v.exactOptional(v.object({ findings, hbaRevision: integer })),

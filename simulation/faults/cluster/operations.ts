@@ -1,8 +1,8 @@
 /** An operator who starts and cancels rolling restarts. */
 import { chooseOrder, type PendingByNode, planFor } from "../../../src/agent/operations/rolling-restart/plan.js";
 import { OperationError } from "../../../src/agent/operations/step.js";
+import type { RestartPlan } from "../../../src/control/operations/kinds/rolling-restart.js";
 import { activeOperation, nextOperationId } from "../../../src/control/operations/progress.js";
-import type { Plan } from "../../../src/control/operations/record.js";
 import type { NodeView } from "../../../src/control/types.js";
 import { Random } from "../../engine/random.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
@@ -13,7 +13,7 @@ export type RestartStyle = "switchover" | "inPlace" | "lowering";
 const eventStream = 81;
 
 /** @throws OperationError if the cluster is not ready */
-export function planRollingRestart(view: NodeView, style: RestartStyle, timeoutMs: number): Plan {
+export function planRollingRestart(view: NodeView, style: RestartStyle, timeoutMs: number): RestartPlan {
   const lowered = { name: "max_connections", running: 100, configured: 50, wasRaised: false };
   const pending: PendingByNode = new Map(
     view.members.map(({ name }) => [

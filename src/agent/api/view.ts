@@ -65,6 +65,7 @@ export interface ViewSources {
   /** What the leader is waiting for. Empty if there is nothing, and on followers. */
   readonly waitingFor: string;
   readonly switchover?: SwitchoverProgress | null;
+  readonly task?: string | null;
   readonly poolers?: readonly string[];
   readonly lease: { readonly token: Token | null; readonly remainingMs: number; readonly open: boolean };
   /** The time since this node last knew a Raft leader. */
@@ -119,6 +120,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     ...(sources.rejoining || sources.serverGone ? {} : { synchronous: sources.config.synchronous }),
     waitingFor: sources.waitingFor,
     ...(sources.switchover && { switchover: sources.switchover }),
+    ...(sources.task && { task: sources.task }),
     collations: observation?.collations ?? {},
     ...(sources.readiness === undefined ? {} : { readiness: sources.readiness }),
     ...(sources.configStatus && { config: sources.configStatus }),

@@ -35,6 +35,7 @@ import {
 import { reload } from "./reload.js";
 import { remove } from "./remove.js";
 import { pendingRestart, previewRestart, restart, scheduleRestart, unscheduleRestart } from "./restart.js";
+import { runTask } from "./run-task.js";
 import { schedule, unschedule } from "./schedule.js";
 import { startOperation } from "./start-operation.js";
 import { history, members, nodeView, readiness, status, view } from "./status.js";
@@ -83,6 +84,7 @@ const clusterCommands = {
   // Operations
   startOperation,
   cancelOperation,
+  runTask,
 
   // The cluster configuration
   configGet,

@@ -1,25 +1,23 @@
 /** Does the next piece of an operation's work. */
 import { describeError } from "../../control/errors.js";
-import { currentStep } from "../../control/operations/progress.js";
-import type { Failure, Operation, Plan, Step, StepCommand } from "../../control/operations/record.js";
-import { rollingRestart } from "./rolling-restart/steps.js";
-import { type Kind, Obsolete, OperationError, type StepContext, type StepRules } from "./step.js";
-
-const kinds: Readonly<Record<Plan["kind"], Kind>> = { rollingRestart };
-
-/** Keeps an error within what a log entry may hold. */
-const longestMessage = 2000;
+import { currentStep, isRollingBack, operationName } from "../../control/operations/progress.js";
+import type { Operation, StepCommand } from "../../control/operations/record.js";
+import { kinds } from "./kinds.js";
+import { failureOf, type Kind, Obsolete, OperationError, type StepContext, type StepRules } from "./step.js";
 
 /** Returns the entry that records the work, or null if it became obsolete. */
-export async function advance(operation: Operation, context: StepContext): Promise<StepCommand | null> {
+export async function advance(operation: Operation, given: StepContext): Promise<StepCommand | null> {
   const { plan, baseline, status } = operation;
   const current = currentStep(operation);
   if (current === undefined) return null;
   const step = { operation: operation.id, index: operation.reports.length };
-  const rules = kinds[plan.kind][current.action] as StepRules<Step>;
+  const context = { ...given, operation };
+  const kind = kinds[plan.kind] as Kind;
+  const rules = kind.steps[current.action] as StepRules;
   try {
     if (status === "canceling") {
       if ("run" in rules && baseline !== undefined) await rules.cancel?.(context, current, plan, baseline);
+      if (isRollingBack(operation)) await kind.rollback?.(context, plan);
       return { type: "abortOperation", step, failure: null };
     }
     if ("observe" in rules) return { type: "completeStep", step, report: await rules.observe(context, current, plan) };
@@ -28,12 +26,11 @@ export async function advance(operation: Operation, context: StepContext): Promi
     return { type: "completeStep", step, report: await rules.run(context, current, plan, baseline) };
   } catch (error) {
     if (error instanceof Obsolete || context.isObsolete()) return null;
-    return { type: "abortOperation", step, failure: failureOf(error) };
+    if (isRollingBack(operation)) {
+      context.leader?.log.warning(`the rollback of ${operationName(operation)} is incomplete: ${describeError(error)}`);
+      return { type: "abortOperation", step, failure: null };
+    }
+    const known = error instanceof OperationError ? error : new OperationError("internal", describeError(error), "");
+    return { type: "abortOperation", step, failure: failureOf(known) };
   }
-}
-
-function failureOf(error: unknown): Failure {
-  const { code, message, hint, isRefusal } =
-    error instanceof OperationError ? error : new OperationError("internal", describeError(error), "");
-  return { code, message: message.slice(0, longestMessage), hint: hint.slice(0, longestMessage), isRefusal };
 }

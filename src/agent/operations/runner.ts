@@ -1,18 +1,20 @@
 /** Runs the active operation while this node is the Raft leader. All that the next leader needs is in the record. */
 import { describeError } from "../../control/errors.js";
-import { activeOperation, describeStatus, operationName } from "../../control/operations/progress.js";
+import { activeOperation, describeStatus, isRetrying, operationName } from "../../control/operations/progress.js";
 import type { Operation } from "../../control/operations/record.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
-import { sleep } from "../runtime/clock.js";
+import { sleep, waitUntil } from "../runtime/clock.js";
 import { advance } from "./advance.js";
 import type { StepContext } from "./step.js";
 
-export interface OperationRunnerOptions extends Pick<NodeContext, "clock" | "log" | "state" | "submit"> {
+export interface OperationRunnerOptions extends Pick<NodeContext, "clock" | "log" | "state" | "submit" | "gossip"> {
   readonly driver: Pick<RaftDriver, "status">;
 }
 
 const retryMs = 200;
+/** The pause before a failed step is tried again. */
+const retryStepMs = 5000;
 
 export class OperationRunner {
   readonly #options: OperationRunnerOptions;
@@ -40,14 +42,17 @@ export class OperationRunner {
   }
 
   async #run(): Promise<void> {
-    const { clock, log, submit } = this.#options;
+    const { clock, log, submit, state, gossip } = this.#options;
     for (let operation = this.#due(); operation !== undefined; operation = this.#due()) {
       const id = { operation: operation.id, index: operation.reports.length };
       const isObsolete = () => this.#due() !== operation;
+      if (isRetrying(operation) && (await waitUntil(clock, isObsolete, retryStepMs, retryMs))) continue;
       if (operation.baseline === undefined) log.info(`${operationName(operation)} ${describeStatus(operation)}`);
       try {
-        const entry = await advance(operation, { clock, call: this.#call, id, isObsolete });
-        if (entry !== null) await submit(entry);
+        const leader = { state, submit, gossip, log };
+        const entry = await advance(operation, { clock, call: this.#call, id, leader, isObsolete });
+        const isKnown = entry?.type === "abortOperation" && entry.failure?.message === operation.failure?.message;
+        if (entry !== null && !(isKnown && isRetrying(operation))) await submit(entry);
       } catch (error) {
         log.warning(`could not record the progress of ${operationName(operation)}: ${describeError(error)}`);
       }

@@ -37,6 +37,7 @@ import { createRestartProbes } from "./restart-probes.js";
 import { runHook } from "./run-hook.js";
 import { saveLocalNode } from "./save-node.js";
 import { SecretFiles } from "./secret-files.js";
+import { stepTasks } from "./step-tasks.js";
 import type { Link } from "./supervisor-link.js";
 import { systemClock } from "./system-clock.js";
 import { systemStore } from "./system-store.js";
@@ -69,6 +70,7 @@ export function systemEnvironment(
       configuration: agent.hasServer ? createServerConfiguration(configured, processes) : undefined,
       link,
       runHook,
+      runStepTask: stepTasks(agent, runTask),
       probes: agent.hasServer
         ? createProbes(agent.config, server, runTask, () => agent.state())
         : createWitnessProbes(agent.config),

@@ -7,6 +7,7 @@ import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { switchoverProgress } from "../output/switchover-progress.js";
 import type { Terminal } from "../output/terminal.js";
+import { taskProgress } from "./progress.js";
 
 const pollMs = 200;
 
@@ -23,6 +24,7 @@ export async function follow(
   onRecord?: (operation: Operation) => void,
 ): Promise<Operation> {
   const showSwitchover = switchoverProgress(terminal);
+  const showTasks = taskProgress(terminal);
   for (let untilMs = performance.now() + patienceMs; ; await sleep(pollMs)) {
     const view = await readView(agent).catch(describeError);
     let problem = typeof view === "string" ? view : "the node has no contact with a majority";
@@ -33,6 +35,7 @@ export async function follow(
         onRecord?.(operation);
         if (!isActive(operation)) return operation;
         showSwitchover(view);
+        showTasks(view);
         if (view.quorum) untilMs = performance.now() + patienceMs;
       }
     }

@@ -5,6 +5,7 @@ import type { CommandName } from "../../agent/commands/table.js";
 import { advance } from "../../agent/operations/advance.js";
 import type { StepContext } from "../../agent/operations/step.js";
 import { systemClock } from "../../agent/process/system-clock.js";
+import { definitionOf } from "../../control/operations/kinds.js";
 import { afterStepCommand, isActive, newOperation, nextOperationId } from "../../control/operations/progress.js";
 import type { Operation, Plan } from "../../control/operations/record.js";
 import type { NodeView } from "../../control/types.js";
@@ -42,7 +43,7 @@ async function start(agent: AgentClient, id: number, plan: Plan, terminal: Termi
     );
     return null;
   } catch (error) {
-    const code = error instanceof CliError ? error.code : "";
+    const code = error instanceof CliError && definitionOf(plan).runsInCli ? error.code : "";
     if (code === "unknown-command" || code === "old-member") return "not every node is known to run pg_replica 0.4.0";
     if (code === "not-authenticated") return "the cluster has no secret";
     throw error;

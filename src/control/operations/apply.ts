@@ -3,11 +3,14 @@ import type { Millis } from "../../raft/types.js";
 import { type Applied, accept, type CommandOf, note, type Place, refuse } from "../consensus/outcome.js";
 import type { ControlState } from "../types.js";
 import { conflictOf, staleStep } from "./conflict.js";
+import { definitionOf } from "./kinds.js";
 import {
   activeOperation,
   afterStepCommand,
+  currentStep,
   describeStatus,
   isActive,
+  isPastReturn,
   newOperation,
   nextOperationId,
   operationName,
@@ -22,7 +25,7 @@ export function startOperation(state: ControlState, command: CommandOf<"startOpe
   if (conflict !== null) return { state, outcome: conflict };
   // A repeated entry must not run the operation again.
   if (id !== nextOperationId(state)) return refuse(state, "in-progress", "another operation has run in the meantime");
-  if (state.phase.kind !== "steady" || state.handover !== null) {
+  if (!definitionOf(plan).needsNoPrimary && (state.phase.kind !== "steady" || state.handover !== null)) {
     return refuse(state, "in-progress", "a failover or switchover is in progress");
   }
   if (plan.steps.length === 0) return refuse(state, "bad-request", "an operation needs at least one step");
@@ -51,14 +54,20 @@ export function cancelOperation(state: ControlState, command: CommandOf<"cancelO
   }
   if (operation.canceledBy !== undefined) return accept(state);
   if (operation.status === "failed") return accept(withOperation(state, { ...operation, canceledBy }));
-  return accept(withOperation(state, { ...operation, status: "canceling", canceledBy, updatedAtMs: atMs }));
+  if (operation.status === "canceling") return accept(withOperation(state, { ...operation, canceledBy }));
+  const isDispensable = definitionOf(operation.plan).dispensable?.includes(currentStep(operation)?.action ?? "");
+  if (isPastReturn(operation) && !isDispensable) {
+    return refuse(state, "no-return", `${operationName(operation)} has passed its point of no return`);
+  }
+  const { failure: _, ...rest } = operation;
+  return accept(withOperation(state, { ...rest, status: "canceling", canceledBy, updatedAtMs: atMs }));
 }
 
 /** Ends the active operation without its runner, when the cluster for which it was planned no longer exists. */
 export function abandonOperation(state: ControlState, canceledBy: string, atMs: Millis): ControlState {
   const active = activeOperation(state);
   if (active === undefined) return state;
-  const { baseline: _, ...rest } = active;
+  const { baseline: _, failure: _failure, ...rest } = active;
   return withOperation(state, { ...rest, status: "canceled", canceledBy, updatedAtMs: atMs });
 }
 

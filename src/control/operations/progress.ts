@@ -1,6 +1,7 @@
 /** How a record changes as its operation proceeds. The replicated state and a CLI that runs the steps itself share this. */
 import type { Millis } from "../../raft/types.js";
-import { type Operation, operationKinds, type Plan, type Step, type StepCommand, type StepId } from "./record.js";
+import { definitionOf } from "./kinds.js";
+import type { Failure, Operation, Plan, Step, StepCommand, StepId } from "./record.js";
 
 /** The replicated state, or a node's view of it. */
 export interface WithOperations {
@@ -20,13 +21,46 @@ export function afterStepCommand(operation: Operation, command: StepCommand, atM
       // A second baseline could be from after the effect, which would then be repeated.
       return baseline === undefined && operation.status === "running" ? { ...rest, baseline: command.baseline } : null;
     case "completeStep": {
+      // This step could be the point of no return, which competes with the rollback.
+      if (isRollingBack(operation)) return null;
+      const { failure: _, ...recovered } = rest;
       const reports = [...operation.reports, command.report];
-      return { ...rest, reports, ...(reports.length === operation.plan.steps.length && { status: "succeeded" }) };
+      return { ...recovered, reports, ...(reports.length === operation.plan.steps.length && { status: "succeeded" }) };
     }
     case "abortOperation":
-      if (command.failure !== null) return { ...rest, status: "failed", failure: command.failure };
-      return operation.status === "canceling" ? { ...rest, status: "canceled" } : null;
+      if (command.failure !== null) return afterFailure({ ...operation, updatedAtMs: atMs }, command.failure);
+      if (operation.status !== "canceling") return null;
+      return { ...rest, status: operation.failure === undefined ? "canceled" : "failed" };
   }
+}
+
+function afterFailure(operation: Operation, failure: Failure): Operation | null {
+  const { baseline: _, ...ended } = operation;
+  // A late failure of the step itself must not end the rollback, so a rollback reports none.
+  if (isRollingBack(operation)) return null;
+  if (operation.status === "running" && isPastReturn(operation)) return { ...operation, failure };
+  if (operation.status === "running" && definitionOf(operation.plan).rollsBack)
+    return { ...operation, status: "canceling", failure };
+  return { ...ended, status: "failed", failure };
+}
+
+export function isPastReturn({ plan, reports }: Operation): boolean {
+  const { pointOfNoReturn } = definitionOf(plan);
+  return plan.steps.slice(0, reports.length).some(({ action }) => action === pointOfNoReturn);
+}
+
+export function isRollingBack(operation: Operation): boolean {
+  return operation.status === "canceling" && !!definitionOf(operation.plan).rollsBack && !isPastReturn(operation);
+}
+
+/** True if the current step has failed past the point of no return, and is being retried. */
+export function isRetrying({ status, failure }: Operation): boolean {
+  return status === "running" && failure !== undefined;
+}
+
+/** The facts of the last completed step with this action. */
+export function factsOf<T>({ plan, reports }: Operation, action: Step["action"]): T | undefined {
+  return reports.findLast((_, index) => plan.steps[index]?.action === action)?.facts as T | undefined;
 }
 
 export function isActive({ status }: Operation): boolean {
@@ -54,7 +88,7 @@ export function isAtStep({ id, reports }: Operation, step: StepId): boolean {
 
 /** Such as "operation 3 (rolling restart)". */
 export function operationName({ id, plan }: Operation): string {
-  return `operation ${id} (${operationKinds[plan.kind]})`;
+  return `operation ${id} (${definitionOf(plan).title})`;
 }
 
 /** Such as "step 2 of 3 (restart db2)". */
@@ -70,5 +104,7 @@ export function describeStatus(operation: Operation): string {
   const step = describeStep(operation);
   if (status === "failed") return `failed at ${step}: ${failure?.message}`;
   if (status === "canceled") return `was canceled at ${step} by ${canceledBy}`;
+  if (failure !== undefined)
+    return `${status === "running" ? "retries" : "is being rolled back from"} ${step}, which failed: ${failure.message}`;
   return status === "running" ? `is at ${step}` : `is being canceled at ${step}`;
 }

@@ -2,7 +2,8 @@
 import type { Millis } from "../../raft/types.js";
 import { type Finding, warning } from "../api/findings.js";
 import type { NodeView } from "../types.js";
-import { describeStatus, isActive, operationName, type WithOperations } from "./progress.js";
+import { definitionOf } from "./kinds.js";
+import { currentStep, describeStatus, isActive, isRetrying, operationName, type WithOperations } from "./progress.js";
 
 type OperationsView = Pick<NodeView, "operations" | "operationIdleMs">;
 
@@ -24,10 +25,12 @@ export function operationFindings({ operations, operationIdleMs = 0 }: Operation
   const { id, plan, failure, canceledBy } = newest;
   const [subject, problem] = [`operation ${id}`, `${operationName(newest)} ${describeStatus(newest)}`];
   const cancel = `"pg_replica operation cancel ${id}"`;
+  if (isRetrying(newest)) return [warning("operation", subject, problem, failure?.hint || "Correct the cause.")];
   if (failure !== undefined && canceledBy === undefined) {
     const fix = `${failure.hint} Then run the operation again, or dismiss this warning with ${cancel}.`;
     return [warning("operation", subject, problem, fix.trim())];
   }
+  if (definitionOf(plan).lengthy?.includes(currentStep(newest)?.action ?? "")) return [];
   if (operationIdleMs <= waitsPerEntry * plan.timeoutMs + graceMs) return [];
   const stuck = `${problem}, and has not advanced for ${Math.round(operationIdleMs / 1000)} s`;
   return [warning("operation", subject, stuck, `See the log of the Raft leader, or run ${cancel}.`)];

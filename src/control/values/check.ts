@@ -124,3 +124,21 @@ export function tagged<T extends object>(tag: string, variants: Readonly<Record<
 function join(path: string, key: string): string {
   return path === "" ? key : `${path}.${key}`;
 }
+
+const longestJson = 65_536;
+
+/** An object of any JSON values, rebuilt with sorted keys at every level. */
+export const jsonObject: Check<Readonly<Record<string, unknown>>> = (value, path) => {
+  const checked = record(json(8))(value, path);
+  if (JSON.stringify(checked).length > longestJson) throw new Mismatch(path, `at most ${longestJson} characters`);
+  return checked;
+};
+
+function json(levels: number): Check<unknown> {
+  return (value, path) => {
+    if (value === null || typeof value === "boolean" || typeof value === "string" || Number.isFinite(value))
+      return value;
+    if (levels === 0) throw new Mismatch(path, "a string, a number, true, false or null");
+    return (Array.isArray(value) ? list : record)(json(levels - 1))(value, path);
+  };
+}

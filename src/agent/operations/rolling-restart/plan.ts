@@ -1,6 +1,6 @@
 /** Chooses the nodes of a rolling restart, their order and the steps. */
 import { leadingMember, whyNotPromoted } from "../../../control/api/progress.js";
-import type { Plan, Step } from "../../../control/operations/record.js";
+import type { RestartPlan, RestartStep } from "../../../control/operations/kinds/rolling-restart.js";
 import type { MemberView, NodeView } from "../../../control/types.js";
 import type { PendingRestart } from "../../../postgres/types.js";
 import { OperationError } from "../step.js";
@@ -49,10 +49,10 @@ export function planFor(
   view: NodeView,
   { restarts, switchover }: RestartOrder,
   pending: PendingByNode,
-  limits: Pick<Plan, "timeoutMs" | "drain">,
-): Plan {
+  limits: Pick<RestartPlan, "timeoutMs" | "drain">,
+): RestartPlan {
   const primary = view.standbyCluster === undefined ? view.primary : null;
-  const steps: Step[] = [];
+  const steps: RestartStep[] = [];
   for (const [index, node] of restarts.entries()) {
     if (primary !== null && restarts.slice(0, index).includes(primary))
       steps.push({ action: "awaitReplay", node, text: `wait for ${node} to replay the restart of ${primary}` });

@@ -1,7 +1,8 @@
 /** What the steps of a rolling restart need to know about the servers. Gossip can be late, so each node is asked. */
 import { lastIndex, restartCanceled } from "../../../control/api/progress.js";
+import type { RestartBaseline, RestartPlan, RestartStep } from "../../../control/operations/kinds/rolling-restart.js";
 import { nextOperationId } from "../../../control/operations/progress.js";
-import type { Baseline, Plan, Step, StepReport } from "../../../control/operations/record.js";
+import type { StepReport } from "../../../control/operations/record.js";
 import type { MemberView, NodeView } from "../../../control/types.js";
 import { OperationError, poll, type StepContext } from "../step.js";
 
@@ -29,7 +30,7 @@ function isUp({ self, standbyCluster }: NodeView): boolean {
   return isFollowing(self) || (self.writable && self.state !== "stopping");
 }
 
-export function baselineOf(view: NodeView): Baseline {
+export function baselineOf(view: NodeView): RestartBaseline {
   return { startedAt: view.self.postmasterStartTime, timeline: view.self.timeline, historyIndex: lastIndex(view) };
 }
 
@@ -38,7 +39,7 @@ export function baselineOf(view: NodeView): Baseline {
  * Returns the view of `node`.
  * @throws OperationError if it will not hold again, or another error if it may
  */
-export async function requireAllUp(context: StepContext, node: string, { primary }: Plan): Promise<NodeView> {
+export async function requireAllUp(context: StepContext, node: string, { primary }: RestartPlan): Promise<NodeView> {
   const view = await ownView(context);
   if (view.phase !== "steady") throw new Error("a failover is in progress");
   const actual = view.standbyCluster === undefined ? view.primary : null;
@@ -62,7 +63,11 @@ export async function requireAllUp(context: StepContext, node: string, { primary
   throw new OperationError("not-ready", message, "No further node was restarted.");
 }
 
-export async function awaitAllUp(context: StepContext, { node }: Step, plan: Plan): Promise<Baseline> {
+export async function awaitAllUp(
+  context: StepContext,
+  { node }: RestartStep,
+  plan: RestartPlan,
+): Promise<RestartBaseline> {
   const seen = await poll(context, { ms: plan.timeoutMs }, () => requireAllUp(context, node, plan));
   if (typeof seen !== "string") return baselineOf(seen);
   throw new OperationError(
@@ -79,7 +84,7 @@ export async function awaitAllUp(context: StepContext, { node }: Step, plan: Pla
 export async function awaitReturn(
   context: StepContext,
   node: string,
-  { startedAt, historyIndex }: Pick<Baseline, "startedAt" | "historyIndex">,
+  { startedAt, historyIndex }: Pick<RestartBaseline, "startedAt" | "historyIndex">,
   timeoutMs: number,
   ask?: () => Promise<void>,
 ): Promise<NodeView> {
@@ -105,7 +110,11 @@ export async function awaitReturn(
 }
 
 /** @throws OperationError if the server has come back with other settings or in another role than it should */
-export function restartReport({ self, members, primary }: NodeView, before: Baseline, inPlace: boolean): StepReport {
+export function restartReport(
+  { self, members, primary }: NodeView,
+  before: RestartBaseline,
+  inPlace: boolean,
+): StepReport {
   if (members.find(({ id }) => id === self.id)?.config?.failed === true) {
     throw new OperationError(
       "not-ready",

@@ -1,6 +1,6 @@
 /** The steps of a rolling restart. `plan.ts` puts them in order. */
 import { cancellationAfter, cancellationHint, healthyPrimary, timelineAfter } from "../../../control/api/progress.js";
-import type { Plan, Step } from "../../../control/operations/record.js";
+import type { RestartBaseline, RestartPlan, RestartStep } from "../../../control/operations/kinds/rolling-restart.js";
 import type { NodeView } from "../../../control/types.js";
 import { compareLsn } from "../../../control/values/lsn.js";
 import { formatToken } from "../../../control/values/token.js";
@@ -13,7 +13,7 @@ const delayedReplayMs = 5000;
 const readSettingsMs = 5000;
 const timelineLinesKept = 20;
 
-export const rollingRestart: Kind = {
+const steps: Kind<RestartPlan, RestartBaseline>["steps"] = {
   /** A cancellation needs no work: a drain ends by itself, and a server that has begun to stop comes back. */
   restart: {
     prepare: awaitAllUp,
@@ -95,11 +95,13 @@ export const rollingRestart: Kind = {
   },
 };
 
+export const rollingRestart: Kind<RestartPlan, RestartBaseline> = { steps };
+
 /** The time that the primary spends preparing, while it still accepts writes, does not count against the limit. */
 async function switchOver(
   context: StepContext,
-  { node: from, to }: Step & { readonly action: "switchover" },
-  plan: Plan,
+  { node: from, to }: RestartStep & { readonly action: "switchover" },
+  plan: RestartPlan,
   afterIndex: number,
 ): Promise<NodeView> {
   // With `from`, a repeated request cannot move the role a second time.
@@ -127,7 +129,7 @@ async function switchOver(
   );
 }
 
-function drainArgs({ drain }: Plan): object {
+function drainArgs({ drain }: RestartPlan): object {
   if (drain === undefined) return {};
   return { drain_timeout: drain.timeoutMs === null ? null : drain.timeoutMs / 1000, force: drain.force };
 }

@@ -2,9 +2,11 @@
  * The agent's rare work. Each task runs in a process of its own, so its code and garbage never stay in the agent.
  * See docs/contributing/tasks.md.
  */
+
 import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-server.js";
 import { whyNotCopyable } from "../../../postgres/prepare/copy-check.js";
 import { checkCopying } from "./copying.js";
+import { operationTask } from "./operations/table.js";
 
 export interface TaskContext {
   /** Aborted when the caller cancels the task, or the agent exits. */
@@ -21,5 +23,6 @@ export const tasks = {
     askCandidate(dsn, command, args),
   checkCopying,
   inspectCandidate,
+  operationTask,
   whyNotCopyable: (dsn: string) => whyNotCopyable(dsn, { isStopped: false, files: true }),
 } satisfies Record<string, Task>;

@@ -65,6 +65,7 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   lookAtSpace: operators,
   dryRun: operators,
 
+  runTask: admins,
   configGet: admins,
   configChange: admins,
   configValidate: admins,
@@ -187,7 +188,7 @@ test("no command needs a newer protocol than this release speaks", () => {
 
 test("a command for another node is forwarded with its input unparsed", async () => {
   const forwarded = names.filter((name) => commands[name].runsOn === "namedNode");
-  const restarts = ["restart", "previewRestart", "pendingRestart", "scheduleRestart", "unscheduleRestart"];
+  const restarts = ["restart", "previewRestart", "pendingRestart", "scheduleRestart", "unscheduleRestart", "runTask"];
   assert.deepEqual(forwarded, ["nodeView", "reload", "reinit", ...restarts]);
   for (const name of forwarded) {
     const { context, asked } = fakeContext(steadyCluster());

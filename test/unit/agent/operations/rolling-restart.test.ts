@@ -2,15 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CommandError } from "../../../../src/agent/errors.js";
 import { advance } from "../../../../src/agent/operations/advance.js";
+import type { RestartStep } from "../../../../src/control/operations/kinds/rolling-restart.js";
 import { newOperation } from "../../../../src/control/operations/progress.js";
-import type { Step } from "../../../../src/control/operations/record.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { SteppedClock } from "../stepped-clock.js";
 
 const view = primaryView({ primary: "a", members: ["a", "b"].map((name, at) => fakeMember(at + 1, name, {})) });
 
 /** Returns the type of the entry that a plan with this one step produces first, or the code of its failure. */
-async function outcomeOf(step: Step, standby: object, preflightCode?: string) {
+async function outcomeOf(step: RestartStep, standby: object, preflightCode?: string) {
   const clock = new SteppedClock();
   const call = async (command: string, { node }: Readonly<Record<string, unknown>>) => {
     if (command === "preflight" && preflightCode !== undefined) throw new CommandError(preflightCode, "no");

@@ -1,0 +1,116 @@
+/**
+ * Runs the tasks of an operation on this node, one at a time and each in a process of its own. A task ends with its step
+ * and with this agent, and starts again from its beginning when the Raft leader next asks for it.
+ */
+import { staleStep } from "../../control/operations/conflict.js";
+import { activeOperation, isAtStep } from "../../control/operations/progress.js";
+import type { Facts, Failure, Plan, StepId } from "../../control/operations/record.js";
+import type { NodeContext } from "../context.js";
+import { CommandError } from "../errors.js";
+import { withTimeout } from "../runtime/clock.js";
+import { failureOf } from "./step.js";
+
+export interface TaskRequest {
+  readonly step: StepId;
+  readonly name: string;
+  /** Never enters the log, so it may hold secrets. */
+  readonly input: Facts;
+  /** True if the rollback asks for it. */
+  readonly isRollback: boolean;
+}
+
+/** What the process of a task is given. */
+export interface TaskCall {
+  readonly kind: Plan["kind"];
+  readonly operation: number;
+  readonly name: string;
+  readonly input: Facts;
+  /** Absent from the tasks that run after their operation has ended. */
+  readonly plan?: Plan;
+}
+
+export type TaskOutcome = { readonly result: Facts } | { readonly failure: Failure };
+export type TaskStatus = TaskOutcome | { readonly progress: string };
+
+/** Settles when the task has ended. `signal` cancels it. */
+export type RunStepTask = (call: TaskCall, signal: AbortSignal, onProgress: (text: string) => void) => Promise<Facts>;
+
+export interface NodeTasksOptions extends Pick<NodeContext, "clock" | "log" | "state"> {
+  readonly runStepTask: RunStepTask | undefined;
+}
+
+interface Running {
+  readonly key: string;
+  readonly isWanted: () => boolean;
+  readonly controller: AbortController;
+  readonly outcome: Promise<TaskOutcome>;
+}
+
+/** A request is answered after this long even if its task is still running. */
+const longPollMs = 1000;
+
+export class NodeTasks {
+  readonly #options: NodeTasksOptions;
+  #last: Running | null = null;
+  #progress: string | null = null;
+
+  constructor(options: NodeTasksOptions) {
+    this.#options = options;
+  }
+
+  /** What the running task is doing; null if there is none. */
+  get progress(): string | null {
+    return this.#progress;
+  }
+
+  /** Starts the task unless it has been started, and waits briefly for its outcome. @throws CommandError */
+  async request({ step, name, input, isRollback }: TaskRequest): Promise<TaskStatus> {
+    const { state, clock } = this.#options;
+    const isWanted = () => {
+      const active = activeOperation(state());
+      return active !== undefined && isAtStep(active, step) && (active.status === "canceling") === isRollback;
+    };
+    const { id, plan } = activeOperation(state()) ?? {};
+    if (id === undefined || plan === undefined || !isWanted()) {
+      const { code, message } = staleStep(step);
+      throw new CommandError(code, message);
+    }
+    const key = JSON.stringify([step.operation, step.index, isRollback, name]);
+    const call = { kind: plan.kind, operation: id, name, input, plan };
+    const task = this.#last?.key === key ? this.#last : this.#start(key, call, isWanted);
+    const outcome = await withTimeout(clock, longPollMs, task.outcome);
+    // The next request comes from a retry of the step.
+    if (outcome !== undefined && "failure" in outcome && this.#last === task) this.#last = { ...task, key: "" };
+    return outcome ?? { progress: this.#progress ?? "starting" };
+  }
+
+  /** Call after every change of the state. */
+  stateChanged(): void {
+    if (this.#last?.isWanted() === false) this.#last.controller.abort();
+  }
+
+  #start(key: string, call: TaskCall, isWanted: () => boolean): Running {
+    const controller = new AbortController();
+    this.#last = { key, isWanted, controller, outcome: this.#runAfter(this.#last, call, controller.signal) };
+    return this.#last;
+  }
+
+  async #runAfter(previous: Running | null, call: TaskCall, signal: AbortSignal): Promise<TaskOutcome> {
+    const { runStepTask, log } = this.#options;
+    await previous?.outcome;
+    try {
+      if (runStepTask === undefined) throw new Error("this node cannot run tasks");
+      signal.throwIfAborted();
+      log.info(`running the task "${call.name}" of operation ${call.operation}`);
+      this.#progress = "starting";
+      const result = await runStepTask(call, signal, (text) => {
+        this.#progress = text;
+      });
+      return { result };
+    } catch (error) {
+      return { failure: failureOf(error) };
+    } finally {
+      this.#progress = null;
+    }
+  }
+}

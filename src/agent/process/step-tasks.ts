@@ -1,0 +1,21 @@
+/** Runs the tasks of operations in the agent's task processes. */
+import type { AgentHandle } from "../environment.js";
+import type { RunStepTask } from "../operations/node-tasks.js";
+import type { StepTaskNews } from "./tasks/operations/table.js";
+import type { RunTask } from "./tasks/protocol.js";
+
+export function stepTasks({ config, log }: Pick<AgentHandle, "config" | "log">, runTask: RunTask): RunStepTask {
+  return (call, signal, onProgress) =>
+    runTask(
+      "operationTask",
+      { ...call, config: { ...config(), markerKey: "" } },
+      {
+        signal,
+        onProgress(value) {
+          const news = value as StepTaskNews;
+          if ("log" in news) log[news.level](news.log);
+          else onProgress(news.progress);
+        },
+      },
+    );
+}

@@ -1,0 +1,19 @@
+/** Every kind of operation, under its name in the log. */
+import * as c from "../values/check.js";
+import type { Definition } from "./definition.js";
+import { rollingRestart } from "./kinds/rolling-restart.js";
+
+const definitions = {
+  rollingRestart,
+};
+
+export type Plan = ReturnType<(typeof definitions)[keyof typeof definitions]["checkPlan"]>;
+
+export function definitionOf({ kind }: Pick<Plan, "kind">): Definition {
+  return definitions[kind];
+}
+
+export const checkPlan = c.tagged<Plan>(
+  "kind",
+  Object.fromEntries(Object.entries(definitions).map(([kind, { checkPlan }]) => [kind, checkPlan])),
+);
