@@ -26,7 +26,7 @@ PGXS := $(shell $(PG_CONFIG) --pgxs)
 
 # regress/installcheck.sh starts a server of its own and runs these through pg_regress.
 REGRESS_TESTS = extension settings lease
-EXTRA_CLEAN = results regression.diffs regression.out fault_injection pg_replica_libpq
+EXTRA_CLEAN = results regression.diffs regression.out fault_injection pg_replica_libpq pg_replica_supervise
 
 ifneq ($(FAULT_INJECTION),1)
 
@@ -36,7 +36,7 @@ EXTENSION = pg_replica
 # The scripts of every version and upgrade step; see docs/contributing/releasing.md.
 DATA = $(wildcard sql/pg_replica--*.sql)
 # PGXS installs these into bindir. PROGRAM cannot be used, because it shares OBJS with MODULE_big.
-SCRIPTS_built = pg_replica_libpq
+SCRIPTS_built = pg_replica_libpq pg_replica_supervise
 
 include $(PGXS)
 
@@ -44,6 +44,9 @@ $(OBJS): $(OWN_HEADERS) Makefile
 
 pg_replica_libpq: libpq_bridge.c Makefile
 	$(CC) $(CFLAGS) -I$(includedir) $(CPPFLAGS) -DSERVER_VERSION_NUM=$(VERSION_NUM) -o $@ $< $(LDFLAGS) $(LDFLAGS_EX) $(libpq)
+
+pg_replica_supervise: supervise.c Makefile
+	$(CC) $(CFLAGS) $(CPPFLAGS) -o $@ $< $(LDFLAGS) $(LDFLAGS_EX)
 
 else
 

@@ -16,4 +16,10 @@ else
 fi
 # pg_replica_libpq is installed beside this script.
 export PATH="$PATH:$PG_REPLICA_BINDIR"
+# These commands run for as long as the server. Node.js only checks their options, and exits.
+case " $* " in
+  " supervise "* | *" --supervise "*)
+    loop=$PG_REPLICA_BINDIR/pg_replica_supervise
+    [ ! -x "$loop" ] || exec "$loop" "$node" "@AGENT_DIR@/pg_replica.mjs" "$@" ;;
+esac
 exec "$node" "@AGENT_DIR@/pg_replica.mjs" "$@"

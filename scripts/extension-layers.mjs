@@ -5,8 +5,8 @@ import { fileURLToPath } from "node:url";
 
 /** These come first, so that the fence can be audited without reading any other folder. */
 const firstFolders = ["base", "fence"];
-/** A program of its own, which shares no code with the library. */
-const program = "libpq_bridge.c";
+/** Programs of their own, which share no code with the library. */
+const programs = ["libpq_bridge.c", "supervise.c"];
 
 const root = fileURLToPath(new URL("../extension", import.meta.url));
 const read = (file) => readFileSync(join(root, file), "utf8");
@@ -42,7 +42,7 @@ const order = listedModules();
 const folders = order.map(dirname).filter((folder, index, all) => folder !== all[index - 1]);
 const files = new Map(
   readdirSync(root, { recursive: true })
-    .filter((file) => /\.[ch]$/.test(file) && file !== program)
+    .filter((file) => /\.[ch]$/.test(file) && !programs.includes(file))
     .map((file) => [file, parse(file)]),
 );
 

@@ -100,7 +100,7 @@ copy_product() {
   mkdir -p "$into/node_modules"
   cp -R CHANGELOG.md Makefile package.json build dist docs extension test "$into/"
   # Remove object files that were built with another compiler or server.
-  find "$into/extension" \( -name '*.o' -o -name '*.so' -o -name '*.bc' -o -name pg_replica_libpq \) -delete
+  find "$into/extension" \( -name '*.o' -o -name '*.so' -o -name '*.bc' -o -name pg_replica_libpq -o -name pg_replica_supervise \) -delete
   install -m 755 "$(readlink -f "$(command -v node)")" "$root/usr/local/bin/node"
 }
 

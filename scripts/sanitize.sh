@@ -63,7 +63,7 @@ END
 
 build_instrumented() {
   cp -R extension "$root/extension"
-  find "$root/extension" \( -name '*.o' -o -name '*.so' -o -name '*.bc' -o -name pg_replica_libpq \) -delete
+  find "$root/extension" \( -name '*.o' -o -name '*.so' -o -name '*.bc' -o -name pg_replica_libpq -o -name pg_replica_supervise \) -delete
   local flags="-fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer"
   make -s -C "$root/extension" PG_CONFIG="$bindir/pg_config" with_llvm=no COPT="$flags" install
   make -s -C "$root/extension" PG_CONFIG="$bindir/pg_config" with_llvm=no COPT="$flags" FAULT_INJECTION=1 install

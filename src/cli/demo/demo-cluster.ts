@@ -19,6 +19,7 @@ import { missingAfter, type Predicate } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { findBindir } from "../node/bindir.js";
 import { ownProgram, standalone } from "../run.js";
+import { superviseLauncher } from "../service/supervise.js";
 import { freePorts } from "./free-ports.js";
 
 /** Where a node runs. */
@@ -381,7 +382,8 @@ export class DemoCluster {
     if (this.#stopped) throw new Error("the cluster has been stopped");
     const enter = host?.enter?.(this.#account);
     const pgReplica = host?.bindir === undefined ? this.#program : installedProgram(host.bindir);
-    const [program = process.execPath, ...first] = [...(enter ?? []), ...pgReplica, ...args];
+    const launcher = args[0] === "supervise" ? superviseLauncher(host?.bindir ?? this.bindir) : [];
+    const [program = process.execPath, ...first] = [...(enter ?? []), ...launcher, ...pgReplica, ...args];
     const child = spawn(program, first, {
       cwd: this.directory,
       detached: true,

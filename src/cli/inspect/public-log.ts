@@ -12,7 +12,7 @@ import { removed } from "./redact.js";
 /** Words in lower case. */
 export type Vocabulary = ReadonlySet<string>;
 
-const tools = ["postgres", "pg_rewind", "pg_basebackup", "pg_replica_libpq"];
+const tools = ["postgres", "pg_rewind", "pg_basebackup", "pg_replica_libpq", "pg_replica_supervise"];
 const libraries = ["pg_replica.so", "libpqwalreceiver.so"];
 /** From libpq, the C library and the shell, whose files have no fixed place. */
 const systemWords =

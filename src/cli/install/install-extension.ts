@@ -49,7 +49,7 @@ export function installExtension(flags: InstallFlags, terminal: Terminal): void 
     if (status !== 0) throw new CliError("make-failed", failure, hint, exitCodes.failed);
   };
   try {
-    const filter = (path: string) => !/\.(o|so|bc)$|\/pg_replica_libpq$/.test(path);
+    const filter = (path: string) => !/\.(o|so|bc)$|\/pg_replica_(libpq|supervise)$/.test(path);
     for (const path of sources) cpSync(join(root, path), join(work, path), { recursive: true, filter });
     terminal.note(`building the extension for PostgreSQL ${major}`);
     make([`-j${availableParallelism()}`, "extension"], "could not build the extension", toolchainHint(major));

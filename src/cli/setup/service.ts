@@ -10,6 +10,7 @@ import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.
 import { isLocked } from "../../storage/index.js";
 import { configOption } from "../node/node-options.js";
 import { ownProgram } from "../run.js";
+import { superviseLauncher } from "../service/supervise.js";
 import { cleanEnvironment, queryProgram, runSystemCommand, serverAccount } from "./host.js";
 import { formatEnvironment, logFile, nodeEnvironmentFile, type Plan, witnessEnvironmentFile } from "./layout.js";
 import { peerList } from "./node-flags.js";
@@ -73,7 +74,7 @@ function backgroundProcess(plan: Plan, reason: string): Service {
     isActive: () => runningPid() !== null,
     async start() {
       const runsElsewhere = plan.role === "witness" ? await isLocked(plan.pgdata) : isServerRunning(plan.pgdata);
-      if (runningPid() === null && !runsElsewhere) await spawnDetached(command);
+      if (runningPid() === null && !runsElsewhere) await spawnDetached(command, plan);
     },
     reload() {
       const pid = runningPid();
@@ -83,9 +84,9 @@ function backgroundProcess(plan: Plan, reason: string): Service {
 }
 
 /** The command takes its options from the environment file and gives up root by itself. */
-async function spawnDetached(command: string): Promise<void> {
+async function spawnDetached(command: string, { role, bindir }: Plan): Promise<void> {
   const { uid, gid } = serverAccount();
-  const [program = "", ...args] = ownProgram();
+  const [program = "", ...args] = [...(role === "witness" ? [] : superviseLauncher(bindir)), ...ownProgram()];
   const log = openSync(logFile, "a", 0o600);
   try {
     fchownSync(log, uid, gid);

@@ -34,16 +34,22 @@ export function useLibpqOf(bindir: string): void {
   serverBindir = bindir;
 }
 
-function findProgram(): string {
+/** Returns the path of one of the extension's programs, preferably from `bindir`, or null. */
+export function findHelperProgram(name: string, bindir: string): string | null {
   const majors = existsSync(debianRoot) ? readdirSync(debianRoot).sort((a, b) => Number(b) - Number(a)) : [];
   const directories = [
-    serverBindir,
+    bindir,
     dirname(process.execPath),
     ...(process.env.PATH ?? "").split(delimiter).filter(isAbsolute),
     ...majors.map((major) => join(debianRoot, major, "bin")),
   ];
-  const directory = directories.find((candidate) => candidate !== "" && existsSync(join(candidate, programName)));
-  if (directory !== undefined) return join(directory, programName);
+  const directory = directories.find((candidate) => candidate !== "" && existsSync(join(candidate, name)));
+  return directory === undefined ? null : join(directory, name);
+}
+
+function findProgram(): string {
+  const program = findHelperProgram(programName, serverBindir);
+  if (program !== null) return program;
   throw new LoginError("not-installed", `could not find program "${programName}" in ${serverBindir || "PATH"}`);
 }
 

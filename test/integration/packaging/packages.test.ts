@@ -46,7 +46,12 @@ test("the Debian package includes a runtime and all licences, and does not depen
   }
   const prefix = join(root, `usr/lib/postgresql/${major}`);
   assert.equal(run(join(prefix, "bin/pg_replica_node"), [join(share, "pg_replica.mjs"), "--version"]).trim(), version);
-  for (const path of ["lib/pg_replica.so", "bin/pg_replica_libpq", "lib/pg_replica_runtime/licences/nodejs/LICENSE"]) {
+  for (const path of [
+    "lib/pg_replica.so",
+    "bin/pg_replica_libpq",
+    "bin/pg_replica_supervise",
+    "lib/pg_replica_runtime/licences/nodejs/LICENSE",
+  ]) {
     assert(existsSync(join(prefix, path)), path);
   }
   assert(existsSync(join(share, `../extension/pg_replica--${version}.sql`)));
