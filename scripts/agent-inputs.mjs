@@ -5,6 +5,7 @@ import { agentEntry, bundle } from "./bundle/node.mjs";
 const excluded = [
   /^src\/(cli|page)\//,
   /^src\/agent\/process\/tasks\/(?!(child|protocol)\.ts)/,
+  /^src\/postgres\/backups\/(?!config-file\.ts)/,
   /^src\/postgres\/bootstrap\/(clone|copyable|init|restored-copy)\.ts/,
   /^src\/postgres\/checks\/archive\.ts/,
   /^src\/postgres\/client\/remote-server\.ts/,

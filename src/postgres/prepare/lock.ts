@@ -22,7 +22,7 @@ export interface ToolLock {
   release(): void;
 }
 
-const tools: ReadonlySet<string> = new Set(["pg_basebackup", "pg_rewind", "postgres", "flock"]);
+const tools: ReadonlySet<string> = new Set(["pg_basebackup", "pg_rewind", "postgres", "pgbackrest", "flock"]);
 const takeOverMs = 10_000;
 
 /**

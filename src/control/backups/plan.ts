@@ -1,0 +1,139 @@
+/**
+ * Chooses the backup and the timeline for a restore. Left to themselves, pgBackRest and PostgreSQL take the newest of each,
+ * which after an earlier restore silently gives the data of another branch.
+ */
+import type { Millis } from "../../raft/types.js";
+import type { Lsn } from "../types.js";
+import * as c from "../values/check.js";
+import { compareLsn } from "../values/lsn.js";
+import {
+  type BackupSet,
+  backupKinds,
+  backupsOn,
+  type History,
+  type RepositoryContents,
+  reachOf,
+  segmentAt,
+  segmentStart,
+  timelineAt,
+} from "./contents.js";
+import { BackupError } from "./errors.js";
+import { checkTarget, describeTarget, formatTime, type RestoreTarget } from "./target.js";
+
+/** Where recovery stops. A restore point has been replaced by its position. */
+export type Stop = Exclude<RestoreTarget, { kind: "name" }>;
+
+export interface RestorePlan {
+  readonly backup: BackupSet;
+  /** Recovery follows the history of this timeline. */
+  readonly timeline: number;
+  readonly stop: Stop;
+  /** The end of the WAL that recovery could reach when the plan was made. */
+  readonly archivedToLsn: Lsn;
+  readonly major: number;
+  readonly systemIdentifier: string;
+  readonly superuser: string;
+  /** The highest timeline in the repository. */
+  readonly newestTimeline: number;
+}
+
+export const checkRestorePlan = c.object<RestorePlan>({
+  backup: c.object<BackupSet>({
+    label: c.name,
+    kind: c.oneOf(...backupKinds),
+    timeline: c.integer(1),
+    startLsn: c.name,
+    stopLsn: c.name,
+    stoppedAtMs: c.millis,
+    bytes: c.integer(0),
+    storedBytes: c.integer(0),
+    job: c.nullable(c.text),
+  }),
+  timeline: c.integer(1),
+  stop: c.where(checkTarget, ({ kind }) => kind !== "name", "a time, a position or the end") as c.Check<Stop>,
+  archivedToLsn: c.name,
+  major: c.integer(1),
+  systemIdentifier: c.name,
+  superuser: c.name,
+  newestTimeline: c.integer(1),
+});
+
+/** The archive's file times come from the storage's clock. */
+const clockToleranceMs = 60_000;
+const listHint = '"pg_replica backup list" shows what can be restored.';
+
+/** @param chosen the history of the timeline that the operator named, if any @throws BackupError */
+export function choosePlan(contents: RepositoryContents, stop: Stop, nowMs: Millis, chosen?: History): RestorePlan {
+  if (stop.kind === "time" && stop.atMs > nowMs) throw unreachable(stop, "that time is in the future", "");
+  const history = chosen ?? historyFor(contents, stop);
+  if (history === undefined) throw unreachable(stop, "the repository has no backup");
+  const backups = backupsOn(history);
+  const backup = backups.findLast((one) => precedes(one, stop));
+  if (backup === undefined) {
+    const [oldest] = backups;
+    if (oldest === undefined) throw unreachable(stop, `timeline ${history.timeline} has no backup`);
+    throw unreachable(stop, `the oldest backup ended at ${formatTime(oldest.stoppedAtMs)} (${oldest.stopLsn})`);
+  }
+  const archivedToLsn = requireWal(history, backup, stop);
+  const { major, systemIdentifier, superuser } = history.database;
+  const { newestTimeline } = contents;
+  return {
+    backup,
+    timeline: history.timeline,
+    stop,
+    archivedToLsn,
+    major,
+    systemIdentifier,
+    superuser,
+    newestTimeline,
+  };
+}
+
+function historyFor({ branches }: RepositoryContents, stop: Stop): History | undefined {
+  if (stop.kind === "latest") return branches.at(-1);
+  if (stop.kind === "time") return branches.findLast(({ startedAtMs }) => startedAtMs <= stop.atMs) ?? branches[0];
+  const reaching = branches.filter((branch) => {
+    const backup = backupsOn(branch).findLast((one) => precedes(one, stop));
+    return backup !== undefined && segmentAt(branch, stop.lsn) < reachOf(branch, backup).segment;
+  });
+  const timelines = [...new Set(reaching.map((branch) => timelineAt(branch, stop.lsn)))];
+  if (timelines.length <= 1) return reaching.at(-1) ?? branches.at(-1);
+  const message = `WAL position ${stop.lsn} exists on timelines ${timelines.join(" and ")}, with different data`;
+  throw new BackupError("ambiguous-target", message, "Choose one with --timeline, or specify a time.");
+}
+
+function precedes(backup: BackupSet, stop: Stop): boolean {
+  if (stop.kind === "time") return backup.stoppedAtMs <= stop.atMs;
+  return stop.kind === "latest" || compareLsn(backup.stopLsn, stop.lsn) <= 0;
+}
+
+/** Returns the end of the usable WAL. Only recovery can tell whether a commit follows a time in the last segments. */
+function requireWal(history: History, backup: BackupSet, stop: Stop): Lsn {
+  const { segment, archivedAtMs, isGap } = reachOf(history, backup);
+  const end = segmentStart(history, segment);
+  const limit = `the archive ${isGap ? "has a gap" : "ends"} at ${end}`;
+  if (archivedAtMs === null || compareLsn(end, backup.stopLsn) < 0) {
+    throw unreachable(stop, `${limit}, before the end of backup ${backup.label}`);
+  }
+  if (stop.kind === "latest" && !history.database.segments.has(history.timeline)) {
+    const hint = "Wait for the archiver, or choose an earlier timeline with --timeline.";
+    throw unreachable(stop, `no WAL of timeline ${history.timeline} has been archived`, hint);
+  }
+  const isBeyond =
+    stop.kind === "time"
+      ? stop.atMs > archivedAtMs + clockToleranceMs
+      : stop.kind === "lsn"
+        ? compareLsn(stop.lsn, end) >= 0
+        : isGap;
+  if (isBeyond) throw unreachable(stop, `${limit}, which was archived at ${formatTime(archivedAtMs)}`);
+  return end;
+}
+
+export function unreachable(target: RestoreTarget, cause: string, hint = listHint): BackupError {
+  return new BackupError("unreachable-target", `cannot restore to ${describeTarget(target)}: ${cause}`, hint);
+}
+
+export function describePlan({ backup, timeline, stop }: RestorePlan): string {
+  const taken = formatTime(backup.stoppedAtMs);
+  return `restore backup ${backup.label} of ${taken}, and replay timeline ${timeline} up to ${describeTarget(stop)}`;
+}

@@ -1,0 +1,163 @@
+// @postgres 13 15
+// Restores from a repository that plain PostgreSQL and pgBackRest have filled.
+import assert from "node:assert/strict";
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { parseTarget } from "../../../src/control/backups/target.js";
+import { archiveNow } from "../../../src/postgres/backups/archive-now.js";
+import { renderConfig } from "../../../src/postgres/backups/config-file.js";
+import { pgbackrest } from "../../../src/postgres/backups/pgbackrest.js";
+import { planRestore } from "../../../src/postgres/backups/plan-restore.js";
+import { type RecoveredCopy, recoverCopy } from "../../../src/postgres/backups/recovery.js";
+import { restoreFiles } from "../../../src/postgres/backups/restore.js";
+import { useLibpqOf } from "../../../src/postgres/client/libpq.js";
+import { readControlFile } from "../../../src/postgres/server/control-file.js";
+import { account, bindir, temporaryDirectory } from "../../harness/installation.js";
+import { findPlace, Server } from "../../harness/server.js";
+
+// The driver starts servers itself.
+if (account !== null) {
+  process.setgid?.(account.gid);
+  process.setuid?.(account.uid);
+}
+useLibpqOf(bindir);
+
+const root = temporaryDirectory();
+const repository = { configFile: join(root, "pgbackrest.conf") };
+const [directory, tablespaces] = [join(root, "copy"), join(root, "copy-spaces")];
+const marks: Record<string, string> = {};
+let server: Server;
+
+async function insert(id: number): Promise<void> {
+  await server.query(`INSERT INTO rows VALUES (${id})`);
+  marks[`time ${id}`] = String(await server.value("SELECT clock_timestamp()::text"));
+  marks[`lsn ${id}`] = String(await server.value("SELECT pg_current_wal_insert_lsn()"));
+}
+
+async function createTablespace(name: string): Promise<void> {
+  mkdirSync(join(root, name));
+  await server.query(`CREATE TABLESPACE ${name} LOCATION '${join(root, name)}'`);
+  await server.query(`CREATE TABLE ${name} TABLESPACE ${name} AS SELECT 1 AS id`);
+}
+
+const plan = (target = "", timeline?: number) =>
+  planRestore(repository, parseTarget(target), { timeline, bindir, pgdata: server.pgdata });
+
+async function restore<T>(target = "", use: (copy: RecoveredCopy) => Promise<T>, timeline?: number): Promise<T> {
+  const planned = await plan(target, timeline);
+  await restoreFiles(repository, planned, { directory, tablespaces });
+  const options = { directory, tablespaces, bindir, willArchive: true, settings: { fsync: "off" } };
+  const copy = await recoverCopy(repository, planned, options);
+  return use(copy).finally(() => copy.stop());
+}
+
+async function rowsOf(copy: RecoveredCopy): Promise<number[]> {
+  return (await copy.query<{ id: number }>("SELECT id FROM public.rows ORDER BY 1", [], "postgres")).map(
+    ({ id }) => id,
+  );
+}
+
+before(async () => {
+  server = new Server(await findPlace({ directory: root }));
+  const options = {
+    "repo1-path": join(root, "repo"),
+    "repo1-cipher-type": "aes-256-cbc",
+    "repo1-cipher-pass": "sesame",
+  };
+  const place = { pgdata: server.pgdata, port: server.port, socketDirectory: root };
+  const config = renderConfig({ location: "", stanza: "main", options }, place, join(root, "work"));
+  writeFileSync(repository.configFile, `${config}pg1-user=postgres\n`);
+  const archiveCommand = `pgbackrest --config=${repository.configFile} --stanza=main archive-push %p`;
+  await server.initdb(["--wal-segsize=1"], { archive_mode: "on", archive_command: archiveCommand });
+  await pgbackrest(repository, ["stanza-create", "--no-online"]);
+  await server.start();
+  await server.query("CREATE TABLE rows (id int)");
+  await createTablespace("early");
+  await pgbackrest(repository, ["backup", "--type=full"]);
+  // A backup's time is known only to the second.
+  await server.waitForTrue(`now() > '${new Date(Date.now() + 1000).toISOString()}'`);
+  await insert(1);
+  await insert(2);
+  await server.query("SELECT pg_create_restore_point('after two')");
+  await createTablespace("late");
+  server.configure({ max_connections: "150" });
+  await server.stop();
+  await server.start();
+  await insert(3);
+  await archiveNow(server.dsn);
+});
+
+after(async () => {
+  await server.destroy();
+  rmSync(root, { recursive: true, force: true });
+});
+
+test("recovery stops at a time, a WAL position and a restore point", async () => {
+  assert.deepEqual(await restore(marks["time 1"], rowsOf), [1]);
+  assert.deepEqual(await restore(marks["lsn 1"], rowsOf), [1]);
+  assert.deepEqual(await restore("after two", rowsOf), [1, 2]);
+});
+
+test("a target outside the archive is refused", async () => {
+  await assert.rejects(plan("2020-01-01 00:00+00"), /the oldest backup ended at/);
+  await assert.rejects(plan("FF/0"), /the archive ends at/);
+  await assert.rejects(plan("no such point"), /it is not in the WAL/);
+  await assert.rejects(restore(new Date().toISOString(), rowsOf), /no commit after that time/);
+});
+
+test("replay passes a higher max_connections, and a new tablespace without touching the live one", async () => {
+  await server.query("TRUNCATE late; CHECKPOINT");
+  const files = () => readdirSync(join(root, "late"), { recursive: true });
+  const live = files();
+  const placed = await restore("latest", async (copy) => {
+    assert.deepEqual(await rowsOf(copy), [1, 2, 3]);
+    assert.deepEqual(await copy.query("TABLE public.late", [], "postgres"), [{ id: 1 }]);
+    await copy.promote();
+    return Object.values((await copy.stop()).tablespaces);
+  });
+  assert.deepEqual(files(), live);
+  assert.deepEqual(
+    placed.map(({ path, original }) => [path.startsWith(tablespaces), original]),
+    [
+      [true, null],
+      [true, join(root, "late")],
+    ],
+  );
+});
+
+test("after a restore, targets on the abandoned and on the new timeline are both reached", async () => {
+  const { timeline } = await restore(marks["time 1"], (copy) => copy.promote(3));
+  assert.equal(timeline, 4);
+  assert.equal(readControlFile(directory).state, "shut down");
+  const queued = readdirSync(join(directory, "pg_wal/archive_status")).filter((name) => name.endsWith(".ready"));
+  assert.deepEqual(
+    queued.filter((name) => !/^00000004\w{16}\./.test(name)),
+    ["00000004.history.ready"],
+  );
+  assert.doesNotMatch(readFileSync(join(directory, "postgresql.auto.conf"), "utf8"), /^re(store|covery)/m);
+
+  await server.stop();
+  rmSync(server.pgdata, { recursive: true });
+  renameSync(directory, server.pgdata);
+  await server.start();
+  await server.query("DROP TABLE early");
+  await server.query("DROP TABLESPACE early");
+  await insert(4);
+  await archiveNow(server.dsn);
+  assert.deepEqual(await restore("latest", rowsOf), [1, 4]);
+  await assert.rejects(plan(marks["lsn 2"]), /exists on timelines 1 and 4/);
+  assert.deepEqual(await restore(marks["lsn 2"], rowsOf, 1), [1, 2]);
+  const again = await restore(marks["time 2"], async (copy) => [await rowsOf(copy), (await copy.promote()).timeline]);
+  assert.deepEqual(again, [[1, 2], 5]);
+});
+
+test("a repository that fails during replay is not taken for the end of the archive", async () => {
+  const planned = await plan("latest");
+  await restoreFiles(repository, planned, { directory, tablespaces });
+  const archive = join(root, "repo/archive/main");
+  const last = readdirSync(archive, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".zst"));
+  writeFileSync(join(archive, last.sort().at(-1) ?? ""), "damaged");
+  const options = { directory, tablespaces, bindir, willArchive: false };
+  await assert.rejects(recoverCopy(repository, planned, options), /recovery failed/);
+});
