@@ -455,6 +455,7 @@ _PG_init(void)
 	check_configuration();
 	refuse_if_there(pg_replica_state_directory(), "rejoin.json");
 	refuse_if_there(pg_replica_state_directory(), "rejoin.phase");
+	refuse_if_there(pg_replica_state_directory(), "rejoin.hold");
 	ignore_recovery_targets();
 	as_primary = pg_replica_consume_start_ticket();
 	if (as_primary)

@@ -28,7 +28,7 @@ const pureImports = new Set([
   ...["ConninfoError", "describeConninfo", "isCertifiableHost", "isCertifiableName"],
   ...["expandHosts", "serverName", "upstreamFile", "upstreamProblem"],
   ...["isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
-  ...["adoptionFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],
+  ...["adoptionFile", "holdFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],
 ]);
 const ambientIo =
   /\b(?:set(?:Timeout|Interval|Immediate)|Date\.now|new Date\(\)|Math\.random|AbortSignal\.timeout|(?:fetch|import)\(|(?:process|performance|crypto|console)\.\w+)/g;

@@ -83,6 +83,8 @@ export class Agent implements Owner {
     if (this.hasServer) await this.changed.resume(env.store, () => env.postmaster.runId());
     const components = new Components(this, env, await this.#readPersistedState(identity));
     await components.inPlace.load();
+    await components.hold.load();
+    await components.staging.load();
     await components.applier.load();
     await components.volumes.load();
     await components.transport.start();
@@ -91,7 +93,10 @@ export class Agent implements Owner {
     await env.endpoints?.open(components.periodic);
     this.#components = components;
     this.#saveVoteOnlyConfig();
-    const task = config.standsInFor === undefined ? "" : `, and votes until the ${config.standsInFor} is done`;
+    const task =
+      config.standsInFor === undefined
+        ? ""
+        : `, and votes until the ${config.standsInFor} is ${config.standsInFor === "hold" ? "lifted" : "done"}`;
     this.log.info(
       `agent ${agentVersion} of node ${config.nodeId} (member ${identity.meta.raftId}) is up on port ${config.raftPort}${task}`,
     );
@@ -114,8 +119,8 @@ export class Agent implements Owner {
 
   async #readPersistedState(identity: Identity): Promise<PersistedState> {
     const { store } = this.#env;
-    // The note is meant for the agent that starts with the server.
-    const note = this.#config.standsInFor === undefined ? store.readRejoinNote() : null;
+    // The note is meant for the agent that starts with the server, or that decides whether it may start.
+    const note = (this.#config.standsInFor ?? "hold") === "hold" ? store.readRejoinNote() : null;
     const nodeState = heedRejoinNote(await store.readNodeState(), note);
     if (note !== null) {
       await store.writeNodeState(nodeState);

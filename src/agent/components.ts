@@ -36,8 +36,12 @@ import { divergedWalPruner } from "./failover/diverged-wal.js";
 import { ExitNotice } from "./failover/exit-notice.js";
 import { LastCommit } from "./failover/last-commit.js";
 import { LeaderLoop } from "./failover/leader-loop.js";
+import { passLeadership } from "./failover/leadership.js";
 import { LeaseKeeper } from "./failover/lease.js";
 import { Reconciler } from "./failover/reconciler.js";
+import { Held } from "./generation/held.js";
+import { Hold } from "./generation/hold.js";
+import { Staging } from "./generation/staging.js";
 import type { Identity, KnownPeer } from "./membership/bootstrap.js";
 import { MemberKeeper } from "./membership/member-record.js";
 import { NodeSaver } from "./membership/node-saver.js";
@@ -141,6 +145,11 @@ export class Components implements NodeContext {
   readonly operations: OperationRunner;
   readonly runStepTask: Environment["runStepTask"];
   readonly tasks: NodeTasks;
+  readonly dataDirectory: Environment["dataDirectory"];
+  readonly randomUuid: Environment["randomUuid"];
+  readonly hold: Hold;
+  readonly staging: Staging;
+  readonly held: Held;
   readonly health: HealthMonitor;
   readonly volumeProbes: Environment["volumeProbes"];
   readonly volumes: VolumeMonitor;
@@ -233,6 +242,11 @@ export class Components implements NodeContext {
     this.operations = new OperationRunner(this, (command, args) => agent.command({ kind: "agent" }, command, args));
     this.runStepTask = env.runStepTask;
     this.tasks = new NodeTasks(this);
+    this.dataDirectory = env.dataDirectory;
+    this.randomUuid = env.randomUuid;
+    this.hold = new Hold(this, () => agent.terminate());
+    this.staging = new Staging(this);
+    this.held = new Held(this);
     this.health = new HealthMonitor(this);
     this.volumeProbes = env.volumeProbes;
     this.volumes = new VolumeMonitor(this);
@@ -281,12 +295,20 @@ export class Components implements NodeContext {
   };
 
   start(): void {
-    if (this.config().standsInFor === "start") this.reconciler.serverDied();
+    const { standsInFor } = this.config();
+    if (standsInFor === "start" || standsInFor === "hold") this.reconciler.serverDied();
     this.#isStarted = true;
     this.driver.start();
     this.#scheduleLeaseJobs();
     this.#scheduleFixedJobs();
     this.#applied();
+    if (standsInFor === "hold") void this.held.run().then(() => this.#endHeldAgent());
+  }
+
+  async #endHeldAgent(): Promise<void> {
+    // The other held agents may be exiting too, and clients are waiting.
+    await passLeadership(this.clock, this.driver, { selfId: this.selfId, primary: null, patienceMs: 100 });
+    this.#agent.terminate();
   }
 
   view(): NodeView {
@@ -348,6 +370,8 @@ export class Components implements NodeContext {
     this.reconciler.stateChanged();
     this.applier.poll();
     this.tasks.stateChanged();
+    this.hold.poll();
+    this.held.stateChanged();
     this.operations.poll();
   }
 
@@ -378,6 +402,7 @@ export class Components implements NodeContext {
       this.periodic.every(Math.max(50, timings.gossipEveryMs), () => {
         this.health.act();
         this.lastCommit.look();
+        this.hold.poll();
         // Waiting for a stalled server is no reason to fail the liveness check.
         if (this.health.unresponsive() !== null) this.#stalledAtMs = this.clock.now();
         this.reconciler.regularKick();
@@ -417,6 +442,7 @@ export class Components implements NodeContext {
     onServer(2000, () => this.retention.tick());
     onServer(2000, () => this.archivePermit.update());
     onServer(2000, divergedWalPruner(this));
+    onServer(1000, () => this.staging.poll());
     onServer(3000, () => this.stalls.tick());
     periodic.every(500, () => switchovers.look());
     periodic.every(500, () => this.operations.poll());
@@ -462,7 +488,9 @@ export class Components implements NodeContext {
       onReadState: (readState) => {
         this.leader.roundConfirmed(readState);
         this.stateCheck.readConfirmed(readState);
-        if (this.readBarrier.confirmed(readState)) this.reconciler.kick();
+        if (!this.readBarrier.confirmed(readState)) return;
+        this.reconciler.kick();
+        this.held.stateChanged();
       },
       onFatal: (error) => this.#agent.fail(`the control plane of this node cannot continue: ${describeError(error)}`),
       idle: () =>
@@ -566,13 +594,18 @@ export class Components implements NodeContext {
   }
 
   #viewSources(): Parameters<typeof buildView>[0] {
+    const { isOutdated } = this.hold;
+    const isUnconfirmed = this.peerStatus.isNew && !this.readBarrier.caughtUp;
     return {
+      mayBeOutdated: isOutdated || (isUnconfirmed && this.reconciler.observation?.inRecovery === true),
+      held: this.held.gossip(),
       config: this.config(),
       selfId: this.selfId,
       raft: this.driver.status(),
       state: this.state(),
       gossip: this.peerStatus.gossip,
-      observation: this.reconciler.observation,
+      // Outdated data has no position.
+      observation: isOutdated ? null : this.reconciler.observation,
       upstream: this.reconciler.upstreamName,
       tracking: this.reconciler.tracker.status,
       lineage: this.reconciler.record,

@@ -1,4 +1,5 @@
 /** Everything outside the agent's own memory. Production and the simulator each provide one implementation. */
+
 import type { ShutdownProgress } from "../control/server/shutdown-watch.js";
 import type { AgentConfig, ControlState, Lsn, NodeView, Token } from "../control/types.js";
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
@@ -10,6 +11,7 @@ import type { GuestRequest, GuestResponse, Transport, TransportOptions } from ".
 import type { Caller } from "./commands/access.js";
 import type { Args } from "./commands/context.js";
 import type { Host } from "./commands/host.js";
+import type { DataDirectory } from "./generation/data-directory.js";
 import type { NodeFacts } from "./membership/node-saver.js";
 import type { RunStepTask } from "./operations/node-tasks.js";
 import type { Link } from "./process/supervisor-link.js";
@@ -33,6 +35,8 @@ export interface Environment {
   /** Resolves with null on success, or with a description of the failure. */
   readonly runHook: (call: HookCall) => Promise<string | null>;
   readonly runStepTask?: RunStepTask | undefined;
+  /** Absent on a witness. */
+  readonly dataDirectory?: DataDirectory | undefined;
   /** Null on a node without a server. */
   readonly probes: ReadinessProbes | null;
   /** Absent on a node without a server. */

@@ -2,9 +2,11 @@
  * The control plane's types: Raft commands and state, other peer messages, and the views shown by SQL, the CLI and
  * HTTP. All are plain data, because they cross process or network boundaries as JSON.
  */
+
 import type { LogIndex, Millis, NodeId, Term } from "../raft/types.js";
 import type { Finding, Readiness } from "./api/findings.js";
 import type { ClusterConfig, ConfigDocument } from "./config/document.js";
+import type { ClusterStop, Generation, GenerationCommand } from "./generation/record.js";
 import type { Operation, OperationCommand, StepId } from "./operations/record.js";
 import type { ArchiveRecord, SlotRecord } from "./retention/record.js";
 
@@ -292,8 +294,12 @@ export interface ControlState {
   /** The newest peer protocol that an applied command has needed, and so every member speaks. Absent while it is 1. */
   readonly protocol?: number;
   readonly clusterId: string;
+  /** This and `serverMajor` are those of the current generation. */
   readonly systemIdentifier: string;
   readonly serverMajor: number;
+  /** Absent until the first restore or upgrade. */
+  readonly generation?: Generation;
+  readonly stop?: ClusterStop;
   /** D of the lease protocol; the committed value counts, not a node's setting. */
   readonly leaseMs: Millis;
   /** The index of the entry that set `leaseMs`. */
@@ -380,6 +386,7 @@ export type Command = { readonly atMs: Millis; readonly by: string } & CommandBo
 
 export type CommandBody =
   | OperationCommand
+  | GenerationCommand
   | {
       readonly type: "bootstrap";
       readonly clusterId: string;
@@ -652,6 +659,12 @@ export interface Gossip {
   /** Sent by a lease holder that is running `pre_promote` or needs a repair. Version 0.1.0 ignores it. */
   readonly promotionWait?: PromotionWait;
   readonly switchover?: SwitchoverProgress;
+  /** `Generation.token`, as applied on this node. */
+  readonly generation?: Token;
+  /** From a held agent: why the server is kept down. */
+  readonly held?: string;
+  /** From a held agent: the operation for which this node may have staged data. */
+  readonly stagedFor?: number;
   /** What a task of an operation is doing on this node. */
   readonly task?: string;
   /** Absent if not reported. */
@@ -705,6 +718,10 @@ export interface NodeView {
   readonly clusterName?: string;
   readonly configVersion?: number;
   readonly systemIdentifier: string | null;
+  /** Present after a restore or an upgrade. */
+  readonly generation?: { readonly number: number; readonly serverMajor: number };
+  /** True while an operation has stopped the cluster. */
+  readonly isStopped?: true;
   readonly self: {
     readonly id: NodeId;
     readonly name: string;
@@ -729,6 +746,8 @@ export interface NodeView {
     readonly replayDelayMs?: Millis;
     /** True if this standby may hold rows that the cluster has lost. */
     readonly diverged?: boolean;
+    /** True if the data is of an earlier generation, or a standby has just started and cannot tell yet. */
+    readonly mayBeOutdated?: true;
     /** True if this node lacks a volume that another node may have. */
     readonly incomplete?: true;
     /** True if this node holds a live lease and ordinary clients may write. */
@@ -844,6 +863,7 @@ export interface MemberView {
   /** As in `Gossip`. */
   readonly rejoinPercent?: number;
   readonly task?: string;
+  readonly held?: string;
   /** The lease time left, extrapolated from the member's last report; null if it holds no lease. */
   readonly leaseRemainingMs: Millis | null;
 }
@@ -852,8 +872,8 @@ export interface MemberView {
 export interface AgentConfig {
   /** Defaults to a data node. A witness has no server, so its `server` fields are empty. */
   readonly kind?: Member["kind"];
-  /** Set for a vote-only agent, which runs while the server is being rewound or copied, or fails to start. */
-  readonly standsInFor?: "rejoin" | "start";
+  /** Set for a vote-only agent, which runs while the server is being rewound or copied, fails to start, or is held. */
+  readonly standsInFor?: "rejoin" | "start" | "hold";
   readonly nodeId: string;
   readonly peers: ReadonlyArray<{ readonly name: string; readonly host: string; readonly port: number }>;
   readonly raftPort: number;

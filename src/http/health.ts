@@ -63,7 +63,7 @@ export function replicationState(view: NodeView): HealthQuery["replicationState"
 function isReplica(view: NodeView, query: HealthQuery): boolean {
   const { self } = view;
   if (self.role !== "standby" || !replicaStates.has(self.state) || self.diverged === true) return false;
-  if (self.incomplete === true || isStandbyLeader(view)) return false;
+  if (self.incomplete === true || self.mayBeOutdated === true || isStandbyLeader(view)) return false;
   if (query.replicationState !== null && replicationState(view) !== query.replicationState) return false;
   return withinLag(view, query);
 }
@@ -119,7 +119,7 @@ export const healthChecks: Readonly<Record<string, HealthCheck>> = {
   "/read-only-quorum": (view, query) => isReadableLeader(view) || isSynchronousReplica(view, query),
   "/async": asynchronous,
   "/asynchronous": asynchronous,
-  "/health": isUp,
+  "/health": (view) => isUp(view) && view.self.mayBeOutdated !== true,
   "/liveness": isAlive,
   "/readiness": (view, query) => isReadableLeader(view) || isReady(view, query),
 };

@@ -262,7 +262,14 @@ export interface RejoinIntent {
   /** The newest timeline that is known to be in the history of both this node and the source. */
   readonly sharedTimeline?: number;
   readonly systemIdentifier: string;
+  /** The source's major version, if it may differ from that of the node's data. */
+  readonly major?: number;
+  /** The content of the hold file that this rejoin answers. */
+  readonly hold?: string;
 }
+
+/** In the state directory. While it exists, the server refuses to start and `prepare` runs a held agent. */
+export const holdFile = "rejoin.hold";
 
 export interface PledgeOptions {
   readonly waitLsn: Lsn | null;

@@ -105,8 +105,8 @@ async function refuseNodeState(dir: string): Promise<void> {
 }
 
 /**
- * Completes the identity. The name and incarnation never change, and the cluster ID, system identifier and Raft ID can
- * each be set once.
+ * Completes the identity. The name and incarnation never change, and the cluster ID and Raft ID can each be set
+ * once. The system identifier changes with a major upgrade.
  * @throws StorageError STORAGE_FOREIGN if a value would change, or STORAGE_MISSING if the directory is not formatted
  */
 export async function writeMeta(dir: string, meta: Meta): Promise<void> {
@@ -115,7 +115,7 @@ export async function writeMeta(dir: string, meta: Meta): Promise<void> {
   if (existing === null) {
     throw new StorageError("STORAGE_MISSING", path, "the state directory is not formatted", "Format it first.");
   }
-  for (const key of ["nodeName", "incarnation", "clusterId", "systemIdentifier", "raftId"] as const) {
+  for (const key of ["nodeName", "incarnation", "clusterId", "raftId"] as const) {
     const before = existing[key];
     const open = before === "" || before === 0;
     if (open || before === meta[key]) continue;

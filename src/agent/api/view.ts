@@ -66,6 +66,8 @@ export interface ViewSources {
   readonly waitingFor: string;
   readonly switchover?: SwitchoverProgress | null;
   readonly task?: string | null;
+  readonly mayBeOutdated?: boolean;
+  readonly held?: Pick<Gossip, "held" | "stagedFor" | "restartWaitMs">;
   readonly poolers?: readonly string[];
   readonly lease: { readonly token: Token | null; readonly remainingMs: number; readonly open: boolean };
   /** The time since this node last knew a Raft leader. */
@@ -121,6 +123,8 @@ export function buildGossip(sources: ViewSources): Gossip {
     waitingFor: sources.waitingFor,
     ...(sources.switchover && { switchover: sources.switchover }),
     ...(sources.task && { task: sources.task }),
+    ...(sources.state.generation && { generation: sources.state.generation.token }),
+    ...sources.held,
     collations: observation?.collations ?? {},
     ...(sources.readiness === undefined ? {} : { readiness: sources.readiness }),
     ...(sources.configStatus && { config: sources.configStatus }),
@@ -143,6 +147,8 @@ export function buildView(sources: ViewSources): NodeView {
     ...(state.config && { configVersion: state.config.version }),
     ...(state.config?.document.name === undefined ? {} : { clusterName: state.config.document.name }),
     systemIdentifier: state.systemIdentifier === "" ? config.server.systemIdentifier : state.systemIdentifier,
+    ...(state.generation && { generation: { number: state.generation.number, serverMajor: state.serverMajor } }),
+    ...(state.stop && { isStopped: true }),
     self: {
       id: sources.selfId,
       name: config.nodeId,
@@ -165,6 +171,7 @@ export function buildView(sources: ViewSources): NodeView {
       ...(observation?.inRecovery && observation.replayDelayMs ? { replayDelayMs: observation.replayDelayMs } : {}),
       diverged: own.role === "standby" && isDiverged(sources, own),
       ...(sources.incomplete && { incomplete: true }),
+      ...(sources.mayBeOutdated && { mayBeOutdated: true }),
       writable,
       leaseRemainingMs: lease.token === null ? null : lease.remainingMs,
       token: own.token,

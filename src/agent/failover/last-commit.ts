@@ -62,7 +62,7 @@ export class LastCommit {
   /** Call several times per lease, and when the server's exit has ended the lease. */
   look(): void {
     const { clock, lease, health, leaseMs, config } = this.#options;
-    if (config().standsInFor === "rejoin") return;
+    if (config().standsInFor === "rejoin" || config().standsInFor === "hold") return;
     const now = clock.now();
     const isLast = this.#token() !== null;
     const isSuspect = this.#unwritableSinceMs !== null || (isLast && health.unresponsive() !== null);

@@ -99,6 +99,15 @@ export class NodeRecord {
     await this.#save({ promotedUnder: formatToken(token), promotedIn: this.#options.bootId });
   }
 
+  /** Records that the data is that with which the generation of `token` began. Its opener counts as promoted under it. */
+  saveGeneration(token: Token, isOpener: boolean): Promise<void> {
+    const named = formatToken(token);
+    return this.#save({
+      rejoin: noToken,
+      ...(isOpener ? { promotedUnder: named, promotedIn: "" } : { pointedAt: named }),
+    });
+  }
+
   /** Records whether the lease of `promotedUnder` can only be held in this boot of this machine. */
   saveLeaseBoot(isThisBoot: boolean): Promise<void> {
     return this.#save({ promotedIn: isThisBoot ? this.#options.bootId : "" });

@@ -14,6 +14,7 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { CurrentClock, decideNode, isUrgent } from "../../control/failover/node.js";
+import { isOutdated } from "../../control/generation/rules.js";
 import type { CommandBody, PromotionWait } from "../../control/types.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { LogIndex } from "../../raft/types.js";
@@ -158,9 +159,10 @@ export class Reconciler {
     this.#again = false;
     this.#hasNewState = false;
     if (this.serverGone) {
-      if (this.#rejoiner.rebuildAsked && !this.leaving) await this.#rebuildAtNextStart();
+      const isOld = isOutdated(this.#options.state().generation?.token, this.record);
+      if (this.#rejoiner.rebuildAsked && !this.leaving && !isOld) await this.#rebuildAtNextStart();
       this.pledger.reportNoPosition(
-        this.rejoining ? this.#shutdown.report() : { kind: "unable", why: "the server is down" },
+        this.rejoining || isOld ? { kind: "rejoining" } : { kind: "unable", why: "the server is down" },
       );
       // Record progress, so that an agent without a server does not appear to hang.
       this.#steppedAtMs = this.#options.clock.now();
@@ -427,7 +429,17 @@ export class Reconciler {
     else this.#rejoiner.cancelRebuild();
   }
 
+  /** Requests the rejoin of a held node whose data is of an earlier generation. `rejoining` shows whether it was. */
+  async rejoinOutdated(action: ActionOf<"rejoin">): Promise<void> {
+    await this.#rejoiner.rejoin(action);
+    if (this.rejoining) this.#logAction(action);
+  }
+
   // What the other components read
+
+  get isRebuildAsked(): boolean {
+    return this.#rejoiner.rebuildAsked;
+  }
 
   /** Why this server is not fit to stay primary, or null. */
   unfit(): string | null {

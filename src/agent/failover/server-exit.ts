@@ -1,13 +1,12 @@
 /** After the server has exited, the agent releases the lease and keeps voting until the next agent takes over. */
 
 import { leaseTimings } from "../../control/failover/lease.js";
-import { currentHolder, successorOf } from "../../control/membership/members.js";
+import { currentHolder } from "../../control/membership/members.js";
 import type { Token } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
-import type { NodeId } from "../../raft/types.js";
 import type { Components } from "../components.js";
-import type { RaftDriver } from "../consensus/raft-driver.js";
 import { type Clock, waitUntil } from "../runtime/clock.js";
+import { passLeadership } from "./leadership.js";
 
 export interface ServerExitOptions {
   readonly components: Components;
@@ -29,7 +28,6 @@ const voteAfterCrashMs = 60_000;
 /** A little more than the supervisor takes to report the exit of all backends when there is no lease to wait for. */
 const shortestProofWaitMs = 1000;
 const proofPollMs = 2;
-const transferPollMs = 5;
 
 /** Resolves when this agent may exit. */
 export async function handleServerExit(options: ServerExitOptions): Promise<void> {
@@ -134,19 +132,4 @@ function isReplaced({ driver, selfId }: Components): boolean {
   const { phase, lastGranted } = driver.state;
   const isOther = lastGranted !== null && lastGranted.holder !== selfId && phase.kind === "steady";
   return driver.status().role !== "leader" && isOther;
-}
-
-/** Transfers Raft leadership if this node has it. Resolves when this node no longer leads, or after `patienceMs`. */
-export async function passLeadership(
-  clock: Clock,
-  driver: Pick<RaftDriver, "status" | "transferLeadership">,
-  { selfId, primary, patienceMs }: { selfId: NodeId; primary: NodeId | null; patienceMs: number },
-): Promise<void> {
-  const status = driver.status();
-  if (status.role !== "leader") return;
-  const others = status.config.voters.filter((id) => id !== selfId);
-  const successor = successorOf(status.progress, others, primary);
-  if (successor === null) return;
-  driver.transferLeadership(successor);
-  await waitUntil(clock, () => driver.status().role !== "leader", patienceMs, transferPollMs);
 }

@@ -88,7 +88,8 @@ async function findIdentity(options: IdentityOptions, hasUpstream: boolean): Pro
   if (meta !== null) {
     checkMeta(meta, {
       nodeName: config.nodeId,
-      systemIdentifier: config.server.systemIdentifier,
+      // A vote-only agent has the settings of the server's last run, which may predate an upgrade.
+      ...(config.standsInFor === undefined && { systemIdentifier: config.server.systemIdentifier }),
     });
     if (meta.raftId !== 0) return reopen(options, meta);
     const info = await findCluster(options);

@@ -2,9 +2,11 @@
  * Runs the tasks of an operation on this node, one at a time and each in a process of its own. A task ends with its step
  * and with this agent, and starts again from its beginning when the Raft leader next asks for it.
  */
+
 import { staleStep } from "../../control/operations/conflict.js";
 import { activeOperation, isAtStep } from "../../control/operations/progress.js";
-import type { Facts, Failure, Plan, StepId } from "../../control/operations/record.js";
+import type { Facts, Failure, Operation, Plan, StepId } from "../../control/operations/record.js";
+import { Queue } from "../../storage/queue.js";
 import type { NodeContext } from "../context.js";
 import { CommandError } from "../errors.js";
 import { withTimeout } from "../runtime/clock.js";
@@ -37,6 +39,8 @@ export type RunStepTask = (call: TaskCall, signal: AbortSignal, onProgress: (tex
 
 export interface NodeTasksOptions extends Pick<NodeContext, "clock" | "log" | "state"> {
   readonly runStepTask: RunStepTask | undefined;
+  /** See src/agent/generation/staging.ts. */
+  readonly staging: { requireRoomFor(operation: Operation): void; record(operation: Operation): Promise<void> };
 }
 
 interface Running {
@@ -51,6 +55,7 @@ const longPollMs = 1000;
 
 export class NodeTasks {
   readonly #options: NodeTasksOptions;
+  readonly #queue = new Queue();
   #last: Running | null = null;
   #progress: string | null = null;
 
@@ -70,14 +75,16 @@ export class NodeTasks {
       const active = activeOperation(state());
       return active !== undefined && isAtStep(active, step) && (active.status === "canceling") === isRollback;
     };
-    const { id, plan } = activeOperation(state()) ?? {};
-    if (id === undefined || plan === undefined || !isWanted()) {
+    const operation = activeOperation(state());
+    if (operation === undefined || !isWanted()) {
       const { code, message } = staleStep(step);
       throw new CommandError(code, message);
     }
+    this.#options.staging.requireRoomFor(operation);
+    const { id, plan } = operation;
     const key = JSON.stringify([step.operation, step.index, isRollback, name]);
     const call = { kind: plan.kind, operation: id, name, input, plan };
-    const task = this.#last?.key === key ? this.#last : this.#start(key, call, isWanted);
+    const task = this.#last?.key === key ? this.#last : this.#start(key, operation, call, isWanted);
     const outcome = await withTimeout(clock, longPollMs, task.outcome);
     // The next request comes from a retry of the step.
     if (outcome !== undefined && "failure" in outcome && this.#last === task) this.#last = { ...task, key: "" };
@@ -89,26 +96,34 @@ export class NodeTasks {
     if (this.#last?.isWanted() === false) this.#last.controller.abort();
   }
 
-  #start(key: string, call: TaskCall, isWanted: () => boolean): Running {
+  /** Runs a task that no step asks for, when the last one has ended. */
+  runAfterwards(call: TaskCall): Promise<Facts> {
+    return this.#queue.run(() => this.#run(call, new AbortController().signal));
+  }
+
+  #start(key: string, operation: Operation, call: TaskCall, isWanted: () => boolean): Running {
     const controller = new AbortController();
-    this.#last = { key, isWanted, controller, outcome: this.#runAfter(this.#last, call, controller.signal) };
+    const outcome = this.#queue
+      .run(async () => {
+        controller.signal.throwIfAborted();
+        await this.#options.staging.record(operation);
+        return { result: await this.#run(call, controller.signal) };
+      })
+      .catch((error: unknown) => ({ failure: failureOf(error) }));
+    this.#last = { key, isWanted, controller, outcome };
     return this.#last;
   }
 
-  async #runAfter(previous: Running | null, call: TaskCall, signal: AbortSignal): Promise<TaskOutcome> {
+  async #run(call: TaskCall, signal: AbortSignal): Promise<Facts> {
     const { runStepTask, log } = this.#options;
-    await previous?.outcome;
+    if (runStepTask === undefined) throw new Error("this node cannot run tasks");
+    signal.throwIfAborted();
+    log.info(`running the task "${call.name}" of operation ${call.operation}`);
+    this.#progress = "starting";
     try {
-      if (runStepTask === undefined) throw new Error("this node cannot run tasks");
-      signal.throwIfAborted();
-      log.info(`running the task "${call.name}" of operation ${call.operation}`);
-      this.#progress = "starting";
-      const result = await runStepTask(call, signal, (text) => {
+      return await runStepTask(call, signal, (text) => {
         this.#progress = text;
       });
-      return { result };
-    } catch (error) {
-      return { failure: failureOf(error) };
     } finally {
       this.#progress = null;
     }

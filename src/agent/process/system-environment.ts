@@ -26,6 +26,7 @@ import type { Args } from "../commands/context.js";
 import type { AgentHandle, Endpoints, Environment, Network, Postmaster } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import { loadCredentials } from "./credentials.js";
+import { localDataDirectory } from "./data-directory.js";
 import { directoryProbes } from "./directory-probes.js";
 import { collectEveryMs, garbageCollector } from "./gc.js";
 import { noServer } from "./no-server.js";
@@ -70,6 +71,7 @@ export function systemEnvironment(
       configuration: agent.hasServer ? createServerConfiguration(configured, processes) : undefined,
       link,
       runHook,
+      dataDirectory: agent.config().kind === "witness" ? undefined : localDataDirectory(agent.config(), runTask),
       runStepTask: stepTasks(agent, runTask),
       probes: agent.hasServer
         ? createProbes(agent.config, server, runTask, () => agent.state())

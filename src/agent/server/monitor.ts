@@ -1,6 +1,7 @@
 /** The latest observation of the local server, and how long each observed condition has lasted. */
 
 import { markerOf } from "../../control/failover/lineage/lineage.js";
+import { stagedMarker } from "../../control/generation/rules.js";
 import { ownMarker } from "../../control/standby/origin.js";
 import type { Lsn, Token } from "../../control/types.js";
 import { compareLsn, lsnDifference } from "../../control/values/lsn.js";
@@ -189,14 +190,20 @@ export class ServerMonitor {
     return marker === undefined && isUpstreamData ? null : marker;
   };
 
-  /** Hides a marker that another cluster wrote. */
+  /** The marker that counts for a standby: none if another cluster wrote it, and the generation's in staged data. */
   ownMarker(marker: Token | null): Token | null {
-    return ownMarker(this.#options.state(), this.#record, marker);
+    const state = this.#options.state();
+    return stagedMarker(state, this.#options.selfId, this.#record, ownMarker(state, this.#record, marker));
   }
 
   /** Infers the marker from the timeline if the server rejects connections. Without a marker, the position is discarded. */
   #withMarker(seen: ServerObservation): ServerObservation {
-    if (seen.markerToken !== this.ownMarker(seen.markerToken)) return { ...seen, markerToken: null };
+    // A primary must write the marker that its staged data lacks.
+    const isStandby = seen.reachable && seen.inRecovery === true;
+    const own = isStandby
+      ? this.ownMarker(seen.markerToken)
+      : ownMarker(this.#options.state(), this.#record, seen.markerToken);
+    if (own !== seen.markerToken) return { ...seen, markerToken: own };
     if (seen.reachable || seen.inRecovery !== true) return seen;
     const markerToken = this.expectedMarker(seen.timeline, null);
     return markerToken === undefined ? { ...seen, inRecovery: null, replayLsn: null } : { ...seen, markerToken };

@@ -8,6 +8,7 @@ import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
 import { wouldFailOver } from "../../control/server/restart-permit.js";
 import type { CommandBody, Lsn, Outcome, Token } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import { tokensEqual } from "../../control/values/token.js";
 import { restartNoteFile, type ServerObservation } from "../../postgres/types.js";
 import { Queue } from "../../storage/queue.js";
@@ -47,6 +48,8 @@ type Note = v.InferOutput<typeof noteSchema>;
 /** How long the leader waits for a restarting primary whose agents have gone silent. */
 const longestSilenceMs = 30_000;
 const shortestClaimTimeoutMs = 30_000;
+/** How long the leader waits for a primary that starts after a hold. */
+const afterHoldWaitMs = 60_000;
 const claimRetryMs = 100;
 /** Poolers stay paused while the note is written. */
 const noteLimitMs = 10_000;
@@ -167,6 +170,26 @@ export class RestartInPlace {
     await this.#options.reconciler.record.saveLeaseBoot(true);
     await this.#save({ ...note, claimed: true });
     return true;
+  }
+
+  /** Replaces the note after a swap. `permit` is that of the new generation, if this node is to open it. */
+  async expect(permit: { readonly token: Token; readonly shutdownLsn: Lsn } | null): Promise<void> {
+    if (!(await this.#save(permit && { ...permit, awaitedUntilMs: 0 })))
+      throw new Error("could not record the restart");
+  }
+
+  /**
+   * Like `claim`, in a held agent. The work of an aborted upgrade may have added WAL since the recorded shutdown.
+   * @param shutdownLsn null unless this node is the primary and has stopped cleanly
+   */
+  async claimAfterHold(shutdownLsn: Lsn | null, claim: string): Promise<boolean> {
+    const note = this.#note;
+    if (note?.shutdownLsn === undefined || shutdownLsn === null || compareLsn(shutdownLsn, note.shutdownLsn) < 0) {
+      await this.#save(null);
+      return false;
+    }
+    this.#note = { ...note, shutdownLsn, awaitedUntilMs: this.#options.clock.wallMs() + afterHoldWaitMs };
+    return this.claim(shutdownLsn, claim);
   }
 
   /** Returns the reason for a refusal, or null. */

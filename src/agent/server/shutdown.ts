@@ -129,6 +129,7 @@ export class Shutdown {
       ...(action.unpromotedOn === undefined ? {} : { unpromotedOn: action.unpromotedOn }),
       ...(action.sharedTimeline === undefined ? {} : { sharedTimeline: action.sharedTimeline }),
       systemIdentifier: state.systemIdentifier,
+      ...(action.hold === undefined ? {} : { hold: action.hold, major: state.serverMajor }),
     };
     await store.writeFile("rejoin.json", `${JSON.stringify(intent, null, 2)}\n`);
     this.#underWay = true;

@@ -155,11 +155,13 @@ export function addInternalCommands(program: Command): void {
     .description("vote for a node while its server cannot run (started by prepare)")
     .option("--while-missed", "exit once the other nodes form a majority without this one")
     .option("--claim-restart <pgdata>", "claim the permit to restart as the primary, and exit")
-    .action(async (stateDir: string, { whileMissed, claimRestart }: { whileMissed?: true; claimRestart?: string }) => {
+    .option("--held", "exit once a restore or upgrade lets the server start")
+    .action(async (stateDir: string, flags: { whileMissed?: true; claimRestart?: string; held?: true }) => {
+      const { whileMissed, claimRestart, held } = flags;
       const { runVoteOnlyAgent } = await import("../../agent/process/vote-only.js");
       await runVoteOnlyAgent(
         stateDir,
-        whileMissed || claimRestart ? "start" : "rejoin",
+        held ? "hold" : whileMissed || claimRestart ? "start" : "rejoin",
         exitCodes.refused,
         claimRestart,
       );

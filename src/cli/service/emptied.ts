@@ -114,5 +114,6 @@ function intentOf({ name, clusterId }: Node, { view, source, token, systemIdenti
     why: "the data directory was emptied",
     timeline: source.timeline ?? 1,
     systemIdentifier,
+    ...(view.generation && { major: view.generation.serverMajor }),
   };
 }

@@ -2,22 +2,26 @@
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { hintOf } from "../../agent/errors.js";
 import { describeError } from "../../control/errors.js";
 import { restoreBeforeStart } from "../../postgres/config/own-lines.js";
 import { type Configured, readOwnSetting, readStateDirectory } from "../../postgres/config/settings.js";
 import { keepOutWithoutLibrary } from "../../postgres/config/standby-signal.js";
 import type { PrepareOutcome } from "../../postgres/prepare/index.js";
 import { readSavedNode, startConfigFile } from "../../postgres/prepare/saved-node.js";
-import { recordBinaries } from "../../postgres/upgrade/binaries.js";
+import { isHeld, readIntent } from "../../postgres/prepare/state.js";
+import { hasStartTicket } from "../../postgres/server/primary-start.js";
+import { recordBinaries, serverVersion, switchBinaries } from "../../postgres/upgrade/binaries.js";
 import { errorCode } from "../../storage/errors.js";
 import { chooseStartSettings } from "../config/before-start.js";
 import { CliError, exitCodes } from "../errors.js";
-import { configuredBindir, findNodeBindir } from "../node/bindir.js";
+import { configuredBindir, findBindir, findNodeBindir } from "../node/bindir.js";
 import { configuredRate } from "../node/rate.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
 import type { PrepareFlags } from "../program/options.js";
 import { requestCopyIfEmptied } from "./emptied.js";
+import { waitWhileHeld } from "./hold.js";
 import { preparePrimaryStart } from "./primary-start.js";
 import { noteTablespaces, requireWalVolume } from "./volumes.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
@@ -44,17 +48,27 @@ const hints: Readonly<Record<string, string>> = {
 };
 
 export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promise<void> {
+  // SIGHUP is meant for the server. Unhandled, it would abort a rewind.
+  process.on("SIGHUP", () => undefined);
+  for (let next: Next = "again"; next !== "start"; ) next = await prepareOnce(flags, terminal, next === "released");
+}
+
+/** "released" also means another pass, since a hold can end with other data, settings and binaries. */
+type Next = "start" | "again" | "released";
+
+async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boolean): Promise<Next> {
   const { isRejoinPending, prepare, voteOnlyFile } = await import("../../postgres/prepare/index.js");
   const warn = (text: string) => terminal.note(`warning: ${text}`);
   const bar = new ProgressBar(terminal);
-  // SIGHUP is meant for the server. Unhandled, it would abort a rewind.
-  process.on("SIGHUP", () => undefined);
   const pgdata = resolve(flags.pgdata);
   const usualStateDir = flags.stateDir ?? join(pgdata, "pg_replica");
   try {
     const saved = readSavedNode(pgdata);
     const bindir = findNodeBindir(pgdata, flags.bindir, saved?.layout.major);
     const isEmptied = saved !== null && (await requestCopyIfEmptied(saved, terminal));
+    const awaitRelease = async (stateDir: string) => !isEmptied && waitWhileHeld(pgdata, stateDir, warn);
+    // This comes before anything reads the data, which may be half converted or half swapped.
+    if (await awaitRelease(flags.stateDir ?? saved?.stateDir ?? usualStateDir)) return "released";
     const configFile = flags.configFile ?? startConfigFile(pgdata);
     await restoreBeforeStart(pgdata, configFile, warn);
     await chooseStartSettings(pgdata, configFile, warn);
@@ -70,6 +84,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
       await vote({ stateDir: usualStateDir, warn }, 0);
       throw error;
     });
+    if (await awaitRelease(stateDir)) return "released";
     try {
       requireWalVolume(pgdata, stateDir, saved?.layout.walDirectory === join(pgdata, "pg_wal"));
     } catch (error) {
@@ -79,7 +94,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
     const outcome = await prepare({
       pgdata,
       isEmptied,
-      bindir,
+      bindir: binariesForRejoin(pgdata, stateDir, bindir),
       maxRateKb,
       stateDir,
       configFile,
@@ -99,25 +114,34 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
         "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby without replication, because it could otherwise be a second primary. Add pg_replica to the setting and restart the server",
       );
     }
+    if (isHeld(stateDir)) return "again";
     if (outcome.action !== "none") terminal.note(describeOutcome(outcome));
     await voteAfterFailure(pgdata, { stateDir, warn });
-    if (await preparePrimaryStart(pgdata, stateDir, terminal)) {
+    const hasClaimed = wasHeld && hasStartTicket(stateDir);
+    if (!hasClaimed && (await preparePrimaryStart(pgdata, stateDir, terminal))) {
       // The server starts as a standby after all, which would not archive its queue.
       const { archiveLeftovers } = await import("../../postgres/prepare/archive.js");
       await archiveLeftovers({ pgdata, bindir, configFile, log: (level, text) => terminal.note(`${level}: ${text}`) });
     }
     await noteTablespaces(pgdata, stateDir, warn);
-    // The vote-only agents of the last two steps accept "reinit".
-    if (isRejoinPending(stateDir)) await runPrepare(flags, terminal);
+    // The vote-only agents of the last two steps accept "reinit", and may have learned of a restore or upgrade.
+    return isRejoinPending(stateDir) || isHeld(stateDir) ? "again" : "start";
   } catch (error) {
     bar.end();
     if (error instanceof CliError) throw error;
     const code = errorCode(error) ?? "prepare-failed";
     const exitCode = refusals.has(code) ? exitCodes.refused : exitCodes.failed;
     const again = exitCode === exitCodes.failed ? "Nothing is lost: run pg_replica prepare again." : undefined;
-    const hint = hints[code] ?? again;
+    const hint = hints[code] ?? (hintOf(error) || again);
     throw new CliError(code, describeError(error), hint, exitCode, { cause: error });
   }
+}
+
+/** A node that has missed an upgrade copies the primary with the new version's programs. @throws UpgradeError */
+function binariesForRejoin(pgdata: string, stateDir: string, bindir: string): string {
+  const major = existsSync(join(stateDir, "rejoin.json")) ? readIntent(stateDir)?.major : undefined;
+  if (major === undefined || major === Number.parseInt(serverVersion(bindir) ?? "", 10)) return bindir;
+  return findBindir(switchBinaries(pgdata, major, [bindir]));
 }
 
 function describeOutcome({ action, sourceNode, why }: PrepareOutcome): string {

@@ -11,6 +11,8 @@ export interface VoteOnlyAgentOptions {
   readonly whileMissed?: boolean;
   /** A data directory. The agent makes one attempt to claim its restart permit, and exits. */
   readonly claimFor?: string;
+  /** The agent runs until the server may start or must rejoin. */
+  readonly isHeld?: boolean;
   /** Program and first arguments of pg_replica. */
   readonly program?: readonly string[];
   readonly warn: (text: string) => void;
@@ -70,6 +72,7 @@ export class VoteOnlyAgent implements Assistant {
     // The child's standard input closes when this process exits for any reason.
     const { stateDir, whileMissed, claimFor } = this.#options;
     const args = [...first, "stand-in", stateDir, ...(whileMissed ? ["--while-missed"] : [])];
+    if (this.#options.isHeld) args.push("--held");
     if (claimFor !== undefined) args.push("--claim-restart", claimFor);
     const child = spawn(program, args, { stdio: ["pipe", "ignore", "inherit"] });
     child.stdin?.on("error", () => undefined);

@@ -77,11 +77,13 @@ function memberView(
       collation: collationProblem(said?.collations, primary?.gossip.collations),
       streaming: isStreaming ? streamingProblem(state, heard, now) : null,
       clock: clockProblem(heard, primary),
+      generation: isSilent || said?.held === undefined ? null : `keeps its server down: ${said.held}`,
     }),
     version: said?.agentVersion ?? null,
     upstream: isSilent ? null : (said?.upstream ?? null),
     ...(isSilent || said?.rejoinPercent === undefined ? {} : { rejoinPercent: said.rejoinPercent }),
     ...(isSilent || said?.task === undefined ? {} : { task: said.task }),
+    ...(isSilent || said?.held === undefined ? {} : { held: said.held }),
     leaseRemainingMs: leaseRemainingMs(said, lastSeenMs),
   };
 }
@@ -94,6 +96,7 @@ const mismatchFixes = {
   address: "Give each node its own address in pg_replica.peers and pg_replica.advertise_dsn.",
   collation: "Install the same collation library version on every node.",
   streaming: "Check the network path from the primary and this node's disk.",
+  generation: "The server starts by itself once the cause is gone. See pg_replica operation show.",
   clock: "Synchronize the clocks, for example with NTP.",
 };
 type Mismatch = keyof typeof mismatchFixes;

@@ -7,6 +7,8 @@ import { healthyPrimary, leadingMember, whyNotPromoted } from "./progress.js";
 /** Returns null if the cluster has a primary, is paused, or is not meant to have a primary. */
 export function wayOutOfOutage(view: NodeView): string | null {
   if (!view.quorum) return withoutMajority(view);
+  if (view.isStopped)
+    return 'Wait for the operation that has stopped the cluster, or run "pg_replica operation cancel".';
   if (view.paused || view.standbyCluster !== undefined || healthyPrimary(view) !== undefined) return null;
   const chosen = view.members.find(({ role }) => role === "promoting");
   const standbys = view.members.filter(({ role }) => role === "standby");
@@ -35,8 +37,9 @@ export function wayOutOfCommitWait({ waitingFor, policies }: NodeView): string |
 }
 
 /** For a member whose agent runs without a working server. */
-export function wayOutOfStoppedServer({ name, state }: MemberView, view: NodeView): string {
+export function wayOutOfStoppedServer({ name, state, held }: MemberView, view: NodeView): string {
   const log = "See the server log on this node";
+  if (held !== undefined) return `${log}.`;
   if (state !== "stopped" && state !== "unreachable") return `${log}.`;
   const check = `${log}, and run "pg_replica config check" there.`;
   // Without a node to copy, these files may be the only ones with the last commits.

@@ -6,6 +6,8 @@
 import { checkClusterConfig, checkDocument } from "../config/document.js";
 import { ControlError, describeError } from "../errors.js";
 import { noDurability } from "../failover/durability/rules.js";
+import type { ClusterStop, Generation } from "../generation/record.js";
+import { checkDrain } from "../operations/definition.js";
 import {
   checkBaseline,
   checkFailure,
@@ -251,6 +253,25 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     text: c.text,
   }),
   settleSetChange: kind("settleSetChange", { token, version: counter, lsn }),
+  stopCluster: kind("stopCluster", {
+    step: checkStepId,
+    drain: c.optional(checkDrain),
+    awaitsReplay: c.boolean,
+    isForced: c.boolean,
+  }),
+  leaseEnded: kind("leaseEnded", { operation: c.integer(1) }),
+  commitGeneration: kind("commitGeneration", {
+    step: checkStepId,
+    opener: nodeId,
+    holders: c.list(nodeId),
+    systemIdentifier: c.name,
+    serverMajor: c.integer(1),
+    timeline: c.integer(1),
+    forkLsn: lsn,
+    endLsn: lsn,
+    keptSlots: c.list(c.name),
+    text: c.text,
+  }),
   startOperation: kind("startOperation", { id: c.integer(1), plan: checkPlan, requestedBy: c.text }),
   cancelOperation: kind("cancelOperation", { id: c.integer(1), requestedBy: c.text }),
   beginStep: kind("beginStep", { step: checkStepId, baseline: checkBaseline }),
@@ -300,6 +321,24 @@ const checkState = c.object<ControlState>({
   clusterId: c.text,
   systemIdentifier: c.text,
   serverMajor: counter,
+  generation: c.optional(
+    c.object<Generation>({
+      number: c.integer(2),
+      token,
+      operation: c.integer(1),
+      holders: c.list(nodeId),
+      endLsn: lsn,
+    }),
+  ),
+  stop: c.optional(
+    c.object<ClusterStop>({
+      operation: c.integer(1),
+      drain: c.optional(checkDrain),
+      awaitsReplay: c.boolean,
+      isForced: c.boolean,
+      hasLeaseEnded: c.boolean,
+    }),
+  ),
   leaseMs: counter,
   leaseSetAt: c.orElse(counter, 0),
   leaseCeilingMs: counter,

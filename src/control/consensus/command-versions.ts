@@ -71,6 +71,9 @@ export const commandVersions: CommandVersions = {
   beginStep: 3,
   completeStep: 3,
   abortOperation: 3,
+  stopCluster: { command: 3, drain: 3 },
+  leaseEnded: 3,
+  commitGeneration: 3,
 };
 
 export function versionNeeded(command: CommandBody, versions: CommandVersions = commandVersions): number {

@@ -18,9 +18,11 @@ import {
 } from "../failover/durability/rules.js";
 import { loss, withLoss } from "../failover/lineage/loss.js";
 import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } from "../failover/schedule.js";
+import { commitGeneration, leaseEnded, refuseWhileStopped, stopCluster } from "../generation/apply.js";
+import { predatesGeneration } from "../generation/rules.js";
 import { claimJoinToken, createJoinToken, revokeJoinToken } from "../membership/join-tokens.js";
 import { maintenance, withMaintenanceOf } from "../membership/maintenance.js";
-import { currentHolder, isElectable, memberById, nodeName, showToken } from "../membership/members.js";
+import { currentHolder, isElectable, memberById, nodeName, promotionsKept, showToken } from "../membership/members.js";
 import { cancelOperation, recordStep, startOperation } from "../operations/apply.js";
 import { conflictOf } from "../operations/conflict.js";
 import { recordArchive, recordSlots, rewindArchive } from "../retention/apply.js";
@@ -56,7 +58,6 @@ import {
   refuseUnknown,
 } from "./outcome.js";
 
-const promotionsKept = 64;
 /** Shortest lease that may be committed (docs/internals/decisions.md D6). */
 const minimumLeaseMs = 500;
 
@@ -94,13 +95,21 @@ export function applyCommand(state: ControlState, command: Command, place: Place
 }
 
 /** A standby cluster is in the steady phase, so the phase does not rule these out. */
-const needsPrimary: ReadonlySet<Command["type"]> = new Set(["begin", "handover", "schedule", "demoteCluster"]);
+const needsPrimary: ReadonlySet<Command["type"]> = new Set([
+  "begin",
+  "handover",
+  "schedule",
+  "demoteCluster",
+  "stopCluster",
+]);
 
 function dispatch(state: ControlState, command: Command, place: Place): Applied {
   if (command.type !== "bootstrap" && state.clusterId === "") {
     return refuse(state, "not-bootstrapped", `${command.type}: this cluster has not been bootstrapped`);
   }
   if (state.standby !== undefined && needsPrimary.has(command.type)) return refuseInStandbyCluster(state);
+  const stopped = refuseWhileStopped(state, command);
+  if (stopped !== null) return stopped;
   switch (command.type) {
     case "bootstrap":
       return bootstrap(state, command, place);
@@ -182,6 +191,12 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
       return beginSetChange(state, command, place);
     case "settleSetChange":
       return settleSetChange(state, command, place);
+    case "stopCluster":
+      return stopCluster(state, command, place);
+    case "leaseEnded":
+      return leaseEnded(state, command);
+    case "commitGeneration":
+      return commitGeneration(state, command, place);
     case "startOperation":
       return startOperation(state, command, place);
     case "cancelOperation":
@@ -343,6 +358,9 @@ function promote(state: ControlState, command: CommandOf<"promote">, place: Plac
   if (!tokensEqual(token, state.current)) return refuseToken(state, "promote", token);
   if (state.phase.kind !== "recruit") return refusePhase(state, "promote");
   if (!isElectable(memberById(state, node))) return refuseTarget(state, node);
+  if (predatesGeneration(state, command.parent)) {
+    return refuse(state, "not-electable", `${nodeName(state, node)} has data from before the last restore or upgrade`);
+  }
   const { set } = command;
   const before = set !== undefined && hasSet(state.durability) ? changingTo(state.durability, set) : state.durability;
   const durability = promotedIn(before, node, state.phase.allowDataLoss);

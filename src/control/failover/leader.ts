@@ -5,6 +5,7 @@
  */
 
 import type { NodeId } from "../../raft/types.js";
+import { whileStopped } from "../generation/leader.js";
 import {
   currentHolder,
   describeUnelectable,
@@ -60,6 +61,7 @@ export function decideLeader(input: LeaderInput): LeaderAction {
   if (input.state.standby !== undefined) {
     return electStandbyLeader(input) ?? membershipChange(input) ?? wait(whyNoStandbyLeader(input));
   }
+  if (input.state.stop !== undefined) return whileStopped(input, input.state.stop);
   for (const row of failoverTable) {
     if (!row.phases.includes(input.state.phase.kind)) continue;
     const action = row.act(input);

@@ -175,6 +175,7 @@ export function whyNotRenewed(state: ControlState, renewal: Pick<Renewal, "from"
   if (state.lastGranted.holder !== renewal.from) return `${token} is held by another node`;
   if (isReleased(state)) return `${token} was released`;
   if (!tokensEqual(state.current, renewal.token)) return `${token} is being replaced`;
+  if (state.stop?.isForced) return `operation ${state.stop.operation} has stopped the cluster`;
   return null;
 }
 

@@ -2,7 +2,9 @@
  * Decides how a node brings its server in line with the committed state. Actions are idempotent, so a restarted agent
  * resumes where it stopped. `lineage/lineage.ts` decides whether local WAL belongs to the new primary's history.
  */
+
 import type { Millis, NodeId } from "../../raft/types.js";
+import { isOutdated } from "../generation/rules.js";
 import {
   currentHolder,
   isElectable,
@@ -31,6 +33,8 @@ export function decideNode(input: NodeInput): NodeAction {
   const member = memberById(state, input.selfId);
   if (member === undefined) return notMemberYet(input);
   if (member.kind === "witness") return none("");
+  // The server is stopped and held instead (src/agent/generation/hold.ts).
+  if (state.stop !== undefined || isOutdated(state.generation?.token, input, input.server.markerToken)) return none("");
   if (state.standby !== undefined) return inStandbyCluster(input, state.current, state.standby.leader);
   switch (state.phase.kind) {
     case "empty":

@@ -1,5 +1,7 @@
 /** The reports that count in an election, and how positions compare. */
+
 import type { Millis, NodeId } from "../../raft/types.js";
+import { predatesGeneration } from "../generation/rules.js";
 import { isReleased, promotionOf } from "../membership/members.js";
 import { isBehind } from "../peers/heard.js";
 import type { Gossip, Lsn, Member, Phase, Promotion, Report, Token } from "../types.js";
@@ -61,8 +63,8 @@ export function positionsOf(input: LeaderInput, members: readonly Member[]): rea
 
 export function positionOf(input: LeaderInput, id: NodeId): Position | null {
   const report = input.reports.get(id);
-  if (report === undefined) return heardPosition(input, id);
-  return report.kind === "position" ? report : null;
+  const position = report === undefined ? heardPosition(input, id) : report;
+  return position?.kind === "position" && !predatesGeneration(input.state, position.token) ? position : null;
 }
 
 /**

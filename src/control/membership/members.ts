@@ -3,6 +3,9 @@ import type { NodeId, Status } from "../../raft/types.js";
 import type { ControlState, Member, Promotion, Tags, Token } from "../types.js";
 import { compareTokens, formatToken, tokensEqual } from "../values/token.js";
 
+/** How many promotions the state remembers. */
+export const promotionsKept = 64;
+
 export function memberById(state: ControlState, id: number): Member | undefined {
   return state.members.find((member) => member.id === id);
 }

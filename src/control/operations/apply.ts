@@ -71,8 +71,14 @@ export function abandonOperation(state: ControlState, canceledBy: string, atMs: 
   return withOperation(state, { ...rest, status: "canceled", canceledBy, updatedAtMs: atMs });
 }
 
+/** The entry that keeps an operation from committing its data also ends its stop. */
 function withOperation(state: ControlState, operation: Operation): ControlState {
-  return { ...state, operations: (state.operations ?? []).map((one) => (one.id === operation.id ? operation : one)) };
+  const { stop, ...running } = state;
+  const isOver = stop?.operation === operation.id && operation.status !== "running";
+  return {
+    ...(isOver ? running : state),
+    operations: (state.operations ?? []).map((one) => (one.id === operation.id ? operation : one)),
+  };
 }
 
 function sentence(operation: Operation, predicate: string): string {

@@ -1,9 +1,11 @@
 /** Recognizes a member's data directory that an operator has emptied, and requests the copy that refills it. */
+
 import { randomBytes } from "node:crypto";
 import { chmodSync, existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { compareTokens, parseToken } from "../../control/values/token.js";
 import * as storage from "../../storage/index.js";
+import { swapFile } from "../generation/places.js";
 import type { RejoinIntent } from "../types.js";
 import { PrepareError } from "./errors.js";
 import { mountPointOf, stagingPlace } from "./mounts.js";
@@ -18,7 +20,7 @@ const lockWaitMs = 10_000;
 const signsOfData = ["PG_VERSION", "base", "global", "pg_replica/clone.phase", "setup.unfinished", "setup.finished"];
 
 export function isEmptied({ pgdata, stateDir }: SavedNode): boolean {
-  if (signsOfData.some((name) => existsSync(join(pgdata, name)))) return false;
+  if (signsOfData.some((name) => existsSync(join(pgdata, name))) || existsSync(swapFile(pgdata))) return false;
   if (readPhase(stateDir) === null) return true;
   // A rejoin also removes the data, but keeps the configuration. Its phase survives in a separate state directory.
   return ![join(pgdata, "postgresql.auto.conf"), join(stagingPlace(pgdata), "staging")].some(existsSync);
@@ -56,7 +58,11 @@ export async function requestCopy(node: SavedNode, intent: RejoinIntent): Promis
     const meta = await storage.readMeta(stateDir);
     const incarnation = randomBytes(8).toString("hex");
     if (meta === null) await storage.formatStateDir(stateDir, { format: 1, ...identity, incarnation, raftId: 0 });
-    else storage.checkMeta(meta, identity);
+    else {
+      storage.checkMeta(meta, { nodeName, clusterId });
+      // The cluster may have been upgraded since.
+      await storage.writeMeta(stateDir, { ...meta, systemIdentifier: intent.systemIdentifier });
+    }
     const state = await storage.readNodeState(stateDir);
     const isNewer = (token: string) => compareTokens(parseToken(token), parseToken(intent.token)) > 0;
     if ([state.pledge, state.pointedAt, state.promotedUnder, state.rejoin].some(isNewer)) {

@@ -58,8 +58,8 @@ export function fixedEntry(pgdata: string): string | null {
 export type Step = (name: string) => void;
 
 /** Moves what is there, `PG_VERSION` first. Can be repeated after a crash at any point. */
-export function moveOut(from: string, to: string, step: Step): void {
-  for (const name of ownEntries) moveEntry(name, from, to, step);
+export function moveOut(from: string, to: string, step: Step, names = ownEntries): void {
+  for (const name of names) moveEntry(name, from, to, step);
   fsyncDirectory(from);
   fsyncDirectory(to);
 }

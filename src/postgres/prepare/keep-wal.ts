@@ -17,7 +17,8 @@ import { timelineOf } from "./wal-chain.js";
 /** Only logs a failure. Does not read pg_control, which may be the reason for the rejoin. */
 export async function keepDivergedWal(rejoin: Rejoin, intent: RejoinIntent, source: Source): Promise<void> {
   const data = [rejoin.pgdata, rejoin.staging].find((directory) => existsSync(join(directory, "pg_wal")));
-  if (!rejoin.isIntact() || data === undefined) return;
+  // The operator has chosen to discard what a restore leaves behind, and the archive has it.
+  if (!rejoin.isIntact() || data === undefined || intent.hold !== undefined) return;
   try {
     const directory = join(data, "pg_wal");
     const timeline = (await writtenSegments(directory)).reduce((last, { name }) => Math.max(last, timelineOf(name)), 1);

@@ -59,7 +59,7 @@ export async function restoreBackup(
   await restoreCopy({
     ...tool,
     target,
-    command: { text, source: primary, node, clusterId, systemIdentifier, major: layout.major },
+    command: { text, source: primary, node, clusterId, systemIdentifier, major: intent.major ?? layout.major },
     log: (message) => rejoin.info(message),
     // Segments in a backup can be incomplete, and replay would stop there. They come from the archive or the primary instead.
     beforeCheck: () => {

@@ -162,6 +162,7 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
   }
   await waitForServerToEnd(rejoin);
   rejoin.why = intent.why;
+  rejoin.newMajor = intent.major;
   if (found === null && rejoin.options.isEmptied) {
     refuseFixedEntries(rejoin.pgdata);
     rejoin.enter("rebuild");
@@ -170,7 +171,9 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
     refuseFixedEntries(rejoin.pgdata);
     rejoin.info(`rejoin: ${intent.method} (${intent.why})`);
     logSlots(rejoin);
-    await archiveLeftovers({ ...rejoin.options, pgdata: rejoin.pgdata });
+    // After an upgrade, the archive is that of another database.
+    if ((intent.major ?? rejoin.major()) === rejoin.major())
+      await archiveLeftovers({ ...rejoin.options, pgdata: rejoin.pgdata });
   } else {
     rejoin.phase = found;
     rejoin.info(`rejoin: continuing in phase "${found.phase}" (${intent.why})`);

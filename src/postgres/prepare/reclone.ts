@@ -159,7 +159,7 @@ async function copy(rejoin: Rejoin, method: Method, layout: Layout): Promise<voi
   if (rejoin.isRecoverable()) {
     const cause = method.isInPlace ? "the tablespace directories must be empty" : "not enough space for two copies";
     rejoin.info(`${cause}: taking a trial backup of ${source.node} before deleting the old data`);
-    await runTrialBackup(rejoin.tool, source.dsn, layout.major, rejoin.options.maxRateKb ?? 0);
+    await runTrialBackup(rejoin.tool, source.dsn, rejoin.newMajor ?? layout.major, rejoin.options.maxRateKb ?? 0);
   }
   deleteOldData(rejoin, layout);
   await method.run();
@@ -206,7 +206,7 @@ function deleteOldData(rejoin: Rejoin, layout: Layout): void {
   // Only directories that hold stray files are left.
   moveIn(rejoin.staging, rejoin.pgdata, ownEntries, () => {});
   if (layout.walDirectory !== null && existsSync(layout.walDirectory)) removeDataIn(layout.walDirectory);
-  emptySpaces(layout);
+  for (const major of [layout.major, rejoin.newMajor ?? layout.major]) emptySpaces({ ...layout, major });
   rejoin.step("deleted");
 }
 

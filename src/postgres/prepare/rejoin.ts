@@ -40,6 +40,8 @@ export class Rejoin {
   readonly tool: ToolOptions & { readonly lockFd: number };
   phase: Phase;
   why = "";
+  /** `RejoinIntent.major`. */
+  newMajor: number | undefined;
   /** The last result of `findSource`. */
   primary: Source | null = null;
 
@@ -125,7 +127,7 @@ export class Rejoin {
     this.primary = await findSource({
       intent,
       check,
-      major: this.major(),
+      major: intent.major ?? this.major(),
       needsAnyCopy: !this.isIntact(),
       deadlineMs: this.isIntact() ? (this.options.giveUpAfterMs ?? 5000) : (this.options.sourceDeadlineMs ?? 60_000),
       log: (message) => this.info(message),

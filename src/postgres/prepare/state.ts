@@ -4,7 +4,7 @@ import { dirname, join, resolve } from "node:path";
 import * as v from "valibot";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { maxLargeFileBytes } from "../../storage/limited-read.js";
-import type { RejoinIntent } from "../types.js";
+import { holdFile, type RejoinIntent } from "../types.js";
 import { PrepareError } from "./errors.js";
 import { isMountPoint } from "./mounts.js";
 
@@ -65,6 +65,8 @@ const intentSchema = v.object({
   sharedTimeline: v.exactOptional(timeline),
   unpromotedOn: v.exactOptional(timeline),
   systemIdentifier: v.pipe(v.string(), v.regex(/^\d+$/)),
+  major: v.exactOptional(v.number()),
+  hold: v.exactOptional(v.string()),
 });
 const phaseSchema = v.object({
   format: v.literal(1),
@@ -105,6 +107,20 @@ export function writeIntent(stateDir: string, intent: RejoinIntent): void {
 /** Forgets a rejoin whose data is gone. */
 export function abandonRejoin(stateDir: string): void {
   for (const name of [phaseFile, journalFile, postponedFile]) removeFileDurably(join(stateDir, name));
+}
+
+/** Forgets a rejoin entirely, because a swap replaces the data. */
+export function dropRejoin(stateDir: string): void {
+  abandonRejoin(stateDir);
+  for (const name of [intentFile, layoutFile]) removeFileDurably(join(stateDir, name));
+}
+
+/** True if a held agent must decide before anything else is done. A rejoin that it has requested goes ahead. */
+export function isHeld(stateDir: string): boolean {
+  const path = join(stateDir, holdFile);
+  if (!existsSync(path)) return false;
+  const phase = readPhase(stateDir)?.phase;
+  return phase !== "apply" && phase !== "move-in" && readIntent(stateDir)?.hold !== readFileIfThere(path);
 }
 
 export function readPhase(stateDir: string): Phase | null {
@@ -196,11 +212,14 @@ export function forgetRejoinNote(stateDir: string): void {
  */
 export function leaveNote(stateDir: string, ending: Ending): void {
   const intent = join(stateDir, intentFile);
+  const hold = ending === "given-up" ? undefined : readIntent(stateDir)?.hold;
   if (existsSync(intent)) {
     forgetRejoinNote(stateDir);
-    renameSync(intent, join(stateDir, noteFile(ending)));
+    // Unchanged data of an earlier generation may end before the new one begins, so it does not count until it has the marker.
+    renameSync(intent, join(stateDir, noteFile(hold === undefined ? ending : "complete")));
   }
   fsyncDirectory(stateDir);
+  if (hold === readFileIfThere(join(stateDir, holdFile))) removeFileDurably(join(stateDir, holdFile));
 }
 
 /** Removes an intent on which `prepare` has not begun to act. Returns true if there was one. */

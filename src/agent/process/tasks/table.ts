@@ -6,6 +6,7 @@
 import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-server.js";
 import { whyNotCopyable } from "../../../postgres/prepare/copy-check.js";
 import { checkCopying } from "./copying.js";
+import { generationTasks } from "./generation.js";
 import { operationTask } from "./operations/table.js";
 
 export interface TaskContext {
@@ -24,5 +25,6 @@ export const tasks = {
   checkCopying,
   inspectCandidate,
   operationTask,
+  ...generationTasks,
   whyNotCopyable: (dsn: string) => whyNotCopyable(dsn, { isStopped: false, files: true }),
 } satisfies Record<string, Task>;

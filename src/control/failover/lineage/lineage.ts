@@ -200,6 +200,8 @@ export interface Fork {
 export function forksTo(state: ControlState, target: Token, timeline: number): readonly Fork[] {
   const { promotions } = chainOf(state, target);
   const own = promotions.findIndex((promotion) => promotion.timeline === timeline);
+  // The log does not know the timelines from which a restored database descends.
+  if (own < 0 && state.generation !== undefined) return [];
   const forks: Fork[] = [];
   for (const { timeline: to, forkLsn: lsn } of promotions.slice(0, own < 0 ? undefined : own).reverse()) {
     if (to === null || lsn === null) return [];

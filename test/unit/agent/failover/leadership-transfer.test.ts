@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { passLeadership, stayOn } from "../../../../src/agent/failover/server-exit.js";
+import { passLeadership } from "../../../../src/agent/failover/leadership.js";
+import { stayOn } from "../../../../src/agent/failover/server-exit.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { successorOf } from "../../../../src/control/membership/members.js";
 import type { Status } from "../../../../src/raft/types.js";

@@ -13,6 +13,7 @@ export async function operationTask(
   { signal, progress: tell }: { readonly signal: AbortSignal; readonly progress: (news: StepTaskNews) => void },
 ): Promise<Facts> {
   const task = tables[call.kind]?.[call.name];
+  if (task === undefined && call.name === "undo") return {};
   if (task === undefined) throw new Error(`task "${call.name}" does not exist`);
   const progress = (text: string) => tell({ progress: text });
   return (await task({ ...call, signal, progress, log: (level, log) => tell({ level, log }) })) ?? {};

@@ -1,0 +1,131 @@
+/**
+ * The work of a held agent: the vote-only agent that `prepare` runs while the server must not start (`hold.ts`). It waits
+ * for the outcome of the stop, settles any staged data, and exits once the server may start or a rejoin is requested.
+ */
+import { catchUp } from "../../control/generation/catch-up.js";
+import { isOutdated } from "../../control/generation/rules.js";
+import { currentHolder } from "../../control/membership/members.js";
+import { unclaimedPermit } from "../../control/server/restart-permit.js";
+import type { Gossip } from "../../control/types.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
+import type { NodeContext } from "../context.js";
+import { describeWithHint } from "../errors.js";
+import type { Reconciler } from "../failover/reconciler.js";
+import type { GossipTable } from "../peers/gossip.js";
+import { sleep } from "../runtime/clock.js";
+import type { RestartInPlace } from "../server/restart-in-place.js";
+import type { DataDirectory } from "./data-directory.js";
+import type { Hold } from "./hold.js";
+import type { Staging } from "./staging.js";
+
+export interface HeldOptions extends NodeContext {
+  readonly dataDirectory: DataDirectory | undefined;
+  readonly randomUuid: () => string;
+  readonly driver: Pick<RaftDriver, "status" | "campaign">;
+  readonly readBarrier: { readonly caughtUp: boolean };
+  readonly peerStatus: Pick<GossipTable, "mayLive">;
+  readonly hold: Pick<Hold, "write">;
+  readonly staging: Pick<Staging, "isDecided" | "settle" | "cleanUp" | "expectNewData" | "stagedFor">;
+  readonly inPlace: Pick<RestartInPlace, "claimAfterHold">;
+  readonly reconciler: Pick<Reconciler, "record" | "rejoinOutdated" | "isRebuildAsked" | "rejoining">;
+}
+
+const pollMs = 200;
+const retryMs = 2000;
+/** After a stop, the leader and the other held agents wait this long for a live primary to claim its restart. */
+const claimWaitMs = 30_000;
+
+const outdated = "its data is from before the last restore or upgrade";
+
+export class Held {
+  readonly #options: HeldOptions;
+  /** Why the server is kept down; null in any other agent. */
+  #why: string | null = null;
+  #stoppedAtMs = 0;
+  #wake = new AbortController();
+
+  constructor(options: HeldOptions) {
+    this.#options = options;
+  }
+
+  gossip(): Pick<Gossip, "held" | "stagedFor" | "restartWaitMs"> {
+    if (this.#why === null) return {};
+    const { stagedFor } = this.#options.staging;
+    const restartWaitMs = Math.floor(this.#claimWaitLeftMs);
+    return { held: this.#why, ...(stagedFor && { stagedFor }), ...(restartWaitMs > 0 && { restartWaitMs }) };
+  }
+
+  stateChanged(): void {
+    this.#wake.abort();
+  }
+
+  /** Resolves when this agent should exit. */
+  async run(): Promise<void> {
+    const { clock, driver, selfId } = this.#options;
+    this.#stoppedAtMs = clock.now();
+    this.#tell("it is waiting for a majority to learn the outcome of a restore or upgrade");
+    if (driver.status().config.voters.every((id) => id === selfId)) driver.campaign();
+    for (;;) {
+      this.#wake = new AbortController();
+      try {
+        if (await this.#step()) return;
+        await sleep(clock, pollMs, this.#wake.signal);
+      } catch (error) {
+        this.#tell(describeWithHint(error), "warning");
+        await sleep(clock, retryMs);
+      }
+    }
+  }
+
+  /** Returns true when the wait is over. */
+  async #step(): Promise<boolean> {
+    const { state, readBarrier, staging, reconciler, clock } = this.#options;
+    if (!readBarrier.caughtUp) return false;
+    // Nothing may be awaited between the last look at the staged data and the decision.
+    while (staging.isDecided) await staging.settle();
+    const { stop, generation } = state();
+    if (stop !== undefined) {
+      this.#stoppedAtMs = clock.now();
+      this.#tell(`operation ${stop.operation} has stopped the cluster`);
+      await staging.cleanUp();
+      return false;
+    }
+    return isOutdated(generation?.token, reconciler.record) ? this.#catchUp() : this.#release();
+  }
+
+  async #catchUp(): Promise<boolean> {
+    const { state, gossip, selfId, config, staging, hold, reconciler } = this.#options;
+    const { record } = reconciler;
+    await staging.expectNewData();
+    this.#tell(`${outdated}, and it is waiting to rejoin from the primary`);
+    const isSameDatabase = config().server.systemIdentifier === state().systemIdentifier;
+    const mayRewind = isSameDatabase && record.rejoinUnder(null) === null && !reconciler.isRebuildAsked;
+    await hold.write();
+    const action = state().stop ? null : catchUp({ state: state(), gossip, selfId, node: record, mayRewind });
+    if (action !== null) await reconciler.rejoinOutdated(action);
+    return reconciler.rejoining;
+  }
+
+  async #release(): Promise<boolean> {
+    const { state, selfId, peerStatus, dataDirectory, inPlace, randomUuid } = this.#options;
+    const primary = currentHolder(state());
+    this.#tell("its server is about to start");
+    // The claim needs a majority, which the held agents would take away by exiting together.
+    const isAwaited = primary !== null && primary !== selfId && peerStatus.mayLive(primary);
+    if (isAwaited && unclaimedPermit(state()) !== null && this.#claimWaitLeftMs > 0) return false;
+    const lsn = primary === selfId ? ((await dataDirectory?.cleanShutdownLsn()) ?? null) : null;
+    await dataDirectory?.release(await inPlace.claimAfterHold(lsn, randomUuid()));
+    return true;
+  }
+
+  get #claimWaitLeftMs(): number {
+    return this.#stoppedAtMs + claimWaitMs - this.#options.clock.now();
+  }
+
+  #tell(why: string, level: "info" | "warning" = "info"): void {
+    if (why === this.#why) return;
+    this.#why = why;
+    this.#options.log[level](`this node's server stays down: ${why}`);
+    this.#options.announce();
+  }
+}

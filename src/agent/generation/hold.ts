@@ -1,0 +1,169 @@
+/**
+ * Stops this node's server, and keeps it from starting, while the cluster is stopped or the node's data is outdated. The
+ * hold is a file, which the server refuses to start with. `prepare` then runs a held agent (`held.ts`), which alone lifts it.
+ */
+import { describeError } from "../../control/errors.js";
+import type { ClusterStop } from "../../control/generation/record.js";
+import { finalLsn, hasStoppedWriting, holdText, isOutdated } from "../../control/generation/rules.js";
+import { currentHolder } from "../../control/membership/members.js";
+import { activeOperation } from "../../control/operations/progress.js";
+import type { Token } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
+import { newerToken } from "../../control/values/token.js";
+import { holdFile } from "../../postgres/types.js";
+import type { NodeContext } from "../context.js";
+import type { StateStore } from "../environment.js";
+import type { Reconciler } from "../failover/reconciler.js";
+import { sleep } from "../runtime/clock.js";
+import { Problems } from "../runtime/logger.js";
+import { singleFlight } from "../runtime/single-flight.js";
+import type { RestartInPlace } from "../server/restart-in-place.js";
+
+export interface HoldOptions extends NodeContext {
+  readonly store: Pick<StateStore, "readFile" | "writeFile">;
+  readonly readBarrier: { readonly caughtUp: boolean };
+  readonly inPlace: Pick<RestartInPlace, "plan">;
+  readonly reconciler: Pick<
+    Reconciler,
+    "record" | "observation" | "serverGone" | "leaving" | "switchover" | "restartServer" | "kick"
+  >;
+}
+
+/** How long the leader is asked to wait for the primary after an abort, if its held agent does not come up. */
+const restartWaitMs = 60_000;
+/** A standby that makes no progress towards the primary's shutdown checkpoint stops after this long. */
+const replayPatienceMs = 10_000;
+const replayPollMs = 20;
+
+export class Hold {
+  readonly #options: HoldOptions;
+  readonly #terminate: () => void;
+  readonly #problems: Problems;
+  /** The content of the file; null if there is none. */
+  #text: string | null = null;
+
+  constructor(options: HoldOptions, terminate: () => void) {
+    this.#options = options;
+    this.#terminate = terminate;
+    this.#problems = new Problems(options.log, options.clock.now);
+  }
+
+  async load(): Promise<void> {
+    this.#text = await this.#options.store.readFile(holdFile);
+  }
+
+  /** The first token of the newest generation. One peer's word suffices, so a node without a majority learns it too. */
+  get generation(): Token | undefined {
+    const { state, gossip } = this.#options;
+    let newest = state().generation?.token ?? null;
+    for (const heard of gossip.values()) newest = newerToken(newest, heard.gossip.generation ?? null);
+    return newest ?? undefined;
+  }
+
+  /** True if this node's data is known to belong to an earlier generation. */
+  get isOutdated(): boolean {
+    const { reconciler, config } = this.#options;
+    const { record, observation, serverGone } = reconciler;
+    if (config().kind === "witness" || !isOutdated(this.generation, record, observation?.markerToken)) return false;
+    // Only the marker can tell for a node that has never followed a primary.
+    const hasRecord = record.pointedAt !== null || record.promotedUnder !== null;
+    return hasRecord || serverGone || observation?.reachable === true || observation?.replayDone === true;
+  }
+
+  /** Call regularly, and after every change of the state. */
+  poll(): void {
+    if (this.#text !== null || this.#stop !== undefined || this.isOutdated) this.#act();
+  }
+
+  /** Makes the file state the present reason. */
+  async write(): Promise<void> {
+    const text = holdText(this.#options.state(), this.generation);
+    if (text === this.#text) return;
+    await this.#options.store.writeFile(holdFile, text);
+    this.#text = text;
+  }
+
+  /** A restarted agent replays stops that are long over. */
+  get #stop(): ClusterStop | undefined {
+    const { state, readBarrier, config } = this.#options;
+    return readBarrier.caughtUp && config().kind !== "witness" ? state().stop : undefined;
+  }
+
+  readonly #act = singleFlight(() =>
+    this.#step().catch((error: unknown) => this.#problems.tell(`could not stop the server: ${describeError(error)}`)),
+  );
+
+  async #step(): Promise<void> {
+    const { state, selfId, reconciler, config } = this.#options;
+    const { standsInFor } = config();
+    const stop = this.#stop;
+    if (standsInFor === "hold") return;
+    if (reconciler.serverGone || reconciler.leaving) {
+      if (stop !== undefined || this.isOutdated) await this.write();
+      // `prepare` finds the file when this agent has exited, or its rejoin has failed.
+      if (standsInFor === "start") this.#terminate();
+    } else if (this.isOutdated) {
+      await this.#stopServer("its data is from before the last restore or upgrade");
+    } else if (stop === undefined) {
+      // Only a held agent may remove the file.
+      this.#restart("the last agent has begun to stop it");
+    } else if (currentHolder(state()) === selfId || reconciler.observation?.inRecovery === false) {
+      await this.#stopPrimary(stop);
+    } else if (hasStoppedWriting(state())) {
+      if (stop.awaitsReplay) await this.#awaitReplay();
+      await this.#stopFor(stop);
+    }
+  }
+
+  async #stopPrimary(stop: ClusterStop): Promise<void> {
+    const { reconciler, state, submit } = this.#options;
+    const check = () => {
+      if (!this.#isInForce(stop)) throw new Error("the operation has ended");
+    };
+    const shutDown = () => this.#stopFor(stop, true);
+    const draining = stop.isForced ? null : reconciler.switchover.drainForRestart(stop.drain, shutDown, check);
+    if (draining === null) return shutDown();
+    await draining.catch(async (error: unknown) => {
+      const operation = activeOperation(state());
+      if (operation === undefined || !this.#isInForce(stop)) return;
+      const step = { operation: operation.id, index: operation.reports.length };
+      const hint = "End those sessions, or try again with a longer --drain-timeout or with --force.";
+      const failure = { code: "cancelled", message: describeError(error), hint, isRefusal: false };
+      await submit({ type: "abortOperation", step, failure });
+    });
+  }
+
+  async #stopFor(stop: ClusterStop, isPrimary = false): Promise<void> {
+    if (!this.#isInForce(stop)) return;
+    await this.write();
+    // The primary keeps its token, so that it can continue without recovery if the operation is aborted.
+    if (isPrimary) await this.#options.inPlace.plan(restartWaitMs);
+    this.#restart(`operation ${stop.operation} has stopped the cluster`);
+  }
+
+  /** The server stops even if the file cannot be written. */
+  async #stopServer(why: string): Promise<void> {
+    await this.write().finally(() => this.#restart(why));
+  }
+
+  #restart(why: string): void {
+    this.#options.log.info(`stopping this server because ${why}`);
+    this.#options.reconciler.restartServer();
+  }
+
+  #isInForce({ operation }: ClusterStop): boolean {
+    return this.#options.state().stop?.operation === operation;
+  }
+
+  async #awaitReplay(): Promise<void> {
+    const { state, reconciler, clock } = this.#options;
+    let last = { lsn: "0/0", atMs: clock.now() };
+    while (state().stop !== undefined && !reconciler.serverGone && clock.now() - last.atMs < replayPatienceMs) {
+      const lsn = reconciler.observation?.replayLsn ?? last.lsn;
+      if (compareLsn(lsn, finalLsn(state()) ?? "0/0") >= 0) return;
+      if (lsn !== last.lsn) last = { lsn, atMs: clock.now() };
+      reconciler.kick();
+      await sleep(clock, replayPollMs);
+    }
+  }
+}

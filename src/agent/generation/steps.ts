@@ -1,0 +1,142 @@
+/** The steps that every operation which replaces the database has: stop, commit and open. */
+import type { ClusterStop, StagedData } from "../../control/generation/record.js";
+import { finalLsn, hasStoppedWriting } from "../../control/generation/rules.js";
+import { currentHolder, memberById } from "../../control/membership/members.js";
+import type { ControlState, Gossip, Lsn, Member } from "../../control/types.js";
+import { tokensEqual } from "../../control/values/token.js";
+import { leaderOf, Obsolete, OperationError, poll, type RunContext } from "../operations/step.js";
+
+/** Clients wait during these steps, and each look only reads memory. */
+const everyMs = 10;
+
+export interface StopOptions extends Pick<ClusterStop, "drain" | "awaitsReplay"> {
+  /** If the primary does not stop, wait for its lease to run out instead of failing. */
+  readonly mayForce: boolean;
+}
+
+export interface Stopped {
+  /** The last primary. */
+  readonly primary: string | null;
+  /** The end of its shutdown checkpoint; null unless it has stopped cleanly. */
+  readonly shutdownLsn: Lsn | null;
+}
+
+/** Resolves when no server can accept writes. The standbys stop from then on. @throws OperationError */
+export async function stopCluster(context: RunContext, { mayForce, ...options }: StopOptions): Promise<Stopped> {
+  const { state, submit, step } = leaderOf(context);
+  const { clock, operation } = context;
+  const limitMs = operation.plan.timeoutMs + (options.drain?.timeoutMs ?? 0);
+  const beganMs = clock.now();
+  const seen = await poll(context, { ms: limitMs + (mayForce ? operation.plan.timeoutMs : 0), everyMs }, async () => {
+    const { stop, lastGranted, leaseMs } = state();
+    const primary = memberById(state(), lastGranted?.holder ?? 0)?.name ?? null;
+    if (hasStoppedWriting(state())) return { primary, shutdownLsn: finalLsn(state()) };
+    // A new leader may not have heard from the primary yet.
+    const isLost = state().phase.kind !== "steady" || (!isStopping(context) && clock.now() - beganMs > leaseMs);
+    if (isLost && !mayForce) {
+      throw new OperationError("no-primary", "the primary has not stopped cleanly", "See pg_replica list.");
+    }
+    const isForced = mayForce && (isLost || clock.now() - beganMs > limitMs);
+    if (stop === undefined || (isForced && !stop.isForced)) {
+      const outcome = await submit({ type: "stopCluster", step, ...options, isForced });
+      if (outcome.ok) return "the cluster has been told to stop";
+      if (outcome.code !== "standby-cluster") throw new Error(outcome.message);
+      throw new OperationError(outcome.code, outcome.message, "", true);
+    }
+    return `node "${primary}" may still accept writes`;
+  });
+  if (typeof seen !== "string") return seen;
+  throw new OperationError(
+    "timeout",
+    `the cluster did not stop within ${limitMs} ms: ${seen}`,
+    "See the primary's log.",
+  );
+}
+
+/** True while the primary has its lease, or is on its way to a clean shutdown. */
+function isStopping(context: RunContext): boolean {
+  const said = recentGossip(context, currentHolder(leaderOf(context).state()) ?? 0);
+  return said !== undefined && said.held === undefined && (said.lease !== null || said.restartWaitMs !== undefined);
+}
+
+/** Returns true once the node's server is down and its held agent runs, or false after `ms`. */
+export async function awaitHeld(context: RunContext, node: string, ms: number): Promise<boolean> {
+  const look = async () => (gossipOf(context, node)?.held === undefined ? "" : {});
+  return typeof (await poll(context, { ms, everyMs }, look)) !== "string";
+}
+
+/** A timeline above all that the log records or a member has reported. */
+export function nextTimeline(context: RunContext): number {
+  const { state, gossip } = leaderOf(context);
+  const known = [...state().promotions, ...[...gossip.values()].map((heard) => heard.gossip)];
+  // A promotion that has not been marked may have taken the next number.
+  const unmarked = state().promotions.filter(({ timeline }) => timeline === null).length;
+  return Math.max(1, ...known.map(({ timeline }) => timeline ?? 1)) + 1 + (unmarked > 0 ? 1 : 0);
+}
+
+export interface Commit extends StagedData {
+  readonly opener: string;
+  /** Includes the opener. */
+  readonly holders: readonly string[];
+  /** For the history. */
+  readonly text: string;
+}
+
+/** The whole of the step that is the point of no return. Its entry completes the step. @throws OperationError */
+export async function commitGeneration(context: RunContext, { opener, holders, ...data }: Commit): Promise<never> {
+  const { state, submit, step } = leaderOf(context);
+  const { id, plan } = context.operation;
+  const idOf = (name: string) => newestMember(state(), name)?.id ?? 0;
+  const seen = await poll(context, { ms: plan.timeoutMs, everyMs }, async () => {
+    // A node that has been replaced since it staged the data has the same name.
+    if (gossipOf(context, opener)?.stagedFor !== id) return `node "${opener}" is not waiting with the new data`;
+    const ids = holders.map(idOf).filter((one) => one !== 0);
+    const outcome = await submit({ type: "commitGeneration", step, opener: idOf(opener), holders: ids, ...data });
+    if (outcome.ok) return {};
+    if (outcome.code !== "not-electable" && outcome.code !== "bad-request") throw new Error(outcome.message);
+    throw new OperationError(outcome.code, outcome.message, "");
+  });
+  if (typeof seen !== "string") throw new Obsolete();
+  throw new OperationError("timeout", `could not commit the new data within ${plan.timeoutMs} ms: ${seen}`, "");
+}
+
+/**
+ * Returns the name of the primary once it accepts writes. The time does not run while a standby rejoins, which quorum mode
+ * waits for.
+ * @throws OperationError
+ */
+export async function awaitOpen(context: RunContext): Promise<string> {
+  const { state } = leaderOf(context);
+  const { timeoutMs } = context.operation.plan;
+  const isRejoining = () => state().members.some(({ id }) => recentGossip(context, id)?.state === "rejoining");
+  const isStarted = () => Boolean(recentGossip(context, currentHolder(state()) ?? 0)?.lease);
+  const progress = () => (isStarted() && isRejoining() ? String(context.clock.now()) : null);
+  const seen = await poll(context, { ms: timeoutMs, everyMs, progress }, async () => {
+    const primary = memberById(state(), currentHolder(state()) ?? 0);
+    const said = recentGossip(context, primary?.id ?? 0);
+    if (primary === undefined) return "a new primary is being chosen";
+    if (said === undefined) return `node "${primary.name}" is unreachable`;
+    const isOpen = said.role === "primary" && tokensEqual(said.lease?.token ?? null, state().current);
+    return isOpen && said.state === "running"
+      ? primary
+      : `node "${primary.name}" is ${said.held ? `down: ${said.held}` : said.state}`;
+  });
+  if (typeof seen !== "string") return seen.name;
+  const hint = "See pg_replica doctor.";
+  throw new OperationError("timeout", `no primary accepted writes within ${timeoutMs} ms: ${seen}`, hint);
+}
+
+/** The node's gossip, unless it has been silent for a lease. */
+export function gossipOf(context: RunContext, node: string): Gossip | undefined {
+  return recentGossip(context, newestMember(leaderOf(context).state(), node)?.id ?? 0);
+}
+
+function recentGossip(context: RunContext, id: number): Gossip | undefined {
+  const { state, gossip } = leaderOf(context);
+  const heard = gossip.get(id);
+  return heard !== undefined && context.clock.now() - heard.receivedAtMs <= state().leaseMs ? heard.gossip : undefined;
+}
+
+function newestMember({ members }: ControlState, name: string): Member | undefined {
+  return members.findLast((member) => member.name === name);
+}

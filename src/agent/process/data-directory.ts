@@ -1,0 +1,15 @@
+/** The local data directory, as a change of generation uses it. */
+import type { AgentConfig } from "../../control/types.js";
+import type { DataDirectory } from "../generation/data-directory.js";
+import type { RunTask } from "./tasks/protocol.js";
+
+export function localDataDirectory({ server, stateDir }: AgentConfig, runTask: RunTask): DataDirectory {
+  const { pgdata, bindir } = server;
+  return {
+    useBinaries: async (major) => void (await runTask("useBinaries", { pgdata, bindir, major })),
+    swap: (endLsn) => runTask("swapData", { pgdata, stateDir, endLsn }),
+    cleanUp: () => runTask("removeRemains", pgdata),
+    cleanShutdownLsn: () => runTask("cleanShutdownLsn", pgdata),
+    release: (asPrimary) => runTask("releaseHold", { pgdata, stateDir, asPrimary }),
+  };
+}

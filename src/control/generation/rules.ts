@@ -1,0 +1,53 @@
+/** Which data belongs to the current generation, and when a stopped cluster is certain to accept no writes. */
+import type { NodeId } from "../../raft/types.js";
+import { isReleased, promotionOf } from "../membership/members.js";
+import { unclaimedPermit } from "../server/restart-permit.js";
+import type { ControlState, Lsn, Token } from "../types.js";
+import { compareTokens, formatToken, newerToken } from "../values/token.js";
+
+export interface NodeTokens {
+  readonly pointedAt: Token | null;
+  readonly promotedUnder: Token | null;
+}
+
+/**
+ * True unless the node's data is known to belong to the generation that began with `first`. A node records a token from
+ * that one on only after a swap or a rejoin, and only that generation's primaries write such markers.
+ */
+export function isOutdated(first: Token | undefined, node: NodeTokens, marker: Token | null = null): boolean {
+  if (first === undefined) return false;
+  const own = newerToken(newerToken(node.pointedAt, node.promotedUnder), marker);
+  return own === null || compareTokens(own, first) < 0;
+}
+
+/** True for a position whose marker is older than the generation. It must not count in an election. */
+export function predatesGeneration({ generation }: ControlState, marker: Token | null): boolean {
+  return generation !== undefined && marker !== null && compareTokens(marker, generation.token) < 0;
+}
+
+/** Staged data has an old marker, because its token did not exist yet. On a standby it counts as having the first new one. */
+export function stagedMarker(state: ControlState, id: NodeId, node: NodeTokens, marker: Token | null): Token | null {
+  const { token, holders } = state.generation ?? {};
+  if (token === undefined || !holders?.includes(id) || isOutdated(token, node)) return marker;
+  // A cluster that has since been a standby cluster has forgotten that promotion.
+  return promotionOf(state, token) === undefined ? marker : newerToken(marker, token);
+}
+
+/** True in a stopped cluster once no server can acknowledge a commit. It stays true until the stop ends. */
+export function hasStoppedWriting(state: ControlState): boolean {
+  const { stop, lastGranted } = state;
+  if (stop === undefined) return false;
+  return stop.hasLeaseEnded || lastGranted === null || isReleased(state) || unclaimedPermit(state) !== null;
+}
+
+/** The end of the last primary's shutdown checkpoint, or null unless it has stopped cleanly. */
+export function finalLsn(state: ControlState): Lsn | null {
+  return unclaimedPermit(state)?.shutdownLsn ?? (isReleased(state) ? (state.released?.shutdownLsn ?? null) : null);
+}
+
+/** The content of the file that keeps a node's server from starting. It changes whenever the node must decide again. */
+export function holdText({ stop }: ControlState, first: Token | undefined): string {
+  return stop === undefined && first !== undefined
+    ? `generation ${formatToken(first)}`
+    : `operation ${stop?.operation}`;
+}
