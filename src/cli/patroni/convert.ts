@@ -7,7 +7,7 @@ import { parseBytes, parseDurationMs } from "../../control/values/quantity.js";
 import { CliError } from "../errors.js";
 import { adoptionOptions, type PatroniNode } from "./node-options.js";
 import { Entry } from "./source.js";
-import { whyUnmapped } from "./unmapped.js";
+import { nostreamReason, syncPriorityReason, whyUnmapped } from "./unmapped.js";
 
 export interface Conversion {
   readonly document: ConfigDocument;
@@ -201,8 +201,18 @@ function failoverSettings(dynamic: Entry, notes: string[]): Values {
 }
 
 function tagsOf(section: Entry, notes: string[]): Values {
-  const tags = ["nofailover", "nosync", "noloadbalance"].filter((tag) => parsed(section.at(tag), parseBoolean));
-  const priority = parsed(section.at("failover_priority"), (text) => (/^-?\d{1,9}$/.test(text) ? Number(text) : null));
+  const flag = (tag: string) => parsed(section.at(tag), parseBoolean);
+  const syncPriority = priorityOf(section, "sync_priority", "nosync");
+  // The default of 1 ranks nothing by itself.
+  if (syncPriority !== null && syncPriority > 1) section.at("sync_priority").reject(syncPriorityReason);
+  const isArchiveOnly = flag("nostream");
+  if (isArchiveOnly) section.at("nostream").reject(nostreamReason);
+  // Patroni's commits never wait for either kind of node.
+  const isNeverSync = isArchiveOnly || (syncPriority !== null && syncPriority <= 0);
+  const tags = ["nofailover", "nosync", "noloadbalance"].filter(
+    (tag) => flag(tag) || (tag === "nosync" && isNeverSync),
+  );
+  const priority = priorityOf(section, "failover_priority", "nofailover");
   if (priority !== null) {
     tags.push(`failover_priority=${priority > 0 ? priority + 99 : 0}`);
     if (priority > 0) notes.push("failover_priority was raised by 99, because its default is 100 instead of 1.");
@@ -210,6 +220,15 @@ function tagsOf(section: Entry, notes: string[]): Values {
   // A tag that is switched off has no effect to lose.
   for (const tag of section.children()) if (tag.value === "off") tag.use();
   return tags.length === 0 ? {} : { "pg_replica.tags": tags.join(", ") };
+}
+
+/** A priority of 0 or less means the same as `flag`. If the two contradict each other, Patroni follows the flag. */
+function priorityOf(tags: Entry, name: string, flag: string): number | null {
+  const priority = parsed(tags.at(name), (text) => (/^-?\d{1,9}$/.test(text) ? Number(text) : null));
+  const isExcluded = parsed(tags.at(flag), parseBoolean);
+  if (priority === null || isExcluded === null || isExcluded === priority <= 0) return priority;
+  tags.at(name).reject(`Patroni ignores it, because it contradicts ${flag}`);
+  return null;
 }
 
 function slotsOf(dynamic: Entry, nodes: readonly PatroniNode[]): Values {

@@ -38,6 +38,12 @@ const reasons: ReadonlyArray<readonly [path: RegExp, reason: string]> = [
   [/^log$/, "the agent writes to the server log; see pg_replica.log_level"],
 ];
 
+export const syncPriorityReason =
+  "in quorum mode the fastest standbys confirm each commit, so there is no order to set; exclude a node with nosync, or set quorum.second_site";
+
+export const nostreamReason =
+  'every member streams, because an archive can hold WAL that a failover discarded, so this node was tagged nosync instead; for a copy that reads only the archive, create a standby cluster with "pg_replica init --restore-command"';
+
 export function whyUnmapped(path: string): string | undefined {
   const key = path.replace(/^bootstrap\.dcs\./, "");
   return reasons.find(([pattern]) => pattern.test(key))?.[1];

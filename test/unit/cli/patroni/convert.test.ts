@@ -97,6 +97,30 @@ test("every key that is not converted is listed, without its value", () => {
   assert.doesNotMatch(JSON.stringify([unmapped, rest, ...rest.options]), /hunter2/);
 });
 
+const tagCases: ReadonlyArray<readonly [patroni: string, converted: string | undefined, reason?: RegExp]> = [
+  ["sync_priority: 0", "nosync"],
+  ["sync_priority: -1, nosync: true", "nosync"],
+  ["sync_priority: 1, nostream: false", undefined],
+  ["sync_priority: 5", undefined, /^tags\.sync_priority: in quorum mode the fastest standbys confirm/],
+  ["sync_priority: high", undefined, /^tags\.sync_priority: invalid value$/],
+  ["sync_priority: 0, nosync: false", undefined, /^tags\.sync_priority: .* contradicts nosync$/],
+  ["sync_priority: 5, nosync: true", "nosync", /^tags\.sync_priority: .* contradicts nosync$/],
+  ["failover_priority: 0, nofailover: false", undefined, /^tags\.failover_priority: .* contradicts nofailover$/],
+  [
+    "nostream: true, nofailover: true",
+    "nofailover, nosync",
+    /^tags\.nostream: every member streams.*--restore-command/,
+  ],
+];
+for (const [tags, converted, reason = /^$/] of tagCases) {
+  test(`the tags {${tags}} become ${converted ?? "no tag"}`, () => {
+    const { document, unmapped } = convert(local("a", `tags: {${tags}}`));
+    assert.equal(document.nodes?.a?.parameters?.["pg_replica.tags"], converted);
+    const report = unmapped.filter(({ path }) => path.startsWith("tags")).map((one) => `${one.path}: ${one.reason}`);
+    assert.match(report.join("\n"), reason);
+  });
+}
+
 test("a single patroni.yml uses bootstrap.dcs, and its replay delay stays with its node", () => {
   const { document, notes } = convert(local("a", "  recovery_conf: {recovery_min_apply_delay: 1h}"));
   assert.equal(document.postgresql?.parameters?.["pg_replica.failover_timeout_ms"], "20s");
