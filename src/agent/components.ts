@@ -629,6 +629,7 @@ export class Components implements NodeContext {
       lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
       leaderSeenAgoMs: this.quorumStatus.leaderSeenAgoMs,
       uncommittedForMs: this.driver.uncommittedForMs,
+      hasSeenLeader: this.quorumStatus.hasSeenLeader,
       loopAgeMs: this.clock.now() - Math.max(this.#stalledAtMs, this.reconciler.progressAtMs),
       loopLagMs: this.loop.worstLagMs,
       unfit: this.lease.token === null ? null : (this.reconciler.unfit() ?? this.health.unresponsive()),

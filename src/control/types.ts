@@ -626,6 +626,8 @@ export interface Gossip {
   readonly upstream: string | null;
   /** From a standby leader: the last known position of the upstream. */
   readonly upstreamLsn?: Lsn;
+  /** Present while this standby's restore_command is in effect. Absent before 0.4.0. */
+  readonly readsArchive?: true;
   /** In a standby cluster: this node's WAL conflicts with the standby leader's. */
   readonly diverged?: true;
   readonly pendingRestart: boolean;
@@ -735,6 +737,10 @@ export interface NodeView {
     readonly flushLsn: Lsn | null;
     readonly lagBytes: number | null;
     readonly lagSeconds: number | null;
+    /** The commit time of the last transaction that this standby has replayed since its start. */
+    readonly replayedCommitAtMs?: Millis;
+    /** The wall-clock time at which this agent last knew a Raft leader; absent if it never has. */
+    readonly leaderSeenAtMs?: Millis;
     readonly serverVersion: string | null;
     readonly serverVersionNum: number | null;
     readonly postmasterStartTime: string | null;
@@ -860,6 +866,8 @@ export interface MemberView {
   readonly version: string | null;
   /** The node that this member reports streaming from, or null. */
   readonly upstream: string | null;
+  /** As in `Gossip`. */
+  readonly readsArchive?: true;
   /** As in `Gossip`. */
   readonly rejoinPercent?: number;
   readonly task?: string;

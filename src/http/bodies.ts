@@ -6,6 +6,12 @@ import { lsnDifference } from "../control/values/lsn.js";
 import { formatToken, tokensEqual } from "../control/values/token.js";
 import { isStandbyLeader, isWritablePrimary, ownMember, patroniTags, replicationState } from "./health.js";
 
+/**
+ * The release of Patroni whose API these bodies follow. Clients choose by it which states to expect, so it is shown even
+ * when versions are hidden.
+ */
+const patroniApiVersion = "4.1.0";
+
 /** Hides software versions from unauthenticated callers. */
 export function withoutVersions(view: NodeView): NodeView {
   return { ...view, version: "", self: { ...view.self, serverVersionNum: null, serverVersion: null } };
@@ -24,6 +30,7 @@ export function nodeBody(view: NodeView): Record<string, unknown> {
     timeline: self.timeline,
     xlog: xlog(view),
     ...(state === null ? {} : { replication_state: state }),
+    ...syncFlag(ownMember(view)),
     tags: patroniTags(self.tags),
     ...(self.diverged ? { diverged: true } : {}),
     ...(self.pendingRestart ? { pending_restart: true } : {}),
@@ -31,17 +38,26 @@ export function nodeBody(view: NodeView): Record<string, unknown> {
     ...(view.paused ? { pause: true } : {}),
     ...(ownMember(view)?.maintenance === undefined ? {} : { maintenance: true }),
     cluster_unlocked: isUnlocked(view),
+    dcs_last_seen: dcsLastSeen(view),
     database_system_identifier: view.systemIdentifier,
     token: self.token === null ? null : formatToken(self.token),
     writable: isWritablePrimary(view),
     lease_remaining_ms: self.leaseRemainingMs,
     raft: { role: self.raftRole, term: self.term, leader: view.leader, quorum: view.quorum },
-    patroni: {
-      ...(view.version === "" ? {} : { version: view.version }),
-      scope: view.clusterName ?? view.clusterId,
-      name: self.name,
-    },
+    patroni: { version: patroniApiVersion, scope: view.clusterName ?? view.clusterId, name: self.name },
+    ...(view.version === "" ? {} : { pg_replica: { version: view.version } }),
   };
+}
+
+/** Clients test for the presence of the key, not for its value. */
+function syncFlag(member: MemberView | undefined): Record<string, true> {
+  const role = member === undefined ? null : memberRole(member);
+  return role === "sync_standby" || role === "quorum_standby" ? { [role]: true } : {};
+}
+
+/** When this node last knew a Raft leader, in whole seconds since 1970, or 0 if it never has. */
+export function dcsLastSeen({ self }: NodeView): number {
+  return Math.floor((self.leaderSeenAtMs ?? 0) / 1000);
 }
 
 function xlog(view: NodeView): Record<string, unknown> {
@@ -52,6 +68,7 @@ function xlog(view: NodeView): Record<string, unknown> {
   return {
     received_location: toBytes(self.receiveLsn),
     replayed_location: toBytes(self.replayLsn),
+    replayed_timestamp: self.replayedCommitAtMs === undefined ? null : new Date(self.replayedCommitAtMs).toISOString(),
     paused: self.replayPaused,
   };
 }
@@ -88,11 +105,12 @@ function clusterMember(member: MemberView, view: NodeView, nowMs: number): Recor
   return {
     name: member.name,
     role: leader ? "leader" : member === standbyLeaderOf(view) ? "standby_leader" : memberRole(member),
-    state: patroniState(member.state),
+    state: memberState(member, view),
     ...(member.apiUrl === null ? {} : { api_url: member.apiUrl }),
     host: member.host,
     port: member.port,
-    ...(member.timeline === null ? {} : { timeline: member.timeline }),
+    // check_patroni fails on a replica without this key, even one that is down.
+    timeline: member.timeline,
     ...(seen ? { lsn: member.lsn } : {}),
     // Patroni writes "unknown" for a member that has not reported its position.
     ...(leader ? {} : { lag: member.lagBytes ?? "unknown" }),
@@ -105,6 +123,12 @@ function clusterMember(member: MemberView, view: NodeView, nowMs: number): Recor
     last_seen: member.lastSeenMs === null ? null : new Date(nowMs - member.lastSeenMs).toISOString(),
     ...(leader && view.token !== null ? { token: formatToken(view.token) } : {}),
   };
+}
+
+/** Clients count "in archive recovery" as healthy, so it must not describe a standby that has no source of WAL. */
+function memberState(member: MemberView, view: NodeView): string {
+  const readsArchive = member.readsArchive || (member === standbyLeaderOf(view) && view.standbyCluster?.readsArchive);
+  return member.state === "in recovery" && readsArchive ? "in archive recovery" : patroniState(member.state);
 }
 
 function positions({ receiveLsn, receiveLagBytes, lsn, lagBytes }: MemberView): Record<string, unknown> {
@@ -166,8 +190,6 @@ function patroniRole(role: NodeView["self"]["role"]): string {
 /** Translates a state to Patroni's name for it, if there is one. */
 function patroniState(state: ServerState): string {
   switch (state) {
-    case "in recovery":
-      return "in archive recovery";
     case "catching up":
     case "promoting":
       return "running";

@@ -107,5 +107,5 @@ async function read({ view, command }: ConfigOptions, withSecrets: boolean): Pro
 }
 
 function respond(view: NodeView, { version, document }: Versioned): Reply {
-  return json(200, toPatroni(view, document), { ETag: `"${version}"` });
+  return json(200, toPatroni(view, document, version), { ETag: `"${version}"` });
 }

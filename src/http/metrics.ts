@@ -9,7 +9,7 @@ import { diagnose } from "../control/api/diagnosis.js";
 import type { Finding } from "../control/api/findings.js";
 import { failoverOutlook } from "../control/api/outlook.js";
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
-import { isUnlocked, toBytes } from "./bodies.js";
+import { dcsLastSeen, isUnlocked, toBytes } from "./bodies.js";
 import { isStandbyLeader, isUp, isWritablePrimary, ownMember, replicationState } from "./health.js";
 
 interface Metric {
@@ -282,6 +282,11 @@ const patroniMetrics: readonly Metric[] = [
     help: "Location of the replayed WAL, 0 on the primary.",
     value: (view) => (view.self.role === "primary" ? 0 : toBytes(view.self.replayLsn)),
   },
+  {
+    name: "xlog_replayed_timestamp",
+    help: "Commit time of the last replayed transaction (Unix time); 0 on the primary or if there is none.",
+    value: ofServer((view) => seconds(view.self.replayedCommitAtMs ?? 0)),
+  },
   { name: "xlog_paused", help: "1 if replay is paused.", value: (view) => flag(view.self.replayPaused) },
   {
     name: "postgres_streaming",
@@ -301,6 +306,16 @@ const patroniMetrics: readonly Metric[] = [
     help: "1 if the cluster has no leader.",
     value: ofCluster((view) => flag(isUnlocked(view))),
   },
+  {
+    name: "dcs_last_seen",
+    help: "When this node last knew a Raft leader (Unix time); 0 if it has not since its start.",
+    value: ofCluster(dcsLastSeen),
+  },
+  ...["failsafe_mode_enabled", "failsafe_mode_is_active", "failsafe_member"].map((name) => ({
+    name,
+    help: "Always 0, because a primary never accepts writes without a majority.",
+    value: () => 0,
+  })),
   {
     name: "pending_restart",
     help: "1 if the server needs a restart.",

@@ -2,6 +2,7 @@
 import type { ConfigDocument } from "../control/config/document.js";
 import { ConfigError, isMapping, parseDocument, patchDocument } from "../control/config/input.js";
 import { declaredSettings, parseBoolean } from "../control/config/parameters.js";
+import { hidden } from "../control/config/secrets.js";
 import type { NodeView } from "../control/types.js";
 import { parseBytes } from "../control/values/quantity.js";
 import { configBody } from "./bodies.js";
@@ -45,11 +46,23 @@ const ignoredKeys = ["loop_wait", "retry_timeout"];
 const quorumKeys = { synchronous_node_count: "acks", synchronous_mode_strict: "strict" };
 const alwaysOn = ["use_pg_rewind", "use_slots"];
 
-/** A declared setting is shown even if it is not in force yet. */
-export function toPatroni(view: NodeView, document: ConfigDocument): Body {
+/** Shown beside hidden values, and ignored as input. */
+const versionKey = "config_version";
+
+/**
+ * A declared setting is shown even if it is not in force yet. Monitors hash the body to notice changes, so one with hidden
+ * values also has the version. A digest would let a reader test guesses of a password.
+ */
+export function toPatroni(view: NodeView, document: ConfigDocument, version?: number): Body {
   const { leaseMs = view.leaseMs, mode = view.synchronous } = declaredSettings(document);
   const fixed = configBody({ ...view, leaseMs, synchronous: mode });
-  return { ...fixed, ...document, postgresql: { ...(fixed.postgresql as Body), ...document.postgresql } };
+  const isPartial = version !== undefined && JSON.stringify(document).includes(JSON.stringify(hidden));
+  return {
+    ...fixed,
+    ...document,
+    postgresql: { ...(fixed.postgresql as Body), ...document.postgresql },
+    ...(isPartial && { pg_replica: { ...(fixed.pg_replica as Body), [versionKey]: version } }),
+  };
 }
 
 /**
@@ -81,7 +94,7 @@ function nativePart(body: Body): Body {
     }
   }
   for (const key of Object.keys(body.pg_replica ?? {})) {
-    if (!aliases.some(({ path }) => path[1] === key)) {
+    if (key !== versionKey && !aliases.some(({ path }) => path[1] === key)) {
       throw new ConfigError(["pg_replica", key], "unrecognized key", "Set it in postgresql.parameters.");
     }
   }

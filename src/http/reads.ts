@@ -33,7 +33,8 @@ const allow = "GET, HEAD, OPTIONS";
 type Page = (view: NodeView, query: URLSearchParams) => Promise<Reply> | Reply;
 
 export function pathOf({ pathname }: URL): string {
-  return pathname.length > 1 ? pathname.replace(/\/$/, "") : pathname;
+  // Clients such as vip-manager append "/leader" to an endpoint that ends with a slash.
+  return `/${pathname.replace(/^\/+/, "").replace(/\/$/, "")}`;
 }
 
 /** Answers any request other than a change or /events. */

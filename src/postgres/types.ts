@@ -45,6 +45,8 @@ export interface ServerObservation {
    */
   readonly lowerThanPrimary: readonly string[];
   readonly lagSeconds: number | null;
+  /** pg_last_xact_replay_timestamp() of a standby; absent if it is null. */
+  readonly replayedCommitAtMs?: number;
   readonly receiver: { readonly status: string; readonly latestEndLsn: Lsn | null } | null;
   /**
    * True if the server is in recovery, has no receiver, and its startup process is seen waiting at the end of the WAL.

@@ -106,6 +106,7 @@ const gossip: Schema<Gossip> = v.object({
   token: v.nullable(token),
   upstream: v.nullable(text),
   upstreamLsn: v.exactOptional(lsn),
+  readsArchive: v.exactOptional(v.literal(true)),
   pendingRestart: v.boolean(),
   pendingSettings: v.exactOptional(v.array(text)),
   mustRestart: v.exactOptional(v.boolean()),

@@ -26,7 +26,7 @@ export async function psql(cluster: DemoCluster, url: string, sql: string): Prom
   );
 }
 
-function collect(child: ReturnType<typeof spawn>): Promise<Ran> {
+export function collect(child: ReturnType<typeof spawn>): Promise<Ran> {
   let out = "";
   let err = "";
   child.stdout?.on("data", (data: Buffer) => {

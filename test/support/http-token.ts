@@ -11,7 +11,7 @@ export const tokenFile = "http-token";
 
 /** In the data directory of `name`, known to its agent when this returns. */
 export async function configureHttpToken(cluster: DemoCluster, name: string): Promise<string> {
-  const { pgdata, httpPort } = cluster.node(name);
+  const { pgdata, address, httpPort } = cluster.node(name);
   const token = randomBytes(24).toString("hex");
   const path = join(pgdata, tokenFile);
   await writeFile(path, `${token}\n`, { mode: 0o600 });
@@ -24,7 +24,7 @@ export async function configureHttpToken(cluster: DemoCluster, name: string): Pr
   await waitFor(
     "the agent to know of the token",
     async () => {
-      const { status } = await fetch(`http://127.0.0.1:${httpPort}/pause`, { method: "POST" });
+      const { status } = await fetch(`http://${address}:${httpPort}/pause`, { method: "POST" });
       return status === 401 || `it answers ${status}`;
     },
     10_000,

@@ -73,6 +73,7 @@ export interface ViewSources {
   /** The time since this node last knew a Raft leader. */
   readonly leaderSeenAgoMs: number;
   readonly uncommittedForMs?: number;
+  readonly hasSeenLeader?: boolean;
   readonly loopAgeMs: number;
   readonly loopLagMs: number;
   readonly unfit: string | null;
@@ -105,6 +106,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     token: observation?.markerToken ?? null,
     upstream: observation?.receiver?.status === "streaming" ? upstreamName(sources) : null,
     ...(sources.tracking?.upstreamLsn && { upstreamLsn: sources.tracking.upstreamLsn }),
+    ...(observation?.inRecovery && observation.readsArchive && { readsArchive: true }),
     ...(sources.tracking?.diverged && { diverged: true }),
     pendingRestart: (observation?.pendingSettings ?? []).length > 0,
     pendingSettings: (observation?.pendingSettings ?? []).slice(0, pendingSettingsTold),
@@ -162,6 +164,8 @@ export function buildView(sources: ViewSources): NodeView {
       flushLsn: observation?.flushLsn ?? null,
       lagBytes: own.role === "primary" ? 0 : difference(primaryLsn, own.replayLsn),
       lagSeconds: observation?.lagSeconds ?? null,
+      ...(observation?.replayedCommitAtMs ? { replayedCommitAtMs: observation.replayedCommitAtMs } : {}),
+      ...(sources.hasSeenLeader && { leaderSeenAtMs: sources.wallMs - sources.leaderSeenAgoMs }),
       serverVersion: config.kind === "witness" ? null : versionText(config.server.versionNum),
       serverVersionNum: config.kind === "witness" ? null : config.server.versionNum,
       ...(sources.rejoinGivenUp === true ? { rejoinGivenUp: true } : {}),

@@ -28,6 +28,10 @@ export class QuorumStatus {
     return this.#options.clock.now() - this.#leaderSeenAtMs;
   }
 
+  get hasSeenLeader(): boolean {
+    return this.#leaderSeenAtMs !== 0;
+  }
+
   /** How long a leader has been known without interruption, or 0 if none is known. */
   get ledForMs(): number {
     return this.#ledSinceMs === null ? 0 : this.#options.clock.now() - this.#ledSinceMs;

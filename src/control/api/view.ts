@@ -81,6 +81,7 @@ function memberView(
     }),
     version: said?.agentVersion ?? null,
     upstream: isSilent ? null : (said?.upstream ?? null),
+    ...(!isSilent && said?.readsArchive && { readsArchive: true }),
     ...(isSilent || said?.rejoinPercent === undefined ? {} : { rejoinPercent: said.rejoinPercent }),
     ...(isSilent || said?.task === undefined ? {} : { task: said.task }),
     ...(isSilent || said?.held === undefined ? {} : { held: said.held }),

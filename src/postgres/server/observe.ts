@@ -91,6 +91,7 @@ export class Observer {
       replayDelayMs: settings.applyDelayMs,
       lowerThanPrimary,
       lagSeconds: inRecovery ? this.#lagSeconds(status) : null,
+      ...(inRecovery && status.lastCommitAtUs ? { replayedCommitAtMs: status.lastCommitAtUs / 1000 } : {}),
       receiver: receiver ? { status: receiver.status, latestEndLsn: receiver.latestEndLsn ?? null } : null,
       replayDone: inRecovery && receiver === undefined && startupWaitEvent === parkedWaitEvent,
       primaryConninfo: settings.primaryConninfo,

@@ -106,9 +106,9 @@ test("versions are shown only to authenticated clients if authentication is conf
   }
   const told = (await (await app.request("/patroni", { headers: bearer })).json()) as {
     readonly server_version: number;
-    readonly patroni: { readonly version: string };
+    readonly pg_replica: { readonly version: string };
   };
-  assert.deepEqual([told.server_version, told.patroni.version], [self.serverVersionNum, version]);
+  assert.deepEqual([told.server_version, told.pg_replica.version], [self.serverVersionNum, version]);
   const open = createApp({ view: primaryView, onRequestError: assert.fail });
   assert.match(await (await open.request("/patroni")).text(), /server_version/);
 });

@@ -76,3 +76,15 @@ test("the start time is understood as PostgreSQL writes it", async () => {
     assert.match(sample(text, "patroni_postmaster_start_time") ?? "", / 1767323045\.5$/);
   }
 });
+
+test("Patroni's timestamps are Unix times, and 0 before the first event", async () => {
+  const known = await renderMetrics(
+    standbyView({ self: { replayedCommitAtMs: 1_700_000_000_250, leaderSeenAtMs: 1_700_000_001_900 } }),
+  );
+  assert.match(sample(known, "patroni_xlog_replayed_timestamp") ?? "", / 1700000000\.25$/);
+  assert.match(sample(known, "patroni_dcs_last_seen") ?? "", / 1700000001$/);
+  const unknown = await renderMetrics(standbyView());
+  for (const name of ["xlog_replayed_timestamp", "dcs_last_seen", "failsafe_mode_is_active"]) {
+    assert.match(sample(unknown, `patroni_${name}`) ?? "", / 0$/, name);
+  }
+});

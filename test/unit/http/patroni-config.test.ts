@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { ConfigDocument } from "../../../src/control/config/document.js";
+import { publicDocument } from "../../../src/control/config/secrets.js";
 import { fromPatroni, toPatroni } from "../../../src/http/patroni-config.js";
 import { primaryView } from "./fake-view.js";
 
@@ -23,4 +25,14 @@ test("Patroni's keys become parameters, and a repeated or echoed PUT changes not
   );
   assert.throws(() => fromPatroni({ ttl: "soon" }, true, view, {}), /ttl: invalid value/);
   assert.throws(() => fromPatroni({ postgresql: { use_slots: false } }, true, view, {}), /cannot be turned off/);
+});
+
+test("the body changes with the configuration even if the changed value is hidden", () => {
+  const view = primaryView();
+  const shown = (document: ConfigDocument, version: number) => toPatroni(view, publicDocument(document), version);
+  const rules = (rule: string) => ({ postgresql: { pg_hba: [rule] } });
+  assert.notDeepEqual(shown(rules("local all all peer"), 1), shown(rules("local all all trust"), 2));
+  assert.deepEqual(shown({ name: "orders" }, 1), shown({ name: "orders" }, 3), "nothing is hidden");
+  const { pg_replica } = shown(rules("local all all peer"), 1);
+  assert.deepEqual(fromPatroni({ pg_replica }, true, view, {}), {});
 });
