@@ -9,6 +9,7 @@ import type { ClusterConfig, ConfigDocument } from "./config/document.js";
 import type { ClusterStop, Generation, GenerationCommand } from "./generation/record.js";
 import type { Operation, OperationCommand, StepId } from "./operations/record.js";
 import type { ArchiveRecord, SlotRecord } from "./retention/record.js";
+import type { RetentionView } from "./retention/view.js";
 
 /** A WAL position in PostgreSQL's notation, e.g. "0/3000148". Compare with `compareLsn`, never as text. */
 export type Lsn = string;
@@ -805,6 +806,10 @@ export interface NodeView {
   readonly operationIdleMs?: Millis;
   /** The poolers connected to this node; absent if there are none. */
   readonly poolers?: readonly string[];
+  /** The number of registered pooler keys; absent if there are none. */
+  readonly poolerKeyCount?: number;
+  /** Absent until a primary has recorded a slot or its archiver's progress. */
+  readonly retention?: RetentionView;
   /** False when no quorum has confirmed this node's knowledge within a lease. */
   readonly quorum: boolean;
   /** True if this node's log has held an uncommitted entry for more than a lease. */

@@ -6,6 +6,7 @@ import type { HistoryEntry, MemberView, NodeView } from "../control/types.js";
 import { formatToken } from "../control/values/token.js";
 import { isWritablePrimary, patroniTags } from "./health.js";
 import { type OperationBody, operationBody } from "./operation-body.js";
+import { type PageArchive, type PageSlot, pageArchive, pageSlots } from "./page-retention.js";
 
 export interface PageMember {
   readonly name: string;
@@ -23,6 +24,9 @@ export interface PageMember {
   readonly upstream: string | null;
   readonly lastSeenMs: number | null;
   readonly pendingRestart: boolean;
+  /** The time of a scheduled restart. */
+  readonly restartAtMs?: number;
+  readonly rejoinPercent?: number;
   /** True if the member can be promoted. */
   readonly electable: boolean;
   readonly maintenance: boolean;
@@ -58,6 +62,14 @@ export interface PageState {
   readonly readiness?: { readonly ready: boolean; readonly summary: string; readonly findings: readonly Diagnosis[] };
   /** The newest operation, if any. */
   readonly operation?: OperationBody;
+  /** The step at which a switchover is. */
+  readonly switchover?: string;
+  readonly scheduled?: NonNullable<NodeView["scheduled"]>;
+  /** This field and the next two are absent if the page has reconnected to a node before 0.4.0. */
+  readonly poolers?: { readonly connected: readonly string[]; readonly keys: number };
+  readonly slots?: readonly PageSlot[];
+  /** Null if the primary does not archive. */
+  readonly archive?: PageArchive | null;
   /** True if this endpoint accepts authenticated changes. */
   readonly takesChanges: boolean;
 }
@@ -77,6 +89,7 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
   const primary = view.members.find((member) => member.role === "primary");
   const own = view.self.name === primary?.name;
   const outlook = failoverOutlook(view);
+  const findings = diagnose(view);
   const operation = view.operations?.at(-1);
   return {
     atMs: nowMs,
@@ -100,8 +113,13 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
       ...pageMember(member),
       ...(member === standbyLeaderOf(view) && { isStandbyLeader: true }),
     })),
-    readiness: { ready: outlook.ready, summary: describeOutlook(outlook), findings: diagnose(view) },
+    readiness: { ready: outlook.ready, summary: describeOutlook(outlook), findings },
     ...(operation && { operation: operationBody(operation) }),
+    ...(view.switchover !== undefined && { switchover: view.switchover }),
+    ...(view.scheduled && { scheduled: view.scheduled }),
+    poolers: { connected: view.poolers ?? [], keys: view.poolerKeyCount ?? 0 },
+    slots: pageSlots(view, findings),
+    archive: pageArchive(view, findings),
     takesChanges,
   };
 }
@@ -127,6 +145,8 @@ function pageMember(member: MemberView): PageMember {
     upstream: member.upstream,
     lastSeenMs: member.lastSeenMs,
     pendingRestart: member.pendingRestart,
+    ...(member.scheduledRestart && { restartAtMs: member.scheduledRestart.dueMs }),
+    ...(member.rejoinPercent !== undefined && { rejoinPercent: member.rejoinPercent }),
     electable: whyNotPromoted(member) === null,
     maintenance,
     tags,

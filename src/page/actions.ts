@@ -16,6 +16,8 @@ export class Actions {
   #state: PageState | null = null;
   /** True while the node that served the page is responding. */
   #home = true;
+  /** Whether that node takes changes. Requests go only there, so another node's answer does not count. */
+  #isOffered = false;
 
   constructor() {
     this.#unlock.addEventListener("submit", (event) => {
@@ -36,7 +38,9 @@ export class Actions {
   show(state: PageState, home: boolean): void {
     this.#state = state;
     this.#home = home;
-    const offered = !home || state.takesChanges;
+    if (home) this.#isOffered = state.takesChanges;
+    const offered = this.#isOffered;
+    byId("actions").hidden = !home && !offered;
     this.#off.hidden = offered;
     this.#unlock.hidden = !offered || this.#token !== null;
     this.#buttons.hidden = !offered || this.#token === null;

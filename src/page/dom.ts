@@ -38,3 +38,13 @@ export function setText(target: Element, text: string): void {
 export function setTone(target: Element, tone: string): void {
   if (target.getAttribute("data-tone") !== tone) target.setAttribute("data-tone", tone);
 }
+
+const drawn = new WeakMap<Element, string | undefined>();
+
+/** True if `content` differs from that of the last call for this element. Redrawing would clear a text selection. */
+export function hasChanged(target: Element, content: unknown): boolean {
+  const key = JSON.stringify(content);
+  const isSame = drawn.get(target) === key;
+  drawn.set(target, key);
+  return !isSame;
+}

@@ -1,8 +1,9 @@
 /** Entry point of the status page: renders the event stream and reports a lost connection. */
 import type { PageEvent, PageMember, PageState } from "../http/page-model.js";
 import { Actions } from "./actions.js";
+import { localTime, showCards } from "./cards.js";
 import { Connection } from "./connection.js";
-import { byId, element, setText, setTone } from "./dom.js";
+import { byId, element, hasChanged, setText, setTone } from "./dom.js";
 import { lastChangeText } from "./last-change.js";
 import { eventTone, headline, lagText, pill, roleText, secondsText } from "./layout.js";
 import { showOperation } from "./operation.js";
@@ -13,7 +14,6 @@ import { Topology } from "./topology.js";
 const topology = new Topology(byId("topology"));
 const plots = new Plots();
 const actions = new Actions();
-let rowsShown = "";
 
 const connection = new Connection({
   onState: (state) => {
@@ -28,6 +28,7 @@ const connection = new Connection({
     setText(byId("headline"), headline(state));
     showReadiness(state.readiness);
     showOperation(state.operation);
+    showCards(state);
     showFacts(state);
     topology.show(state);
     plots.show(state);
@@ -70,9 +71,7 @@ function showFacts(state: PageState): void {
 
 function showRows(state: PageState): void {
   const rows = state.members.map(rowOf);
-  const shown = JSON.stringify(rows);
-  if (shown === rowsShown) return;
-  rowsShown = shown;
+  if (!hasChanged(byId("rows"), rows)) return;
   byId("rows").replaceChildren(
     ...rows.map(([name = "", ...cells]) =>
       element(
@@ -110,10 +109,7 @@ function heardText(ms: number | null): string {
 }
 
 function showEvents(events: readonly PageEvent[]): void {
-  setText(
-    byId("last-change"),
-    lastChangeText(events, (atMs) => new Date(atMs).toLocaleString()),
-  );
+  setText(byId("last-change"), lastChangeText(events, localTime));
   byId("events").replaceChildren(
     ...[...events].reverse().map((event) => {
       const at = new Date(event.atMs);

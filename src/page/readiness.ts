@@ -1,15 +1,12 @@
 /** The page's first card: whether a failover would work now, and what needs fixing. */
 import type { PageState } from "../http/page-model.js";
-import { byId, element, setText, setTone } from "./dom.js";
+import { byId, element, hasChanged, setText, setTone } from "./dom.js";
 
 const tones = { error: "bad", warning: "warn", unknown: "idle" };
-let shown: string | undefined;
 
 /** Hides the card if readiness is not known. */
 export function showReadiness(readiness: PageState["readiness"]): void {
-  const key = JSON.stringify(readiness);
-  if (key === shown) return;
-  shown = key;
+  if (!hasChanged(byId("readiness"), readiness)) return;
   byId("readiness").hidden = readiness === undefined;
   if (readiness === undefined) return;
   const { ready, summary, findings } = readiness;

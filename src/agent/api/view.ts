@@ -8,6 +8,7 @@ import type { Branch } from "../../control/failover/lineage/lineage.js";
 import { nodeName, promotionOf } from "../../control/membership/members.js";
 import { operationsView } from "../../control/operations/view.js";
 import { type HeardGossip, hear } from "../../control/peers/heard.js";
+import { retentionView } from "../../control/retention/view.js";
 import { type WalSpace, walRoomBytes } from "../../control/server/health.js";
 import type {
   AgentConfig,
@@ -200,6 +201,8 @@ export function buildView(sources: ViewSources): NodeView {
     ...(switchover === null ? {} : { switchover }),
     ...operationsView(state, sources.wallMs),
     ...(sources.poolers?.length ? { poolers: sources.poolers } : {}),
+    ...(state.poolerKeys && { poolerKeyCount: state.poolerKeys.length }),
+    ...retentionView(state),
     quorum:
       raft.leader !== 0 && sources.leaderSeenAgoMs <= (state.leaseMs > 0 ? state.leaseMs : config.failoverTimeoutMs),
     ...(state.leaseMs > 0 && (sources.uncommittedForMs ?? 0) > state.leaseMs && { commitStalled: true }),

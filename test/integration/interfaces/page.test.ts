@@ -6,23 +6,30 @@ import { after } from "node:test";
 import { fileURLToPath } from "node:url";
 import type { Browser, Page } from "playwright-core";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
-import { expectOnePromotion, names, standing } from "../../support/checks.js";
+import { copyTo, fillSegment } from "../../support/archives.js";
+import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configureHttpToken } from "../../support/http-token.js";
+import { succeed } from "../../support/slots.js";
 import { expectAccessible, launchBrowser } from "./browser.js";
 
 /** Where to save the screenshots, or null to discard them. */
 const images =
   process.env.UPDATE_SCREENSHOTS === "1" ? fileURLToPath(new URL("../../../../docs/images", import.meta.url)) : null;
+/** Screenshots that the manual does not use. */
+const keptImages = fileURLToPath(new URL("../../../logs/screenshots", import.meta.url));
 const deadlineMs = 30_000;
 let browser: Browser;
 // Starting a browser overloads the machine, so do it before the cluster runs.
-const { scenario } = useCluster({ failoverTimeoutMs: 6000 }, async () => {
+const settings = { wal_level: "logical", archive_mode: "on", archive_command: copyTo("../archive") };
+const { scenario } = useCluster({ failoverTimeoutMs: 6000, settings }, async () => {
   browser = await launchBrowser();
   if (images !== null) await mkdir(images, { recursive: true });
 });
-after(() => browser?.close());
+let pooler: TestPooler | undefined;
+after(() => Promise.all([browser?.close(), pooler?.stop()]));
 
 /** The page of `node`. Anything that the browser complains of fails the test. */
 async function onPage(
@@ -80,6 +87,15 @@ async function shoot(page: Page, name: string): Promise<void> {
   await page.screenshot({ fullPage: true, ...(images === null ? {} : { path: join(images, `${name}.png`) }) });
 }
 
+/** On a phone, only the tables may scroll sideways. */
+async function expectFitsPhone(page: Page, name: string): Promise<void> {
+  const desktop = page.viewportSize() ?? assert.fail("the page has no viewport");
+  await page.setViewportSize({ width: 360, height: 740 });
+  await page.waitForFunction("document.documentElement.scrollWidth <= 360");
+  await page.screenshot({ fullPage: true, path: join(keptImages, `${name}-narrow.png`) });
+  await page.setViewportSize(desktop);
+}
+
 const sees = (page: Page, selector: string, text: string | RegExp) =>
   page.locator(selector).filter({ hasText: text }).first().waitFor();
 
@@ -96,6 +112,31 @@ async function standbysOf(cluster: DemoCluster): Promise<{ primary: string; stan
   assert(standby !== undefined && other !== undefined);
   return { primary, standby, other };
 }
+
+scenario("the page shows poolers, slots and archiving as they appear", async (cluster) => {
+  const { primary, standby } = await standbysOf(cluster);
+  await onPage(cluster, standby, async (page) => {
+    await sees(page, "#poolers", "pg_replica pgbouncer");
+    assert.equal(await page.locator("#slots").isVisible(), false);
+    await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')");
+    await ask(cluster, primary, "SELECT pg_create_physical_replication_slot('barman', true)");
+    await ask(cluster, standby, "SELECT pg_create_physical_replication_slot('scratch')");
+    pooler = await TestPooler.start(cluster);
+    await sees(page, "#poolers", new RegExp(`1 connected.*:${pooler.port}`, "s"));
+    await fillSegment(cluster, primary);
+    const [{ end } = assert.fail()] = await ask<{ end: string }>(
+      cluster,
+      primary,
+      "SELECT lsn - (pg_walfile_name_offset(lsn)).file_offset AS end FROM pg_current_wal_insert_lsn() lsn",
+    );
+    await sees(page, "#archive", `WAL is archived up to ${end};`);
+    await sees(page, "tr[data-slot=cdc]", /carried over.*B.*logical \(pgoutput\)/);
+    await sees(page, "tr[data-slot=barman]", /carried over.*B.*physical/);
+    await sees(page, "tr[data-slot=scratch]", `stays on ${standby}`);
+    await ask(cluster, standby, "SELECT pg_drop_replication_slot('scratch')");
+    await page.locator("tr[data-slot=scratch]").waitFor({ state: "detached" });
+  });
+});
 
 scenario(
   "the page shows the cluster in both color schemes, without accessibility or CSP violations",
@@ -128,6 +169,7 @@ scenario(
           await sees(page, "#last-change", `Node ${primary} has been the primary since`);
           assert.equal(await page.locator("#facts").isVisible(), false);
           await shoot(page, `page-${scheme}`);
+          await expectFitsPhone(page, scheme);
           await page.locator("summary").click();
           await sees(page, "#facts", /Term.*Token.*Lease left/);
           await expectAccessible(page, scheme);
@@ -156,6 +198,9 @@ scenario("the page follows a failover without a reload", async (cluster) => {
     assert((await pillsOf(page)).includes("failover in progress"), "the failover was never shown");
     cluster.node(primary).startHost();
     await sees(page, "#pill", "healthy");
+    // A switchover is refused until the rejoined node has copied the slots again.
+    await ask(cluster, next.name, "SELECT pg_drop_replication_slot('cdc'), pg_drop_replication_slot('barman')");
+    await page.locator("#slots").waitFor({ state: "hidden" });
   });
   await cluster.waitForHealthy();
   expectOnePromotion(before, await standing(cluster));
@@ -195,6 +240,38 @@ scenario("pause, resume and switchover work with the token, using only the keybo
   const after = await standing(cluster);
   expectOnePromotion(before, after);
   assert.equal(after.primary, standby);
+});
+
+scenario("the page shows scheduled work, and a running operation above the topology", async (cluster) => {
+  const { primary, standby, other } = await standbysOf(cluster);
+  const isAboveTopology = async (page: Page) => {
+    const [card, topology] = await Promise.all(["#operation", "#topology"].map((id) => page.locator(id).boundingBox()));
+    return (card?.y ?? Number.NaN) < (topology?.y ?? Number.NaN);
+  };
+  await onPage(
+    cluster,
+    other,
+    async (page) => {
+      const at = new Date(Date.now() + 3_600_000).toISOString();
+      await succeed(cluster, primary, "switchover", "--candidate", standby, "--scheduled", at, "--yes");
+      await sees(page, "#activities", `${primary} will switch over to ${standby} at`);
+      await succeed(cluster, primary, "flush", "--yes");
+      await page.locator("#activities").waitFor({ state: "hidden" });
+
+      const restarted = succeed(cluster, primary, "restart", "--rolling", "--yes");
+      await sees(page, "#operation", /Running operation.*rolling restart.*running/s);
+      assert(await isAboveTopology(page));
+      await page.screenshot({ fullPage: true, path: join(keptImages, "operation.png") });
+      await expectFitsPhone(page, "operation");
+      await expectAccessible(page, "during an operation");
+      await restarted;
+      await sees(page, "#operation", /Latest operation.*succeeded/s);
+      assert(!(await isAboveTopology(page)));
+      await pooler?.stop();
+      await sees(page, "#poolers", "none connected");
+    },
+    "dark",
+  );
 });
 
 scenario("the page reports a lost connection, falls back to another node, and returns to its own", async (cluster) => {

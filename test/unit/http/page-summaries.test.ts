@@ -1,0 +1,79 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { warning } from "../../../src/control/api/findings.js";
+import { noSlots } from "../../../src/control/retention/record.js";
+import { retentionView } from "../../../src/control/retention/view.js";
+import { type PageState, pageState } from "../../../src/http/page-model.js";
+import { activities, archiveSummary, poolerSummary, slotStatus } from "../../../src/page/summaries.js";
+import { fakeMember, primaryView } from "./fake-view.js";
+
+const stateOf = (changes: Parameters<typeof primaryView>[0] = {}) => pageState(primaryView(changes), false);
+const gone = fakeMember(1, "a", { role: "stopped", state: "unreachable" });
+
+test("poolers are listed, and a registered key without a pooler is a warning", () => {
+  assert.deepEqual(poolerSummary(stateOf({ poolers: ["app:6432"], poolerKeyCount: 1 })), {
+    status: { text: "1 connected", tone: "good" },
+    lines: ["app:6432"],
+  });
+  assert.equal(poolerSummary(stateOf({ poolerKeyCount: 1 }))?.status.tone, "warn");
+  assert.equal(poolerSummary(stateOf())?.status.tone, "idle");
+});
+
+test("archiving shows the WAL that waits, and the node whose archiver has stalled", () => {
+  assert.equal(archiveSummary(stateOf())?.status.text, "off");
+  const archiving = retentionView({ archive: { fromLsn: "0/2000000", fromTimeline: 3 } });
+  assert.deepEqual(archiveSummary(stateOf(archiving)), {
+    status: { text: "on", tone: "good" },
+    lines: ["WAL is archived up to 0/2000000; 16.0 MB is not archived yet."],
+  });
+  const stalled = fakeMember(1, "a", { findings: [warning("archiver", "archive_command", "it fails", "Fix it.")] });
+  assert.equal(archiveSummary(stateOf({ ...archiving, members: [stalled] }))?.status.text, "problem on a");
+  assert.deepEqual(archiveSummary(stateOf({ ...archiving, members: [gone] }))?.lines, [
+    "WAL is archived up to 0/2000000.",
+  ]);
+});
+
+test("each slot says what a failover would do with it, and the view leaves out its snapshot", () => {
+  const logical = { database: 5, plugin: "pgoutput", confirmedLsn: "0/3000100", snapshot: "c0ffee" };
+  const slots = [
+    { name: "barman", restartLsn: "0/3000048", catalogXmin: 0, token: "4.17" },
+    { name: "cdc", restartLsn: null, catalogXmin: 7, token: "4.17", logical },
+  ];
+  const retention = retentionView({ slots: { ...noSlots, slots, native: ["sub"], lost: ["old"] } });
+  assert.doesNotMatch(JSON.stringify(retention), /c0ffee/);
+  const standby = fakeMember(2, "b", {
+    foreignSlots: [{ name: "scratch", kind: "physical", isIdle: true }],
+    findings: [warning("slots", "cdc", "it lacks WAL", "Wait.")],
+  });
+  const state = stateOf({ ...retention, members: [fakeMember(1, "a"), standby] });
+  assert.deepEqual(
+    state.slots?.map((slot) => [slot.name, slot.kind, slot.retainedBytes, slotStatus(slot).text]),
+    [
+      ["barman", "physical", 256, "carried over"],
+      ["cdc", "logical", null, "problem on b"],
+      ["sub", "logical", null, "synchronized by PostgreSQL"],
+      ["old", "logical", null, "lost"],
+      ["scratch", "physical", null, "stays on b"],
+    ],
+  );
+});
+
+test("switchovers, rejoins and schedules are listed as work in progress", () => {
+  assert.deepEqual(activities(stateOf(), String), []);
+  const members = [
+    fakeMember(2, "b", { state: "rejoining", rejoinPercent: 40 }),
+    fakeMember(3, "c", { scheduledRestart: { dueMs: 7 } }),
+  ];
+  const state = stateOf({ members, switchover: "a is draining", scheduled: { atMs: 9, from: "a", to: null } });
+  assert.deepEqual(activities(state, String), [
+    "Switchover: a is draining",
+    "b is rejoining (40% done).",
+    "c will restart at 7.",
+    "a will switch over at 9.",
+  ]);
+});
+
+test("the page claims nothing about poolers or archiving while an older node reports", () => {
+  const { poolers: _poolers, archive: _archive, ...old }: PageState = stateOf();
+  assert.deepEqual([poolerSummary(old), archiveSummary(old)], [null, null]);
+});
