@@ -2,7 +2,14 @@
 export class UpgradeError extends Error {
   override readonly name = "UpgradeError";
   constructor(
-    readonly code: "no-binaries" | "no-superuser" | "pg-upgrade" | "not-identical" | "bad-package",
+    readonly code:
+      | "no-binaries"
+      | "no-superuser"
+      | "pg-upgrade"
+      | "not-identical"
+      | "bad-parcel"
+      | "new-slot"
+      | "in-the-way",
     message: string,
     readonly hint = "",
     options?: ErrorOptions,

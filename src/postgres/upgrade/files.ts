@@ -1,0 +1,36 @@
+/** Lists and syncs the many small files of a new data directory. */
+import { readdirSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { join } from "node:path";
+
+export interface Tree {
+  /** Relative paths, each after its parent. */
+  readonly directories: string[];
+  readonly files: string[];
+}
+
+/** Lists what is in the subdirectory `below`, by paths relative to `root`. Symbolic links in it are left out. */
+export function listTree(root: string, below = "", tree: Tree = { directories: [], files: [] }): Tree {
+  for (const entry of readdirSync(join(root, below), { withFileTypes: true })) {
+    const path = below === "" ? entry.name : `${below}/${entry.name}`;
+    if (entry.isFile()) tree.files.push(path);
+    if (!entry.isDirectory()) continue;
+    tree.directories.push(path);
+    listTree(root, path, tree);
+  }
+  return tree;
+}
+
+/** Concurrent flushes share the file system's commits. */
+const concurrency = 16;
+
+export async function syncAll(paths: readonly string[]): Promise<void> {
+  const queue = paths.values();
+  const drain = async () => {
+    for (const path of queue) {
+      const file = await open(path, "r");
+      await file.sync().finally(() => file.close());
+    }
+  };
+  await Promise.all(Array.from({ length: concurrency }, drain));
+}

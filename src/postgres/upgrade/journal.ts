@@ -1,0 +1,104 @@
+/** The changes that an upgrade makes outside its workspace before the commit, and their undoing. */
+import { copyFileSync, existsSync, renameSync, rmSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import pg from "pg";
+import { fsyncDirectory, markDurably } from "../../storage/durable-file.js";
+import { askForStandby } from "../config/standby-signal.js";
+import { dataMajor } from "./binaries.js";
+import { UpgradeError } from "./errors.js";
+import { isolatedSettings } from "./pg-upgrade.js";
+import type { Cluster } from "./scratch-cluster.js";
+import { restoreSlots } from "./slots.js";
+import { endWorkers, type Worksite, work } from "./workers.js";
+import { type Brief, versionDirectories, Workspace } from "./workspace.js";
+
+export const savedSlots = (space: Workspace) => join(space.root, "slots");
+const revokedNote = (space: Workspace) => join(space.root, "revoked");
+
+/** From here on, the new version's directories in the tablespaces are this upgrade's. @throws UpgradeError */
+export function beginChanges(pgdata: string, space: Workspace, { to }: Brief): void {
+  const [taken] = versionDirectories(pgdata, to);
+  if (taken !== undefined) throw new UpgradeError("in-the-way", `directory "${taken.path}" already exists`);
+  markDurably(space.journal);
+  fsyncDirectory(dirname(space.root));
+}
+
+/** Runs statements on a stopped cluster, and stops at the first error. */
+export async function runStatements(
+  site: Worksite,
+  { pgdata, bindir }: Cluster,
+  database: string,
+  statements: readonly string[],
+  settings: readonly string[] = [],
+): Promise<void> {
+  const all = [...settings, "exit_on_error=on", "default_transaction_read_only=off"];
+  const args = ["--single", "-j", "-D", pgdata, ...all.flatMap((setting) => ["-c", setting]), "--", database];
+  await work(site, bindir, "postgres", args, { input: statements.map((statement) => `${statement};\n\n`).join("") });
+}
+
+/** The roles need pg_start_backup for a rewind. PostgreSQL 15 has replaced it, so pg_upgrade would fail on the grant. */
+export function lostBackupRoles({ from, to, backupRoles }: Brief): string | null {
+  return from < 15 && to >= 15 && backupRoles.length > 0 ? backupRoles.map(pg.escapeIdentifier).join(", ") : null;
+}
+
+const backupPrivilege = "EXECUTE ON FUNCTION pg_catalog.pg_start_backup(text, boolean, boolean)";
+
+export async function revokeBackupGrant(site: Worksite, pgdata: string, space: Workspace, brief: Brief): Promise<void> {
+  const roles = lostBackupRoles(brief);
+  if (roles === null) return;
+  markDurably(revokedNote(space));
+  const old = { ...brief.old, pgdata };
+  await runStatements(site, old, brief.database, [`REVOKE ${backupPrivilege} FROM ${roles}`], isolatedSettings(old));
+}
+
+/** The file tells the next start where postgresql.conf is. */
+export function keepStartOptions(pgdata: string, space: Workspace): string[] {
+  const name = "postmaster.opts";
+  rmSync(join(space.data, name), { force: true });
+  if (!existsSync(join(pgdata, name))) return [];
+  copyFileSync(join(pgdata, name), join(space.data, name));
+  return [name];
+}
+
+/** Puts the finished directory where the swap expects it. */
+export function handOver(space: Workspace, staging: string): void {
+  renameSync(space.data, staging);
+  fsyncDirectory(dirname(staging));
+}
+
+/**
+ * Returns the data directory to the old version after an upgrade that was not committed, however far that got, and removes
+ * the workspace. A former primary has written WAL meanwhile, but only on its own timeline and after the standbys' last record.
+ */
+export async function undoUpgrade(pgdata: string): Promise<void> {
+  const space = new Workspace(pgdata);
+  if (existsSync(space.journal)) {
+    await endWorkers(space.root);
+    const brief = space.readBrief();
+    // With any other version, the new directories are the live ones.
+    if (dataMajor(pgdata) === brief.from) await undoChanges(pgdata, space, brief);
+    // An interrupted removal must not leave a journal without the files that go with it.
+    rmSync(space.journal);
+    fsyncDirectory(space.root);
+  }
+  await space.remove();
+}
+
+async function undoChanges(pgdata: string, space: Workspace, brief: Brief): Promise<void> {
+  const control = join(pgdata, "global", "pg_control");
+  if (existsSync(`${control}.old`) && !existsSync(control)) renameSync(`${control}.old`, control);
+  fsyncDirectory(dirname(control));
+  restoreSlots(pgdata, savedSlots(space));
+  if (existsSync(revokedNote(space))) {
+    const old = { ...brief.old, pgdata };
+    rmSync(join(pgdata, "standby.signal"), { force: true });
+    const grant = `GRANT ${backupPrivilege} TO ${lostBackupRoles(brief)}`;
+    await runStatements(space, old, brief.database, [grant], isolatedSettings(old));
+  }
+  askForStandby(pgdata);
+  for (const { path } of versionDirectories(pgdata, brief.to)) {
+    await rm(path, { recursive: true, force: true });
+    fsyncDirectory(dirname(path));
+  }
+}

@@ -1,0 +1,49 @@
+/** What the parts of a major upgrade tell each other. The agent may import this file, because it has no code. */
+
+export interface NodeFiles {
+  readonly pgdata: string;
+  /** The binaries of the version that the data has. */
+  readonly bindir: string;
+  readonly configFile: string;
+}
+
+/** A node whose server is running. */
+export interface LiveNode extends NodeFiles {
+  readonly socketDirectory: string;
+  readonly port: number;
+  /** `pg_replica.advertise_dsn`, which supplies a role to try and the agents' database. */
+  readonly dsn: string;
+}
+
+export interface Target {
+  readonly major: number;
+  /** The first place in which to look for its binaries. */
+  readonly bindir?: string | undefined;
+}
+
+export interface Problem {
+  readonly problem: string;
+  readonly fix: string;
+}
+
+export interface LostSlot {
+  readonly name: string;
+  readonly reason: string;
+}
+
+export interface NodeCheck {
+  /** The new server's version and directory; null if it was not found. */
+  readonly binaries: { readonly version: string; readonly bindir: string } | null;
+  readonly problems: readonly Problem[];
+  readonly warnings: readonly Problem[];
+  /** Empty on a standby. */
+  readonly lostSlots: readonly LostSlot[];
+  /** How long pg_upgrade took on a copy of the schema; null without a rehearsal. */
+  readonly rehearsalMs: number | null;
+}
+
+/** What a step after the upgrade has done, and what it has left to the operator. */
+export interface Chores {
+  readonly messages: readonly string[];
+  readonly warnings: readonly string[];
+}

@@ -1,0 +1,83 @@
+/**
+ * Runs the programs of an upgrade, and ends the ones that are left over. pg_upgrade's servers leave its process group and
+ * outlive it, so every program carries a mark in its environment.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { readTextSync } from "../../storage/limited-read.js";
+import { runningPids, signalUnlessGone, titleOf } from "../prepare/processes.js";
+import { runTool } from "../server/tools.js";
+
+const markVariable = "PG_REPLICA_UPGRADE";
+
+/** Settings of a role or database must not interrupt the work. */
+const sessionOptions = [
+  ...["statement_timeout=0", "lock_timeout=0", "idle_in_transaction_session_timeout=0"],
+  ...["default_transaction_read_only=off", "default_transaction_isolation=read\\ committed"],
+];
+
+export interface Worksite {
+  /** The workspace's directory. */
+  readonly root: string;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface Work {
+  readonly input?: string;
+  readonly environment?: Readonly<Record<string, string>>;
+}
+
+/** @returns the last lines of output @throws ToolError */
+export function work(
+  { root, signal }: Worksite,
+  bindir: string,
+  tool: string,
+  args: readonly string[],
+  { input, environment }: Work = {},
+): Promise<string[]> {
+  // PGHOST, PGPORT, PGDATA and the like would lead the programs to the live server, and systemd's socket to its unit.
+  const inherited = Object.keys(process.env).filter((name) => /^PG[A-Z]|^NOTIFY_SOCKET$/.test(name));
+  return runTool({
+    bindir,
+    tool,
+    args,
+    cwd: root,
+    ...(signal && { signal }),
+    ...(input !== undefined && { input }),
+    environment: {
+      ...Object.fromEntries(inherited.map((name) => [name, undefined])),
+      [markVariable]: root,
+      PG_REPLICA_DISABLE: "1",
+      PGOPTIONS: sessionOptions.map((setting) => `-c ${setting}`).join(" "),
+      ...environment,
+    },
+  });
+}
+
+/** After this, a server is killed. */
+const shutdownMs = 60_000;
+
+/** A server gets a fast shutdown, because a crash of the old one would empty its unlogged tables. */
+export async function endWorkers(root: string): Promise<void> {
+  const mark = `\0${markVariable}=${root}\0`;
+  const isMarked = (pid: number) => {
+    try {
+      return `\0${readTextSync(`/proc/${pid}/environ`)}`.includes(mark);
+    } catch {
+      // It has ended, or belongs to another user.
+      return false;
+    }
+  };
+  for (const startedMs = performance.now(); ; await sleep(20)) {
+    const left = runningPids().filter(isMarked);
+    if (left.length === 0) return;
+    const waitedMs = performance.now() - startedMs;
+    if (waitedMs > 2 * shutdownMs) throw new Error(`process ${left.join(", ")} of the upgrade does not end`);
+    for (const pid of left) {
+      const title = titleOf(pid);
+      // A server's children follow their postmaster.
+      if (waitedMs < shutdownMs && (title === "" || title.startsWith("postgres: "))) continue;
+      const isServer = /^(?:\/.*\/)?postgres /.test(title) && !title.startsWith("/bin/sh ");
+      signalUnlessGone(pid, isServer && waitedMs < shutdownMs ? "SIGINT" : "SIGKILL");
+    }
+  }
+}
