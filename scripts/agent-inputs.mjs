@@ -9,6 +9,7 @@ const excluded = [
   /^src\/postgres\/bootstrap\/(clone|copyable|init|restored-copy)\.ts/,
   /^src\/postgres\/generation\/swap\.ts/,
   /^src\/postgres\/checks\/archive\.ts/,
+  /^src\/postgres\/upgrade\//,
   /^src\/postgres\/client\/remote-server\.ts/,
   /^src\/postgres\/prepare\/(archive|copy-check|prepare|reclone|recover|rejoin|rewind|rewind-\w+)\.ts/,
 ];

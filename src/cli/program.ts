@@ -16,6 +16,7 @@ import { addInternalCommands, addServiceCommands } from "./program/service.js";
 import { addSetupCommands } from "./program/setup.js";
 import { addStandbyCommands } from "./program/standby.js";
 import { addToolCommands } from "./program/tools.js";
+import { addUpgradeCommand } from "./program/upgrade.js";
 import { addUsageHints } from "./program/usage-hints.js";
 import { version } from "./run.js";
 
@@ -38,6 +39,7 @@ export function buildProgram(terminal: Terminal): Command {
   program.commandsGroup("Manage the cluster:");
   addFailoverCommands(program, terminal);
   addManageCommands(program, terminal);
+  addUpgradeCommand(program, terminal);
   addOperationCommands(program, terminal);
   addStandbyCommands(program, terminal);
   addConfigCommands(program, terminal);

@@ -4,6 +4,7 @@ import { type Finding, warning } from "../../control/api/findings.js";
 import { type Route, routeExpiryMs, routePollMs, type ServerAddress } from "../../control/api/route.js";
 import { splitAddress } from "../../control/api/view.js";
 import { currentHolder, isReleased, memberById } from "../../control/membership/members.js";
+import { plannedPause } from "../../control/operations/pause.js";
 import type { Member, SwitchoverProgress } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
@@ -138,6 +139,9 @@ export class Poolers {
     const { selfId, lease, reconciler, gossip } = this.#options;
     const state = this.#options.state();
     const holder = currentHolder(state);
+    // Only the primary knows when it stops and when it is back.
+    const pause = plannedPause(state);
+    if (pause !== null && (pause.outlastsOpening || holder !== selfId)) return "hold";
     if (holder === selfId) {
       const isWritable = lease.open && lease.live && tokensEqual(lease.token, state.current);
       if (!isWritable || reconciler.leaving || reconciler.serverGone) return "hold";
@@ -153,12 +157,14 @@ export class Poolers {
   #route(): Route {
     const state = this.#options.state();
     const holder = memberById(state, currentHolder(state) ?? 0);
+    const pause = plannedPause(state);
     return {
       revision: this.#revision(),
       token: state.current ?? { term: 0, index: 0 },
       applied: this.#options.driver.status().applied,
       fromHolder: holder?.id === this.#options.selfId,
       status: this.#status(),
+      ...(pause && { holdMs: pause.holdMs }),
       primary: holder === undefined ? null : serverAddress(holder),
       agents: state.members.flatMap(({ httpAddress }) =>
         httpAddress === null ? [] : [httpAddress.startsWith("https://") ? httpAddress : `http://${httpAddress}`],

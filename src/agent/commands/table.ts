@@ -42,6 +42,7 @@ import { history, members, nodeView, readiness, status, view } from "./status.js
 import { awaitSwitchover, cancelSwitchover } from "./switchover.js";
 import { checkSpace, lookAtSpace } from "./tablespace.js";
 import { unloggedBytes, unloggedWarning } from "./unlogged.js";
+import { checkUpgrade, upgradeParcel } from "./upgrade.js";
 
 const clusterCommands = {
   // Status
@@ -85,6 +86,8 @@ const clusterCommands = {
   startOperation,
   cancelOperation,
   runTask,
+  checkUpgrade,
+  upgradeParcel,
 
   // The cluster configuration
   configGet,

@@ -2,8 +2,11 @@
 import type { Lsn } from "../../control/types.js";
 
 export interface DataDirectory {
-  /** @throws if the programs of that version are not installed; the hint says what to install */
-  useBinaries(major: number): Promise<void>;
+  /**
+   * @param named the directory that the upgrade was told to look in
+   * @throws if the programs of that version are not installed; the hint says what to install
+   */
+  useBinaries(major: number, named?: string): Promise<void>;
   /**
    * Replaces the data with the staged data, or finishes doing so. Resolves with false, and changes nothing, if there is no
    * staged data whose shutdown checkpoint ends at `endLsn`.

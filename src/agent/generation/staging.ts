@@ -138,7 +138,9 @@ export class Staging {
     const { state, config, dataDirectory, store, identity } = this.#options;
     const { systemIdentifier, serverMajor } = state();
     if (systemIdentifier === this.#expected) return;
-    if (serverMajor !== Math.floor(config().server.versionNum / 10_000)) await dataDirectory?.useBinaries(serverMajor);
+    const upgrade = state().operations?.flatMap(({ plan }) => (plan.kind === "majorUpgrade" ? [plan] : []));
+    if (serverMajor !== Math.floor(config().server.versionNum / 10_000))
+      await dataDirectory?.useBinaries(serverMajor, upgrade?.findLast(({ to }) => to === serverMajor)?.bindir);
     if (systemIdentifier !== identity.meta.systemIdentifier)
       await store.writeMeta({ ...identity.meta, systemIdentifier });
     this.#expected = systemIdentifier;

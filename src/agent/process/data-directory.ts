@@ -6,7 +6,8 @@ import type { RunTask } from "./tasks/protocol.js";
 export function localDataDirectory({ server, stateDir }: AgentConfig, runTask: RunTask): DataDirectory {
   const { pgdata, bindir } = server;
   return {
-    useBinaries: async (major) => void (await runTask("useBinaries", { pgdata, bindir, major })),
+    useBinaries: async (major, named) =>
+      void (await runTask("useBinaries", { pgdata, major, known: [...(named === undefined ? [] : [named]), bindir] })),
     swap: (endLsn) => runTask("swapData", { pgdata, stateDir, endLsn }),
     cleanUp: () => runTask("removeRemains", pgdata),
     cleanShutdownLsn: () => runTask("cleanShutdownLsn", pgdata),

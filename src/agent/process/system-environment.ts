@@ -43,6 +43,7 @@ import type { Link } from "./supervisor-link.js";
 import { systemClock } from "./system-clock.js";
 import { systemStore } from "./system-store.js";
 import { type RunTask, taskCaller } from "./tasks/protocol.js";
+import { upgradeAccess } from "./upgrade-access.js";
 import { createVolumeProbes } from "./volume-probes.js";
 
 const restoreSocketEveryMs = 10_000;
@@ -85,6 +86,7 @@ export function systemEnvironment(
           ask: (dsn, command, args) => runTask("askCandidate", { dsn, command, args }),
         }),
         directories: directoryProbes,
+        upgrade: agent.hasServer ? upgradeAccess(agent.config, runTask) : undefined,
         provisioner: () => provisioning.provisioner,
       },
       exit,

@@ -20,10 +20,10 @@ export async function runCancel(
   const { id, plan, status } = operation;
   const name = operationName(operation);
   if (options.dryRun || !isActive(operation)) await dryRun(agent, "cancelOperation", { id }, terminal);
-  if (!(await isAgreed(terminal, `${status === "failed" ? "dismiss the failure of" : "cancel"} ${name}`, options)))
-    return;
+  const dismissed = status === "failed" ? "failure" : status === "succeeded" ? "warning" : null;
+  if (!(await isAgreed(terminal, `${dismissed ? `dismiss the ${dismissed} of` : "cancel"} ${name}`, options))) return;
   const isDone = async () => operationIn(await readView(agent), id).canceledBy !== undefined;
   await propose(agent, "cancelOperation", { id, user: userName() }, { deadlineMs: plan.timeoutMs, terminal, isDone });
-  if (status === "failed") terminal.print(`the failure of ${name} was dismissed`);
+  if (dismissed !== null) terminal.print(`the ${dismissed} of ${name} was dismissed`);
   else terminal.print(printable(`${name} ${describeStatus(await follow(agent, id, plan.timeoutMs, terminal))}`));
 }

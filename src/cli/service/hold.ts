@@ -5,6 +5,7 @@ import { isHeld } from "../../postgres/prepare/state.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { discardStartTicket } from "../../postgres/server/primary-start.js";
 import { holdFile } from "../../postgres/types.js";
+import { endInterruptedUpgrade } from "../../postgres/upgrade/journal.js";
 import { CliError, exitCodes } from "../errors.js";
 import { VoteOnlyAgent } from "./vote-only.js";
 
@@ -15,6 +16,7 @@ import { VoteOnlyAgent } from "./vote-only.js";
  */
 export async function waitWhileHeld(pgdata: string, stateDir: string, warn: (text: string) => void): Promise<boolean> {
   if (!isHeld(stateDir)) return false;
+  await endInterruptedUpgrade(pgdata);
   if (isServerRunning(pgdata)) {
     throw new CliError("running", `a server is still running in "${pgdata}"`, "Stop it.", exitCodes.failed);
   }

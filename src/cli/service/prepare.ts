@@ -12,6 +12,7 @@ import { readSavedNode, startConfigFile } from "../../postgres/prepare/saved-nod
 import { isHeld, readIntent } from "../../postgres/prepare/state.js";
 import { hasStartTicket } from "../../postgres/server/primary-start.js";
 import { recordBinaries, serverVersion, switchBinaries } from "../../postgres/upgrade/binaries.js";
+import { forgetCommittedUpgrade } from "../../postgres/upgrade/journal.js";
 import { errorCode } from "../../storage/errors.js";
 import { chooseStartSettings } from "../config/before-start.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -108,6 +109,7 @@ async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boo
           : new VoteOnlyAgent({ stateDir: directory, warn }),
     });
     bar.end();
+    await forgetCommittedUpgrade(pgdata);
     recordBinaries(pgdata, findNodeBindir(pgdata, flags.bindir), configuredBindir(flags.bindir));
     if (libraries !== null && keepOutWithoutLibrary(pgdata, stateDir, libraries)) {
       terminal.note(

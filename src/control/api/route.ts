@@ -1,6 +1,7 @@
 /**
  * Where poolers send their clients. Every node describes the route as it knows it, and a pooler acts on the best current
- * description. There is no "resume" message that could be lost: a pause lasts only while some node keeps asking for it.
+ * description. There is no "resume" message that could be lost: a pause lasts only while some node keeps asking for it,
+ * or, if an operation stops all servers, for the time that it has announced.
  */
 import type { Millis } from "../../raft/types.js";
 import type { Token } from "../types.js";
@@ -28,6 +29,8 @@ export interface Route {
   readonly fromHolder: boolean;
   /** `drain`: the primary waits for the pooler to pause. `hold`: no primary accepts new transactions. */
   readonly status: "open" | "drain" | "hold";
+  /** Set during a planned pause. It replaces `holdLimitMs`, and the hold then also lasts while no node answers. */
+  readonly holdMs?: Millis | undefined;
   readonly primary: ServerAddress | null;
   /** The base URLs of the members' HTTP endpoints. */
   readonly agents: readonly string[];
@@ -49,6 +52,8 @@ export interface PoolerGoal {
   readonly primary: ServerAddress | null;
   /** Set if the primary's own agent asks for the hold. Its server may be healthy, as after a restart of that agent. */
   readonly isHolderAlive?: true;
+  /** Set during a planned pause, after which the server may have another version. */
+  readonly isPlanned?: true;
 }
 
 /** A pooler's knowledge of the cluster. */
@@ -57,6 +62,8 @@ export class RouteTable {
   /** Outlasts the answers, so that a node that is cut off cannot lead the pooler back to a replaced primary. */
   #newest: Token = { term: 0, index: 0 };
   #holdSinceMs: Millis | null = null;
+  /** The planned hold that is in force. */
+  #planned: { readonly applied: number; readonly holdMs: Millis } | null = null;
 
   heard(agent: string, route: Route, now: Millis): void {
     this.#answers.set(agent, { route, atMs: now });
@@ -76,13 +83,21 @@ export class RouteTable {
 
   goal(now: Millis): PoolerGoal {
     const route = this.best(now);
+    // A node that has not learned of the pause, as just after its start, cannot end it.
+    if (this.#planned !== null && (route === undefined || route.applied < this.#planned.applied)) {
+      if (now - (this.#holdSinceMs ?? now) < this.#planned.holdMs)
+        return { paused: true, primary: null, isPlanned: true };
+    }
+    this.#planned = null;
     if (route === undefined) return { paused: false, primary: null };
     if (route.status === "hold") {
       this.#holdSinceMs ??= now;
+      if (route.holdMs !== undefined) this.#planned = { applied: route.applied, holdMs: route.holdMs };
       return {
-        paused: now - this.#holdSinceMs < holdLimitMs,
+        paused: now - this.#holdSinceMs < (route.holdMs ?? holdLimitMs),
         primary: null,
         ...(route.fromHolder && { isHolderAlive: true }),
+        ...(this.#planned !== null && { isPlanned: true }),
       };
     }
     this.#holdSinceMs = null;

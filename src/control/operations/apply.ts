@@ -11,6 +11,7 @@ import {
   describeStatus,
   isActive,
   isPastReturn,
+  leftovers,
   newOperation,
   nextOperationId,
   operationName,
@@ -44,16 +45,16 @@ export function recordStep(state: ControlState, command: CommandOf<StepCommand["
   return accept(note(changed, command, place, null, null, sentence(next, describeStatus(next))));
 }
 
-/** The runner completes the cancellation. Canceling a failed operation only dismisses the warning about it. */
+/** The runner completes the cancellation. Canceling an operation that has ended only dismisses the warnings about it. */
 export function cancelOperation(state: ControlState, command: CommandOf<"cancelOperation">): Applied {
   const { id, requestedBy: canceledBy, atMs } = command;
   const operation = state.operations?.find((one) => one.id === id);
   if (operation === undefined) return refuse(state, "no-operation", `there is no operation ${id}`);
-  if (operation.status === "succeeded") {
+  if (operation.status === "succeeded" && leftovers(operation).length === 0) {
     return refuse(state, "no-operation", `${operationName(operation)} has already succeeded`);
   }
   if (operation.canceledBy !== undefined) return accept(state);
-  if (operation.status === "failed") return accept(withOperation(state, { ...operation, canceledBy }));
+  if (!isActive(operation)) return accept(withOperation(state, { ...operation, canceledBy }));
   if (operation.status === "canceling") return accept(withOperation(state, { ...operation, canceledBy }));
   const isDispensable = definitionOf(operation.plan).dispensable?.includes(currentStep(operation)?.action ?? "");
   if (isPastReturn(operation) && !isDispensable) {

@@ -31,6 +31,8 @@ export interface Definition<P extends BasePlan = BasePlan, Action = P["steps"][n
   readonly dispensable?: readonly Action[];
   /** Steps whose duration has no bound, so that `doctor` does not take them for stuck. */
   readonly lengthy?: readonly Action[];
+  /** Steps whose warnings describe work left to the operator. `doctor` repeats them until they are dismissed. */
+  readonly leavesWork?: readonly Action[];
   /** It replaces the database (docs/internals/generations.md). Each node that runs one of its tasks later runs `undo`, or swaps. */
   readonly stagesData?: true;
   /** The operation may start during a failover or an outage. */

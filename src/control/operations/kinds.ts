@@ -1,10 +1,12 @@
 /** Every kind of operation, under its name in the log. */
 import * as c from "../values/check.js";
 import type { Definition } from "./definition.js";
+import { majorUpgrade } from "./kinds/major-upgrade.js";
 import { rollingRestart } from "./kinds/rolling-restart.js";
 
 const definitions = {
   rollingRestart,
+  majorUpgrade,
 };
 
 export type Plan = ReturnType<(typeof definitions)[keyof typeof definitions]["checkPlan"]>;

@@ -63,6 +63,13 @@ export function factsOf<T>({ plan, reports }: Operation, action: Step["action"])
   return reports.findLast((_, index) => plan.steps[index]?.action === action)?.facts as T | undefined;
 }
 
+/** What an operation that has succeeded has left to the operator. */
+export function leftovers({ plan, reports, status }: Operation): string[] {
+  const { leavesWork = [] } = definitionOf(plan);
+  const steps = status === "succeeded" ? plan.steps : [];
+  return steps.flatMap(({ action }, index) => (leavesWork.includes(action) && reports[index]?.warnings) || []);
+}
+
 export function isActive({ status }: Operation): boolean {
   return status === "running" || status === "canceling";
 }

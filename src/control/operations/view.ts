@@ -3,7 +3,15 @@ import type { Millis } from "../../raft/types.js";
 import { type Finding, warning } from "../api/findings.js";
 import type { NodeView } from "../types.js";
 import { definitionOf } from "./kinds.js";
-import { currentStep, describeStatus, isActive, isRetrying, operationName, type WithOperations } from "./progress.js";
+import {
+  currentStep,
+  describeStatus,
+  isActive,
+  isRetrying,
+  leftovers,
+  operationName,
+  type WithOperations,
+} from "./progress.js";
 
 type OperationsView = Pick<NodeView, "operations" | "operationIdleMs">;
 
@@ -18,7 +26,7 @@ export function operationsView({ operations }: WithOperations, wallMs: Millis): 
   return { operations, ...(isActive(newest) && { operationIdleMs: Math.max(0, wallMs - newest.updatedAtMs) }) };
 }
 
-/** Warns if the newest operation has failed, or has outlasted its time limits. */
+/** Warns if the newest operation has failed, has left work, or has outlasted its time limits. */
 export function operationFindings({ operations, operationIdleMs = 0 }: OperationsView): Finding[] {
   const newest = operations?.at(-1);
   if (newest === undefined) return [];
@@ -29,6 +37,12 @@ export function operationFindings({ operations, operationIdleMs = 0 }: Operation
   if (failure !== undefined && canceledBy === undefined) {
     const fix = `${failure.hint} Then run the operation again, or dismiss this warning with ${cancel}.`;
     return [warning("operation", subject, problem, fix.trim())];
+  }
+  if (newest.status === "succeeded" && canceledBy === undefined) {
+    const fix = `When that is done, dismiss this warning with ${cancel}.`;
+    return leftovers(newest).map((work) =>
+      warning("operation", subject, `after ${operationName(newest)}: ${work}`, fix),
+    );
   }
   if (definitionOf(plan).lengthy?.includes(currentStep(newest)?.action ?? "")) return [];
   if (operationIdleMs <= waitsPerEntry * plan.timeoutMs + graceMs) return [];

@@ -92,6 +92,6 @@ export function notInstalled(major: number, bindir: string | null): UpgradeError
     bindir === null
       ? `could not find PostgreSQL ${major}`
       : `pg_replica is not installed for PostgreSQL ${major} in "${bindir}"`;
-  const hint = `Install PostgreSQL ${major} and pg_replica for it. If they are in an unusual place, name it with --bindir.`;
+  const hint = `Install PostgreSQL ${major} and pg_replica for it. If they are in an unusual place, name it with --new-bindir.`;
   return new UpgradeError("no-binaries", message, hint);
 }

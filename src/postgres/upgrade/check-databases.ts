@@ -26,6 +26,12 @@ const obstacles: readonly Check[] = [
     fix: "Run ALTER DATABASE template0 ALLOW_CONNECTIONS false.",
   },
   {
+    sql: `SELECT last_failed_wal AS name FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')
+             AND last_failed_wal || '.ready' IN (SELECT name FROM pg_ls_archive_statusdir())`,
+    problem: (name) => `archiving fails at ${name}, and an upgrade would leave a gap in the archive`,
+    fix: "Repair the archive, and let the archiver catch up.",
+  },
+  {
     sql: "SELECT spcname AS name FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE 'pg_tblspc/%'",
     problem: (name) => `tablespace "${name}" is an in-place tablespace, which cannot be upgraded`,
     fix: "Move its contents to another tablespace, and drop it.",

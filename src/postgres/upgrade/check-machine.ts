@@ -4,6 +4,8 @@ import { link, lstat, opendir, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
+import { nodeRepository } from "../backups/config-file.js";
+import { whyUnsupported } from "../backups/pgbackrest.js";
 import { readSetting } from "../config/settings.js";
 import { fixedEntry } from "../prepare/entries.js";
 import { readControlFile } from "../server/control-file.js";
@@ -63,6 +65,11 @@ export async function checkRelease(bindir: string, release: string): Promise<Pro
   return [
     { problem, fix: "Install the same release for both versions, and restart the cluster if it runs an older one." },
   ];
+}
+
+export async function checkBackupTool({ pgdata }: NodeFiles, to: number): Promise<Problem[]> {
+  const problem = nodeRepository(pgdata) === null ? null : await whyUnsupported(to);
+  return problem === null ? [] : [{ problem, fix: "Install a current pgBackRest package on every data node." }];
 }
 
 /** Has the new server read this node's configuration files. */

@@ -3,6 +3,7 @@ import { describeError } from "../../control/errors.js";
 import { dataMajor, serverVersion } from "./binaries.js";
 import { checkDatabases, databaseWarnings } from "./check-databases.js";
 import {
+  checkBackupTool,
   checkFiles,
   checkLauncher,
   checkRelease,
@@ -17,17 +18,8 @@ import { readBrief, requireBinaries } from "./preparation.js";
 import { rehearse } from "./rehearsal.js";
 import { createCluster, readOrigin } from "./scratch-cluster.js";
 import { sortSlots } from "./slots.js";
-import type { LiveNode, LostSlot, NodeCheck, Problem, Target } from "./types.js";
+import type { CheckRequest, LostSlot, NodeCheck, Problem } from "./types.js";
 import { Workspace } from "./workspace.js";
-
-export interface CheckRequest {
-  readonly node: LiveNode;
-  readonly target: Target;
-  readonly isPrimary: boolean;
-  readonly rehearses: boolean;
-  /** The release of pg_replica that is running. */
-  readonly release: string;
-}
 
 /** Reports as many problems as it can at once, and leaves nothing behind. */
 export async function checkUpgrade(request: CheckRequest, signal?: AbortSignal): Promise<NodeCheck> {
@@ -46,6 +38,7 @@ export async function checkUpgrade(request: CheckRequest, signal?: AbortSignal):
     await space.create();
     problems.push(...(await checkRelease(next.bindir, request.release)), ...(await checkSettings(node, next)));
     problems.push(...(await checkSpace(node, space, from, isPrimary)));
+    problems.push(...(await checkBackupTool(node, target.major)));
     const server = await LiveServer.open(node, signal);
     if (isPrimary) {
       problems.push(...(await checkDatabases(server)));

@@ -1,23 +1,26 @@
 /** Upgrades the stopped primary's data into a new directory. The old one stays usable until the new server is started. */
-import { readdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import pg from "pg";
 import { isUserSlot } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
-import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { askForStandby } from "../config/standby-signal.js";
+import { archiveLeftovers } from "../prepare/archive.js";
 import { stagingPlace } from "../prepare/mounts.js";
 import { newestTimeline, timelineName } from "../prepare/wal-chain.js";
 import { readControlFile } from "../server/control-file.js";
+import { waitForShutdownCheckpoint } from "../server/postmaster.js";
+import { describeFiles, filesToArchive } from "../wal/archive-status.js";
 import { readHistory } from "../wal/timeline-history.js";
 import { UpgradeError } from "./errors.js";
 import { syncAll } from "./files.js";
 import {
   beginChanges,
   handOver,
-  keepStartOptions,
   lostBackupRoles,
+  restoreStartOptions,
   revokeBackupGrant,
   runStatements,
   savedSlots,
@@ -26,6 +29,7 @@ import { describeUpgrade } from "./manifest.js";
 import { writeParcel } from "./parcel.js";
 import { runPgUpgrade } from "./pg-upgrade.js";
 import { hideSlots, slotNames } from "./slots.js";
+import type { Converted } from "./types.js";
 import { type Worksite, work } from "./workers.js";
 import { type Brief, versionDirectories, Workspace } from "./workspace.js";
 
@@ -40,16 +44,6 @@ export interface Conversion {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface Converted {
-  readonly systemIdentifier: string;
-  readonly major: number;
-  readonly timeline: number;
-  /** Where the timeline begins. */
-  readonly forkLsn: Lsn;
-  readonly checkpointLsn: Lsn;
-  readonly carriedSlots: readonly string[];
-}
-
 export const failureLog = (pgdata: string) => join(stagingPlace(pgdata), "upgrade.log");
 
 /** Needs the workspace that `prepareUpgrade` has left. After a failure, call `undoUpgrade`. */
@@ -58,13 +52,16 @@ export async function convertPrimary(job: Conversion): Promise<Converted> {
   const space = new Workspace(pgdata);
   const site = { root: space.root, signal: job.signal };
   const brief = space.readBrief();
-  // pg_upgrade starts the old server, which moves its checkpoint past the standbys'.
+  if (existsSync(space.journal)) throw new UpgradeError("pg-upgrade", "pg_upgrade was interrupted");
+  // pg_upgrade starts the old server, which moves its checkpoint past the standbys'. It therefore runs only once.
   const { state, systemIdentifier, timeline, checkpointLsn } = readControlFile(pgdata);
   if (state !== "shut down") throw new UpgradeError("pg-upgrade", `the primary's data is "${state}", not shut down`);
   requireConsent(pgdata, brief, job.droppedSlots);
+  await finishArchiving(pgdata, brief);
   beginChanges(pgdata, space, brief);
   await upgradeData(site, pgdata, space, brief, failureLog(pgdata));
   askForStandby(pgdata);
+  restoreStartOptions(pgdata, space);
   const lowest = Math.max(job.timeline, timeline + 1, newestTimeline(readdirSync(join(pgdata, "pg_wal"))) + 1);
   const carriedSlots = slotNames(space.data);
   const forkLsn = await continueTimelines(
@@ -76,33 +73,25 @@ export async function convertPrimary(job: Conversion): Promise<Converted> {
   );
   await completeCluster(site, space, brief, carriedSlots);
   const control = readControlFile(space.data);
-  const { manifest, created } = describeUpgrade(
+  const { manifest, created } = await describeUpgrade(
     { pgdata, major: brief.from },
     { pgdata: space.data, major: brief.to },
     { systemIdentifier, timeline, checkpointLsn },
   );
-  const unsynced = [...created, ...keepStartOptions(pgdata, space), "."].map((path) => join(space.data, path));
+  const unsynced = [...created, "."].map((path) => join(space.data, path));
   await Promise.all([
     writeParcel(space.parcel, { pgdata: space.data, systemIdentifier: control.systemIdentifier }, manifest),
     syncAll([...unsynced, ...versionDirectories(pgdata, brief.to).map(({ path }) => dirname(path))]),
   ]);
+  const endLsn = await waitForShutdownCheckpoint(space.data, 0);
   handOver(space, job.staging);
-  return {
-    systemIdentifier: control.systemIdentifier,
-    major: brief.to,
-    timeline: control.timeline,
-    forkLsn,
-    checkpointLsn: control.checkpointLsn,
-    carriedSlots,
-  };
+  return { systemIdentifier: control.systemIdentifier, timeline: control.timeline, forkLsn, endLsn, carriedSlots };
 }
 
 /** The part that a rehearsal also runs. */
 export async function upgradeData(site: Worksite, pgdata: string, space: Workspace, brief: Brief, logFile: string) {
   // Otherwise the old server would start in recovery, and pg_upgrade would refuse it.
   removeFileDurably(join(pgdata, "standby.signal"));
-  // pg_upgrade's own start of the old server would replace the options that locate postgresql.conf.
-  const options = readFileIfThere(join(pgdata, "postmaster.opts"));
   await hideSlots(pgdata, savedSlots(space), brief);
   await revokeBackupGrant(site, pgdata, space, brief);
   await runPgUpgrade(site, {
@@ -111,7 +100,21 @@ export async function upgradeData(site: Worksite, pgdata: string, space: Workspa
     superuser: brief.superuser,
     logFile,
   });
-  if (options !== null) replaceFileDurably(join(pgdata, "postmaster.opts"), options);
+}
+
+/** The swap discards the old WAL, and a backup tool refuses it once it has seen the new version's. */
+async function finishArchiving(pgdata: string, { old }: Brief): Promise<void> {
+  let problem = "";
+  const log = (level: string, message: string) => {
+    if (level === "warning") problem = message.replace(/^.*Cause: /s, "");
+  };
+  await archiveLeftovers({ ...old, pgdata, log });
+  const left = filesToArchive(pgdata);
+  if (problem === "" || left.length === 0) return;
+  // The command's output can contain its credentials.
+  replaceFileDurably(failureLog(pgdata), `${problem}\n`);
+  const hint = `Let the archiver catch up first. The cause is in "${failureLog(pgdata)}" on that node.`;
+  throw new UpgradeError("not-archived", `could not archive ${describeFiles(left)}`, hint);
 }
 
 function requireConsent(pgdata: string, { slots }: Brief, dropped: readonly string[]): void {

@@ -9,6 +9,7 @@ export class UpgradeError extends Error {
       | "not-identical"
       | "bad-parcel"
       | "new-slot"
+      | "not-archived"
       | "in-the-way",
     message: string,
     readonly hint = "",

@@ -2,6 +2,7 @@
 import { readdirSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 
 export interface Tree {
   /** Relative paths, each after its parent. */
@@ -19,6 +20,19 @@ export function listTree(root: string, below = "", tree: Tree = { directories: [
     listTree(root, path, tree);
   }
   return tree;
+}
+
+const longestTurnMs = 20;
+
+/** For loops of quick blocking calls. A held agent runs them beside its Raft node, which must get its turns. */
+export async function* unhurried<T>(items: Iterable<T>): AsyncGenerator<T> {
+  let sinceMs = performance.now();
+  for (const item of items) {
+    yield item;
+    if (performance.now() - sinceMs < longestTurnMs) continue;
+    await setImmediate();
+    sinceMs = performance.now();
+  }
 }
 
 /** Concurrent flushes share the file system's commits. */

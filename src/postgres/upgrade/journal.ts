@@ -1,9 +1,9 @@
 /** The changes that an upgrade makes outside its workspace before the commit, and their undoing. */
-import { copyFileSync, existsSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import pg from "pg";
-import { fsyncDirectory, markDurably } from "../../storage/durable-file.js";
+import { copyFileDurably, fsyncDirectory, markDurably, removeFileDurably } from "../../storage/durable-file.js";
 import { askForStandby } from "../config/standby-signal.js";
 import { dataMajor } from "./binaries.js";
 import { UpgradeError } from "./errors.js";
@@ -14,12 +14,16 @@ import { endWorkers, type Worksite, work } from "./workers.js";
 import { type Brief, versionDirectories, Workspace } from "./workspace.js";
 
 export const savedSlots = (space: Workspace) => join(space.root, "slots");
+const startOptions = "postmaster.opts";
 const revokedNote = (space: Workspace) => join(space.root, "revoked");
 
 /** From here on, the new version's directories in the tablespaces are this upgrade's. @throws UpgradeError */
 export function beginChanges(pgdata: string, space: Workspace, { to }: Brief): void {
   const [taken] = versionDirectories(pgdata, to);
   if (taken !== undefined) throw new UpgradeError("in-the-way", `directory "${taken.path}" already exists`);
+  // pg_upgrade's start of the old server replaces this file, which tells the next start where postgresql.conf is.
+  if (existsSync(join(pgdata, startOptions)))
+    copyFileDurably(join(pgdata, startOptions), join(space.root, startOptions));
   markDurably(space.journal);
   fsyncDirectory(dirname(space.root));
 }
@@ -52,17 +56,16 @@ export async function revokeBackupGrant(site: Worksite, pgdata: string, space: W
   await runStatements(site, old, brief.database, [`REVOKE ${backupPrivilege} FROM ${roles}`], isolatedSettings(old));
 }
 
-/** The file tells the next start where postgresql.conf is. */
-export function keepStartOptions(pgdata: string, space: Workspace): string[] {
-  const name = "postmaster.opts";
-  rmSync(join(space.data, name), { force: true });
-  if (!existsSync(join(pgdata, name))) return [];
-  copyFileSync(join(pgdata, name), join(space.data, name));
-  return [name];
+/** Brings back the options of the last real start. */
+export function restoreStartOptions(pgdata: string, space: Workspace): void {
+  const saved = join(space.root, startOptions);
+  if (existsSync(saved)) copyFileDurably(saved, join(pgdata, startOptions));
+  else rmSync(join(pgdata, startOptions), { force: true });
 }
 
 /** Puts the finished directory where the swap expects it. */
 export function handOver(space: Workspace, staging: string): void {
+  mkdirSync(dirname(staging), { recursive: true, mode: 0o700 });
   renameSync(space.data, staging);
   fsyncDirectory(dirname(staging));
 }
@@ -78,10 +81,13 @@ export async function undoUpgrade(pgdata: string): Promise<void> {
     const brief = space.readBrief();
     // With any other version, the new directories are the live ones.
     if (dataMajor(pgdata) === brief.from) await undoChanges(pgdata, space, brief);
-    // An interrupted removal must not leave a journal without the files that go with it.
-    rmSync(space.journal);
-    fsyncDirectory(space.root);
   }
+  await discard(space);
+}
+
+/** An interrupted removal must not leave a journal without the files that go with it. */
+async function discard(space: Workspace): Promise<void> {
+  if (existsSync(space.journal)) removeFileDurably(space.journal);
   await space.remove();
 }
 
@@ -97,8 +103,26 @@ async function undoChanges(pgdata: string, space: Workspace, brief: Brief): Prom
     await runStatements(space, old, brief.database, [grant], isolatedSettings(old));
   }
   askForStandby(pgdata);
-  for (const { path } of versionDirectories(pgdata, brief.to)) {
+  restoreStartOptions(pgdata, space);
+  await removeNewSpaces(pgdata, brief);
+}
+
+export async function removeNewSpaces(pgdata: string, { to }: Brief): Promise<void> {
+  for (const { path } of versionDirectories(pgdata, to)) {
     await rm(path, { recursive: true, force: true });
     fsyncDirectory(dirname(path));
   }
+}
+
+/** Call this before a start. The workspace of a committed upgrade must not be mistaken for one to undo. */
+export async function forgetCommittedUpgrade(pgdata: string): Promise<void> {
+  const space = new Workspace(pgdata);
+  if (!existsSync(space.journal) || dataMajor(pgdata) !== space.readBrief().to) return;
+  await discard(space);
+}
+
+/** A `prepare` that was killed may have left pg_upgrade running, or one of its servers. */
+export async function endInterruptedUpgrade(pgdata: string): Promise<void> {
+  const space = new Workspace(pgdata);
+  if (existsSync(space.journal)) await endWorkers(space.root);
 }

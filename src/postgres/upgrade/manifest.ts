@@ -6,7 +6,7 @@ import { lstatSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
 import { ownEntries } from "../prepare/entries.js";
-import { listTree, type Tree } from "./files.js";
+import { listTree, type Tree, unhurried } from "./files.js";
 import { versionDirectories } from "./workspace.js";
 
 const relativePath = v.pipe(
@@ -51,14 +51,14 @@ const primaryOnly = /^(?:pg_replslot|pg_wal\/archive_status)\/./;
 type Directory = { readonly pgdata: string; readonly major: number };
 
 /** @returns also the new files and directories, which are not durable yet */
-export function describeUpgrade(
+export async function describeUpgrade(
   old: Directory,
   target: Directory,
   source: Manifest["source"],
-): { manifest: Manifest; created: string[] } {
+): Promise<{ manifest: Manifest; created: string[] }> {
   const stat = (pgdata: string, path: string) => lstatSync(join(pgdata, path), { bigint: true });
   const byInode = new Map<string, string>();
-  for (const path of listData(old.pgdata, old.major, ["base"]).files) {
+  for await (const path of unhurried(listData(old.pgdata, old.major, ["base"]).files)) {
     if (relationFile(path)?.suffix !== "") continue;
     const { dev, ino } = stat(old.pgdata, path);
     byInode.set(`${dev}:${ino}`, path);
@@ -69,7 +69,7 @@ export function describeUpgrade(
   const { directories, files } = listData(target.pgdata, target.major, top);
   const linked = new Map<string, string>();
   const unlogged = new Set<string>();
-  for (const path of files) {
+  for await (const path of unhurried(files)) {
     const file = relationFile(path);
     if (file?.fork === "_init") unlogged.add(file.relation);
     if (file?.suffix !== "") continue;

@@ -5,15 +5,15 @@ import { join } from "node:path";
 import { surveyLayout } from "../prepare/state.js";
 import { readControlFile } from "../server/control-file.js";
 import { UpgradeError } from "./errors.js";
-import { syncAll } from "./files.js";
-import { beginChanges, handOver, keepStartOptions } from "./journal.js";
+import { syncAll, unhurried } from "./files.js";
+import { beginChanges, handOver, removeNewSpaces } from "./journal.js";
 import { listData, type Manifest, relationFile } from "./manifest.js";
 import { type FetchPart, openParcel } from "./parcel.js";
 import { Workspace } from "./workspace.js";
 
 export interface StandbyStaging {
   readonly pgdata: string;
-  /** Where the new directory is to be. It must not exist. */
+  /** Where the new directory is to be. */
   readonly staging: string;
   /** Of the primary's new data. */
   readonly systemIdentifier: string;
@@ -24,7 +24,7 @@ export interface StandbyStaging {
 const notIdentical = (why: string) =>
   new UpgradeError("not-identical", `this standby cannot be proven identical to the primary: ${why}`);
 
-/** Needs the workspace that `prepareUpgrade` has left. After a failure, call `undoUpgrade`. @throws UpgradeError */
+/** Needs the workspace that `prepareUpgrade` has left. It can be repeated. After a failure, call `undoUpgrade`. @throws UpgradeError */
 export async function stageStandby({
   pgdata,
   staging,
@@ -36,10 +36,11 @@ export async function stageStandby({
   const brief = space.readBrief();
   const { manifest, read } = await openParcel(fetch, systemIdentifier);
   requireSameCheckpoint(pgdata, manifest.source);
-  beginChanges(pgdata, space, brief);
+  if (existsSync(space.journal)) await removeNewSpaces(pgdata, brief);
+  else beginChanges(pgdata, space, brief);
   // PostgreSQL gives its files the group access that the data directory has.
   const mode = statSync(pgdata).mode & 0o750;
-  await rm(space.data, { recursive: true, force: true });
+  for (const path of [space.data, staging]) await rm(path, { recursive: true, force: true });
   mkdirSync(join(space.data, "pg_tblspc"), { recursive: true, mode });
   const { tablespaces } = surveyLayout(pgdata, brief.from);
   for (const oid of manifest.tablespaces) {
@@ -48,8 +49,8 @@ export async function stageStandby({
     symlinkSync(location, join(space.data, "pg_tblspc", oid));
   }
   for (const path of manifest.directories) mkdirSync(join(space.data, path), { recursive: true, mode });
-  linkRelations(pgdata, brief.from, space.data, manifest);
-  for (const [path, size] of manifest.files) {
+  await linkRelations(pgdata, brief.from, space.data, manifest);
+  for await (const [path, size] of unhurried(manifest.files)) {
     signal?.throwIfAborted();
     const file = openSync(join(space.data, path), "wx", mode & 0o640);
     try {
@@ -60,7 +61,6 @@ export async function stageStandby({
   }
   const created = [
     ...manifest.files.map(([path]) => path),
-    ...keepStartOptions(pgdata, space),
     ...manifest.directories,
     ...manifest.tablespaces.map((oid) => `pg_tblspc/${oid}`),
     ".",
@@ -83,10 +83,10 @@ function requireSameCheckpoint(pgdata: string, source: Manifest["source"]): void
 }
 
 /** Links every segment and map that this node has, which need not be the ones that the primary has. */
-function linkRelations(pgdata: string, major: number, target: string, { links }: Manifest): void {
+async function linkRelations(pgdata: string, major: number, target: string, { links }: Manifest): Promise<void> {
   const newPaths = new Map(links);
   const missing = new Set(newPaths.keys());
-  for (const path of listData(pgdata, major, ["base"]).files) {
+  for await (const path of unhurried(listData(pgdata, major, ["base"]).files)) {
     const file = relationFile(path);
     const to = newPaths.get(file?.relation ?? "");
     if (file === null || to === undefined || file.fork === "_init") continue;

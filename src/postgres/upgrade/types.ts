@@ -1,4 +1,5 @@
 /** What the parts of a major upgrade tell each other. The agent may import this file, because it has no code. */
+import type { Lsn } from "../../control/types.js";
 
 export interface NodeFiles {
   readonly pgdata: string;
@@ -31,6 +32,15 @@ export interface LostSlot {
   readonly reason: string;
 }
 
+export interface CheckRequest {
+  readonly node: LiveNode;
+  readonly target: Target;
+  readonly isPrimary: boolean;
+  readonly rehearses: boolean;
+  /** The release of pg_replica that is running. */
+  readonly release: string;
+}
+
 export interface NodeCheck {
   /** The new server's version and directory; null if it was not found. */
   readonly binaries: { readonly version: string; readonly bindir: string } | null;
@@ -42,8 +52,19 @@ export interface NodeCheck {
   readonly rehearsalMs: number | null;
 }
 
+/** The primary's new data. */
+export type Converted = {
+  readonly systemIdentifier: string;
+  readonly timeline: number;
+  /** Where the timeline begins. */
+  readonly forkLsn: Lsn;
+  /** The end of the shutdown checkpoint. */
+  readonly endLsn: Lsn;
+  readonly carriedSlots: readonly string[];
+};
+
 /** What a step after the upgrade has done, and what it has left to the operator. */
-export interface Chores {
+export type Chores = {
   readonly messages: readonly string[];
   readonly warnings: readonly string[];
-}
+};

@@ -9,7 +9,7 @@ import { stagingPlace } from "../prepare/mounts.js";
 import { surveyLayout } from "../prepare/state.js";
 import { endWorkers } from "./workers.js";
 
-/** It is on the data's file system, because hard links cannot leave that. */
+/** It is on the data's file system, because hard links cannot leave that. Its prefix keeps it out of base backups. */
 export class Workspace {
   readonly root: string;
   /** The new data directory. */
@@ -20,7 +20,7 @@ export class Workspace {
   readonly journal: string;
 
   constructor(pgdata: string, name: "upgrade" | "upgrade.check" = "upgrade") {
-    this.root = join(stagingPlace(pgdata), name);
+    this.root = join(stagingPlace(pgdata), `pgsql_tmp.${name}`);
     this.data = join(this.root, "data");
     this.parcel = join(this.root, "parcel");
     this.journal = join(this.root, "journal");

@@ -5,6 +5,8 @@
 
 import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-server.js";
 import { whyNotCopyable } from "../../../postgres/prepare/copy-check.js";
+import { checkUpgrade } from "../../../postgres/upgrade/check.js";
+import type { CheckRequest } from "../../../postgres/upgrade/types.js";
 import { checkCopying } from "./copying.js";
 import { generationTasks } from "./generation.js";
 import { operationTask } from "./operations/table.js";
@@ -23,6 +25,7 @@ export const tasks = {
   askCandidate: ({ dsn, command, args }: { dsn: string; command: string; args: object }) =>
     askCandidate(dsn, command, args),
   checkCopying,
+  checkUpgrade: (request: CheckRequest, { signal }: TaskContext) => checkUpgrade(request, signal),
   inspectCandidate,
   operationTask,
   ...generationTasks,

@@ -90,6 +90,11 @@ export class AdminConsole {
     return busy;
   }
 
+  /** Has PgBouncer replace its server connections, and read the server's parameters again. */
+  async reconnect(): Promise<void> {
+    await this.#query("RECONNECT");
+  }
+
   /** Disconnects all clients of a database. Returns false if an operator has paused PgBouncer. */
   async disconnect(database: string): Promise<boolean> {
     const name = pg.escapeIdentifier(database);

@@ -20,6 +20,8 @@ export class Pooler {
   #primary: ServerAddress | null = null;
   /** True until the connections to a replaced primary are closed. */
   #mustLetGo = false;
+  /** True until PgBouncer has forgotten the parameters that it reports to new clients, such as server_version. */
+  #mustForget = false;
 
   constructor(directory: string, port: number, log: (text: string) => void) {
     const paths = poolerPaths(directory);
@@ -55,7 +57,8 @@ export class Pooler {
     }
   }
 
-  async #converge({ paused, primary, isHolderAlive }: PoolerGoal): Promise<PoolerReport["state"]> {
+  async #converge({ paused, primary, isHolderAlive, isPlanned }: PoolerGoal): Promise<PoolerReport["state"]> {
+    if (isPlanned) this.#mustForget = true;
     // The file comes first, so that a PgBouncer that is down starts with the right target.
     const hasMoved = primary !== null && this.#writeTarget(primaryIni(primary));
     // A primary that has only changed its address is still working on its transactions.
@@ -86,6 +89,8 @@ export class Pooler {
         this.#log(`closed ${count} busy ${count === 1 ? "connection" : "connections"} to the former primary`);
     }
     this.#mustLetGo = false;
+    if (this.#mustForget) await this.#console.reconnect();
+    this.#mustForget = false;
     await this.#console.resume();
     this.#watchdog.disarm();
     this.#stranded.forget();

@@ -15,6 +15,7 @@ const routeSchema = v.pipe(
     applied: v.number(),
     fromHolder: v.boolean(),
     status: v.picklist(["open", "drain", "hold"]),
+    holdMs: v.optional(v.number()),
     primary: v.nullable(v.object({ name: v.string(), host: v.string(), port: v.number() })),
     agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
   }),

@@ -66,6 +66,8 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   dryRun: operators,
 
   runTask: admins,
+  checkUpgrade: admins,
+  upgradeParcel: admins,
   configGet: admins,
   configChange: admins,
   configValidate: admins,
@@ -188,7 +190,15 @@ test("no command needs a newer protocol than this release speaks", () => {
 
 test("a command for another node is forwarded with its input unparsed", async () => {
   const forwarded = names.filter((name) => commands[name].runsOn === "namedNode");
-  const restarts = ["restart", "previewRestart", "pendingRestart", "scheduleRestart", "unscheduleRestart", "runTask"];
+  const restarts = [
+    "restart",
+    "previewRestart",
+    "pendingRestart",
+    "scheduleRestart",
+    "unscheduleRestart",
+    "runTask",
+    "checkUpgrade",
+  ];
   assert.deepEqual(forwarded, ["nodeView", "reload", "reinit", ...restarts]);
   for (const name of forwarded) {
     const { context, asked } = fakeContext(steadyCluster());

@@ -69,3 +69,25 @@ test("a hold that the primary's own agent asks for is marked as such", () => {
   table.heard("a", route(1, "hold", true), 0);
   assert.deepEqual(table.goal(0), { paused: true, primary: null, isHolderAlive: true });
 });
+
+test("a planned pause outlasts silence and a node that lags, until its limit", () => {
+  const table = new RouteTable();
+  const holdMs = 3 * holdLimitMs;
+  table.heard("b", { ...route(1, "hold"), applied: 9, holdMs }, 0);
+  assert.equal(table.goal(0).paused, true);
+  table.lost("b");
+  assert.equal(table.goal(2 * holdLimitMs).paused, true);
+  table.heard("a", route(1, "open", true), holdMs - 1);
+  assert.equal(table.goal(holdMs - 1).paused, true);
+  table.lost("a");
+  assert.equal(table.goal(holdMs).paused, false);
+});
+
+test("the primary ends a planned pause, and later silence does not bring it back", () => {
+  const table = new RouteTable();
+  table.heard("b", { ...route(1, "hold"), holdMs: holdLimitMs }, 0);
+  assert.equal(table.goal(0).paused, true);
+  table.heard("a", route(2, "open", true), 1);
+  assert.equal(table.goal(1).paused, false);
+  assert.equal(table.goal(1 + routeExpiryMs).paused, false);
+});

@@ -3,8 +3,11 @@ import type { Facts, Plan } from "../../../../control/operations/record.js";
 import type { AgentConfig } from "../../../../control/types.js";
 import type { TaskCall } from "../../../operations/node-tasks.js";
 import type { StepTasks } from "./context.js";
+import { majorUpgradeTasks } from "./major-upgrade.js";
 
-const tables: { readonly [K in Plan["kind"]]?: StepTasks } = {};
+const tables: { readonly [K in Plan["kind"]]?: StepTasks } = {
+  majorUpgrade: majorUpgradeTasks,
+};
 
 export type StepTaskNews = { readonly progress: string } | { readonly level: "info" | "warning"; readonly log: string };
 

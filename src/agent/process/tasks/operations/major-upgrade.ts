@@ -1,0 +1,80 @@
+/** The work of a major upgrade on each node. src/agent/operations/major-upgrade orders it. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { splitAddress } from "../../../../control/api/view.js";
+import type { UpgradePlan } from "../../../../control/operations/kinds/major-upgrade.js";
+import { stagingDirectory } from "../../../../postgres/generation/places.js";
+import { analyzeFully, analyzeRoughly, updateExtensions } from "../../../../postgres/upgrade/chores.js";
+import { convertPrimary } from "../../../../postgres/upgrade/convert.js";
+import { undoUpgrade } from "../../../../postgres/upgrade/journal.js";
+import type { FetchPart } from "../../../../postgres/upgrade/parcel.js";
+import { prepareUpgrade } from "../../../../postgres/upgrade/preparation.js";
+import { stageStandby } from "../../../../postgres/upgrade/standby.js";
+import type { LiveNode } from "../../../../postgres/upgrade/types.js";
+import { guestRequest } from "../../../../transport/guest-client.js";
+import { statisticsCarriedSince } from "../../../operations/major-upgrade/plan.js";
+import { loadCredentials } from "../../credentials.js";
+import type { StepTaskContext, StepTasks } from "./context.js";
+
+const liveNode = ({ config }: StepTaskContext): LiveNode => ({ ...config.server, dsn: config.advertiseDsn });
+
+function planOf({ plan }: StepTaskContext): UpgradePlan {
+  if (plan?.kind === "majorUpgrade") return plan;
+  throw new Error("this task needs the plan of a major upgrade");
+}
+
+const fetchTimeoutMs = 30_000;
+const fetchAttempts = 4;
+
+/** The peer port authenticates both ends. It also limits the rate of new connections, hence the retries. */
+async function parcelSource({ config, input, signal, progress }: StepTaskContext): Promise<FetchPart> {
+  const { secrets, tls } = await loadCredentials(config);
+  const peer = { ...splitAddress(String(input.address)), secret: secrets[0] ?? null, tls, name: config.nodeId };
+  return async (part) => {
+    progress(`fetching part ${part + 1} of the new catalogs`);
+    for (let attempt = 1; ; attempt++) {
+      try {
+        const request = { kind: "command", command: "upgradeParcel", args: { part } } as const;
+        const response = await guestRequest({ ...peer, timeoutMs: fetchTimeoutMs }, request);
+        if (!response.ok) throw new Error(response.message);
+        return Buffer.from(String(response.result), "base64");
+      } catch (error) {
+        if (attempt === fetchAttempts) throw error;
+        await sleep(250 * attempt, undefined, { signal });
+      }
+    }
+  };
+}
+
+export const majorUpgradeTasks: StepTasks = {
+  async prepare(context) {
+    const { to: major, bindir, primary } = planOf(context);
+    const isPrimary = context.config.nodeId === primary;
+    await prepareUpgrade({ node: liveNode(context), target: { major, bindir }, isPrimary }, context.signal);
+    return {};
+  },
+  convert(context) {
+    const { config, input, signal, progress } = context;
+    const { pgdata } = config.server;
+    const { droppedSlots } = planOf(context);
+    progress("running pg_upgrade");
+    const staging = stagingDirectory(pgdata);
+    return convertPrimary({ pgdata, staging, timeline: Number(input.timeline), droppedSlots, signal });
+  },
+  async stage(context) {
+    const { config, input, signal } = context;
+    const { pgdata } = config.server;
+    const [systemIdentifier, fetch] = [String(input.systemIdentifier), await parcelSource(context)];
+    await stageStandby({ pgdata, staging: stagingDirectory(pgdata), systemIdentifier, fetch, signal });
+    return {};
+  },
+  async undo({ config }) {
+    await undoUpgrade(config.server.pgdata);
+    return {};
+  },
+  async sample(context) {
+    await analyzeRoughly(liveNode(context), Number(context.input.limitMs), context.signal);
+    return {};
+  },
+  extensions: (context) => updateExtensions(liveNode(context), planOf(context).from, context.signal),
+  statistics: (context) => analyzeFully(liveNode(context), planOf(context).to < statisticsCarriedSince, context.signal),
+};

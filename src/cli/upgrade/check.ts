@@ -1,0 +1,119 @@
+/** Finds out whether a cluster can be upgraded, and what that would cost. */
+import { randomUUID } from "node:crypto";
+import type { MemberView, NodeView } from "../../control/types.js";
+import type { LostSlot, NodeCheck, Problem } from "../../postgres/upgrade/types.js";
+import type { AgentClient } from "../client/agent-client.js";
+import { CliError, describeError, hintOf } from "../errors.js";
+
+export interface CheckOptions {
+  readonly to: number;
+  readonly bindir?: string | undefined;
+  readonly rehearsal: boolean;
+}
+
+/** A member that cannot stop at the primary's last checkpoint, and would be cloned again. */
+export interface Straggler {
+  readonly node: string;
+  readonly reason: string;
+}
+
+type Located = Problem & { readonly node: string };
+
+export interface UpgradeReport {
+  readonly from: number;
+  readonly to: number;
+  readonly primary: string;
+  /** The standbys that can be upgraded in place. */
+  readonly standbys: readonly string[];
+  readonly recloned: readonly Straggler[];
+  readonly binaries: ReadonlyArray<{ readonly node: string } & NonNullable<NodeCheck["binaries"]>>;
+  readonly problems: readonly Located[];
+  readonly warnings: readonly Located[];
+  readonly lostSlots: readonly LostSlot[];
+  /** Null without a rehearsal. */
+  readonly estimatedPauseMs: number | null;
+}
+
+/** Stopping the servers, upgrading the standbys and starting again. */
+const overheadMs = 3000;
+
+function requirePrimary(view: NodeView): MemberView {
+  if (view.standbyCluster !== undefined) {
+    const hint = "Upgrade its upstream, and then create the standby cluster again.";
+    throw new CliError("standby-cluster", "a standby cluster cannot be upgraded", hint);
+  }
+  const primary = view.members.findLast(({ name }) => name === view.primary);
+  if (primary !== undefined && view.phase === "steady") return primary;
+  throw new CliError("no-primary", "there is no healthy primary", "See pg_replica list.");
+}
+
+/** @throws CliError if there is nothing to check */
+export async function checkCluster(agent: AgentClient, view: NodeView, options: CheckOptions): Promise<UpgradeReport> {
+  const { to } = options;
+  const primary = requirePrimary(view).name;
+  const from = Math.floor(((await agent.call("nodeView", { node: primary })).self.serverVersionNum ?? 0) / 10_000);
+  if (to <= from) {
+    const hint =
+      to < from ? "PostgreSQL cannot be downgraded." : 'For a minor release, use "pg_replica restart --rolling".';
+    throw new CliError("bad-usage", `the cluster already runs PostgreSQL ${from}`, hint);
+  }
+  const servers = view.members.filter(({ role }) => role !== "witness");
+  const nodes = await Promise.all(servers.map((member) => checkMember(agent, member, primary, options)));
+  const gather = (list: "problems" | "warnings") =>
+    nodes.flatMap(({ node, check }) => check?.[list].map((problem) => ({ node, ...problem })) ?? []);
+  const main = nodes.find(({ node }) => node === primary)?.check;
+  return {
+    from,
+    to,
+    primary,
+    standbys: nodes.flatMap(({ node, reason }) => (node === primary || reason !== null ? [] : [node])),
+    recloned: nodes.flatMap(({ node, reason }) => (reason === null ? [] : [{ node, reason }])),
+    binaries: nodes.flatMap(({ node, check }) => (check?.binaries ? [{ node, ...check.binaries }] : [])),
+    problems: gather("problems"),
+    warnings: [...gather("warnings"), ...outdatedPoolers(view)],
+    lostSlots: main?.lostSlots ?? [],
+    estimatedPauseMs: typeof main?.rehearsalMs === "number" ? main.rehearsalMs + overheadMs : null,
+  };
+}
+
+async function checkMember(agent: AgentClient, { name: node }: MemberView, primary: string, options: CheckOptions) {
+  const self = await agent.call("nodeView", { node }).then(({ self }) => self, describeError);
+  if (node !== primary && typeof self === "string") return { node, reason: "it cannot be reached", check: null };
+  const reason = node === primary || typeof self === "string" ? null : whyLeftBehind(self);
+  // Only a running server can be checked.
+  if (reason !== null && typeof self !== "string" && self.state !== "streaming") return { node, reason, check: null };
+  return { node, reason, check: await checkNode(agent, node, options) };
+}
+
+function whyLeftBehind({ state, replayDelayMs, replayPaused }: NodeView["self"]): string | null {
+  if (state !== "streaming") return `its state is "${state}", not "streaming"`;
+  if (replayDelayMs !== undefined) return "it is a delayed standby";
+  return replayPaused ? "its replay is paused" : null;
+}
+
+async function checkNode(
+  agent: AgentClient,
+  node: string,
+  { to, bindir, rehearsal }: CheckOptions,
+): Promise<NodeCheck> {
+  const args = { node, id: randomUUID(), major: to, bindir, rehearses: rehearsal };
+  try {
+    // Each call waits for a while, and the check limits its own waits.
+    for (;;) {
+      const check = await agent.call("checkUpgrade", args);
+      if (check !== null) return check;
+    }
+  } catch (error) {
+    const problems = [{ problem: describeError(error), fix: hintOf(error) }];
+    return { binaries: null, problems, warnings: [], lostSlots: [], rehearsalMs: null };
+  }
+}
+
+/** Their followers do not know that a pause can be long. */
+function outdatedPoolers({ members }: NodeView): Located[] {
+  return members.flatMap(({ name: node, findings = [] }) =>
+    findings
+      .filter(({ check }) => check === "pooler")
+      .map(({ subject, fix }) => ({ node, problem: `pooler ${subject} is from 0.3.0, and may resume too early`, fix })),
+  );
+}

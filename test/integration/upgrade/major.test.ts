@@ -1,0 +1,183 @@
+// @postgres 13
+// @long
+// Two major upgrades in a row of one cluster, in quorum mode and with a plain archive_command.
+import assert from "node:assert/strict";
+import {
+  appendFileSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { dataMajor } from "../../../src/postgres/upgrade/binaries.js";
+import { TestPooler } from "../../clients/pooler.js";
+import { temporaryDirectory } from "../../harness/installation.js";
+import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
+import { ask, standing } from "../../support/checks.js";
+import { pgReplica, psql } from "../../support/commands.js";
+import {
+  bindirOf,
+  createTables,
+  expectSameContents,
+  underPgbench,
+  verifyEachNode,
+} from "../../support/major-upgrade.js";
+import { runUnitLine } from "../../support/unit-file.js";
+
+const archive = temporaryDirectory();
+const { cluster: shared } = useCluster({
+  failoverTimeoutMs: 5000,
+  replicationUser: "replicator",
+  settings: {
+    "pg_replica.synchronous": "quorum",
+    archive_mode: "on",
+    archive_command: `cmp -s %p ${archive}/%f || { test ! -f ${archive}/%f && cp %p ${archive}/%f.tmp && mv ${archive}/%f.tmp ${archive}/%f; }`,
+  },
+});
+after(() => rmSync(archive, { recursive: true, force: true }));
+
+async function upgrade(cluster: DemoCluster, to: number, ...options: string[]) {
+  const args = [
+    "upgrade",
+    "--to",
+    String(to),
+    "--new-bindir",
+    bindirOf(to),
+    "--max-pause",
+    "300",
+    "--drain-timeout",
+    "60",
+  ];
+  const { code, out, err } = await pgReplica(cluster, (await standing(cluster)).primary, ...args, ...options);
+  return { code, text: `${out}\n${err}` };
+}
+
+let isIntact = true;
+
+/** Each test builds on the one before, so there is no point in waiting for its result after a failure. */
+function stage(name: string, body: (cluster: DemoCluster) => Promise<void>): void {
+  test(name, async () => {
+    assert(isIntact, "an earlier test has failed");
+    isIntact = false;
+    await shared().waitForHealthy();
+    await body(shared());
+    isIntact = true;
+  });
+}
+
+const majors = (cluster: DemoCluster) => cluster.nodes.map(({ pgdata }) => dataMajor(pgdata));
+
+stage(
+  "the check names a standby's removed setting and a slot, and refuses to go on without consent",
+  async (cluster) => {
+    await createTables(cluster, 1);
+    await ask(cluster, "a", "CREATE EXTENSION pg_stat_statements");
+    const b = cluster.node("b");
+    await b.stopHost();
+    renameSync(join(b.pgdata, "pg_wal"), `${b.pgdata}-wal`);
+    symlinkSync(`${b.pgdata}-wal`, join(b.pgdata, "pg_wal"));
+    b.startHost();
+    await cluster.waitForHealthy();
+    await ask(cluster, "a", "SELECT pg_create_physical_replication_slot('receiver')");
+
+    const file = join(b.pgdata, "postgresql.conf");
+    const original = readFileSync(file);
+    appendFileSync(file, "operator_precedence_warning = off\n");
+    const refused = await upgrade(cluster, 15, "--check", "--no-rehearsal");
+    assert.equal(refused.code, 2, refused.text);
+    assert.match(
+      refused.text,
+      /problem: b: PostgreSQL 15 rejects the configuration: .*"operator_precedence_warning" in file/,
+    );
+    assert.match(refused.text, /replication slot "receiver" would be lost/);
+    writeFileSync(file, original);
+
+    const unconfirmed = await upgrade(cluster, 15, "--yes");
+    assert.equal(unconfirmed.code, 2, unconfirmed.text);
+    assert.match(unconfirmed.text, /estimated pause: \d+ s.*Add --drop-slots/s);
+    assert.equal((await cluster.node("a").view()).operations, undefined);
+  },
+);
+
+stage(
+  "under pgbench, a failed upgrade rolls back and the next one succeeds, without an error or a lost row",
+  async (cluster) => {
+    const accounts = (await ask(cluster, "b", "SELECT pg_relation_filepath('pgbench_accounts') AS path"))[0]?.path;
+    const pooler = await TestPooler.start(cluster);
+    const unlogged = async () => (await ask(cluster, "a", "SELECT count(*)::int AS n FROM scratch"))[0]?.n;
+    const options = ["--yes", "--drop-slots", "--no-rehearsal"];
+    const load = await underPgbench(pooler, 20, async () => {
+      await ask(cluster, "a", "CREATE VIEW obsolete AS SELECT pg_is_in_backup()");
+      const failed = await upgrade(cluster, 15, ...options);
+      assert.equal(failed.code, 1, failed.text);
+      assert.match(failed.text, /rolled back.*pg_upgrade failed: .*pg_is_in_backup\(\) does not exist/s);
+      await cluster.waitForHealthy();
+      assert.deepEqual(majors(cluster), [13, 13, 13]);
+      assert.equal(await unlogged(), 1000);
+      const kept = `SELECT has_function_privilege('replicator', 'pg_start_backup(text, boolean, boolean)', 'EXECUTE') AS grant,
+      EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'receiver') AS slot`;
+      assert.deepEqual(await ask(cluster, "a", kept), [{ grant: true, slot: true }]);
+
+      await ask(cluster, "a", "DROP VIEW obsolete");
+      const upgraded = await upgrade(cluster, 15, ...options);
+      assert.equal(upgraded.code, 0, upgraded.text);
+      assert.match(upgraded.text, /updated extension pg_stat_statements/);
+      assert.doesNotMatch(upgraded.text, /warning|cloned again/);
+      const greeting = await psql(
+        cluster,
+        `host=127.0.0.1 port=${pooler.port} user=postgres`,
+        "\\echo :SERVER_VERSION_NAME",
+      );
+      assert.match(greeting.out, /^15\./, greeting.err);
+    }).finally(() => pooler.stop());
+    assert.deepEqual({ clientErrors: load.clientErrors, lost: load.lost }, { clientErrors: 0, lost: 0 }, load.output);
+
+    assert.equal(await unlogged(), 1000);
+    assert.notDeepEqual(await ask(cluster, "a", "SELECT FROM pg_stats WHERE tablename = 'pgbench_accounts'"), []);
+    await cluster.waitForHealthy();
+    assert.deepEqual(majors(cluster), [15, 15, 15]);
+    const b = cluster.node("b");
+    assert.doesNotMatch(await b.logTail(Number.MAX_SAFE_INTEGER), /copying everything/);
+    await waitFor("b to remove the old version's files", () => !existsSync(join(b.pgdata, accounts)));
+    assert.deepEqual(readdirSync(join(b.pgdata, "pg_wal")), readdirSync(`${b.pgdata}-wal`));
+    const service = { PGDATA: b.pgdata, PGBIN: "/uninstalled", CONFIG_OPTION: "" };
+    assert.match(await runUnitLine("ExecStart", service, "-C", "server_version"), /^15\./);
+  },
+);
+
+stage("each upgraded node can be the primary, and the archive accepts every new timeline", async (cluster) => {
+  await verifyEachNode(cluster, 15);
+  const { primary, timeline } = await standing(cluster);
+  const history = `${timeline.toString(16).toUpperCase().padStart(8, "0")}.history`;
+  const isArchived = () => existsSync(join(archive, history)) && readFileSync(join(archive, history), "utf8");
+  await waitFor("the newest history to reach the archive", () => /major upgrade/.test(isArchived() || ""));
+  const isReady = async () => {
+    const { code, out } = await pgReplica(cluster, primary, "doctor");
+    return code === 0 || out;
+  };
+  await waitFor("doctor to find no problem", isReady);
+});
+
+stage("a node that misses an upgrade is cloned with the new binaries when it returns", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const absent = cluster.nodes.find(({ name }) => name !== primary) ?? assert.fail();
+  const contents = await expectSameContents(cluster);
+  await absent.stopHost();
+  await waitFor("the absent node to leave the synchronous set", async () => {
+    return (await cluster.node(primary).view()).syncSet?.members.length === 2;
+  });
+  const upgraded = await upgrade(cluster, 18, "--yes", "--allow-reclone", "--no-rehearsal");
+  assert.equal(upgraded.code, 0, upgraded.text);
+  assert.match(upgraded.text, new RegExp(`${absent.name}: would be cloned again, because it cannot be reached`));
+  absent.startHost();
+  await cluster.waitForHealthy(120_000);
+  assert.deepEqual(majors(cluster), [18, 18, 18]);
+  assert.deepEqual(await expectSameContents(cluster), contents);
+});

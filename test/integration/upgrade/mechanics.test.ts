@@ -1,0 +1,138 @@
+// @postgres 17
+// The work of a major upgrade on plain servers: the checks, the undoing, logical slots, and the proof that a standby is identical.
+import assert from "node:assert/strict";
+import { existsSync, readFileSync, renameSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { readControlFile } from "../../../src/postgres/server/control-file.js";
+import { launcherVariable } from "../../../src/postgres/upgrade/binaries.js";
+import { checkUpgrade } from "../../../src/postgres/upgrade/check.js";
+import { convertPrimary } from "../../../src/postgres/upgrade/convert.js";
+import { undoUpgrade } from "../../../src/postgres/upgrade/journal.js";
+import { prepareUpgrade } from "../../../src/postgres/upgrade/preparation.js";
+import { stageStandby } from "../../../src/postgres/upgrade/standby.js";
+import { Workspace } from "../../../src/postgres/upgrade/workspace.js";
+import { account, bindir, runTool } from "../../harness/installation.js";
+import { findPlace, Server } from "../../harness/server.js";
+import { bindirOf } from "../../support/major-upgrade.js";
+
+const target = { major: 18, bindir: bindirOf(18) };
+const release = JSON.parse(readFileSync("package.json", "utf8")).version;
+let [primary, standby, early] = [] as unknown as [Server, Server, Server];
+
+const nodeOf = ({ pgdata, directory, port, dsn }: Server) => ({
+  ...{ pgdata, bindir, configFile: join(pgdata, "postgresql.conf") },
+  ...{ socketDirectory: directory, port, dsn },
+});
+const stagingOf = ({ pgdata }: Server) => join(pgdata, "pg_replica", "staged");
+const check = (rehearses: boolean) =>
+  checkUpgrade({ node: nodeOf(primary), target, isPrimary: true, rehearses, release });
+const prepare = (server: Server) => prepareUpgrade({ node: nodeOf(server), target, isPrimary: server === primary });
+const convert = (droppedSlots: string[]) =>
+  convertPrimary({ pgdata: primary.pgdata, staging: stagingOf(primary), timeline: 5, droppedSlots });
+const changesOf = async (slot: string) =>
+  (await primary.query<{ data: string }>(`SELECT data FROM pg_logical_slot_get_changes('${slot}', NULL, NULL)`))
+    .map(({ data }) => data)
+    .filter((data) => data.startsWith("table"));
+
+before(async () => {
+  // The code under test runs as the servers' user.
+  if (account !== null) {
+    process.setgid?.(account.gid);
+    process.setuid?.(account.uid);
+  }
+  primary = new Server(await findPlace({ name: "primary" }));
+  const { directory } = primary;
+  standby = new Server(await findPlace({ name: "standby", directory }));
+  early = new Server(await findPlace({ name: "early", directory }));
+  await (await primary.init({ wal_level: "logical", wal_keep_size: "1GB" })).start();
+  await primary.query(`CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 1000);
+    CREATE UNLOGGED TABLE u AS SELECT 1 AS id; CREATE EXTENSION amcheck`);
+  for (const server of [standby, early]) await (await server.initFromBackup(primary, ["-R"])).start();
+});
+
+after(async () => {
+  for (const server of [early, standby, primary]) await server.destroy();
+});
+
+test("the check names an unsuitable service, a closed database and the slots that would be lost", async () => {
+  await primary.query("SELECT pg_create_logical_replication_slot('idle', 'test_decoding')");
+  await primary.query("CREATE DATABASE closed ALLOW_CONNECTIONS false");
+  const { problems, lostSlots } = await check(true);
+  assert.deepEqual(
+    problems.map(({ problem }) => problem),
+    [
+      "the service that started this server would start the old version again",
+      'database "closed" does not accept connections, which pg_upgrade needs',
+    ],
+  );
+  assert.deepEqual(lostSlots, [{ name: "idle", reason: "its consumer is not connected, and would miss changes" }]);
+  await primary.query("DROP DATABASE closed");
+  process.env[launcherVariable] = "1";
+});
+
+test("the rehearsal finds what fails only when the schema is restored, and leaves nothing behind", async () => {
+  await primary.query("CREATE VIEW v AS SELECT wal_write_time FROM pg_stat_wal");
+  const { problems, rehearsalMs } = await check(true);
+  assert.match(problems[0]?.problem ?? "", /pg_upgrade failed: .*column "wal_write_time" does not exist/);
+  assert.equal(rehearsalMs, null);
+  assert.equal(existsSync(new Workspace(primary.pgdata, "upgrade.check").root), false);
+  await primary.query("DROP VIEW v");
+});
+
+test("an undone upgrade keeps unlogged rows, and the pending changes of a slot that it would have dropped", async () => {
+  await primary.query("INSERT INTO t VALUES (1001)");
+  await prepare(primary);
+  await primary.stop();
+  await assert.rejects(convert([]), /replication slot "idle" would be lost/);
+  assert.deepEqual((await convert(["idle"])).carriedSlots, []);
+  await undoUpgrade(primary.pgdata);
+  await undoUpgrade(primary.pgdata);
+  assert(primary.has("standby.signal"));
+  await runTool("/bin/rm", ["-r", join(primary.pgdata, "standby.signal"), stagingOf(primary)]);
+  await primary.start();
+  assert.equal(await primary.value("SELECT id FROM u"), 1);
+  assert.deepEqual(await changesOf("idle"), ["table public.t: INSERT: id[integer]:1001"]);
+});
+
+test("a connected slot is carried over, and only the standby with the last checkpoint is upgraded", async () => {
+  const receive = ["-d", primary.dsn, "-S", "idle", "--start", "--no-loop", "-f", "/dev/null"];
+  const consumer = runTool("pg_recvlogical", receive).catch(() => undefined);
+  await primary.waitForTrue("active FROM pg_replication_slots");
+  for (const server of [primary, standby, early]) await prepare(server);
+  await early.stop();
+  await primary.query("UPDATE t SET id = -id WHERE id <= 10");
+  await standby.waitForStreaming();
+  await primary.stop();
+  await consumer;
+  await standby.waitForTrue(`pg_last_wal_replay_lsn() > '${readControlFile(primary.pgdata).checkpointLsn}'`);
+  await standby.stop();
+
+  const { systemIdentifier, timeline, carriedSlots } = await convert([]);
+  assert.deepEqual({ timeline, carriedSlots }, { timeline: 5, carriedSlots: ["idle"] });
+  const part = (number: number) => readFileSync(join(new Workspace(primary.pgdata).parcel, String(number)));
+  const stage = (server: Server, fetch = async (number: number) => part(number)) =>
+    stageStandby({ pgdata: server.pgdata, staging: stagingOf(server), systemIdentifier, fetch });
+  await assert.rejects(stage(early), /cannot be proven identical to the primary: its last checkpoint is at/);
+  const damaging = async (number: number) => (number === 3 ? part(number).subarray(1) : part(number));
+  await assert.rejects(stage(standby, damaging), /damaged in transit/);
+  await stage(standby);
+
+  for (const server of [primary, standby]) {
+    const old = `${server.pgdata}.old`;
+    renameSync(server.pgdata, old);
+    renameSync(join(old, "pg_replica", "staged"), server.pgdata);
+    for (const name of ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf"])
+      renameSync(join(old, name), join(server.pgdata, name));
+    if (server === standby) server.write("standby.signal", "");
+    server.program = join(target.bindir, "postgres");
+    await server.start();
+  }
+  assert.equal(await primary.value("SELECT id FROM u"), 1);
+  await primary.query("INSERT INTO t VALUES (1002)");
+  assert.deepEqual(await changesOf("idle"), ["table public.t: INSERT: id[integer]:1002"]);
+  await standby.waitForTrue("count(*) = 1002 AND min(id) = -10 FROM t");
+  await standby.query("SELECT pg_promote()");
+  await standby.query("SELECT bt_index_parent_check('t_pkey', true); INSERT INTO u VALUES (2)");
+  assert.equal(await standby.value("SELECT count(*)::int FROM u"), 1);
+});
