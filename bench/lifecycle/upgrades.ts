@@ -1,0 +1,68 @@
+/** Upgrades a cluster under pgbench, and compares the pause with `pg_upgrade --link` alone on the same tables. */
+import { execFile } from "node:child_process";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { TestPooler } from "../../test/clients/pooler.js";
+import { account, own } from "../../test/harness/installation.js";
+import { pgReplica } from "../../test/support/commands.js";
+import { bindirOf, underPgbench, verifyEachNode } from "../../test/support/major-upgrade.js";
+import { inDirectory, note, unlessStopped } from "../lib/run.js";
+import type { LifecycleOptions, Measured, Pair } from "./options.js";
+import { scaleFor, upgradeArguments, withCluster } from "./upgrade-cluster.js";
+import { measureKills } from "./upgrade-kills.js";
+
+const allowanceMs = 3000;
+const transactionsPerSecond = 200;
+
+function stockUpgradeMs({ from, to }: Pair, sizeMb: number): Promise<number> {
+  const [old, next] = [bindirOf(from), bindirOf(to)];
+  return inDirectory(false, async (cwd) => {
+    const env = { PATH: process.env.PATH, PGHOST: cwd };
+    const run = (bindir: string, tool: string, ...args: string[]) =>
+      promisify(execFile)(join(bindir, tool), args, { cwd, env, ...account });
+    const space = join(cwd, "space");
+    mkdirSync(space, 0o700);
+    for (const path of [cwd, space]) own(path);
+    const initdb = ["--data-checksums", "--encoding=UTF8", "--locale=C.UTF-8"];
+    await run(old, "initdb", ...initdb, "old");
+    await run(next, "initdb", ...initdb, "new");
+    await run(old, "pg_ctl", "-D", "old", "-l", "log", "-o", `-k ${cwd} -h ''`, "-w", "start");
+    try {
+      await run(old, "psql", "-Xc", `CREATE TABLESPACE space LOCATION '${space}'`, "postgres");
+      await unlessStopped(run(old, "pgbench", "-iq", "-s", String(scaleFor(sizeMb)), "--tablespace=space", "postgres"));
+    } finally {
+      await run(old, "pg_ctl", "-D", "old", "-w", "-t", "3600", "stop");
+    }
+    const startedMs = performance.now();
+    await run(next, "pg_upgrade", "--link", "-b", old, "-B", next, "-d", join(cwd, "old"), "-D", join(cwd, "new"));
+    return Math.round(performance.now() - startedMs);
+  });
+}
+
+async function measureUpgrade(pair: Pair, sizeMb: number, keep: boolean) {
+  note(`upgrading ${sizeMb} MB from ${pair.from} to ${pair.to}`);
+  const stockMs = await stockUpgradeMs(pair, sizeMb);
+  return withCluster({ from: pair.from, sizeMb, keep }, async (cluster) => {
+    const pooler = await TestPooler.start(cluster);
+    let said = "";
+    const { output, ...load } = await underPgbench(pooler, transactionsPerSecond, async () => {
+      const { code, out, err } = await pgReplica(cluster, "a", ...upgradeArguments(pair));
+      said = `${out}\n${err}`;
+      if (code !== 0) throw new Error(`the upgrade failed:\n${said}`);
+    }).finally(() => pooler.stop());
+    if (load.clientErrors > 0) note(output);
+    await verifyEachNode(cluster, pair.to);
+    const recloned = said.match(/will be cloned again/g)?.length ?? 0;
+    const estimatedMs = 1000 * Number(/estimated pause: (\d+) s/.exec(said)?.[1]);
+    const held = load.clientErrors + load.lost + recloned === 0 && load.pauseMs <= stockMs + allowanceMs;
+    return { ...pair, sizeMb, ...load, stockMs, estimatedMs, recloned, held };
+  });
+}
+
+export async function measureUpgrades({ pairs, sizesMb, kills, keep }: LifecycleOptions): Promise<Measured[]> {
+  const results: Measured[] = [];
+  for (const pair of pairs) for (const sizeMb of sizesMb) results.push(await measureUpgrade(pair, sizeMb, keep));
+  for (const pair of kills ? pairs.slice(0, 1) : []) results.push(...(await measureKills(pair, keep)));
+  return results;
+}
