@@ -78,9 +78,15 @@ function wantedSet(input: LeaderInput, holder: NodeId): SyncSet {
   const living = livingOf(input, standbys, withAll.acks === able.length);
   if (living.length >= withAll.acks) return withoutCopied(input, holder, standbys, withAll);
   const smaller = setOf(input, holder, living);
-  // A change that the primary cannot prove would only add to the positions that an election needs.
-  const isProvable = living.filter((id) => !isLate(input, id)).length >= smaller.acks;
-  return hasWorkingMajority(input) && isProvable ? smaller : withAll;
+  return hasWorkingMajority(input) && isProvable(input, holder, smaller) ? smaller : withAll;
+}
+
+/**
+ * Whether enough standbys of the set stream now. A lower k that the primary cannot prove would only add to the positions that
+ * an election needs. Standbys that fail together become late one by one, so it is not enough that some are not late yet.
+ */
+function isProvable({ unsyncedSinceMs }: LeaderInput, holder: NodeId, { members, acks }: SyncSet): boolean {
+  return members.filter((id) => id !== holder && !unsyncedSinceMs.has(id)).length >= acks;
 }
 
 /**
@@ -102,7 +108,8 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId, t
   const living = streaming.length > 0 ? streaming : livingOf(input, standbys, able.length === 1);
   const available = able.filter(({ id }) => living.includes(id));
   const set = strongestSet(policy, primary, available, raft.voters);
-  if (set !== null && (set.acks > 0 || hasWorkingMajority(input))) return set;
+  const isInVain = set !== null && set.acks < state.durability.acks && !isProvable(input, holder, set);
+  if (set !== null && !isInVain && (set.acks > 0 || hasWorkingMajority(input))) return set;
   if (keepsPolicy(state, primary, present)) return null;
   const awaited = strongestSet(policy, primary, able, raft.voters) ?? setDespiteTags(state, policy, primary);
   if (awaited !== null && input.isUnderstood?.(changeTo(state, token, awaited)) !== false) return awaited;

@@ -41,6 +41,7 @@ const conditions = {
   streaming: {},
   "far behind": { receiveLsn: "0/200" },
   disconnected: { state: "in recovery" },
+  "just disconnected": { state: "in recovery" },
   rejoining: { role: "stopped", state: "rejoining" },
 } satisfies Record<string, Partial<Gossip>>;
 
@@ -56,7 +57,7 @@ function proposed(cluster: Cluster, standbys: Record<number, keyof typeof condit
   const action = setChange(
     leaderInput(state, {
       gossip: new Map(up.map((one) => [one.id, { receivedAtMs: now, gossip: one }])),
-      unsyncedSinceMs: new Map(late.map(({ id }) => [id, now - 1001])),
+      unsyncedSinceMs: new Map(late.map(({ id }) => [id, now - (standbys[id] === "just disconnected" ? 1 : 1001)])),
       raft: { progress: up.map(({ id }) => ({ id, match: 50, recentActive: true })) },
     }),
   );
@@ -81,6 +82,14 @@ test("under a rule, a standby enters when it has caught up, and stays while it s
   assert.deepEqual(proposed(under({ acks: 1 }, [1, 2], "abc")), [[1, 2, 3], 1]);
   assert.equal(proposed(under({ acks: 1 }, [1, 2], "abc"), { 3: "far behind" }), null);
   assert.equal(proposed(under({ acks: 1 }, [1, 2, 3], "abc"), { 3: "far behind" }), null);
+});
+
+test("under a rule, k is lowered only for a standby that streams", () => {
+  const cluster = quorumCluster([..."abcde"], 2);
+  cluster.apply({ type: "configure", base: 0, document: { quorum: { acks: 2 } }, summary: "" });
+  const others = { 2: "disconnected", 3: "disconnected", 5: "disconnected" } as const;
+  assert.deepEqual(proposed(cluster, others), [[1, 4], 1]);
+  assert.equal(proposed(cluster, { ...others, 4: "just disconnected" }), null);
 });
 
 test("under a rule, a standby that streams enters before the primary opens", () => {
