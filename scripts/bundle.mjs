@@ -45,6 +45,8 @@ if (process.argv[2] === "--standalone") {
     bundle(agentEntry),
     bundle("src/agent/process/tasks/main.ts"),
   ]);
+  // V8 keeps the source in memory. Top-level functions, classes and public methods keep their names for stack traces.
+  agent.text = (await transform(agent.text, { minify: true, lineLimit: 160, target: "node20" })).code;
   // The server runs agent.cjs only if it begins like pg_replica.mjs; see extension/supervisor/agent_process.c.
   const digest = createHash("sha256").update(program.text).update(agent.text).update(tasks.text).digest("hex");
   const head = `#!/usr/bin/env node\n// build ${digest}\n`;

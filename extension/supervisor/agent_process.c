@@ -156,6 +156,12 @@ close_from(int first, int max_fd)
  */
 static const char *const node_options = "--max-semi-space-size=1 --v8-pool-size=0";
 
+/*
+ * V8 parses the agent's source into blocks of 32 kB.  As mappings of their own they go back to the operating system;
+ * in glibc's heap they would leave several MB of holes.  One arena is enough for threads that mostly wait.
+ */
+static const char *const malloc_tunables = "glibc.malloc.mmap_threshold=30000:glibc.malloc.arena_max=1";
+
 /* Runs in the child, which cannot log. A failed exec exits with code 1, which the parent reports. */
 static void
 run_agent(const SpawnPlan *plan)
@@ -177,6 +183,8 @@ run_agent(const SpawnPlan *plan)
 	sigemptyset(&none);
 	(void) sigprocmask(SIG_SETMASK, &none, NULL);
 	(void) setenv("NODE_OPTIONS", node_options, 0);
+	if (getenv("GLIBC_TUNABLES") == NULL && setenv("GLIBC_TUNABLES", malloc_tunables, 0) == 0)
+		(void) setenv("PG_REPLICA_TUNED_MALLOC", "1", 1);
 	/* Each recurring check can leave one thread blocked on a stalled volume; the Raft log needs another. */
 	(void) setenv("UV_THREADPOOL_SIZE", "8", 0);
 	execv(plan->program, plan->argv);

@@ -111,6 +111,8 @@ export function makeServer(options: HttpServerOptions): Server | TlsServer {
     {
       ...limits,
       ...tls,
+      // Without a list, Node.js would load its own CA certificates, which take memory and are never used.
+      ca: tls.ca ?? [],
       minVersion: "TLSv1.2",
       handshakeTimeout: timeoutMs,
       // A missing or untrusted certificate leaves the client unauthenticated, because health checks have none.

@@ -3,6 +3,7 @@
 import { open } from "node:fs/promises";
 import { isAbsolute, join } from "node:path";
 import { createSecureContext } from "node:tls";
+import { isDeepStrictEqual } from "node:util";
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
 import type { HttpTls } from "../../http/server.js";
@@ -145,10 +146,15 @@ export async function loadHttpTls(config: AgentConfig): Promise<HttpTls | null> 
   return tls;
 }
 
+/** The last usable files of each kind. The readiness checks load them twice a minute, and parsing them is slow. */
+const usable = new Map<string, HttpTls>();
+
 function requireUsable(tls: HttpTls, settings: string): void {
+  if (isDeepStrictEqual(usable.get(settings), tls)) return;
   try {
     if (tls.cert === "" || tls.key === "") throw new Error("a file is empty");
-    createSecureContext(tls);
+    createSecureContext({ ...tls, ca: tls.ca ?? [] });
+    usable.set(settings, tls);
   } catch (error) {
     throw new AgentError(
       "bad-tls",

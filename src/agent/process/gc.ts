@@ -1,15 +1,70 @@
-/** Periodic garbage collection, which keeps the agent small while it runs for months beside a database. */
-import { setFlagsFromString } from "node:v8";
+/** Keeps the agent small while it runs for months beside a database. */
+import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import type { ControlState } from "../../control/types.js";
 
-/** A collection takes about 25 ms, or twice that on a busy machine, which is too short to affect a lease. */
-export const collectEveryMs = 5 * 60_000;
+const v8Major = Number.parseInt(process.versions.v8, 10);
 
-/** Returns a function that runs a full collection. By itself, V8 would first let a heap of this size double. */
-export function garbageCollector(): () => void {
-  setFlagsFromString("--expose-gc");
-  // The current context was created before the flag was set, so it has no `gc`.
-  const collect: unknown = runInNewContext("gc");
-  if (typeof collect !== "function") throw new Error("V8's garbage collector is not accessible");
-  return () => collect();
+/** Call once, at the start of a process that is only an agent. */
+export function favorSmallSize(): void {
+  // The agent has no hot loops, so machine code would take memory and CPU time without repaying them.
+  for (const flag of ["--no-opt", "--no-maglev", "--no-sparkplug", "--optimize-for-size"]) setFlagsFromString(flag);
+  // The allocator's settings in extension/supervisor/agent_process.c would slow down hooks and PostgreSQL's programs.
+  if (process.env.PG_REPLICA_TUNED_MALLOC === undefined) return;
+  delete process.env.PG_REPLICA_TUNED_MALLOC;
+  delete process.env.GLIBC_TUNABLES;
+}
+
+export interface Heap {
+  /** The size of the old generation, where garbage stays until a full collection. */
+  oldBytes(): number;
+  /** Runs a full collection, and returns the free pages to the operating system. */
+  collect(): void;
+}
+
+export function v8Heap(): Heap {
+  return {
+    oldBytes: () => getHeapSpaceStatistics().find((space) => space.space_name === "old_space")?.space_size ?? 0,
+    collect() {
+      setFlagsFromString("--expose-gc");
+      // The current context was created before the flag was set, so it has no `gc`.
+      const gc: unknown = globalThis.gc ?? runInNewContext("gc");
+      if (typeof gc !== "function") throw new Error("V8's garbage collector is not accessible");
+      globalThis.gc = gc as NonNullable<typeof globalThis.gc>;
+      // From Node.js 22 on, an ordinary collection keeps the pages that it frees. Earlier versions lack this flavor.
+      if (v8Major >= 12) return void gc({ type: "major", execution: "sync", flavor: "last-resort" });
+      setFlagsFromString("--compact-on-every-full-gc");
+      gc();
+      setFlagsFromString("--no-compact-on-every-full-gc");
+    },
+  };
+}
+
+export const lookAtHeapEveryMs = 10_000;
+/** The start leaves the most garbage. */
+const firstAfterMs = 20_000;
+const shortestPauseMs = 60_000;
+const longestPauseMs = 5 * 60_000;
+const growthBytes = 512 * 1024;
+/** A collection stops the agent for 25 to 100 ms, which a shorter lease should not risk more often than necessary. */
+const leastLeaseMs = 2000;
+
+/** Returns a job that collects garbage when it is due. By itself, V8 would first let the heap grow by several MB. */
+export function garbageCollector(
+  heap: Heap,
+  now: () => number,
+  state: () => Pick<ControlState, "phase" | "handover" | "leaseMs"> | null,
+): () => void {
+  let last = { atMs: now(), oldBytes: 0 };
+  return () => {
+    const cluster = state();
+    const sinceMs = now() - last.atMs;
+    const isCalm = cluster?.phase.kind === "steady" && cluster.handover === null && cluster.leaseMs >= leastLeaseMs;
+    const isWorthIt = () =>
+      sinceMs >= (last.oldBytes === 0 ? firstAfterMs : shortestPauseMs) &&
+      heap.oldBytes() - last.oldBytes >= growthBytes;
+    if (sinceMs < longestPauseMs && !(isCalm && isWorthIt())) return;
+    heap.collect();
+    last = { atMs: now(), oldBytes: heap.oldBytes() };
+  };
 }

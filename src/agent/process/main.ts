@@ -1,11 +1,11 @@
 /** Entry of the agent process: started by the supervisor with fd 3 and fd 4, exits with 0 or 1 only. */
 
-import { setFlagsFromString } from "node:v8";
 import type { AgentConfig } from "../../control/types.js";
 import { useLibpqOf } from "../../postgres/client/libpq.js";
 import { Agent } from "../agent.js";
 import { AgentError, describeWithHint } from "../errors.js";
 import { keepStdioBlocking } from "./blocking-stdio.js";
+import { favorSmallSize } from "./gc.js";
 import type { Parts } from "./parts.js";
 import { SupervisorLink } from "./supervisor-link.js";
 import { systemEnvironment } from "./system-environment.js";
@@ -13,8 +13,7 @@ import { systemEnvironment } from "./system-environment.js";
 const configDeadlineMs = 10_000;
 
 export async function runAgent(openParts: () => Parts): Promise<void> {
-  // The agent has no hot loops, so V8 would waste CPU time optimizing the same code repeatedly.
-  setFlagsFromString("--no-opt");
+  favorSmallSize();
   keepStdioBlocking();
   let agent: Agent | null = null;
   let firstConfig: ((config: AgentConfig) => void) | null = null;

@@ -28,7 +28,7 @@ import { Problems } from "../runtime/logger.js";
 import { loadCredentials } from "./credentials.js";
 import { localDataDirectory } from "./data-directory.js";
 import { directoryProbes } from "./directory-probes.js";
-import { collectEveryMs, garbageCollector } from "./gc.js";
+import { garbageCollector, lookAtHeapEveryMs, v8Heap } from "./gc.js";
 import { noServer } from "./no-server.js";
 import type { Parts } from "./parts.js";
 import { whyNoConnection } from "./port-probe.js";
@@ -222,7 +222,10 @@ function sockets(
       provisioning.start(scheduler);
       scheduler.every(restoreSocketEveryMs, () => void socket?.restore());
       scheduler.every(checkExpiryEveryMs, () => files.warnOfExpiry());
-      scheduler.every(collectEveryMs, garbageCollector());
+      scheduler.every(
+        lookAtHeapEveryMs,
+        garbageCollector(v8Heap(), systemClock.now, () => agent.state()),
+      );
     },
     reloadCredentials() {
       files.readAgain();

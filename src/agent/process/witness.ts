@@ -7,11 +7,13 @@ import type { AgentConfig } from "../../control/types.js";
 import { Agent } from "../agent.js";
 import { describeWithHint } from "../errors.js";
 import { builtInParts } from "./built-in-parts.js";
+import { favorSmallSize } from "./gc.js";
 import { noSupervisor as link } from "./no-supervisor.js";
 import { systemEnvironment } from "./system-environment.js";
 
 /** Exits with 0 when stopped and with 1 on a fatal error. The service manager restarts it. */
 export async function runWitness(config: AgentConfig): Promise<void> {
+  favorSmallSize();
   const agent = new Agent(config, systemEnvironment(link, builtInParts, process.exit));
   process.on("SIGTERM", () => agent.terminate());
   process.on("SIGINT", () => agent.terminate());

@@ -1,5 +1,5 @@
 /** Observes the directories that hold a server's data, any of which may be on a volume of its own. */
-import { constants } from "node:fs";
+import { type BigIntStats, constants } from "node:fs";
 import { access, opendir, readdir, readlink, stat, statfs } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import {
@@ -63,13 +63,28 @@ async function inspect(path: string): Promise<{ identity: DirectoryIdentity; dev
   if (found === null || !found.isDirectory()) return null;
   const isKept = found.birthtimeNs > 0n && (found.birthtimeNs !== found.ctimeNs || (await hasBirthTimes()));
   const bornMs = isKept ? Number(found.birthtimeNs / 1000n) / 1000 : null;
-  const isOverlay = (await statfs(path).catch(asAbsent))?.type === overlayMagic;
-  return { identity: { inode: isOverlay ? null : String(found.ino), bornMs }, device: found.dev };
+  const inode = (await isOnOverlay(path, found)) ? null : String(found.ino);
+  return { identity: { inode, bornMs }, device: found.dev };
 }
+
+/** By path. Each call to the thread pool costs an idle agent more than the check that it serves. */
+const fileSystems = new Map<string, { readonly directory: string; readonly isOverlay: boolean }>();
+
+async function isOnOverlay(path: string, { dev, ino, birthtimeNs }: BigIntStats): Promise<boolean> {
+  const directory = `${dev} ${ino} ${birthtimeNs}`;
+  const known = fileSystems.get(path);
+  if (known?.directory === directory) return known.isOverlay;
+  const type = (await statfs(path).catch(asAbsent))?.type;
+  if (type !== undefined) fileSystems.set(path, { directory, isOverlay: type === overlayMagic });
+  return type === overlayMagic;
+}
+
+let keepsBirthTimes: boolean | undefined;
 
 /** Without statx(2), Node.js reports the change time as the birth time, even for /proc, which has none. */
 async function hasBirthTimes(): Promise<boolean> {
-  return (await stat("/proc", { bigint: true })).birthtimeNs === 0n;
+  keepsBirthTimes ??= (await stat("/proc", { bigint: true })).birthtimeNs === 0n;
+  return keepsBirthTimes;
 }
 
 /** Stops at the first file of a permanent or unlogged relation. Those of temporary tables begin with "t". */

@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { garbageCollector } from "../../../../src/agent/process/gc.js";
+import { garbageCollector, lookAtHeapEveryMs, v8Heap } from "../../../../src/agent/process/gc.js";
+import type { ControlState } from "../../../../src/control/types.js";
 
 test("a collection frees unreferenced objects", async () => {
-  const collect = garbageCollector();
+  const { collect } = v8Heap();
   const gone = new WeakRef({ held: "by nobody" });
   const kept = { held: "by this test" };
   const reference = new WeakRef(kept);
@@ -13,4 +14,39 @@ test("a collection frees unreferenced objects", async () => {
   collect();
   assert.equal(gone.deref(), undefined);
   assert.equal(reference.deref(), kept);
+});
+
+/** Returns the seconds at which a heap that grows by `bytesPerLook` is collected, in the first 400. */
+function collections(bytesPerLook: number, changes: object = {}): number[] {
+  const state = { phase: { kind: "steady" }, handover: null, leaseMs: 3000, ...changes } as ControlState;
+  const seconds: number[] = [];
+  let nowMs = 0;
+  let garbage = 0;
+  const collect = () => {
+    seconds.push(nowMs / 1000);
+    garbage = 0;
+  };
+  const look = garbageCollector(
+    { oldBytes: () => 8e6 + garbage, collect },
+    () => nowMs,
+    () => state,
+  );
+  while (nowMs < 400_000) {
+    nowMs += lookAtHeapEveryMs;
+    garbage += bytesPerLook;
+    look();
+  }
+  return seconds;
+}
+
+test("garbage is collected after the start, then as it accumulates, but at most once a minute", () => {
+  assert.deepEqual(collections(0), [20, 320]);
+  assert.deepEqual(collections(40_000), [20, 160, 300]);
+  assert.deepEqual(collections(1e6), [20, 80, 140, 200, 260, 320, 380]);
+});
+
+test("during a failover or switchover, or with a short lease, garbage is collected only every five minutes", () => {
+  for (const changes of [{ phase: { kind: "recruit" } }, { handover: {} }, { leaseMs: 1000 }]) {
+    assert.deepEqual(collections(1e6, changes), [300]);
+  }
 });
