@@ -98,6 +98,17 @@ export class PatroniCluster implements Subject {
     return this.#nodes.map((node) => ({ name: node.name, config: this.config(node.name) }));
   }
 
+  get apiPorts(): number[] {
+    return this.#nodes.map(({ apiPort }) => apiPort);
+  }
+
+  /** @param name a node, or "etcd" */
+  pidOf(name: string): number {
+    const pid = this.#processes.get(name)?.pid;
+    if (pid === undefined) throw new Error(`${name} is not running`);
+    return pid;
+  }
+
   config(name: string): pg.ClientConfig {
     const port = this.#nodes.find((node) => node.name === name)?.port ?? 0;
     return { host: "127.0.0.1", port, user: "postgres", password: this.#password, database: "postgres" };

@@ -12,10 +12,12 @@ export interface PatroniTimes {
   readonly primary_start_timeout: number;
 }
 
+export const defaultTimes: PatroniTimes = { ttl: 30, loop_wait: 10, retry_timeout: 10, primary_start_timeout: 300 };
+
 export const speeds: ReadonlyArray<{ readonly name: string; readonly times: PatroniTimes }> = [
   // The minimum values that Patroni's manual allows.
   { name: "Patroni, fastest", times: { ttl: 20, loop_wait: 1, retry_timeout: 3, primary_start_timeout: 0 } },
-  { name: "Patroni, defaults", times: { ttl: 30, loop_wait: 10, retry_timeout: 10, primary_start_timeout: 300 } },
+  { name: "Patroni, defaults", times: defaultTimes },
 ];
 
 export const comparedCauses = ["postmaster", "host", "switchover"] as const satisfies readonly Cause[];

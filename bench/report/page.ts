@@ -3,7 +3,7 @@
 import type { Comparison } from "../failover/patroni-result.js";
 import type { MeasuredSizes } from "../failover/sizes-result.js";
 import type { FootprintResult } from "../resources/footprint-result.js";
-import { partNames, parts } from "../resources/footprint-result.js";
+import { comparison, partNames, parts } from "../resources/footprint-result.js";
 import type { SaturatedResult, SoakResult } from "../resources/soak-result.js";
 import { type ClientsResult, clientsSection } from "./clients.js";
 import {
@@ -108,6 +108,19 @@ const again = `## Repeating the measurements
 \`bench/report.sh --measure\` runs the benchmarks and regenerates this page, which takes about an hour on an idle machine. Add a
 name to run only that benchmark. \`patroni\`, \`sizes\`, \`saturated\` and \`soak\` run only when named.`;
 
+function residentPart(result: FootprintResult): string {
+  const rows = comparison(result);
+  if (rows.length === 0) return "";
+  return `
+Private memory and CPU time of each resident process, from the same run. "Polled" adds a health check every second and a
+scrape of the metrics every 5 s, each on a new connection. pg_replica uses TLS throughout${result.patroni ? "; Patroni has its default timeouts and no TLS" : ""}.
+
+${table(rows)}
+
+The first change over HTTP, pooler request or event stream adds about 3 MB to that agent until it restarts.
+`;
+}
+
 function footprintSection({ command, measuredOn, result }: Kept<FootprintResult>, plots: Map<string, string>): string {
   const states = ["idle", "loaded"] as const;
   const roles = ["primary", "standby"] as const;
@@ -150,6 +163,6 @@ Memory on the primary, under load; private dirty is memory that is neither share
 ${table([["", "RSS", "PSS", "private dirty"], ...memory])}
 
 The agent uses more memory than a background worker would, but its crash does not end any session.
-
+${residentPart(result)}
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }

@@ -2,8 +2,14 @@
 import type { Machine } from "../lib/machine.js";
 import type { Memory } from "./processes.js";
 
-/** CPU use as a share of one core, and private memory. */
-export const limits = { agentCpuPercent: 1.5, agentPrivateDirtyBytes: 25 * 1024 * 1024 } as const;
+const megabyte = 1024 * 1024;
+
+/** CPU use as a share of one core while idle, and private memory while polled. */
+export const limits = {
+  agentCpuPercent: 0.5,
+  agentPrivateDirtyBytes: 16 * megabyte,
+  supervisePrivateDirtyBytes: 2 * megabyte,
+} as const;
 
 export const parts = ["agent", "supervisor", "sessions", "connections"] as const;
 export type Part = (typeof parts)[number];
@@ -17,11 +23,14 @@ export const partNames: Readonly<Record<Part, string>> = {
 
 export interface PartCost {
   readonly cpuPercent: number;
+  /** The median of a reading every second. */
   readonly memory: Memory | null;
 }
 
 export interface NodeCost {
   readonly parts: Readonly<Record<Part, PartCost>>;
+  /** Absent in the results of 0.3.0. */
+  readonly supervise?: PartCost;
   /** Of the agent. */
   readonly wakeupsPerSecond: number;
   /** Counted for the whole server. On an idle server, the agent causes all of them. */
@@ -29,21 +38,73 @@ export interface NodeCost {
   readonly walRecordsPerSecond: number;
 }
 
-export type State = "idle" | "loaded";
-export type Role = "primary" | "standby";
-export type Costs = Readonly<Record<State, Readonly<Record<Role, NodeCost>>>>;
+export const roles = ["primary", "standby"] as const;
+export type Role = (typeof roles)[number];
+export type ByRole<T> = Readonly<Record<Role, T>>;
 
-export function isHeld({ idle }: Costs): boolean {
-  return [idle.primary, idle.standby].every(({ parts: { agent } }) => {
-    const dirty = agent.memory?.privateDirtyBytes ?? Number.POSITIVE_INFINITY;
-    return agent.cpuPercent < limits.agentCpuPercent && dirty < limits.agentPrivateDirtyBytes;
-  });
+export interface Costs {
+  readonly idle: ByRole<NodeCost>;
+  /** Idle, but with health checks and metrics being polled. Absent in the results of 0.3.0. */
+  readonly polled?: ByRole<NodeCost>;
+  readonly loaded: ByRole<NodeCost>;
+}
+
+/** A cluster whose agents run on the Node.js of the packages. */
+export interface PackagedCosts extends Pick<Required<Costs>, "idle" | "polled"> {
+  readonly node: string;
+}
+
+export type PatroniCost = ByRole<PartCost> & { readonly etcd: PartCost };
+
+export interface PatroniCosts {
+  readonly version: string;
+  readonly idle: PatroniCost;
+  readonly polled: PatroniCost;
+}
+
+export function isHeld({ idle, polled = idle }: Pick<Costs, "idle" | "polled">): boolean {
+  const dirty = (cost: PartCost | undefined) => cost?.memory?.privateDirtyBytes ?? Number.POSITIVE_INFINITY;
+  return roles.every(
+    (role) =>
+      idle[role].parts.agent.cpuPercent <= limits.agentCpuPercent &&
+      dirty(polled[role].parts.agent) <= limits.agentPrivateDirtyBytes &&
+      dirty(polled[role].supervise) <= limits.supervisePrivateDirtyBytes,
+  );
 }
 
 export interface FootprintResult extends Costs {
   readonly nodes: number;
   readonly seconds: number;
   readonly held: boolean;
+  readonly packaged?: PackagedCosts | undefined;
+  readonly patroni?: PatroniCosts | undefined;
   readonly machine: Machine;
   readonly loadBefore: readonly number[];
+}
+
+/** The rows of the table that compares the resident processes. It is empty for a result without polling. */
+export function comparison(result: FootprintResult): string[][] {
+  const { idle, polled, packaged, patroni } = result;
+  if (polled === undefined) return [];
+  const row = (name: string, costs: ReadonlyArray<PartCost | undefined>) => [
+    name,
+    ...costs.map((cost) => `${((cost?.memory?.privateDirtyBytes ?? Number.NaN) / megabyte).toFixed(1)} MB`),
+    ...costs.map((cost) => `${cost?.cpuPercent.toFixed(2)} %`),
+  ];
+  const runtimes = [{ node: result.machine.node, idle, polled }, ...(packaged ? [packaged] : [])];
+  return [
+    ["", "memory, idle", "memory, polled", "CPU, idle", "CPU, polled"],
+    ...runtimes.flatMap((one) =>
+      roles.map((role) =>
+        row(`agent on Node.js ${one.node}, ${role}`, [one.idle[role].parts.agent, one.polled[role].parts.agent]),
+      ),
+    ),
+    row("supervise", [idle.primary.supervise, polled.primary.supervise]),
+    ...(patroni === undefined
+      ? []
+      : [
+          ...roles.map((role) => row(`${patroni.version}, ${role}`, [patroni.idle[role], patroni.polled[role]])),
+          row("etcd, one member", [patroni.idle.etcd, patroni.polled.etcd]),
+        ]),
+  ];
 }

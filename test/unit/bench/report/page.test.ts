@@ -33,13 +33,14 @@ function cost(agentCpuPercent: number, privateDirtyBytes: number): NodeCost {
       sessions: other,
       connections: { cpuPercent: 0.1, memory: null },
     },
+    supervise: { cpuPercent: 0, memory: { ...memory, privateDirtyBytes: 2 ** 18 } },
     wakeupsPerSecond: 50,
     transactionsPerSecond: 4,
     walRecordsPerSecond: 3,
   };
 }
 
-const small = cost(0.5, 20 * 2 ** 20);
+const small = cost(0.5, 15 * 2 ** 20);
 const footprint: FootprintResult = {
   nodes: 3,
   seconds: 30,
@@ -92,8 +93,21 @@ describe("bench/report", () => {
     assert.match(page, /\| agent \| 0\.50 % \| 0\.50 % \|/);
     assert.match(plots.get("footprint.svg") ?? "", />0\.8 %</);
     assert.equal(isHeld(footprint), true);
-    assert.equal(isHeld({ ...footprint, idle: { primary: small, standby: cost(1.5, 0) } }), false);
-    assert.equal(isHeld({ ...footprint, idle: { primary: cost(0.5, 25 * 2 ** 20), standby: small } }), false);
+    assert.equal(isHeld({ ...footprint, idle: { primary: small, standby: cost(0.6, 0) } }), false);
+    assert.equal(isHeld({ ...footprint, polled: { primary: cost(0.5, 17 * 2 ** 20), standby: small } }), false);
+    const withRuntime = { ...small, supervise: small.parts.agent };
+    assert.equal(isHeld({ ...footprint, polled: { primary: small, standby: withRuntime } }), false);
+  });
+
+  it("compares the resident processes of both runtimes with Patroni and etcd", () => {
+    const polled = { primary: cost(2, 16 * 2 ** 20), standby: small };
+    const other = cost(0.1, 30 * 2 ** 20).parts.agent;
+    const theirs = { primary: other, standby: other, etcd: other };
+    const packaged = { node: "24.1.0", idle: footprint.idle, polled };
+    const patroni = { version: "patroni 4.0.7", idle: theirs, polled: theirs };
+    const { page } = report({ footprint: kept({ ...footprint, polled, packaged, patroni }) });
+    assert.match(page, /\| agent on Node.js 24.1.0, primary \| 15.0 MB \| 16.0 MB \| 0.50 % \| 2.00 % \|/);
+    assert.match(page, /\| supervise \| 0.3 MB \|.*\n\| patroni 4.0.7, primary \| 30.0 MB.*\n.*\n\| etcd, one member/);
   });
 
   it("shows how long each cause of a failover keeps clients from writing", () => {
