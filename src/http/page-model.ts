@@ -27,6 +27,8 @@ export interface PageMember {
   /** The time of a scheduled restart. */
   readonly restartAtMs?: number;
   readonly rejoinPercent?: number;
+  /** What a step of an operation is doing on this member. */
+  readonly task?: string;
   /** True if the member can be promoted. */
   readonly electable: boolean;
   readonly maintenance: boolean;
@@ -62,6 +64,8 @@ export interface PageState {
   readonly readiness?: { readonly ready: boolean; readonly summary: string; readonly findings: readonly Diagnosis[] };
   /** The newest operation, if any. */
   readonly operation?: OperationBody;
+  /** True while that operation has stopped the cluster. */
+  readonly isStopped?: boolean;
   /** The step at which a switchover is. */
   readonly switchover?: string;
   readonly scheduled?: NonNullable<NodeView["scheduled"]>;
@@ -115,6 +119,7 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
     })),
     readiness: { ready: outlook.ready, summary: describeOutlook(outlook), findings },
     ...(operation && { operation: operationBody(operation) }),
+    ...(view.isStopped && { isStopped: true }),
     ...(view.switchover !== undefined && { switchover: view.switchover }),
     ...(view.scheduled && { scheduled: view.scheduled }),
     poolers: { connected: view.poolers ?? [], keys: view.poolerKeyCount ?? 0 },
@@ -147,6 +152,7 @@ function pageMember(member: MemberView): PageMember {
     pendingRestart: member.pendingRestart,
     ...(member.scheduledRestart && { restartAtMs: member.scheduledRestart.dueMs }),
     ...(member.rejoinPercent !== undefined && { rejoinPercent: member.rejoinPercent }),
+    ...(member.task !== undefined && { task: member.task }),
     electable: whyNotPromoted(member) === null,
     maintenance,
     tags,

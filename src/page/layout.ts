@@ -92,6 +92,7 @@ export function memberTone(member: PageMember): Tone {
 
 export function pill(state: PageState): { readonly text: string; readonly tone: Tone } {
   if (!state.quorum) return { text: "no majority", tone: "bad" };
+  if (isStopped(state)) return { text: "stopped for an operation", tone: "warn" };
   if (state.phase !== "steady" && state.phase !== "empty") return { text: "failover in progress", tone: "warn" };
   if (state.upstream === undefined) {
     if (!state.writable) return { text: "no primary accepts writes", tone: "bad" };
@@ -121,6 +122,7 @@ export function headline(state: PageState): string {
     );
   if (!state.quorum)
     return `${state.node} cannot reach a majority of the members; this page may be out of date.${gone}`;
+  if (isStopped(state)) return `The cluster is stopped for the ${state.operation?.kind ?? "running operation"}.`;
   if (state.upstream !== undefined) {
     const leader = state.members.find(({ isStandbyLeader }) => isStandbyLeader);
     const source = leader?.upstream ? ` and streams from ${leader.upstream}` : "";
@@ -143,6 +145,11 @@ export function headline(state: PageState): string {
       return `${state.primary} is the primary and accepts writes; ${follow}${gone}${paused}`;
     }
   }
+}
+
+/** The primary still accepts writes while it drains. */
+function isStopped(state: PageState): boolean {
+  return state.isStopped === true && !state.writable;
 }
 
 function sentenceOn(members: readonly PageMember[], what: string): string {

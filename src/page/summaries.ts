@@ -57,11 +57,12 @@ function problemOn(nodes: readonly string[]): Status {
   return { text: `problem on ${nodes.join(", ")}`, tone: "warn" };
 }
 
-/** Work that is under way or scheduled, and that has no operation record. */
+/** Work that is under way or scheduled, as far as an operation's record does not show it. */
 export function activities({ switchover, scheduled, members }: PageState, timeText: TimeText): string[] {
   const lines: string[] = [];
   if (switchover !== undefined) lines.push(`Switchover: ${switchover}`);
-  for (const { name, state, rejoinPercent, restartAtMs } of members) {
+  for (const { name, state, rejoinPercent, restartAtMs, task } of members) {
+    if (task !== undefined) lines.push(`${name}: ${task}`);
     const progress = rejoinPercent === undefined ? "" : ` (${rejoinPercent}% done)`;
     if (state === "rejoining" || state === "cloning") lines.push(`${name} is ${state}${progress}.`);
     if (restartAtMs !== undefined) lines.push(`${name} will restart at ${timeText(restartAtMs)}.`);

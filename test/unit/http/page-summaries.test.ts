@@ -58,16 +58,17 @@ test("each slot says what a failover would do with it, and the view leaves out i
   );
 });
 
-test("switchovers, rejoins and schedules are listed as work in progress", () => {
+test("switchovers, rejoins, tasks and schedules are listed as work in progress", () => {
   assert.deepEqual(activities(stateOf(), String), []);
   const members = [
     fakeMember(2, "b", { state: "rejoining", rejoinPercent: 40 }),
-    fakeMember(3, "c", { scheduledRestart: { dueMs: 7 } }),
+    fakeMember(3, "c", { scheduledRestart: { dueMs: 7 }, task: "copying files" }),
   ];
   const state = stateOf({ members, switchover: "a is draining", scheduled: { atMs: 9, from: "a", to: null } });
   assert.deepEqual(activities(state, String), [
     "Switchover: a is draining",
     "b is rejoining (40% done).",
+    "c: copying files",
     "c will restart at 7.",
     "a will switch over at 9.",
   ]);

@@ -126,6 +126,14 @@ test("the summary covers a healthy cluster, a pause, a failover and a lost major
   assert.equal(memberTone(degraded.members[2]), "bad");
 });
 
+test("a cluster that an operation has stopped is not shown as failed", () => {
+  const draining = pageState(primaryView({ isStopped: true }), true);
+  assert.equal(pill(draining).text, "healthy");
+  const stopped = { ...draining, writable: false };
+  assert.deepEqual(pill(stopped), { text: "stopped for an operation", tone: "warn" });
+  assert.match(headline(stopped), /^The cluster is stopped for the /);
+});
+
 test("a node in maintenance is mentioned in the summary but is not a problem", () => {
   const away = fakeMember(3, "c", { role: "stopped", state: "unreachable", maintenance: { sinceMs: 1 } });
   const state = pageState(primaryView({ members: [fakeMember(1, "a"), fakeMember(2, "b"), away] }), true);
