@@ -13,6 +13,7 @@ export function addInspectCommands(program: Command, terminal: Terminal): void {
 }
 
 const watchSeconds = seconds(1, 3600);
+const sslModes = ["disable", "allow", "prefer", "require", "verify-ca", "verify-full"];
 
 interface ListFlags extends TargetFlags {
   readonly watch?: number | true;
@@ -51,6 +52,12 @@ function addShowCommands(program: Command, terminal: Terminal): void {
       "try the next host after this time; 0 disables (default: 20, or JDBC's own)",
       seconds(0, 32_767),
     )
+    .addOption(
+      keywordOption("--sslmode <mode>", "TLS mode (default: require, if the nodes use TLS)", sslModes).default(
+        undefined,
+      ),
+    )
+    .option("--sslrootcert <location>", "path of the CA certificate on the client; selects verify-full")
     .action(async (flags: TargetFlags & UriOptions) =>
       (await import("../routing/uri.js")).runUri(await agentOf(flags), flags, terminal),
     );

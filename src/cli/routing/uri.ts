@@ -2,6 +2,7 @@
 
 import { bracketed } from "../../control/api/view.js";
 import type { NodeView } from "../../control/types.js";
+import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
@@ -15,6 +16,10 @@ export interface UriOptions {
   readonly socketTimeout?: number;
   /** In seconds, for each host; 0 disables it. */
   readonly connectTimeout?: number;
+  /** By default, what the cluster needs. */
+  readonly sslmode?: string;
+  /** A path on the client's machine. */
+  readonly sslrootcert?: string;
 }
 
 export async function runUri(agent: AgentClient, options: UriOptions, terminal: Terminal): Promise<void> {
@@ -33,6 +38,7 @@ export function clientUri(view: NodeView, options: UriOptions): string {
     .map(({ host, port }) => `${host.includes(":") ? bracketed(host) : encodeURIComponent(host)}:${port}`);
   if (hosts.length === 0) throw new CliError("no-members", "the cluster has no data node yet", "", exitCodes.failed);
   const location = `${hosts.join(",")}/${encodeURIComponent(dbname)}`;
+  const tls = tlsParameters(view, options);
   if (driver === "jdbc") {
     return `jdbc:postgresql://${location}?${query({
       user: user || undefined,
@@ -42,6 +48,7 @@ export function clientUri(view: NodeView, options: UriOptions): string {
       connectTimeout,
       socketTimeout,
       tcpKeepAlive: "true",
+      ...tls,
     })}`;
   }
   const tcp = tcpTimeouts(view.leaseMs, socketTimeout);
@@ -52,7 +59,20 @@ export function clientUri(view: NodeView, options: UriOptions): string {
     keepalives_interval: tcp.intervalSeconds,
     keepalives_count: tcp.count,
     tcp_user_timeout: tcp.userTimeoutMs,
+    ...tls,
   })}`;
+}
+
+/**
+ * If the nodes insist on TLS among themselves, every server offers it, and a client must not settle for less. Verification is
+ * not the default, because only the operator knows where a client keeps the CA certificate.
+ */
+function tlsParameters({ members }: NodeView, { sslmode, sslrootcert }: UriOptions) {
+  const usesTls = members.every(
+    ({ role, dsn }) => role === "witness" || /^(require|verify-)/.test(parseConninfo(dsn).get("sslmode") ?? ""),
+  );
+  const needed = usesTls ? "require" : undefined;
+  return { sslmode: sslmode ?? (sslrootcert ? "verify-full" : needed), sslrootcert: sslrootcert || undefined };
 }
 
 /** Drivers take only whole numbers. */

@@ -46,8 +46,8 @@ export async function describePlan(plan: Plan, credentials: string, service: Ser
 export function describeAccess(view: NodeView): string {
   return [
     'Connection URI ("pg_replica uri" includes nodes that join later):',
-    `  ${clientUri(view, { dbname: "postgres", user: null })}&sslmode=require`,
-    `For sslmode=verify-full, give clients a copy of ${credentialFiles.ca}.`,
+    `  ${clientUri(view, { dbname: "postgres", user: null })}`,
+    `To verify the servers, give clients a copy of ${credentialFiles.ca}, and name it with "pg_replica uri --sslrootcert".`,
     "",
     "To admit an application, run this on any node, with its network and role:",
     "  pg_replica config allow 192.0.2.0/24 --ssl --user app",

@@ -62,3 +62,16 @@ test("names and addresses cannot add settings to PgBouncer's files", () => {
 test("damaged follower settings are rejected", () => {
   for (const text of [null, "{", '{"port":1,"key":"00","agents":[]}']) assert.equal(parseFollowerSettings(text), null);
 });
+
+test("a URI requires TLS if every data node does", () => {
+  const modesOf = (modes: readonly string[], options = {}) => {
+    const nodes = modes.map((mode, at) => fakeMember(at + 1, `n${at}`, { dsn: `host=h${at} sslmode=${mode}` }));
+    const view = primaryView({ members: [...nodes, fakeMember(9, "w", { role: "witness", dsn: "" })] });
+    const uris = (["libpq", "jdbc"] as const).map((driver) => clientUri(view, { dbname: "d", driver, ...options }));
+    return [...new Set(uris.map((uri) => /&ssl.*/.exec(uri)?.[0] ?? ""))];
+  };
+  assert.deepEqual(modesOf(["verify-full", "verify-ca", "require"]), ["&sslmode=require"]);
+  assert.deepEqual(modesOf(["verify-full", "prefer"]), [""]);
+  assert.deepEqual(modesOf(["require"], { sslmode: "disable" }), ["&sslmode=disable"]);
+  assert.deepEqual(modesOf(["prefer"], { sslrootcert: "/a&b.crt" }), ["&sslmode=verify-full&sslrootcert=%2Fa%26b.crt"]);
+});
