@@ -14,9 +14,10 @@ export type Vocabulary = ReadonlySet<string>;
 
 const tools = ["postgres", "pg_rewind", "pg_basebackup", "pg_replica_libpq", "pg_replica_supervise"];
 const libraries = ["pg_replica.so", "libpqwalreceiver.so"];
-/** From libpq, the C library and the shell, whose files have no fixed place. */
+/** From libpq, the C library, the shell and systemd, whose files have no fixed place. */
 const systemWords =
-  "refused accepting unexpectedly abnormally probably supplied unreachable temporarily killed aborted fault";
+  "refused accepting unexpectedly abnormally probably supplied unreachable temporarily killed aborted fault " +
+  "deactivated consumed scheduled counter reloaded left-over unclean indicates deficiencies oom oom-kill killer exit-code";
 
 /** Any other punctuation makes a word unknown, as it does in a password. */
 const word = /[^\s"'`,;:=()[\]{}/.@<>\\|]+/g;

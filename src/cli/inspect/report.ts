@@ -35,6 +35,7 @@ import { showCluster, showHistory } from "../output/cluster-output.js";
 import type { Terminal } from "../output/terminal.js";
 import { version } from "../run.js";
 import { explain } from "./explain.js";
+import { hasJournal, readJournal } from "./journal.js";
 import { publicMappings, publicRules, publicSettings } from "./public-config.js";
 import { programTexts, publicLog, vocabularyOf } from "./public-log.js";
 import { redact, secretsNamedIn } from "./redact.js";
@@ -251,7 +252,7 @@ function stateListing({ pgdata }: Place): Part {
 }
 
 async function logParts({ pgdata }: Place, named: readonly string[]): Promise<Part[]> {
-  // Look where the logging collector, `init --supervise` and the documented service units write.
+  // Look where the logging collector and `init --supervise` write. The service units write to the journal.
   const current = join(pgdata, "current_logfiles");
   const collected = existsSync(current)
     ? readTextSync(current)
@@ -259,11 +260,12 @@ async function logParts({ pgdata }: Place, named: readonly string[]): Promise<Pa
         .flatMap((line) => line.split(" ").slice(1))
     : [];
   const files = [...named, ...collected.map((file) => resolve(pgdata, file)), `${pgdata}.log`].filter(existsSync);
-  return Promise.all(
-    [...new Set(files.map((file) => resolve(file)))].map((file, index) =>
+  return Promise.all([
+    ...[...new Set(files.map((file) => resolve(file)))].map((file, index) =>
       part(`log/${index + 1}-${basename(file)}`, () => tail(file)),
     ),
-  );
+    ...(hasJournal() ? [part("log/journal.log", () => readJournal(pgdata))] : []),
+  ]);
 }
 
 async function tail(file: string): Promise<string> {
