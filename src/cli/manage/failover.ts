@@ -12,6 +12,7 @@ import {
   timelineAfter,
   whyNotPromoted,
 } from "../../control/api/progress.js";
+import { describeUnfinishedSwitchover, switchoverTimeline } from "../../control/api/switchover-timeline.js";
 import { describeError } from "../../control/errors.js";
 import type { ForeignSlot, MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
@@ -42,7 +43,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   const what = `${options.kind} from ${before.primary ?? "no primary"} to ${options.candidate ?? "the most advanced standby"}${options.allowDataLoss ? ", accepting the loss of data" : ""}`;
   warnOfSlots(before, options.candidate, terminal);
   if (planned) await warnOfUnloggedData(agent, terminal);
-  const place = ` (in cluster ${before.clusterId ?? "?"}, token ${tokenText(before.token) ?? "-"})`;
+  const place = ` (in cluster ${before.clusterId ?? "?"}${planned ? "" : `, token ${tokenText(before.token) ?? "-"}`})`;
   const args = {
     target: options.candidate,
     // The primary may have changed during the prompt, or through an earlier attempt of this request.
@@ -57,8 +58,9 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   const started = await propose(agent, "failover", args, { deadlineMs: options.deadlineMs, terminal, isDone: asked });
   terminal.note(String(started));
   const after = await waitForPrimary(agent, before, options.deadlineMs, terminal);
-  for (const line of timelineAfter(after, lastIndex(before))) terminal.print(line);
-  terminal.print(`${after.primary} is the primary (token ${tokenText(after.token)})`);
+  // After a failure, the operator needs the reasons for the choice, which only the history's own words give.
+  for (const line of (planned ? switchoverTimeline : timelineAfter)(after, lastIndex(before))) terminal.print(line);
+  terminal.print(`${after.primary} is the primary${planned ? "" : ` (token ${tokenText(after.token)})`}`);
 }
 
 export function warnOfSlots(view: NodeView, candidate: string | null, terminal: Terminal): void {
@@ -169,7 +171,7 @@ async function waitForPrimary(
       showProgress(view);
     }
     if (now < untilMs) continue;
-    const seen = typeof view === "string" ? view : `phase ${view.phase}, primary ${view.primary ?? "none"}`;
+    const seen = typeof view === "string" ? view : describeUnfinishedSwitchover(view);
     throw new CliError(
       "timeout",
       `no new primary accepted writes within ${timeoutMs} ms; last seen: ${seen}`,

@@ -135,7 +135,7 @@ underLoad("add_node() and add admit running servers, and remove --force removes 
   // Asked of the very node that leaves, whose server stops meanwhile.
   const removed = await pgReplica(cluster, "a", "remove", "a", "--force", "--yes");
   assert.equal(removed.code, 0, removed.err);
-  assert.match(removed.out, /is the primary \(token .*\)\na is no longer a member$/);
+  assert.match(removed.out, /is the primary\na is no longer a member$/);
   // The command waits only for the node that it asked.
   await waitFor("b to apply the removal", async () => !(await members(cluster, "b")).includes("a 1"), deadlineMs);
   assert.deepEqual(await members(cluster, "b"), ["b 2", "c 3"]);

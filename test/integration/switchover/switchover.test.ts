@@ -88,8 +88,11 @@ underLoad(
     const after = await switchOver(cluster, load, async (before) => {
       const ran = await pgReplica(cluster, before.primary, "switchover", "--candidate", candidate, "--yes");
       assert.equal(ran.code, 0, ran.err);
-      assert.match(ran.out, new RegExp(`${candidate} is the primary \\(token `));
-      assert.match(ran.out, new RegExp(`${primary} shut down at .* for the switchover`));
+      assert.match(ran.out, new RegExp(`${primary} has stopped accepting writes.*${candidate} is the primary$`, "s"));
+      assert.doesNotMatch(ran.out + ran.err, /token|lease|raft|timeline|pledge|\w+\/[0-9A-F]+/i);
+      const { history } = await cluster.node(candidate).view();
+      const release = history.findLast(({ kind }) => kind === "release");
+      assert.match(release?.text ?? "", new RegExp(`${primary} shut down at .* for the switchover`));
     }).finally(() => receiver.kill("SIGKILL"));
     assert.equal(after.primary, candidate);
   },

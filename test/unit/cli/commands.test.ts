@@ -30,7 +30,7 @@ const later: NodeView = primaryView({
   members: [fakeMember(1, "a", { role: "standby", state: "streaming" }), fakeMember(2, "b", { role: "primary" })],
   history: [
     ...primaryView().history,
-    { index: 29, atMs: 1_700_000_200_000, kind: "handover", token: null, node: "b", text: "Switchover to b." },
+    { index: 29, atMs: 1_700_000_200_000, kind: "handover", token: null, node: "a", text: "Switchover to b." },
     {
       index: 30,
       atMs: 1_700_000_200_089,
@@ -108,9 +108,9 @@ test("switchover waits until the new primary is open and prints the timeline", a
   });
   assert.deepEqual(terminal.lines, [
     "note: switchover from a to b started",
-    "      0 ms  Switchover to b.",
-    "     89 ms  b is open.",
-    "b is the primary (token 5.30)",
+    "      0 ms  Node a is preparing to hand over, and still accepts writes.",
+    "     89 ms  Node b accepts writes.",
+    "b is the primary",
   ]);
 });
 

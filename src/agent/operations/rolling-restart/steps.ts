@@ -1,9 +1,10 @@
 /** The steps of a rolling restart. `plan.ts` puts them in order. */
-import { cancellationAfter, cancellationHint, healthyPrimary, timelineAfter } from "../../../control/api/progress.js";
+
+import { cancellationAfter, cancellationHint, healthyPrimary } from "../../../control/api/progress.js";
+import { describeUnfinishedSwitchover, switchoverTimeline } from "../../../control/api/switchover-timeline.js";
 import type { RestartBaseline, RestartPlan, RestartStep } from "../../../control/operations/kinds/rolling-restart.js";
 import type { NodeView } from "../../../control/types.js";
 import { compareLsn } from "../../../control/values/lsn.js";
-import { formatToken } from "../../../control/values/token.js";
 import type { PendingRestart } from "../../../postgres/types.js";
 import { codeOf, type Kind, OperationError, poll, refusalOf, type StepContext, StepRequest } from "../step.js";
 import { awaitAllUp, awaitReturn, nodeView, ownView, requireAllUp, restartReport } from "./servers.js";
@@ -65,8 +66,8 @@ const steps: Kind<RestartPlan, RestartBaseline>["steps"] = {
     async run(context, step, plan, baseline) {
       const view = await switchOver(context, step, plan, baseline.historyIndex);
       const restarted = restartReport(await awaitReturn(context, step.node, baseline, plan.timeoutMs), baseline, false);
-      const promoted = `${view.primary} is the primary (token ${view.token && formatToken(view.token)})`;
-      const timeline = timelineAfter(view, baseline.historyIndex).slice(0, timelineLinesKept);
+      const promoted = `${view.primary} is the primary`;
+      const timeline = switchoverTimeline(view, baseline.historyIndex).slice(0, timelineLinesKept);
       return { ...restarted, messages: [...timeline, promoted, ...restarted.messages] };
     },
     /** Once the primary has shut down, the switchover completes. */
@@ -119,7 +120,7 @@ async function switchOver(
     } else if (since.some(({ kind }) => kind === "begin") && view.phase === "steady" && healthyPrimary(view)) {
       return view;
     }
-    return `phase ${view.phase}, primary ${view.primary ?? "none"}`;
+    return describeUnfinishedSwitchover(view);
   });
   if (typeof seen !== "string") return seen;
   throw new OperationError(
