@@ -39,7 +39,17 @@ stop_if_ours() {
   fi
 }
 
+# A purge of PostgreSQL's package, which can only follow the removal of this one, drops every cluster that Debian lists.
+unlist_node() {
+  version=${bindir%/bin}
+  listing=/etc/postgresql/${version##*/}/pg_replica
+  if grep -qs "^# Written by pg_replica for pg_lsclusters" "$listing/postgresql.conf"; then
+    runuser -u postgres -- rm -r "$listing" || true
+  fi
+}
+
 remove() {
+  unlist_node
   update-alternatives --remove pg_replica "$bindir/pg_replica"
   for unit in $units; do
     if has_systemd; then stop_if_ours "$unit"; fi

@@ -17,6 +17,8 @@ export interface DoctorFlags extends TargetOptions {
   readonly format?: string;
   /** Also fail on warnings and on checks that could not run. */
   readonly strict?: boolean;
+  /** For `setup`, which says itself that the cluster has too few nodes for a failover. */
+  readonly isBeingBuilt?: boolean;
 }
 
 const columns = ["node", "check", "level", "subject", "blocks", "problem", "fix"];
@@ -31,7 +33,7 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
   );
   const { members } = view;
   const outlook = failoverOutlook(view);
-  const findings = diagnose(view);
+  const findings = diagnose(view).filter(({ check }) => !(flags.isBeingBuilt && check === "failover"));
   const summary = describeOutlook(outlook);
   const sites = siteLosses(view);
   const report = {
@@ -42,10 +44,13 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
     sites,
   };
   const rows = findings.map((finding) => ({ ...finding, blocks: finding.blocks.join(",") }));
+  const verdicts = [
+    terminal.colors[outlook.ready ? "green" : "red"](printable(summary)),
+    ...sites.map(({ text }) => printable(text)),
+  ];
   const pretty = () =>
     [
-      terminal.colors[outlook.ready ? "green" : "red"](printable(summary)),
-      ...sites.map(({ text }) => printable(text)),
+      ...(flags.isBeingBuilt ? [] : verdicts),
       ...(findings.length === 0
         ? [`All checks passed on ${printable(members.map(({ name }) => name).join(", "))}.`]
         : []),

@@ -20,7 +20,9 @@ import type { Terminal } from "../output/terminal.js";
 import { asksForStandbyCluster, initStandbyCluster, type StandbyInitFlags } from "../standby/init.js";
 import { findBindir } from "./bindir.js";
 import { describeSecret, makeSecret, withOwnSecret } from "./cluster-secret.js";
+import { describeChoices } from "./database-choices.js";
 import { askPeers, refuseSecondCluster } from "./existing-cluster.js";
+import { initdbArguments, refuseInitdbOptions } from "./initdb-options.js";
 import {
   configOption,
   hbaLines,
@@ -32,7 +34,14 @@ import {
   stateDirectory,
 } from "./node-options.js";
 import { parsePeers } from "./peers.js";
-import { holdsServer, refuseRoot, requireEmpty, requireValidSettings, requireWritableFile } from "./preconditions.js";
+import {
+  holdsServer,
+  refuseRoot,
+  requireEmpty,
+  requireValidSettings,
+  requireWritableFile,
+  serverMajor,
+} from "./preconditions.js";
 import { makeReplicationRole, planReplicationRole } from "./replication-role.js";
 
 export async function runInit(given: StandbyInitFlags, terminal: Terminal): Promise<void> {
@@ -47,11 +56,13 @@ export async function runInit(given: StandbyInitFlags, terminal: Terminal): Prom
   );
   if (flags.secretFile && describeSecret(flags) !== null) await requireWritableFile(flags.secretFile);
   if (asksForStandbyCluster(flags)) {
+    refuseInitdbOptions(flags.initdb, "a standby cluster copies its upstream's database");
     await requireNoCluster(flags, credentials);
     if (await initStandbyCluster({ ...flags, auth }, bindir, terminal)) terminal.print(nextSteps(flags, bindir));
     return;
   }
   if (holdsServer(flags.pgdata)) {
+    refuseInitdbOptions(flags.initdb, "an adopted database keeps its own");
     const { adoptDatabase, withExistingPaths } = await import("./adopt.js");
     const existing = await withExistingPaths({ ...flags, auth }, bindir);
     await requireNoCluster(existing, credentials);
@@ -68,6 +79,8 @@ export async function runInit(given: StandbyInitFlags, terminal: Terminal): Prom
   if (auth === "cert" && !(settings.ssl && settings.ssl_ca_file)) {
     terminal.note("warning: with --auth cert, no node can connect until you set ssl and ssl_ca_file");
   }
+  const choices = Object.entries(describeChoices(flags.initdb)).map(([label, value]) => `  ${label}: ${value}`);
+  terminal.note(["these choices for the new database are permanent:", ...choices].join("\n"));
   if (flags.dryRun === true) {
     terminal.print(`would do: initialize ${flags.pgdata} as node ${flags.nodeId} of a new cluster`);
     return;
@@ -80,9 +93,9 @@ export async function runInit(given: StandbyInitFlags, terminal: Terminal): Prom
     pgdata: flags.pgdata,
     bindir,
     superuser: flags.superuser ?? "postgres",
-    authLocal: auth === "cert" ? "peer" : auth,
-    authHost: auth,
+    major: await serverMajor(bindir),
     passwordFile: flags.pwfile,
+    args: [`--auth-local=${auth === "cert" ? "peer" : auth}`, `--auth-host=${auth}`, ...initdbArguments(flags.initdb)],
   });
   // initdb writes "host" entries even for this method, which PostgreSQL accepts only in "hostssl" entries.
   if (auth === "cert")

@@ -15,6 +15,7 @@ import { CliError } from "../errors.js";
 import { configFileOption } from "../program/options.js";
 import { absolutePath, expandHome } from "../program/paths.js";
 import { milliseconds, wholeNumber } from "../program/values.js";
+import type { InitdbChoices } from "./initdb-options.js";
 import { isLoopback, nodeId, normalizePeers, parsePeers, siteName } from "./peers.js";
 
 export interface NodeFlags {
@@ -38,6 +39,7 @@ export interface NodeFlags {
   readonly superuser?: string;
   readonly auth?: string;
   readonly pwfile?: string;
+  readonly initdb?: InitdbChoices | undefined;
   /** The configuration file of an existing server, if it is outside the data directory. */
   readonly configFile?: string;
   readonly yes?: boolean;

@@ -8,6 +8,7 @@ import { pathProblem } from "../../postgres/checks/system.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkServerSettings, withOwnLibrary } from "../../postgres/config/settings.js";
 import { checkStartup } from "../../postgres/config/startup-check.js";
+import { readControlFile } from "../../postgres/server/control-file.js";
 import { runTool } from "../../postgres/server/tools.js";
 import { CliError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
@@ -89,7 +90,8 @@ export async function requireValidSettings(
   // The libraries that an existing server already loads are left out, because they might need its data directory.
   const checked = { ...settings, shared_preload_libraries: withOwnLibrary(flags.set.shared_preload_libraries ?? "") };
   const major = await serverMajor(bindir);
-  const rejection = await checkStartup({ bindir, major, settings: checked, baseFiles }).catch((error: unknown) => {
+  const check = { bindir, major, settings: checked, baseFiles, walSegmentBytes: walSegmentBytes(flags) };
+  const rejection = await checkStartup(check).catch((error: unknown) => {
     terminal.note(`warning: could not validate the settings: ${describeError(error)}`);
     return null;
   });
@@ -103,6 +105,14 @@ export async function requireValidSettings(
     if (name in flags.set && name !== "listen_addresses") warnings.push(`${name} is "${value}", but ${why}`);
   }
   for (const warning of warnings) terminal.note(`warning: ${warning}`);
+}
+
+/** Returns the size in the existing database or the one that is asked for, or undefined if that is unknown or invalid. */
+export function walSegmentBytes({ pgdata, initdb }: Pick<NodeFlags, "pgdata" | "initdb">): number | undefined {
+  if (holdsServer(pgdata) && existsSync(join(pgdata, "global", "pg_control")))
+    return readControlFile(pgdata).walSegmentBytes;
+  const megabytes = Number(initdb?.["wal-segsize"]);
+  return Number.isInteger(Math.log2(megabytes)) && megabytes >= 1 ? megabytes * 2 ** 20 : undefined;
 }
 
 function requireDistinctPorts(settings: Settings): void {

@@ -4,6 +4,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseDocument } from "../../control/config/input.js";
 import { maxTokenLifetimeSeconds, maxTokenUses } from "../../control/membership/join-tokens.js";
 import { describeError } from "../errors.js";
+import { withInitdbOptions } from "../node/initdb-options.js";
 import { setting } from "../node/node-options.js";
 import { nodeId, siteName } from "../node/peers.js";
 import type { Terminal } from "../output/terminal.js";
@@ -49,11 +50,17 @@ function addSetup(program: Command, terminal: Terminal): void {
     .option("--site <name>", "data center or zone that this node runs in", siteName)
     .option("--address <host>", "IP address or host name that nodes and clients connect to (default: detected)")
     .option("-D, --pgdata <directory>", "data directory (default: ~postgres/pg_replica)", directory)
+    .addOption(
+      new Option("--waldir <directory>", "separate directory for this node's WAL")
+        .argParser(directory)
+        .conflicts(["adopt", "witness"]),
+    )
     .option("--bindir <directory>", "directory of the PostgreSQL executables (default: detected)", directory)
     .option("--port <port>", "PostgreSQL port (default: 5432)", wholeNumber(1, 65535))
     .option("--raft-port <port>", "port for connections between agents (default: 7400)", wholeNumber(1, 65535))
     .option("--http-port <port>", "port for health checks; 0 disables it (default: 8008)", wholeNumber(0, 65535))
     .option("--set <name=value>", "set a server parameter (can be repeated)", setting)
+    .option("--no-memory-sizing", "keep PostgreSQL's memory settings instead of sizing them for this machine")
     .option("--max-rate <rate>", "maximum rate of the clone per second, such as 50MB (default: no limit)", copyRate)
     .option("--tls-ca-file <file>", "your CA's certificate and its chain up to the root (default: create a CA)")
     .option("--tls-ca-key-file <file>", "your CA's private key, to issue and renew node certificates with")
@@ -64,7 +71,9 @@ function addSetup(program: Command, terminal: Terminal): void {
       "after",
       '\nRun "pg_replica setup" as root on the first machine. It prints the command for the others.',
     );
-  withChange(setup).action(async (flags: SetupFlags) => (await import("../setup/setup.js")).runSetup(flags, terminal));
+  withInitdbOptions(withChange(setup)).action(async (flags: SetupFlags) =>
+    (await import("../setup/setup.js")).runSetup(flags, terminal),
+  );
   program
     .command("setup-step", { hidden: true })
     .description("run one step as the server's user (started by setup)")

@@ -3,6 +3,7 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import type { DiscoverFlags } from "../node/discover.js";
+import { withInitdbOptions } from "../node/initdb-options.js";
 import type { JoinFlags } from "../node/join.js";
 import { addNodeOptions, authMethod, type NodeFlags } from "../node/node-options.js";
 import { nodeId } from "../node/peers.js";
@@ -28,6 +29,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
       await (await import("../node/init.js")).runInit(flags, terminal);
       if (startsAfterwards(flags)) await superviseNode({ ...flags, log: defaultLog(flags) });
     });
+  withInitdbOptions(init);
   addNodeOptions(
     withDataDirectory(
       program.command("join").description("join a cluster by cloning the primary or adopting an existing standby"),

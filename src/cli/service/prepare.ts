@@ -23,6 +23,7 @@ import type { Terminal } from "../output/terminal.js";
 import type { PrepareFlags } from "../program/options.js";
 import { requestCopyIfEmptied } from "./emptied.js";
 import { waitWhileHeld } from "./hold.js";
+import { fitListing, fitMemory } from "./machine.js";
 import { preparePrimaryStart } from "./primary-start.js";
 import { noteTablespaces, requireWalVolume } from "./volumes.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
@@ -73,6 +74,7 @@ async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boo
     const configFile = flags.configFile ?? startConfigFile(pgdata);
     await restoreBeforeStart(pgdata, configFile, warn);
     await chooseStartSettings(pgdata, configFile, warn);
+    await fitMemory(pgdata, configFile, terminal);
     const configured = whereConfigured(pgdata, bindir, configFile);
     const settings = readSettings(flags, configured);
     const {
@@ -111,6 +113,7 @@ async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boo
     bar.end();
     await forgetCommittedUpgrade(pgdata);
     recordBinaries(pgdata, findNodeBindir(pgdata, flags.bindir), configuredBindir(flags.bindir));
+    await fitListing(pgdata, configFile, terminal);
     if (libraries !== null && keepOutWithoutLibrary(pgdata, stateDir, libraries)) {
       terminal.note(
         "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby without replication, because it could otherwise be a second primary. Add pg_replica to the setting and restart the server",

@@ -6,6 +6,7 @@ import type { ClusterFacts } from "../../agent/commands/provisioning-messages.js
 import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
 import { isHalfClone } from "../../postgres/bootstrap/clone.js";
 import { findPassword } from "../../postgres/client/conninfo.js";
+import { startSizing, stopSizing } from "../../postgres/config/memory-sizing.js";
 import { changeSettings, editRawFile } from "../../postgres/config/parser.js";
 import { readSetting, writeIncludedSettings } from "../../postgres/config/settings.js";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
@@ -16,18 +17,22 @@ import { runJoin } from "../node/join.js";
 import { holdsServer } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
 import type { Plan } from "./layout.js";
+import { requireLocales } from "./locales.js";
 import { credentialFlags, initialHba, nodeFlags, withReplicationRules } from "./node-flags.js";
+import { isMovingWal, moveWal } from "./wal-directory.js";
 
 /** Long enough for a failover to finish. */
 const joinRetrySeconds = 30;
 
 export async function createDataDirectory(plan: Plan, maxRate: number | undefined, terminal: Terminal): Promise<void> {
   const cluster = await readClusterFacts();
+  if (plan.waldir !== undefined && isMovingWal(plan.pgdata)) await moveWal(plan.pgdata, plan.waldir);
   if (plan.role === "standby") await joinCluster(plan, cluster, maxRate, terminal);
   else if (plan.adopt) await runInit(nodeFlags(plan, cluster), terminal);
   else await initialize(plan, cluster, { ...terminal, note: (text) => /^warning/.test(text) && terminal.note(text) });
   const hbaFile = resolve(plan.pgdata, await readSetting({ ...plan, name: "hba_file" }));
   editRawFile(hbaFile, (hba) => withReplicationRules(hba ?? "", cluster.replicationUser));
+  if (plan.waldir !== undefined) await moveWal(plan.pgdata, plan.waldir);
 }
 
 /** Works in a subdirectory, so that a second attempt never has to delete anything but its own unfinished files. */
@@ -40,7 +45,8 @@ async function initialize(plan: Plan, cluster: ClusterFacts, terminal: Terminal)
     const pwfile = join(credentialsDirectory, "initdb.password");
     rmSync(unfinished, { recursive: true, force: true, maxRetries: 5 });
     replaceFileDurably(pwfile, `${findPassword(flags.advertiseDsn ?? "")}\n`);
-    await runInit({ ...flags, pwfile }, terminal).finally(() => rmSync(pwfile));
+    await runInit({ ...flags, pwfile, initdb: plan.initdb }, terminal).finally(() => rmSync(pwfile));
+    if (plan.memorySizing !== false) await startSizing(unfinished);
     replaceFileDurably(join(unfinished, "pg_hba.conf"), initialHba);
     renameSync(unfinished, finished);
     fsyncDirectory(pgdata);
@@ -57,18 +63,20 @@ export function hasDatabase(pgdata: string): boolean {
 }
 
 async function joinCluster(plan: Plan, cluster: ClusterFacts, maxRate: number | undefined, terminal: Terminal) {
-  const { from, inherited } = await askCluster(cluster);
+  const { from, inherited, primaryDsn } = await askCluster(cluster);
   const options = { from, wait: joinRetrySeconds, ...(maxRate === undefined ? {} : { maxRate }) };
   if (plan.adopt) {
     await runJoin({ ...nodeFlags(plan, cluster), ...options }, terminal);
     return;
   }
+  await requireLocales(primaryDsn);
   const { pgdata } = plan;
   const main = join(pgdata, "postgresql.conf");
   const afterClone = () => {
     if (!existsSync(main)) replaceFileDurably(main, changeSettings("", inherited.serverSettings));
     if (inherited.hba !== null) replaceFileDurably(join(pgdata, "pg_hba.conf"), inherited.hba);
     if (inherited.ident !== null) replaceFileDurably(join(pgdata, "pg_ident.conf"), inherited.ident);
+    if (plan.memorySizing === false) stopSizing(pgdata);
   };
   if (holdsServer(pgdata) && !isHalfClone(pgdata)) {
     // An earlier run finished the clone. join adopts it, and expects it to have a configuration and its own port.
@@ -87,10 +95,10 @@ async function askCluster({ peers }: ClusterFacts) {
   for (const { address } of peers) {
     try {
       const agent = await findAgent({ host: address, ...credentialFlags });
-      const { primary } = await readView(agent);
+      const { primary, members } = await readView(agent);
       if (primary === null) throw new Error(`${address} knows no primary`);
       const inherited = await agent.call("inheritedConfig", { node: primary });
-      return { from: address, inherited };
+      return { from: address, inherited, primaryDsn: members.findLast(({ name }) => name === primary)?.dsn ?? "" };
     } catch (error) {
       problems.push(describeError(error));
     }

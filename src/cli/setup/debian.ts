@@ -1,7 +1,8 @@
 /** Clusters managed by Debian's postgresql-common. Installing PostgreSQL creates one on the default port. */
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { readFileIfThere } from "../../storage/durable-file.js";
+import { debianConfigRoot, isListing } from "../../postgres/config/debian-listing.js";
+import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { queryProgram, runSystemCommand } from "./host.js";
 
 export interface DebianCluster {
@@ -15,9 +16,10 @@ export interface DebianCluster {
 /** PostgreSQL gives lower OIDs only to the objects that initdb creates. */
 const firstUserOid = 16_384;
 
+/** Leaves out the entry of pg_replica's own node. */
 export function debianClusters(): DebianCluster[] {
   const listing = queryProgram("pg_lsclusters", "--no-header") ?? "";
-  return [...listing.matchAll(/^(\S+) +(\S+) +(\d+) +(\S+) +\S+ +(\/.*?) +\S+ *$/gm)].map(
+  const clusters = [...listing.matchAll(/^(\S+) +(\S+) +(\d+) +(\S+) +\S+ +(\/.*?) +\S+ *$/gm)].map(
     ([, version, name, port, status = "", pgdata = ""]) => ({
       id: `${version}/${name}`,
       port: Number(port),
@@ -25,10 +27,17 @@ export function debianClusters(): DebianCluster[] {
       isRunning: status.startsWith("online"),
     }),
   );
+  return clusters.filter(({ id }) => !isListing(join(debianConfigRoot, id)));
 }
 
 export function debianFile(id: string, name: "postgresql.conf" | "start.conf"): string {
-  return join("/etc/postgresql", id, name);
+  return join(debianConfigRoot, id, name);
+}
+
+export const startModeMarker = "# Set by pg_replica setup.";
+
+export function setStartMode(directory: string, mode: "manual" | "disabled"): void {
+  replaceFileDurably(join(directory, "start.conf"), `${startModeMarker}\n${mode}\n`, 0o644);
 }
 
 /** True if the cluster holds its port now, or would take it at the next boot. */

@@ -9,7 +9,7 @@ import { becomeServerUser } from "./host.js";
 import { logFile, nodeEnvironmentFile, parseEnvironment, witnessEnvironmentFile } from "./layout.js";
 
 /** These create a node, so they must never default to the existing one. */
-const creatingCommands = ["setup", "init", "join", "demo"];
+const creatingCommands = ["setup", "init", "join", "demo", "container-node"];
 /** These write to the node's files, so root runs them as the server's user. */
 const serverUserCommands = ["prepare", "supervise", "force-quorum"];
 

@@ -1,3 +1,5 @@
+import type { InitdbChoices } from "../node/initdb-options.js";
+
 export interface SetupFlags {
   readonly join?: string;
   readonly joinFile?: string;
@@ -15,6 +17,9 @@ export interface SetupFlags {
   readonly raftPort?: number;
   readonly httpPort?: number;
   readonly set?: Readonly<Record<string, string>>;
+  readonly initdb?: InitdbChoices;
+  readonly waldir?: string;
+  readonly memorySizing?: boolean;
   readonly maxRate?: number;
   readonly tlsCaFile?: string;
   readonly tlsCaKeyFile?: string;

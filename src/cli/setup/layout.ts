@@ -26,11 +26,17 @@ const planSchema = v.object({
   bindir: v.string(),
   configFile: v.optional(v.string()),
   adopt: v.boolean(),
+  /** By default, `serverUser`. Only a container chooses another. */
+  superuser: v.optional(v.string()),
   /** The Debian cluster that is adopted or that has to give up the port, as in "15/main". */
   debianCluster: v.optional(v.string()),
   /** The cluster's name, until it has been set. */
   name: v.optional(v.string()),
   set: v.record(v.string(), v.string()),
+  initdb: v.optional(v.record(v.string(), v.string())),
+  waldir: v.optional(v.string()),
+  /** False to keep PostgreSQL's own memory settings in a new database or a clone of one. */
+  memorySizing: v.optional(v.boolean()),
   tokenId: v.optional(v.string()),
   /** True once the node is ready to start. */
   isCreated: v.boolean(),

@@ -14,6 +14,13 @@ export const credentialFlags = {
   tlsCaFile: files.ca,
 };
 
+/** True for the settings that `nodeFlags` decides. */
+export function isManagedSetting(name: string): boolean {
+  return /^(port|data_directory|ssl|ssl_(cert|key|ca)_file|pg_replica\.(node_id|peers|bootstrap|(raft|http)_port|advertise_dsn|replication_user|secret_file|tls_.*))$/.test(
+    name,
+  );
+}
+
 export function peerList({ nodeId, address, raftPort }: Plan, { peers }: ClusterFacts): string {
   const all = [...peers, { name: nodeId, address: `${bracketed(address)}:${raftPort}` }];
   return all.map((peer) => `${peer.name}=${peer.address}`).join(",");
@@ -39,7 +46,7 @@ export function nodeFlags(plan: Plan, cluster: ClusterFacts, inherited: NodeFlag
     advertiseDsn: withParameters("", {
       host: address,
       port: String(port),
-      user: serverUser,
+      user: plan.superuser ?? serverUser,
       dbname: "postgres",
       passfile: files.passwords,
       sslmode: "verify-full",

@@ -9,6 +9,7 @@ import { sha256, type TokenContents } from "../../transport/join-token.js";
 import { isCertifiableHost, isCertifiableName } from "../../transport/pki.js";
 import { CliError } from "../errors.js";
 import { findBindir } from "../node/bindir.js";
+import { refuseInitdbOptions } from "../node/initdb-options.js";
 import { holdsServer } from "../node/preconditions.js";
 import { planAdoption } from "./adoption.js";
 import { hasDatabase } from "./data-directory.js";
@@ -17,6 +18,8 @@ import type { SetupFlags } from "./flags.js";
 import { refuseFormerMember } from "./former-cluster.js";
 import { defaultAddress, defaultNodeId, requireOwnAddress, serverAccount } from "./host.js";
 import { nodeEnvironmentFile, type Plan, witnessDirectory, witnessEnvironmentFile } from "./layout.js";
+import { isManagedSetting } from "./node-flags.js";
+import { requireUsableWalDirectory } from "./wal-directory.js";
 
 const startOverHint = 'To set up this machine differently, see "Starting over" in docs/setup/install.md.';
 
@@ -43,7 +46,19 @@ export async function makePlan(flags: SetupFlags, token: TokenContents | null, s
     ...(saved.adopt && !saved.isCreated && { adopt: true }),
     ...(name !== undefined && token === null && { name }),
   };
-  return planNode({ ...earlier, ...flags }, token, saved);
+  const isNew = keepsServer && flags.adopt === undefined;
+  return planNode({ ...earlier, ...flags, ...(isNew && databaseFlags(flags, token, saved)) }, token, saved);
+}
+
+/** The options of initdb are repeated only as a whole, so that a mistaken one can be left out. */
+function databaseFlags(flags: SetupFlags, token: TokenContents | null, saved: Plan): Partial<SetupFlags> {
+  const initdb = flags.initdb ?? (token === null ? saved.initdb : undefined);
+  const waldir = flags.waldir ?? saved.waldir;
+  return {
+    ...(initdb && { initdb }),
+    ...(waldir && { waldir }),
+    ...(saved.memorySizing === false && { memorySizing: false }),
+  };
 }
 
 /** True if the node's identity and credentials can no longer change. */
@@ -69,9 +84,15 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
     adopt: flags.adopt !== undefined,
     name: flags.name,
     set: flags.set ?? {},
+    initdb: flags.initdb,
+    waldir: flags.waldir,
+    memorySizing: flags.memorySizing,
     tokenId,
     isCreated: false,
   };
+  if (draft.adopt) refuseInitdbOptions(draft.initdb, "an adopted database keeps its own");
+  else if (role !== "first") refuseInitdbOptions(draft.initdb, "the first node has created the database");
+  if (draft.waldir !== undefined) requireUsableWalDirectory(draft.pgdata, draft.waldir);
   await requireIdentity(draft);
   if (!draft.adopt && saved?.pgdata !== draft.pgdata) requireNewDirectory(draft);
   const plan = draft.adopt ? await planAdoption(draft, flags) : { ...draft, debianCluster: displacedCluster(draft) };
@@ -112,9 +133,7 @@ async function requireIdentity({ nodeId, address }: Plan): Promise<void> {
 }
 
 function requireOwnSettings(set: Plan["set"]): void {
-  const reserved =
-    /^(port|data_directory|ssl|ssl_(cert|key|ca)_file|pg_replica\.(node_id|peers|bootstrap|(raft|http)_port|advertise_dsn|replication_user|secret_file|tls_.*))$/;
-  const name = Object.keys(set).find((one) => reserved.test(one));
+  const name = Object.keys(set).find(isManagedSetting);
   if (name === undefined) return;
   throw new CliError(
     "bad-usage",
@@ -131,7 +150,7 @@ function requireNoOtherNode(): void {
 function requireSameNode(flags: SetupFlags, token: TokenContents | null, saved: Plan): void {
   const refuse = (detail: string, hint = startOverHint) =>
     new CliError("is-node", `this machine is already set up as node "${saved.nodeId}", ${detail}`, hint);
-  for (const name of ["nodeId", "site", "address", "pgdata", "port", "raftPort", "httpPort"] as const) {
+  for (const name of ["nodeId", "site", "address", "pgdata", "waldir", "port", "raftPort", "httpPort"] as const) {
     const option = name.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`);
     if ((flags[name] ?? saved[name]) !== saved[name])
       throw refuse(name in saved ? `with --${option} ${saved[name]}` : `without --${option}`);
@@ -141,6 +160,8 @@ function requireSameNode(flags: SetupFlags, token: TokenContents | null, saved: 
   const isNewToken = token !== null && joinTokenId(sha256(token.secret)) !== saved.tokenId;
   if (isNewToken && token.caHash !== sha256(readFileIfThere(credentialFiles.ca) ?? ""))
     throw refuse("in another cluster");
+  const chosen = Object.entries(flags.initdb ?? {}).find(([name, value]) => saved.initdb?.[name] !== value);
+  if (chosen !== undefined) throw refuse(`and --${chosen[0]} cannot be changed in its database`);
   const changed = Object.entries(flags.set ?? {}).find(([name, value]) => saved.set[name] !== value);
   if (changed !== undefined) throw refuse(`with another value of "${changed[0]}"`, 'Use "pg_replica config set".');
 }

@@ -16,6 +16,8 @@ import { formatEnvironment, logFile, nodeEnvironmentFile, type Plan, witnessEnvi
 import { peerList } from "./node-flags.js";
 
 export interface Service {
+  /** True under systemd. */
+  readonly isUnit: boolean;
   /** One line for the plan. */
   readonly summary: string;
   /** Tells the operator how the node runs. */
@@ -41,6 +43,7 @@ export function serviceFor(plan: Plan): Service {
 
 function systemdUnit(unit: string): Service {
   return {
+    isUnit: true,
     summary: `${unit}, started now and at boot`,
     instructions: `The node runs as ${unit} and starts at boot. For its log, run "journalctl -u ${unit}".`,
     logCommand: `journalctl -u ${unit}`,
@@ -63,6 +66,7 @@ function backgroundProcess(plan: Plan, reason: string): Service {
     return readFileIfThere(`/proc/${pid}/cmdline`)?.endsWith(`\0${command}\0`) ? pid : null;
   };
   return {
+    isUnit: false,
     summary: `"pg_replica ${command}" in the background, because ${reason}`,
     instructions: [
       `The node runs as "pg_replica ${command}" in the background, because ${reason}.`,

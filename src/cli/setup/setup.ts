@@ -15,6 +15,7 @@ import { CliError, exitCodes } from "../errors.js";
 import { freshFindings, runDoctor } from "../inspect/doctor.js";
 import { confirm, type Terminal } from "../output/terminal.js";
 import { stopDebianCluster } from "./debian.js";
+import { connectDebianTools } from "./debian-habits.js";
 import type { SetupFlags } from "./flags.js";
 import { serverAccount } from "./host.js";
 import { type OwnCertificates, readOwnCertificates, readToken } from "./inputs.js";
@@ -62,6 +63,7 @@ export async function runSetup(flags: SetupFlags, terminal: Terminal): Promise<v
   }
   if (!plan.isCreated) await createNode(run, needsCredentials);
   else if (plan.role === "witness") await replaceExpiredCertificate(run);
+  await connectDebianTools(plan, run.service, terminal);
   await startNode(run);
   await finish(run);
 }
@@ -108,6 +110,7 @@ async function createNode({ flags, plan, own, token, service, terminal }: Run, n
   savePlan(plan);
 
   if (!plan.adopt) createServerDirectory(plan.pgdata, 0o700, serverAccount());
+  if (plan.waldir !== undefined) createServerDirectory(plan.waldir, 0o700, serverAccount());
   if (plan.role !== "witness") {
     terminal.note(`${plan.adopt ? "adopting" : "creating"} data directory "${plan.pgdata}"`);
     // join needs a standby to be stopped. Any other server keeps running until its replacement is ready.
@@ -164,8 +167,9 @@ async function finish({ plan, service, terminal }: Run): Promise<void> {
     return healthyPrimary(current) !== undefined && current.members.every((member) => isAgentAlive(member, current));
   });
   terminal.print(`\nNode "${plan.nodeId}" is running. Results of "pg_replica doctor":\n`);
-  // A cluster that is still being built cannot fail over, so only this node's own errors make setup fail.
-  const hasErrors = await runDoctor(targetOf(plan), terminal).then(
+  const isBeingBuilt = (await readView(agent)).members.length < nodesForFailover;
+  // Only this node's own errors make setup fail.
+  const hasErrors = await runDoctor({ ...targetOf(plan), isBeingBuilt }, terminal).then(
     () => false,
     async (error: unknown) => {
       if (!(error instanceof CliError) || error.code !== "not-ready") throw error;
@@ -174,7 +178,6 @@ async function finish({ plan, service, terminal }: Run): Promise<void> {
   );
   const view = await readView(agent);
   const uses = nodesForFailover - view.members.length;
-  if (uses > 0) terminal.print(`\nThe failover error is expected until the cluster has ${nodesForFailover} nodes.`);
   terminal.print(`\n${service.instructions}\n\n${describeAccess(view)}`);
   if (uses > 0) {
     const isFirst = plan.role === "first";

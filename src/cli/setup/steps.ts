@@ -4,16 +4,18 @@
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
-import { replaceFileDurably } from "../../storage/durable-file.js";
+import { debianConfigRoot } from "../../postgres/config/debian-listing.js";
 import type { TokenContents } from "../../transport/join-token.js";
 import { CliError, describeError, exitCodeOf, exitCodes, hintOf } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 import { ownProgram } from "../run.js";
 import { generateCredentials, redeemToken } from "./credentials.js";
 import { createDataDirectory } from "./data-directory.js";
-import { debianFile } from "./debian.js";
+import { setStartMode } from "./debian.js";
+import { type Advice, writeDebianFiles } from "./debian-files.js";
 import { checkPlan } from "./dry-run.js";
 import { becomeServerUser, cleanEnvironment } from "./host.js";
 import type { OwnCertificates } from "./inputs.js";
@@ -22,6 +24,7 @@ import type { Plan } from "./layout.js";
 export type Step = { readonly plan: Plan } & (
   | { readonly kind: "credentials" | "check"; readonly own: OwnCertificates; readonly token: TokenContents | null }
   | { readonly kind: "data"; readonly maxRate: number | undefined }
+  | { readonly kind: "debian"; readonly advice: Advice }
 );
 
 interface Failure {
@@ -80,12 +83,12 @@ export async function runStep(terminal: Terminal): Promise<void> {
 async function perform(step: Step, terminal: Terminal): Promise<void> {
   const { plan } = step;
   if (step.kind === "check") return checkPlan(plan, step.own, step.token);
+  if (step.kind === "debian") return writeDebianFiles(plan, step.advice, terminal);
   if (step.kind !== "data") {
     await (step.token === null ? generateCredentials(plan, step.own) : redeemToken(plan, step.own, step.token));
     return;
   }
   await createDataDirectory(plan, step.maxRate, terminal);
   if (plan.debianCluster === undefined) return;
-  const mode = plan.adopt ? "disabled" : "manual";
-  replaceFileDurably(debianFile(plan.debianCluster, "start.conf"), `# Set by pg_replica setup.\n${mode}\n`, 0o644);
+  setStartMode(join(debianConfigRoot, plan.debianCluster), plan.adopt ? "disabled" : "manual");
 }

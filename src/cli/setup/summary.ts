@@ -3,8 +3,12 @@
 import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
 import { describeSetting } from "../../control/config/secrets.js";
 import type { NodeView } from "../../control/types.js";
+import { memoryLimit } from "../../postgres/checks/memory-limit.js";
+import { sizeMemory } from "../../postgres/config/memory-sizing.js";
+import { describeChoices } from "../node/database-choices.js";
 import { clientUri } from "../routing/uri.js";
 import { describeChangedSettings } from "./adoption.js";
+import { setAsideDirectory } from "./debian-files.js";
 import type { Plan } from "./layout.js";
 import type { Service } from "./service.js";
 
@@ -25,7 +29,7 @@ export async function describePlan(plan: Plan, credentials: string, service: Ser
   const newData = plan.role === "standby" ? "cloned from the primary" : "new";
   const debianFate = plan.adopt
     ? "will be restarted under pg_replica, which disconnects its clients"
-    : "has no tables; it will be stopped and no longer start at boot, and its files are kept";
+    : `has no tables; it will be stopped, and its configuration moved to ${setAsideDirectory(plan.debianCluster ?? "")}`;
   const rows = {
     "Cluster name": plan.name,
     "Node name": plan.nodeId,
@@ -33,14 +37,39 @@ export async function describePlan(plan: Plan, credentials: string, service: Ser
     Ports: ports.flatMap(([use, port]) => (port === 0 ? [] : [`${port} (${use})`])).join(", "),
     PostgreSQL: plan.bindir,
     [hasServer ? "Data directory" : "State directory"]: `${plan.pgdata} (${plan.adopt ? "adopted in place" : newData})`,
+    "WAL directory": plan.waldir,
     "Debian cluster": plan.debianCluster && `${plan.debianCluster} ${debianFate}`,
-    Settings: settings.join("\n".padEnd(20)),
+    Settings: settings.join(nextLine),
+    Memory: hasServer && !plan.adopt && (await describeMemory(plan)).join(nextLine),
     "pg_hba.conf": plan.adopt && "entries for the cluster's replication role are added; yours are kept",
     Credentials: `${credentialsDirectory} (${credentials})`,
     Service: service.summary,
   };
-  const lines = Object.entries(rows).flatMap(([label, value]) => (value ? [`  ${label.padEnd(17)}${value}`] : []));
-  return [headlines[plan.role], "", ...lines, ""].join("\n");
+  const choices = [
+    'These choices are permanent. To make others, see "pg_replica setup --help".',
+    "",
+    ...formatRows(describeChoices(plan.initdb)),
+    "",
+  ];
+  const isNewDatabase = plan.role === "first" && !plan.adopt;
+  return [headlines[plan.role], "", ...formatRows(rows), "", ...(isNewDatabase ? choices : [])].join("\n");
+}
+
+const nextLine = "\n".padEnd(20);
+
+function formatRows(rows: Readonly<Record<string, string | false | undefined>>): string[] {
+  return Object.entries(rows).flatMap(([label, value]) => (value ? [`  ${label.padEnd(17)}${value}`] : []));
+}
+
+async function describeMemory({ memorySizing, role, set }: Plan): Promise<string[]> {
+  if (memorySizing === false) return ["not sized for this machine"];
+  const limit = await memoryLimit();
+  const sized = Object.entries(sizeMemory(limit, Number(set.max_connections) || undefined));
+  const condition = role === "first" ? "" : ", if the primary's is and nothing overrides it";
+  return [
+    `sized for ${(limit / 2 ** 30).toFixed(1)} GB${condition} (--no-memory-sizing turns this off)`,
+    ...sized.flatMap(([name, value]) => (name in set ? [] : [`${name} = ${value}`])),
+  ];
 }
 
 export function describeAccess(view: NodeView): string {

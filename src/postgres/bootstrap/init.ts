@@ -5,13 +5,21 @@ export interface InitOptions {
   /** Empty or missing. */
   readonly pgdata: string;
   readonly bindir: string;
+  /** PostgreSQL's major version. */
+  readonly major: number;
   readonly superuser: string;
   /** File that holds the superuser's password. */
   readonly passwordFile?: string | undefined;
-  /** Authentication methods for pg_hba.conf, as initdb takes them. */
-  readonly authLocal: string;
-  readonly authHost: string;
+  /** More arguments for initdb, which override `databaseDefaults`. */
+  readonly args: readonly string[];
 }
+
+/** This collation sorts identically on every node, regardless of library versions. */
+export const databaseDefaults = { encoding: "UTF8", locale: "C.UTF-8" } as const;
+
+/** Before this version, initdb makes no checksums by default and has no option to say so. */
+const firstWithChecksums = 18;
+const noChecksums = "--no-data-checksums";
 
 /**
  * Runs initdb, which refuses a non-empty directory and cleans up after a failure.
@@ -19,13 +27,13 @@ export interface InitOptions {
  * @throws ToolError with initdb's message
  */
 export function initCluster(options: InitOptions): Promise<string[]> {
-  const { pgdata, bindir, superuser, passwordFile, authLocal, authHost } = options;
+  const { pgdata, bindir, major, superuser, passwordFile } = options;
   const args = [
-    // This collation sorts identically on every node, regardless of library versions.
-    ...["-D", pgdata, "--encoding=UTF8", "--locale=C.UTF-8"],
+    ...[`--encoding=${databaseDefaults.encoding}`, `--locale=${databaseDefaults.locale}`],
     // pg_rewind needs checksums or wal_log_hints, and checksums also detect disk corruption.
-    "--data-checksums",
-    ...[`--username=${superuser}`, `--auth-local=${authLocal}`, `--auth-host=${authHost}`],
+    ...(options.args.includes(noChecksums) ? [] : ["--data-checksums"]),
+    ...options.args.filter((argument) => argument !== noChecksums || major >= firstWithChecksums),
+    ...["-D", pgdata, `--username=${superuser}`],
     ...(passwordFile === undefined ? [] : [`--pwfile=${passwordFile}`]),
   ];
   return runTool({ bindir, tool: "initdb", args });

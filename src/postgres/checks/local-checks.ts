@@ -2,7 +2,9 @@
 import { join } from "node:path";
 import { type Finding, skipped } from "../../control/api/findings.js";
 import { checkPastRepairs } from "../config/past-repairs.js";
+import { checkDebianFiles } from "./debian.js";
 import { checkHooks, type HookCommands } from "./hooks.js";
+import { checkMemoryLimit, memoryLimit } from "./memory-limit.js";
 import { checkServerTls } from "./server-tls.js";
 import { type Installation, readStartSettings, type StartSettings } from "./settings.js";
 import * as startup from "./startup.js";
@@ -71,6 +73,8 @@ export class LocalChecks {
       ["restart", () => startup.checkListenAddresses(values)],
       ["restart", () => startup.checkMemory(values)],
       ["restart", () => checkServerTls(installation, values)],
+      ["memory", async () => checkMemoryLimit(values, await memoryLimit())],
+      ["debian", () => checkDebianFiles(installation)],
       ["repair", () => checkPastRepairs(installation)],
       ["hooks", () => checkHooks(hooks, installation.pgdata)],
       [

@@ -4,6 +4,7 @@ import type { ServerConfig } from "../../control/config/document.js";
 import { type ConfigProfile, isCompared } from "../../control/config/drift.js";
 import { hidden, isSensitive } from "../../control/config/secrets.js";
 import { contentLines, parseList } from "../checks/settings.js";
+import { memoryFileName } from "../config/memory-sizing.js";
 import { readBytes, ruleFiles } from "./files.js";
 import { asBytes, blockOf, normalizeRule } from "./render.js";
 import { currentHba } from "./rules.js";
@@ -55,7 +56,10 @@ async function readParameters({ parser, inspect }: ConfiguredServer) {
   ]);
   const defaults = new Map(rows.map(({ name, value }) => [name, value]));
   const entries = loaded
-    .map(({ name, value }) => [name.toLowerCase(), value] as const)
+    // Nodes of different sizes are meant to differ in these.
+    .map(
+      ({ name, value, file }) => [name.toLowerCase(), file.endsWith(`/${memoryFileName}`) ? "sized" : value] as const,
+    )
     .filter(([name, value]) => isCompared(name) && value !== defaults.get(name))
     .map(([name, value]) => [name, comparable(name, value)] as const);
   return {

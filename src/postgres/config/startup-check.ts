@@ -21,6 +21,8 @@ export interface StartupCheck {
   readonly settings: Readonly<Record<string, string>>;
   /** Existing configuration files that `settings` override. */
   readonly baseFiles: readonly string[];
+  /** The lower limits of `min_wal_size` and `max_wal_size` depend on it. */
+  readonly walSegmentBytes?: number | undefined;
 }
 
 export interface Rejection {
@@ -41,10 +43,11 @@ const overrides = [
 ];
 
 /** Returns why the server would reject or ignore a setting, or null. Throws if the check itself cannot run. */
-export async function checkStartup({ bindir, major, settings, baseFiles }: StartupCheck): Promise<Rejection | null> {
+export async function checkStartup(check: StartupCheck): Promise<Rejection | null> {
+  const { bindir, settings, baseFiles } = check;
   const directory = await mkdtemp(join(tmpdir(), "pg_replica-check-"));
   try {
-    await createControlFile(bindir, major, directory);
+    await createControlFile(check, directory);
     const includes = baseFiles.filter((file) => existsSync(file)).map((file) => `include ${quoteSetting(file)}\n`);
     await writeFile(join(directory, "postgresql.conf"), changeSettings(includes.join(""), settings));
     const libraries = formatLibraries([...parseList(settings.shared_preload_libraries ?? ""), lastLibrary]);
@@ -57,12 +60,14 @@ export async function checkStartup({ bindir, major, settings, baseFiles }: Start
 }
 
 /** Bootstrap mode writes pg_control first, in a fraction of initdb's time. It then fails on the incomplete directory. */
-async function createControlFile(bindir: string, major: number, directory: string): Promise<void> {
+async function createControlFile({ bindir, major, walSegmentBytes }: StartupCheck, directory: string): Promise<void> {
   for (const name of bootstrapDirectories) await mkdir(join(directory, name), { recursive: true });
   await writeFile(join(directory, "PG_VERSION"), `${major}\n`);
   await writeFile(join(directory, "postgresql.conf"), "shared_buffers = 1MB\nfsync = off\n");
   await writeFile(join(directory, "postgresql.auto.conf"), "");
-  const output = await runPostgres(bindir, directory, major < 15 ? ["--boot", "-x1"] : ["--boot"]);
+  // A whole segment is written, so a larger one is not worth it.
+  const segment = walSegmentBytes !== undefined && walSegmentBytes < 2 ** 24 ? ["-X", String(walSegmentBytes)] : [];
+  const output = await runPostgres(bindir, directory, ["--boot", ...(major < 15 ? ["-x1"] : []), ...segment]);
   if (!existsSync(join(directory, "global", "pg_control"))) throw new Error(`postgres --boot failed: ${output.at(-1)}`);
 }
 

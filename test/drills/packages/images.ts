@@ -44,7 +44,8 @@ export async function freshImage({ suite }: Release): Promise<Image> {
   return [await cached(suite, (path) => execute([...debootstrap, path]))];
 }
 
-async function derive(
+/** Returns a minimal installation with a change, which is made once and cached under the name `kind`. */
+export async function derive(
   release: Release,
   kind: string,
   change: (machine: Machine) => Promise<unknown>,

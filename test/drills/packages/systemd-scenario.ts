@@ -8,20 +8,10 @@ import { join } from "node:path";
 import { after, afterEach, before, it } from "node:test";
 import { trackLog } from "../../harness/logs.js";
 import { waitFor } from "../../harness/wait.js";
-import { holdNamespace, ip } from "../../lab/namespaces.js";
+import { connectHost, createBridge } from "./bridge.js";
 import { bootableImage, type Release } from "./images.js";
 import { Machine, pollMs, timeoutMs } from "./machine.js";
 import { agentProgram, killAgent, mainPid, sql, waitForRows } from "./node.js";
-
-async function connectHost(bridge: ChildProcess, number: number): Promise<ChildProcess> {
-  const host = await holdNamespace();
-  await ip(bridge, [
-    `link add to${number} type veth peer name eth0 netns ${host.pid}`,
-    `link set to${number} master bridge0 up`,
-  ]);
-  await ip(host, ["link set lo up", `address add 10.77.0.${number}/24 dev eth0`, "link set eth0 up"]);
-  return host;
-}
 
 export interface Scenario {
   readonly release: Release;
@@ -63,8 +53,7 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     const mounts = { "/packages": packages };
     template = new Machine(image, mounts);
     await template.run("apt-get update && apt-get install -y --no-install-recommends /packages/*.deb");
-    const bridge = await holdNamespace();
-    await ip(bridge, ["link add bridge0 type bridge", "link set bridge0 up"]);
+    const bridge = await createBridge();
     const clone = () => new Machine(template.snapshot(), mounts);
     [a, b, c] = [clone(), clone(), clone()];
     networkOfA = await connectHost(bridge, 1);
@@ -97,9 +86,9 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
   it("setup creates the cluster and enables the units", async () => {
     const create = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)";
     if (adopt) await sql(a, create);
-    const output = await a.run(`pg_replica setup --yes ${adopt ? "--adopt" : ""}`);
+    const output = await a.run(`pg_replica setup --yes ${adopt ? "--adopt" : ""} 2>&1`);
     const joinCommand = /pg_replica setup --join pgr\S+/.exec(output)?.[0] ?? assert.fail(output);
-    await b.run(`${joinCommand} --yes`);
+    assert.doesNotMatch(output + (await b.run(`${joinCommand} --yes 2>&1`)), /\berror\b/i);
     await c.run(`${joinCommand} --yes ${witness ? "--witness" : ""}`);
     await waitForHealthy();
     if (!adopt) await sql(a, create);
@@ -108,6 +97,74 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     assert.equal(await sql(a, "SHOW pg_replica.node_path"), "node");
     assert.equal(await agentProgram(a), runtime);
     await c.run(`systemctl is-enabled ${thirdUnit}; systemctl reload ${thirdUnit}; pg_replica doctor`);
+  });
+
+  const listed = `${release.major} pg_replica`;
+  const clusterOfA = adopt ? `${release.major} main` : listed;
+
+  it("pg_lsclusters and /var/log/postgresql show the node, and a report has its journal", async () => {
+    for (const [machine, cluster] of [
+      [a, clusterOfA],
+      [b, listed],
+    ] as const) {
+      const pgdata = await sql(machine, "SHOW data_directory");
+      const log = "/var/log/postgresql/pg_replica.log";
+      assert.equal(await machine.run("pg_lsclusters -h"), `${cluster} 5432 online,recovery postgres ${pgdata} ${log}`);
+      for (const file of [log, `/var/log/postgresql/postgresql-${release.major}-main.log`])
+        assert.match(await machine.run(`tail -n 1 ${file}`), /journalctl -u pg_replica/);
+    }
+    await b.run(
+      `test -f /etc/postgresql/${release.major}-main.unused/pg_hba.conf -a -d ~postgres/${release.major}/main/base`,
+    );
+    const report =
+      "pg_replica report --output /run/report.tar.gz; tar -xOf /run/report.tar.gz pg_replica-report/log/journal.log";
+    assert.match(await b.run(report), /database system is ready to accept read-only connections/);
+  });
+
+  it("an upgrade of PostgreSQL's package, a repeated setup and Debian's unsafe commands leave the server running", async () => {
+    for (const [machine, cluster] of [
+      [a, clusterOfA],
+      [b, listed],
+    ] as const) {
+      const pid = await mainPid(machine);
+      for (const command of [`pg_ctlcluster ${cluster} stop`, `pg_dropcluster --stop ${cluster}`])
+        await assert.rejects(machine.run(command), /pg_replica runs this server.*systemctl stop pg_replica/);
+      await machine.run(
+        `pg_replica setup; pg_ctlcluster ${cluster} start; dpkg-reconfigure postgresql-${release.major}`,
+      );
+      assert.equal(await mainPid(machine), pid);
+    }
+  });
+
+  it("systemctl and pg_ctlcluster reload, restart, stop and start the real server", async () => {
+    const loadTime = "SELECT pg_conf_load_time()";
+    for (const command of ["systemctl reload postgresql", `pg_ctlcluster ${listed} reload`]) {
+      const earlier = await sql(b, loadTime);
+      await b.run(command);
+      await waitForRows(b, `${loadTime} > '${earlier}'`, "t");
+    }
+    const restarts = [
+      [b, "systemctl restart postgresql"],
+      [a, `pg_ctlcluster ${clusterOfA} restart`],
+    ] as const;
+    for (const [machine, command] of restarts) {
+      const pid = await mainPid(machine);
+      await machine.run(command);
+      assert(![pid, "0"].includes(await mainPid(machine)), command);
+      await waitForHealthy();
+    }
+    await a.run("systemctl stop postgresql");
+    await waitFor("the server to stop", async () => (await mainPid(a)) === "0", timeoutMs, pollMs);
+    await a.run("systemctl start postgresql");
+    await waitForHealthy();
+    await waitForRow(a, 1);
+    await waitFor(
+      "a to take over",
+      () => a.run("pg_replica switchover --candidate a --yes").then(() => true),
+      timeoutMs,
+      pollMs,
+    );
+    await waitForHealthy();
   });
 
   it("after the postmaster is killed, a standby takes over and systemd brings the node back", async () => {
@@ -147,5 +204,7 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     assert.deepEqual([await mainPid(a), await mainPid(c, thirdUnit)], ["0", "0"]);
     assert.match(await a.run(`/usr/lib/postgresql/*/bin/pg_controldata ${pgdata}`), /state: +shut down/);
     assert.equal(await a.run("find /usr /etc/alternatives -name '*pg_replica*'"), "");
+    // This drops every cluster that Debian lists.
+    await b.run(`dpkg --purge ${name} postgresql-${release.major}; test -d ~postgres/pg_replica/base`);
   });
 }

@@ -39,7 +39,7 @@ withMachines("the installation guide", () => {
   let uri = "";
 
   async function asApplication(statement: string): Promise<string> {
-    const env = { PGPASSWORD: password, PGSSLMODE: "require" };
+    const env = { PGPASSWORD: password };
     return (await promisify(execFile)(`${bindir}/psql`, ["-XAtq", "-c", statement, uri], { env })).stdout.trim();
   }
 
@@ -73,6 +73,11 @@ withMachines("the installation guide", () => {
     }
     uri = /postgresql:\/\/app@\S+/.exec(transcript)?.[0] ?? "";
     assert.match(transcript, /Failover would work now.*in the background.*postgresql:\/\/.*config allow/s);
+    assert.doesNotMatch(transcript, /ERROR/);
+    assert.match(uri, /&sslmode=require$/);
+    const [, planned] = /shared_buffers = (\d+MB)/.exec(transcript) ?? assert.fail(transcript);
+    const isPlanned = `SELECT pg_size_bytes(current_setting('shared_buffers')) = pg_size_bytes('${planned}')`;
+    for (const name of names) assert.equal(await on(name).sql(isPlanned), "t");
     await expectEncryptedStandbys(on("db1"));
     await asApplication("CREATE TABLE notes AS SELECT 'before' AS note");
   });

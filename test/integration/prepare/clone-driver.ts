@@ -1,4 +1,5 @@
 // Runs one clone or init in a process of its own, so that a test can kill it. Argument: JSON.
+import { serverMajor } from "../../../src/cli/node/preconditions.js";
 import { clone } from "../../../src/postgres/bootstrap/clone.js";
 import { initCluster } from "../../../src/postgres/bootstrap/init.js";
 
@@ -27,7 +28,13 @@ const reach = (name: string) => {
 try {
   const { pgdata, bindir } = input;
   if (input.action === "init")
-    await initCluster({ pgdata, bindir, superuser: "postgres", authLocal: "trust", authHost: "trust" });
+    await initCluster({
+      pgdata,
+      bindir,
+      major: await serverMajor(bindir),
+      superuser: "postgres",
+      args: ["--auth=trust"],
+    });
   else {
     const sourceDsn = input.sourceDsn ?? "";
     const result = await clone({ pgdata, bindir, sourceDsn, onStep: reach, onProgress: () => reach("progress") });

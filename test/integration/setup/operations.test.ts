@@ -34,13 +34,28 @@ withMachines("operating a cluster created by setup", () => {
     assert.match(await b.run(`${dryRun} --node-id a`, { status: 2 }), /already running/);
     assert.match(await b.run(`${dryRun} --set work_mme=1MB`, { status: 2 }), /unrecognized.*work_mme/);
     await b.run(`${dryRun} --set work_mem=1MB; test ! -e /var/lib/pg_replica`);
+    const locale = (name: string) => a.sql(`UPDATE pg_database SET datctype = '${name}' WHERE datname = 'template0'`);
+    await locale("xx_XX.UTF-8");
+    const join = `pg_replica setup --yes --join ${token}`;
+    assert.match(await c.run(join, { status: 2 }), /needs locale "xx_XX.UTF-8", which this machine lacks/);
+    await locale("C.UTF-8");
     await b.run(`pg_replica setup --yes --site west --join ${token}`);
-    await c.run(`pg_replica setup --yes --join ${token}`);
+    await c.run(join);
     assert.equal(await c.run(askAddress("$(pg_replica uri --user app)")), a.address);
   });
 
   test("a node does not inherit the primary's site", async () => {
     assert.deepEqual(await Promise.all([a, b, c].map((one) => one.sql("SHOW pg_replica.site"))), ["east", "west", ""]);
+  });
+
+  test("a node that is sized differently has not drifted, and the cluster configuration overrides the sizes", async () => {
+    await c.run(
+      `sed -i "s/^work_mem.*/work_mem = 3MB/" ~postgres/pg_replica/pg_replica_memory.conf; pg_replica reload c`,
+    );
+    await c.waitForRows("SHOW work_mem", "3MB");
+    assert.doesNotMatch(await c.run("pg_replica doctor -f json || true"), /"drift"/);
+    await a.run("pg_replica config set work_mem=6MB --yes");
+    await c.waitForRows("SHOW work_mem", "6MB");
   });
 
   test("a restart in place applies a new setting and keeps unlogged tables", async () => {

@@ -84,6 +84,8 @@ withMachines("setup", () => {
       const cases: Array<[string, RegExp]> = [
         ["--yes", /contains data.*--adopt/s],
         ["--adopt", /--yes/],
+        ["--yes --adopt --locale C", /--locale cannot be used, because an adopted database keeps its own/],
+        ["--port 6000 --dry-run --locale xx_XX", /invalid locale name "xx_XX"/],
         ["--yes --adopt 9/other", /could not find the cluster/],
         ["--yes --adopt --address 10.77.0.99", /not an address of this machine/],
         [`--yes --adopt --tls-ca-file ${shared}/root.crt --tls-ca-key-file ${authority.caKey}`, /no CA certificate/],
@@ -138,6 +140,7 @@ withMachines("setup", () => {
       await b.run(`${join} --node-id b`);
       assert.equal(await asShop(a, b), "42\n7MB");
       assert.match(await b.sql("SHOW wal_level; SHOW shared_preload_libraries"), /^logical\nauto_explain/);
+      for (const machine of [a, b]) assert.equal(await machine.sql("SHOW shared_buffers"), "128MB");
     });
 
     test("a witness gets neither the CA key nor passwords", async () => {
@@ -215,11 +218,19 @@ withMachines("setup", () => {
 
     test("setup continues after it was killed during initdb, and doctor warns before expiry", async () => {
       x = await install("x");
+      const initdb = "--locale C --encoding LATIN1 --wal-segsize 2 --no-data-checksums --waldir /var/lib/wal";
       const tls = `--tls-ca-file ${authority.ca} ${own(await issue(x, 20))}`;
-      const setup = `pg_replica setup --yes -D '/var/lib/my data' --port 6000 ${tls} ${slowLease}`;
+      const setup = `pg_replica setup --yes -D '/var/lib/my data' --port 6000 ${tls} ${slowLease} ${initdb}`;
       await x.run(killedAt(setup, "'/var/lib/my data/setup.unfinished/base'"));
       const output = await x.run("pg_replica setup --yes");
       assert.match(output, /WARNING node x.*certificate expires on.*:6000/s);
+      assert.match(output, /are permanent.*Encoding +LATIN1.*Sort order +C .*2 MB.*checksums +off/s);
+      const show = ["server_encoding", "wal_segment_size", "data_checksums"]
+        .map((name) => `-c 'SHOW ${name}'`)
+        .join(" ");
+      const chosen = `runuser -u postgres -- psql -XAt -p 6000 ${show} 2> /dev/null; readlink '/var/lib/my data/pg_wal'`;
+      assert.equal(await x.run(chosen), "LATIN1\n2MB\noff\n/var/lib/wal");
+      assert.match(await x.run("pg_replica setup --encoding UTF8", refused), /--encoding cannot be changed/);
       assert.match(await x.run("pg_replica certificate renew", refused), /does not issue certificates/);
       token = tokenIn(output);
     });

@@ -183,7 +183,7 @@ test("a failover that does not finish says what was seen last", async () => {
     (error: unknown) => {
       assert.ok(error instanceof CliError);
       assert.equal(error.exitCode, 1);
-      assert.match(error.message, /within 50 ms; last seen: phase recruit, primary none/);
+      assert.match(error.message, /within 50 ms; last seen: no new primary has been chosen yet/);
       return true;
     },
   );

@@ -1,0 +1,30 @@
+/** The parts of `prepare` that fit a node to its machine. Neither may prevent a start, for example on a full disk. */
+import { join } from "node:path";
+import { refreshListing } from "../../postgres/config/debian-listing.js";
+import { resize } from "../../postgres/config/memory-sizing.js";
+import { majorVersionOf } from "../../postgres/prepare/index.js";
+import { isServerRunning } from "../../postgres/server/postmaster.js";
+import { describeError } from "../errors.js";
+import type { Terminal } from "../output/terminal.js";
+
+const pathsOf = (pgdata: string, configFile = join(pgdata, "postgresql.conf")) => ({ pgdata, configFile });
+
+/** Call before anything starts the server, even for crash recovery. */
+export async function fitMemory(pgdata: string, configFile: string | undefined, terminal: Terminal): Promise<void> {
+  try {
+    const changed = isServerRunning(pgdata) ? [] : await resize(pathsOf(pgdata, configFile));
+    if (changed.length > 0) terminal.note(`sized for the available memory: ${changed.join(", ")}`);
+  } catch (error) {
+    terminal.note(`warning: could not size the memory settings: ${describeError(error)}`);
+  }
+}
+
+/** Call when the data directory has the version that will start. */
+export async function fitListing(pgdata: string, configFile: string | undefined, terminal: Terminal): Promise<void> {
+  try {
+    const major = majorVersionOf(pgdata);
+    if (major !== null) await refreshListing(pathsOf(pgdata, configFile), major);
+  } catch (error) {
+    terminal.note(`warning: could not update this node's entry in /etc/postgresql: ${describeError(error)}`);
+  }
+}
