@@ -1,41 +1,100 @@
 #!/bin/sh
-# Creates the node if its data directory is empty, and then runs it. Needs an init process (tini) to reap children.
-#   PG_REPLICA_NODE_ID      name of the node (default: the host name)
-#   PG_REPLICA_PEERS        name=host:7400,... of all nodes
-#   PG_REPLICA_JOIN         host:7400 of a node to join; empty: create the cluster if all other nodes are empty
-#   PG_REPLICA_NEW_CLUSTER  on: create it without waiting for the other nodes; for the first start only
-#   PG_REPLICA_HOST         how the others reach this node (default: the host name)
-#   PG_REPLICA_SECRET_FILE  the cluster's secret, mode 0600, owned by this user
-#   PG_REPLICA_PASSFILE     password file of the superuser, for the other nodes' servers
-#   PG_REPLICA_PWFILE       file with the superuser's password, for the first node
+# Creates the node if the volume has none, and then runs it. docs/setup/containers.md lists the variables.
 set -eu
-: "${PGDATA:?must name the data directory}"
-: "${PG_REPLICA_PEERS:?must name all nodes: name=host:7400,...}"
-: "${PG_REPLICA_SECRET_FILE:?must name the file with the cluster secret}"
-: "${PG_REPLICA_PASSFILE:?must name the password file}"
-host=${PG_REPLICA_HOST:-$(hostname)}
-port=${PGPORT:-5432}
+
+die() {
+  echo "error: $1" >&2
+  exit 2
+}
+
+# Root reads these files, because the server's user may have no access to them.
+read_file_variables() {
+  for name in POSTGRES_PASSWORD POSTGRES_USER POSTGRES_DB POSTGRES_INITDB_ARGS PG_REPLICA_JOIN_SECRET; do
+    file=$(printenv "${name}_FILE") || continue
+    [ -n "$file" ] || continue
+    [ -z "$(printenv "$name")" ] || die "$name and ${name}_FILE are both set; use only one"
+    value=$(cat -- "$file") || die "could not read ${name}_FILE"
+    export "$name=$value"
+    unset "${name}_FILE"
+  done
+}
+
+become_postgres() {
+  mkdir -p "$volume" /var/run/postgresql ${POSTGRES_INITDB_WALDIR:+"$POSTGRES_INITDB_WALDIR"}
+  [ "$volume" = / ] || chown postgres "$volume"
+  for path in "$PGDATA" "$PGDATA".* /var/run/postgresql ${POSTGRES_INITDB_WALDIR:+"$POSTGRES_INITDB_WALDIR"}; do
+    [ ! -e "$path" ] || find "$path" ! -user postgres -exec chown -h postgres {} +
+  done
+  HOME=$(getent passwd postgres | cut -d: -f6) exec setpriv --reuid=postgres --regid=postgres --init-groups "$0" "$@"
+}
+
+# initdb and libpq need a name for the user ID.
+name_user() {
+  getent passwd "$(id -u)" >/dev/null && return
+  export NSS_WRAPPER_PASSWD=/var/run/postgresql/passwd NSS_WRAPPER_GROUP=/var/run/postgresql/group
+  echo "postgres:x:$(id -u):$(id -g)::$volume:/bin/false" >"$NSS_WRAPPER_PASSWD"
+  echo "postgres:x:$(id -g):" >"$NSS_WRAPPER_GROUP"
+  export LD_PRELOAD="libnss_wrapper.so${LD_PRELOAD:+ $LD_PRELOAD}"
+}
+
+# The nodes name their credentials by a fixed path, which install.sh has linked to this one.
+link_credentials() {
+  mkdir -p "$volume" && (umask 077 && mkdir -p "$PGDATA.credentials") ||
+    die "user $(id -u) cannot write to \"$volume\"; make that user the owner of the volume"
+  ln -sfn "$PGDATA.credentials" /var/run/postgresql/credentials
+}
 
 # An empty directory may be a lost volume, so the peers decide whether this node joins or creates the cluster.
-create_node() {
+create_node_from_own_files() {
   set -- --node-id "${PG_REPLICA_NODE_ID:-$(hostname)}" --peers "$PG_REPLICA_PEERS" \
     --raft-port "${PG_REPLICA_RAFT_PORT:-7400}" --secret-file "$PG_REPLICA_SECRET_FILE"
   if [ -n "${PG_REPLICA_JOIN:-}" ]; then member=$(pg_replica discover "$@" --from "$PG_REPLICA_JOIN") || exit
   elif [ "${PG_REPLICA_NEW_CLUSTER:-}" = on ]; then member=
   else member=$(pg_replica discover "$@" --first) || exit
   fi
+  port=${PGPORT:-5432}
   set -- "$@" -D "$PGDATA" --port "$port" --http-port "${PG_REPLICA_HTTP_PORT:-8008}" \
-    --advertise-dsn "host=$host port=$port user=postgres dbname=postgres passfile=$PG_REPLICA_PASSFILE"
+    --advertise-dsn "host=${PG_REPLICA_HOST:-$(hostname)} port=$port user=postgres dbname=postgres passfile=$PG_REPLICA_PASSFILE"
   if [ -n "${PG_REPLICA_SOCKETS:-}" ]; then set -- "$@" --set "unix_socket_directories=$PG_REPLICA_SOCKETS"; fi
   if [ -n "$member" ]; then pg_replica join "$@" --from "$member"
   else pg_replica init "$@" --pwfile "${PG_REPLICA_PWFILE:?must name the file with the superuser's password}" || exit
   fi
 }
 
-# A member whose data directory was emptied has left PGDATA.node, and supervise clones it again.
-if [ ! -e "$PGDATA/PG_VERSION" ] && [ ! -e "$PGDATA/pg_replica/meta" ] && [ ! -e "${PGDATA%/}.node" ]; then
-  # The cluster may not have a primary yet.
-  until create_node; do sleep 2; done
+# The variables of release 0.3.0, with which the operator supplies the secret and the passwords, and nodes use no TLS.
+use_own_files() {
+  : "${PG_REPLICA_PEERS:?must name all nodes: name=host:7400,...}"
+  : "${PG_REPLICA_SECRET_FILE:?must name the file with the cluster secret}"
+  : "${PG_REPLICA_PASSFILE:?must name the password file}"
+  [ $# = 0 ] || echo "warning: server arguments are ignored together with PG_REPLICA_PASSFILE" >&2
+  # That release's default PGDATA was the volume itself.
+  if [ -e "$volume/PG_VERSION" ] || [ -e "$volume/pg_replica/meta" ]; then PGDATA=$volume; fi
+  # A member whose data directory was emptied has left PGDATA.node, and supervise clones it again.
+  if [ ! -e "$PGDATA/PG_VERSION" ] && [ ! -e "$PGDATA/pg_replica/meta" ] && [ ! -e "$PGDATA.node" ]; then
+    # The cluster may not have a primary yet.
+    until create_node_from_own_files; do sleep 2; done
+  fi
+}
+
+case ${1:--} in -*) set -- postgres "$@" ;; esac
+[ "$1" = postgres ] || [ "$1" = pg_replica ] || exec "$@"
+for argument; do
+  case $argument in -\? | --help | -V | --version | --describe-config) exec "$@" ;; esac
+done
+
+PGDATA=$(realpath -ms -- "${PGDATA:?must name the data directory}")
+volume=$(dirname "$PGDATA")
+own_files=${PG_REPLICA_PASSFILE:-}${PG_REPLICA_SECRET_FILE:-}
+read_file_variables
+[ "$(id -u)" != 0 ] || become_postgres "$@"
+name_user
+[ -n "$own_files" ] || link_credentials
+[ "$1" = postgres ] || exec "$@"
+shift
+
+if [ -n "$own_files" ]; then use_own_files "$@"
+else pg_replica container-node --script-runner /usr/local/bin/pg_replica-init-scripts -- "$@"
 fi
+unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET
 # Run supervise instead of postgres, so that the container survives a server crash and the agent can release its lease.
 exec pg_replica supervise -D "$PGDATA"

@@ -33,7 +33,12 @@ const requestSchema = v.variant("kind", [
 type Request = v.InferOutput<typeof requestSchema>;
 
 /** Answers one request and closes the connection. */
-export function serveEnrollment(socket: Socket, ca: string, enroll: EnrollmentHandler, requestTimeoutMs: number): void {
+export function serveEnrollment(
+  socket: TLSSocket,
+  ca: string,
+  enroll: EnrollmentHandler,
+  requestTimeoutMs: number,
+): void {
   let hasAsked = false;
   let deadline = setTimeout(() => connection.close(), requestTimeoutMs);
   const connection: Connection = new Connection(socket, outboxBytes, {
@@ -44,7 +49,10 @@ export function serveEnrollment(socket: Socket, ca: string, enroll: EnrollmentHa
       clearTimeout(deadline);
       deadline = setTimeout(() => connection.close(), answerTimeoutMs);
       if (request.output.kind === "ca") connection.close({ ok: true, result: ca });
-      else void enroll(request.output.args, socket.remoteAddress ?? "").then((answer) => connection.close(answer));
+      else {
+        const answer = enroll(request.output.args, socket.remoteAddress ?? "", sessionOf(socket));
+        void answer.then((response) => connection.close(response));
+      }
     },
     onEnd: () => clearTimeout(deadline),
   });
@@ -56,15 +64,25 @@ export async function requestEnrollment(
   caHash: string,
   args: Readonly<Record<string, unknown>>,
 ): Promise<{ readonly ca: string; readonly response: GuestResponse }> {
-  const offered = await exchange(address, null, { kind: "ca" });
+  const offered = await exchange(address, null, () => ({ kind: "ca" }));
   const ca = offered.ok ? offered.result : null;
   if (typeof ca !== "string" || sha256(ca) !== caHash) {
     throw new TransportError("TRANSPORT_DENIED", `the CA of the node at ${address} does not match the join token`);
   }
-  return { ca, response: await exchange(address, ca, { kind: "enroll", args }) };
+  return { ca, response: await exchange(address, ca, () => ({ kind: "enroll", args })) };
 }
 
-async function exchange(address: string, ca: string | null, request: Request): Promise<GuestResponse> {
+/** The same on both ends of one TLS session, and on no other (RFC 8446, section 7.5). */
+function sessionOf(socket: TLSSocket): Buffer {
+  return socket.exportKeyingMaterial(32, "EXPERIMENTAL pg_replica enrollment", Buffer.alloc(0));
+}
+
+/** @throws TransportError */
+export async function exchange(
+  address: string,
+  ca: string | null,
+  request: (session: Buffer) => Request,
+): Promise<GuestResponse> {
   const socket = await openTls(address, ca);
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => connection.fail("timed out"), answerTimeoutMs);
@@ -79,7 +97,7 @@ async function exchange(address: string, ca: string | null, request: Request): P
       },
     });
     connection.frameLimitBytes = outboxBytes;
-    connection.send(request);
+    connection.send(request(sessionOf(socket)));
   });
 }
 

@@ -1,7 +1,7 @@
 /** Admits new connections: first the pre-authentication limits, then TLS if it is enabled. */
 
 import type { Socket } from "node:net";
-import { createServer as createTls, type Server as TlsServer } from "node:tls";
+import { createServer as createTls, type TLSSocket, type Server as TlsServer } from "node:tls";
 import { describeError } from "../control/errors.js";
 import type { TlsFiles } from "./credentials.js";
 import { enrollmentPreamble } from "./enrollment.js";
@@ -14,7 +14,7 @@ export interface EntranceOptions {
   readonly handshakeTimeoutMs: number;
   readonly onSocket: (socket: Socket, seat: Seat) => void;
   /** Receives TLS connections that have no client certificate. If absent, they are rejected. */
-  readonly onEnrollment?: ((socket: Socket) => void) | undefined;
+  readonly onEnrollment?: ((socket: TLSSocket) => void) | undefined;
   readonly onTlsProblem: (remote: string, text: string) => void;
   /** Called for each connection that exceeds a limit. */
   readonly onCrowded: (remote: string) => void;
@@ -75,7 +75,7 @@ export class Entrance {
     return this.#tls;
   }
 
-  #createServer(tls: TlsFiles, requestCert: boolean, onSecure: EntranceOptions["onSocket"]): TlsServer {
+  #createServer(tls: TlsFiles, requestCert: boolean, onSecure: (socket: TLSSocket, seat: Seat) => void): TlsServer {
     const { handshakeTimeoutMs, onTlsProblem } = this.#options;
     const server = createTls(
       { ...tls, requestCert, rejectUnauthorized: true, minVersion: "TLSv1.3", handshakeTimeout: handshakeTimeoutMs },

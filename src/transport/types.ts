@@ -36,8 +36,12 @@ export type GuestResponse =
   | { readonly ok: true; readonly result: unknown }
   | { readonly ok: false; readonly code: string; readonly message: string; readonly hint?: string };
 
-/** Answers a machine that presents a join token. Never rejects. */
-export type EnrollmentHandler = (args: Readonly<Record<string, unknown>>, remote: string) => Promise<GuestResponse>;
+/** Answers a machine that presents a join token or asks for one. Never rejects. @param session identifies the TLS session */
+export type EnrollmentHandler = (
+  args: Readonly<Record<string, unknown>>,
+  remote: string,
+  session: Buffer,
+) => Promise<GuestResponse>;
 
 export interface PeerIdentity {
   readonly clusterId: string;

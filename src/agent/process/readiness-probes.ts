@@ -12,6 +12,7 @@ import type { ReadinessProbes } from "../server/readiness.js";
 import { checkExpiry } from "./certificate-expiry.js";
 import { loadCredentials, loadHttpConfigToken, loadHttpTls, loadHttpToken } from "./credentials.js";
 import { isProvisioned } from "./provisioning/files.js";
+import { checkJoinSecret } from "./provisioning/join-secret.js";
 import { createResourceProbe } from "./resource-probe.js";
 import type { RunTask } from "./tasks/protocol.js";
 
@@ -114,6 +115,7 @@ async function checkCredentials(config: AgentConfig, setting: NextSetting): Prom
       ({ tls }) => checkExpiry(tls, isProvisioned(next), Date.now()),
       failed(restartBlocker),
     )),
+    ...(isProvisioned(next) ? await checkJoinSecret().catch(failed(warning)) : []),
     ...(await loadHttpTls(next).then(() => [], failed(restartBlocker))),
     // The agent starts without a usable token, but rejects changes over HTTP.
     ...(await loadHttpToken(next).then(() => [], failed(warning))),

@@ -46,14 +46,18 @@ export async function runDiscover(flags: DiscoverFlags, terminal: Terminal): Pro
   }
 }
 
-function describeWait(isFirst: boolean, unknown: readonly PeerAnswer[]): string {
+export function describeWait(isFirst: boolean, unknown: ReadonlyArray<Pick<PeerAnswer, "name" | "detail">>): string {
   const goal = isFirst
     ? "waiting for the other nodes, because they may have the data of an existing cluster"
     : "waiting for a cluster to join";
   return [goal, ...unknown.map(({ name, detail }) => `  ${name}: ${detail}`)].join("\n");
 }
 
-function emptyNodeListener(flags: DiscoverFlags, { secret, tls }: CliCredentials): Transport {
+/** Tells the first node that this one has no data. */
+export function emptyNodeListener(
+  flags: Pick<DiscoverFlags, "nodeId" | "listenAddresses" | "raftPort">,
+  { secret, tls }: CliCredentials,
+): Transport {
   const credentials = { secrets: secret === null ? [] : [secret], tls };
   const message = `node "${flags.nodeId}" has no data and is waiting for a cluster`;
   const ignore = (): void => undefined;

@@ -78,6 +78,13 @@ function addSetup(program: Command, terminal: Terminal): void {
     .command("setup-step", { hidden: true })
     .description("run one step as the server's user (started by setup)")
     .action(async () => (await import("../setup/steps.js")).runStep(terminal));
+  program
+    .command("container-node [arguments...]", { hidden: true })
+    .description("make a container's volume a node (started by the image's entry point)")
+    .requiredOption("--script-runner <file>", "program that runs the init scripts")
+    .action(async (args: string[], { scriptRunner }: { readonly scriptRunner: string }) =>
+      (await import("../container/container.js")).runContainerNode(args, scriptRunner, terminal),
+    );
 }
 
 function clusterName(name: string): string {

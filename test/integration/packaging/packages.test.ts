@@ -2,10 +2,12 @@
 // @postgres installed
 import assert from "node:assert/strict";
 import { type ExecFileSyncOptions, execFileSync, spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { accessSync, constants, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { basename, join } from "node:path";
 import { after, before, test } from "node:test";
 import { Command } from "commander";
+import { parse } from "yaml";
+import { readContainer } from "../../../src/cli/container/environment.js";
 import { manPage } from "../../../src/cli/install/man-page.js";
 import { bindir, major, temporaryDirectory } from "../../harness/installation.js";
 
@@ -144,42 +146,43 @@ test("the systemd units and the drop-in are valid, and run prepare before each s
 const instructions =
   /^(FROM|RUN|COPY|WORKDIR|USER|EXPOSE|STOPSIGNAL|ENTRYPOINT|ENV|ARG|CMD|VOLUME|LABEL|HEALTHCHECK)\s/;
 
-test("the Dockerfile copies existing files, pins its versions, and does not run as root", () => {
-  const text = readFileSync("packaging/container/Dockerfile", "utf8").replaceAll(/\\\n/g, " ");
+test("the Dockerfile pins its base, and runs scripts that exist", () => {
+  const text = readFileSync("packaging/container/Dockerfile", "utf8");
   const lines = text.split("\n").filter((line) => line.trim() !== "" && !line.startsWith("#"));
   for (const line of lines) assert.match(line, instructions, line);
-  for (const line of lines.filter((one) => one.startsWith("FROM")))
-    assert.match(line, /^FROM \w+:[\w.-]*\d[\w.-]*/, line);
-  for (const line of lines.filter((one) => one.startsWith("COPY") && !one.includes("--from="))) {
-    const sources = line.split(/\s+/).slice(1, -1);
-    for (const source of sources) assert(existsSync(source), `${source} of: ${line}`);
+  assert.match(lines[0] ?? "", /^ARG BASE=postgres:\d+-\w+$/);
+  for (const line of lines.filter((one) => one.startsWith("FROM"))) assert.match(line, /^FROM \$\{BASE\}/, line);
+  for (const line of lines.filter((one) => one.startsWith("RUN"))) {
+    const script = / \/(\S+\.sh) /.exec(line)?.[1] ?? "";
+    accessSync(script.startsWith("src/") ? script.slice(4) : `packaging/container/${basename(script)}`, constants.X_OK);
   }
-  assert.equal(
-    lines.findLast((line) => line.startsWith("USER")),
-    "USER postgres",
-  );
-  assert.match(lines.at(-1) ?? "", /^ENTRYPOINT \["tini", "--", /, "an init process reaps orphans");
+  assert.match(text, /^ENTRYPOINT \["tini", /m, "an init process reaps orphans");
   for (const script of ["packaging/container/entrypoint.sh", "packaging/hooks/vip"]) run("sh", ["-n", script]);
 });
 
-test("the Compose file sets every variable that the entry point requires, and no unknown ones", () => {
-  const compose = readFileSync("packaging/container/compose.yaml", "utf8");
-  const entrypoint = readFileSync("packaging/container/entrypoint.sh", "utf8");
-  const known = new Set(entrypoint.match(/\b(?:PG_REPLICA_\w+|PGDATA|PGPORT)\b/g));
-  const set = [...compose.matchAll(/^ +(PG\w+):/gm)].map(([, name]) => name ?? "");
-  for (const name of set) assert(known.has(name), `${name} is read by the entry point`);
-  const required = [...entrypoint.matchAll(/^: "\$\{(\w+):\?/gm)].map(([, name]) => name ?? "");
-  for (const name of required) assert(set.includes(name), `${name} is set`);
-  assert.doesNotMatch(compose, /\t/);
-  const names = [...compose.matchAll(/^ {2}(\w+):\n {4}<<: \*node/gm)].map(([, name]) => name);
-  const peers = /PG_REPLICA_PEERS: (.*)/.exec(compose)?.[1] ?? "";
+test("the Compose file gives each node a valid environment and its own volume, and one may create the cluster", () => {
+  const { services } = parse(readFileSync("packaging/container/compose.yaml", "utf8"), { merge: true });
+  const manual = readFileSync("docs/setup/containers.md", "utf8");
+  const nodes = Object.entries<ComposeService>(services).map(([name, { environment, hostname, volumes, build }]) => {
+    assert.equal(hostname, name);
+    assert.deepEqual(volumes, [`${name}:/var/lib/postgresql/data`]);
+    assert(existsSync(join("packaging/container", build.context, build.dockerfile)));
+    for (const variable of Object.keys(environment)) assert(manual.includes(`| \`${variable}\``), variable);
+    return readContainer({ ...environment, PG_REPLICA_NODE_ID: hostname, PGDATA: "/data/node" }, bindir);
+  });
   assert.deepEqual(
-    peers.split(",").map((peer) => peer.split("=")[0]),
-    names,
+    nodes.map(({ isFirst, peers }) => [isFirst, peers.length]),
+    [
+      [true, 2],
+      [false, 2],
+      [false, 2],
+    ],
   );
-  assert.equal(compose.match(/PG_REPLICA_JOIN: a:7400/g)?.length, names.length - 1, "one node makes the cluster");
-  const dockerfile = /dockerfile: (.*)/.exec(compose)?.[1] ?? "";
-  assert(existsSync(dockerfile), dockerfile);
-  // Every anchor that is used is there.
-  for (const [, anchor] of compose.matchAll(/\*(\w+)/g)) assert(compose.includes(`&${anchor}\n`), anchor);
 });
+
+interface ComposeService {
+  readonly environment: Record<string, string>;
+  readonly hostname: string;
+  readonly volumes: string[];
+  readonly build: { readonly context: string; readonly dockerfile: string };
+}

@@ -8,6 +8,7 @@ import fc from "fast-check";
 import { checkExpiry } from "../../../src/agent/process/certificate-expiry.js";
 import { requestEnrollment } from "../../../src/transport/enrollment.js";
 import { guestRequest, type TlsFiles } from "../../../src/transport/index.js";
+import { knowsJoinSecret, requestInvitation, signInvitation } from "../../../src/transport/invitation.js";
 import { formatJoinToken, parseJoinToken, sha256 } from "../../../src/transport/join-token.js";
 import * as pki from "../../../src/transport/pki.js";
 import { startNode } from "./helpers.js";
@@ -92,4 +93,27 @@ test("the secret is not sent to a node of another CA, or one certified for anoth
     await assert.rejects(requestEnrollment(address, sha256(ours.ca), { secret: "s" }), message);
     assert.deepEqual(received, []);
   }
+});
+
+test("an invitation needs the join secret on both sides, and its proofs hold for one session only", async (t) => {
+  const contents = { secret: "ab".repeat(20), caHash: sha256("ca"), addresses: ["a:7400"] };
+  const requests: Array<{ args: Readonly<Record<string, unknown>>; session: Buffer }> = [];
+  let signsWith = "right";
+  const node = await startNode(t, 1, {
+    tls: await certify(t, "127.0.0.1"),
+    enroll: async (args, _remote, session) => {
+      requests.push({ args, session });
+      if (!knowsJoinSecret(args, "right", session)) return { ok: false, code: "join-token-unknown", message: "no" };
+      return { ok: true, result: signInvitation(formatJoinToken(contents), signsWith, session) };
+    },
+  });
+  const address = `127.0.0.1:${node.port}`;
+  assert.deepEqual(await requestInvitation(address, "right"), contents);
+  assert.equal(await requestInvitation(address, "wrong"), "no");
+  signsWith = "wrong";
+  await assert.rejects(requestInvitation(address, "right"), /does not know the join secret/);
+  const [first = assert.fail(), second = assert.fail()] = requests;
+  assert.doesNotMatch(JSON.stringify(first.args), /right/);
+  assert.equal(knowsJoinSecret(first.args, "right", second.session), false);
+  for (const joinProof of ["", 1, null]) assert.equal(knowsJoinSecret({ joinProof }, "right", first.session), false);
 });

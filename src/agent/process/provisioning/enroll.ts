@@ -35,7 +35,7 @@ export async function createToken(context: CommandContext, uses: number, ttl: nu
   return formatJoinToken({ secret, caHash: issuer.caHash, addresses });
 }
 
-async function readIssuer(): Promise<TokenIssuer> {
+export async function readIssuer(): Promise<TokenIssuer> {
   const { secrets } = parseSecretFile(await readBytes(credentialFiles.secret), credentialFiles.secret);
   return { secrets, caHash: sha256(await readText(credentialFiles.ca)) };
 }

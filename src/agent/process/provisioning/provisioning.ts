@@ -2,6 +2,7 @@
 import { describeError } from "../../../control/errors.js";
 import { writeIncludedSettings } from "../../../postgres/config/settings.js";
 import { reloadServer } from "../../../postgres/server/postmaster.js";
+import { asksForInvitation } from "../../../transport/invitation.js";
 import type { EnrollmentHandler } from "../../../transport/types.js";
 import type { Provisioner } from "../../commands/host.js";
 import type { AgentHandle, Network } from "../../environment.js";
@@ -10,6 +11,7 @@ import type { Scheduler } from "../../runtime/scheduler.js";
 import { createToken, enroll, listTokens } from "./enroll.js";
 import { isProvisioned } from "./files.js";
 import { readInheritedConfig } from "./inherited-config.js";
+import { invite } from "./join-secret.js";
 import { updatedPeerList } from "./peer-list.js";
 import { isRenewalDue, renewCertificate, signCertificate } from "./renewal.js";
 
@@ -51,8 +53,9 @@ export class Provisioning {
   get enrollmentHandler(): EnrollmentHandler | undefined {
     const config = this.#agent.config();
     if (!isProvisioned(config) || config.kind === "witness") return undefined;
-    return async (args, remote) => {
+    return async (args, remote, session) => {
       try {
+        if (asksForInvitation(args)) return { ok: true, result: await invite(this.#agent, args, session) };
         return { ok: true, result: await this.#agent.command({ kind: "applicant" }, "enroll", args) };
       } catch (error) {
         const isRejection = error instanceof CommandError;

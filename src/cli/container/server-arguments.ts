@@ -1,0 +1,88 @@
+/**
+ * Turns the arguments of `postgres` into a configuration file. On a command line they would reach only the server, but crash
+ * recovery before a rewind and the readiness checks need them too.
+ */
+import { existsSync } from "node:fs";
+import { isAbsolute, join } from "node:path";
+import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import { appendLines, changeSettings, editRawFile, quoteSetting } from "../../postgres/config/parser.js";
+import { writeIncludedSettings } from "../../postgres/config/settings.js";
+import { replaceFileDurably } from "../../storage/durable-file.js";
+import { CliError, describeError } from "../errors.js";
+import { setting } from "../node/node-options.js";
+import { isManagedSetting } from "../setup/node-flags.js";
+
+/** Outside the data directory, which may be empty now and is copied to other nodes. */
+const argumentsFile = `${credentialsDirectory}/arguments.conf`;
+/** `writeNodeConfiguration` keeps a file with such a name after pg_replica.conf, which it must override. */
+const includedName = "pg_replica.arguments.conf";
+
+const shortOptions: Readonly<Record<string, string>> = {
+  B: "shared_buffers",
+  D: "data_directory",
+  h: "listen_addresses",
+  k: "unix_socket_directories",
+  N: "max_connections",
+  p: "port",
+  S: "work_mem",
+};
+
+const hints: Readonly<Record<string, string>> = {
+  port: "Set PGPORT.",
+  data_directory: "Set PGDATA.",
+  hba_file: 'pg_replica adds the rules for its nodes to that file. Use "pg_replica config allow" or an init script.',
+};
+
+/** @returns the text of the file @throws CliError */
+export function formatArguments(args: readonly string[]): string {
+  const { config_file: configFile, ...settings } = parseArguments(args);
+  if (configFile !== undefined && !(isAbsolute(configFile) && existsSync(configFile))) {
+    throw new CliError("bad-usage", `configuration file "${configFile}" does not exist`, "Give its absolute path.");
+  }
+  const managed = Object.keys(settings).find(
+    (name) => name === "hba_file" || (isManagedSetting(name) && `${name}=${settings[name]}` !== "ssl=on"),
+  );
+  if (managed !== undefined) {
+    const hint = hints[managed] ?? "See docs/setup/containers.md.";
+    throw new CliError("bad-usage", `a server argument cannot set "${managed}", which pg_replica manages`, hint);
+  }
+  const head = "# Written from the container's arguments at each start.\n";
+  return changeSettings(configFile === undefined ? head : `${head}include ${quoteSetting(configFile)}\n`, settings);
+}
+
+function parseArguments(args: readonly string[]): Record<string, string> {
+  let settings: Record<string, string> = {};
+  for (const rest = [...args]; rest.length > 0; ) {
+    const argument = rest.shift() ?? "";
+    const [, option = "", attached = ""] = /^-(.)(.*)$/s.exec(argument) ?? [];
+    const name = shortOptions[option];
+    if (name === undefined && option !== "c" && option !== "-") {
+      throw new CliError("bad-usage", `server argument "${argument}" is not supported`, "Use -c name=value.");
+    }
+    const value = attached || (rest.shift() ?? "");
+    try {
+      // The value is literal, including any quotes and trailing spaces.
+      const assignment = name === undefined ? value : `${name}=${value}`;
+      settings = setting(
+        assignment.replace(/(?<==).*/s, (text) => quoteSetting(text)),
+        settings,
+      );
+    } catch (error) {
+      throw new CliError("bad-usage", `invalid server argument after "-${option}": ${describeError(error)}`);
+    }
+  }
+  return settings;
+}
+
+export function writeArguments(text: string): void {
+  editRawFile(argumentsFile, () => Buffer.from(text).toString("latin1"));
+}
+
+/** Call for the first node. Clones get both changes with their copy. */
+export function includeArguments(pgdata: string): void {
+  const configFile = join(pgdata, "postgresql.conf");
+  const include = `include_if_exists = '${includedName}'`;
+  replaceFileDurably(join(pgdata, includedName), `include_if_exists = '${argumentsFile}'\n`);
+  writeIncludedSettings({}, configFile);
+  editRawFile(configFile, (text) => (text?.includes(include) ? text : appendLines(text ?? "", [include])));
+}

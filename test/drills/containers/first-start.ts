@@ -1,0 +1,115 @@
+// The image's conventions, on one cluster. CI runs this; containers.test.ts has the longer drills.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { after, before, it } from "node:test";
+import { bindir } from "../../harness/installation.js";
+import type { Release } from "../packages/images.js";
+import { createMarks, joinSecret, sql, waitForHealthy, writeFiles, writeMark } from "./cluster.js";
+import { type Container, Project } from "./container.js";
+import { type ContainerImage, currentImage } from "./image.js";
+
+const password = `it's "$secret"`;
+const ran = (name: string) => `INSERT INTO scripts VALUES ('${name}');`;
+const packed = (program: string, text: string) => execFileSync(program, ["-c"], { input: text });
+
+/** Declares the tests. Call it inside `describe`. */
+export function testFirstStart(release: Release): void {
+  let image: ContainerImage, project: Project;
+  let a: Container, b: Container, c: Container;
+  const writeScripts = (files: Record<string, string | Buffer>) => writeFiles(project, "scripts", files);
+
+  before(async () => {
+    image = await currentImage(release);
+    project = new Project();
+    const scripts = writeScripts({
+      "1.sql": `${createMarks} CREATE TABLE scripts (name text); ALTER SYSTEM SET work_mem = '5MB'; ${ran("sql")}`,
+      "2.sql.gz": packed("gzip", ran("gz")),
+      "3.sh": `docker_process_sql -c "${ran("sourced")}"`,
+      "4.sh*": "#!/bin/sh\nexit 3",
+      "5.txt": "not a script",
+    });
+    const secrets = writeFiles(project, "secrets", { password: `${password}\n`, join: `${joinSecret}\n` }, 0o400);
+    const common = {
+      PG_REPLICA_PEERS: "a,b,c",
+      POSTGRES_USER: "shop owner",
+      POSTGRES_DB: 'the "shop"',
+      POSTGRES_INITDB_ARGS: "--wal-segsize=1 --lc-time 'C'",
+    };
+    const files = { POSTGRES_PASSWORD_FILE: "/secrets/password", PG_REPLICA_JOIN_SECRET_FILE: "/secrets/join" };
+    const options = {
+      image,
+      environment: { ...common, ...files },
+      mounts: { "/docker-entrypoint-initdb.d": scripts, "/secrets": secrets },
+      command: ["-c", "max_connections=42", "--wal-level=logical", "-c", "pg_replica.failover_timeout_ms=8000"],
+    };
+    const variables = { ...common, POSTGRES_PASSWORD: password, PG_REPLICA_JOIN_SECRET: joinSecret };
+    a = project.add("a", { ...options, environment: variables, uid: 12345 });
+    b = project.add("b", options);
+    c = project.add("c", options);
+  });
+  after(async () => {
+    await project?.destroy();
+    await image?.destroy();
+  });
+
+  it("the first node waits for the others, and a failed init script leaves no cluster", async () => {
+    await c.start();
+    await a.start();
+    await a.waitForLog(/waiting for the other nodes.*\n {2}b: /);
+    await b.start();
+    assert.equal(await a.exit(), 1);
+    assert.match(a.log(), /running \S+4\.sh.*error: an init script/s);
+    await assert.rejects(b.exec(image.healthCheck.join(" ")));
+  });
+
+  it("the next start creates the cluster, with the effect of each init script once", async () => {
+    writeScripts({ "4.sh*": `#!/bin/sh\npsql -U "$POSTGRES_USER" -d "$POSTGRES_DB" -c "${ran("executed")}"` });
+    await a.start();
+    assert.equal(await waitForHealthy([a, b, c]), a);
+    assert.equal(await sql(c, "TABLE scripts"), "sql\ngz\nsourced\nexecuted");
+    assert.doesNotMatch(b.log() + c.log(), /initdb\.d/);
+    for (const node of [a, b]) await node.waitForOutput("pg_replica doctor --strict", /All checks passed/);
+  });
+
+  it("the variables and server arguments apply to every node", async () => {
+    const names = ["max_connections", "wal_level", "wal_segment_size", "work_mem", "lc_time", "data_checksums"];
+    for (const node of [a, c]) {
+      assert.equal(await sql(node, names.map((name) => `SHOW ${name};`).join("")), "42\nlogical\n1MB\n5MB\nC\non");
+      assert.match(
+        await sql(node, "SELECT sourcefile FROM pg_settings WHERE name = 'shared_buffers'"),
+        /memory\.conf$/,
+      );
+    }
+    assert.equal(await sql(c, "SELECT DISTINCT datcollate FROM pg_database"), "en_US.utf8");
+    const uri = `"$(pg_replica uri -U "$POSTGRES_USER" -d "$POSTGRES_DB")"`;
+    const login = (secret: string) => c.exec(`PGPASSWORD=${secret} psql -wXAt ${uri} -c 'SHOW pg_replica.node_id'`);
+    assert.equal(await login('"$(cat /secrets/password)"'), "a");
+    await assert.rejects(login("wrong"), /password authentication failed/);
+    assert.doesNotMatch(await a.exec(`cat /proc/$(head -n 1 "$PGDATA/postmaster.pid")/environ`), /secret/i);
+  });
+
+  it("the nodes use TLS and certificates", async () => {
+    const senders = "SELECT client_dn FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) ORDER BY 1";
+    assert.equal(await sql(a, senders), "/CN=b\n/CN=c");
+    assert.match(await b.exec("openssl s_client -connect a:7400 </dev/null 2>&1 || true"), /subject=CN ?= ?a$/m);
+  });
+
+  it("a stop is clean, another node takes over, and the node returns with a new address", async () => {
+    await writeMark([a, b, c], 1);
+    assert.equal(await a.stop(), 0);
+    assert.match(execFileSync(`${bindir}/pg_controldata`, [`${a.volume}/node`]).toString(), /state: +shut down\n/);
+    await writeMark([b, c], 2);
+    await a.start();
+    await writeMark([a, b, c], 3);
+    assert.doesNotMatch(a.log(), /initdb\.d|cloning/);
+  });
+
+  it("the first node joins the cluster after losing its volume", async () => {
+    await a.stop("SIGKILL");
+    a.loseVolume();
+    await a.start();
+    await waitForHealthy([a, b, c]);
+    await writeMark([a, b, c], 4);
+    assert.doesNotMatch(a.log(), /initdb\.d/);
+  });
+}

@@ -1,0 +1,39 @@
+// Builds the .deb from the working tree with this machine's Node.js, which is much quicker than in a container.
+import { execFile } from "node:child_process";
+import { readFileSync, rmSync } from "node:fs";
+import { dirname } from "node:path";
+import { promisify } from "node:util";
+import { major, temporaryDirectory } from "../../harness/installation.js";
+import { containerProblem, debian12, debian13 } from "./images.js";
+
+// A package depends on the C library and the server version of the machine that built it.
+const suite = /^VERSION_CODENAME=(.*)/m.exec(readFileSync("/etc/os-release", "utf8"))?.[1];
+export const localRelease = [debian12, debian13].find((known) => known.suite === suite && known.major === major);
+
+export const withLocalPackage = {
+  skip: containerProblem || (localRelease === undefined && "needs Debian 12 or 13 with its own PostgreSQL version"),
+};
+
+let built: Promise<string> | undefined;
+
+/** Returns a directory with the .deb, which is built once for each test file. */
+export function localPackage(): Promise<string> {
+  built ??= build();
+  return built;
+}
+
+async function build(): Promise<string> {
+  const output = temporaryDirectory();
+  process.on("exit", () => rmSync(output, { recursive: true, force: true }));
+  const runtime = dirname(dirname(process.execPath));
+  await promisify(execFile)("scripts/package.sh", [
+    "--format",
+    "deb",
+    "--fast",
+    "--runtime",
+    runtime,
+    "--output",
+    output,
+  ]);
+  return output;
+}
