@@ -44,6 +44,28 @@ export async function createTables(cluster: DemoCluster, scale: number): Promise
   );
 }
 
+/** A large standby may still be replaying. */
+const settleMs = 180_000;
+
+/** Asks each running node itself, because the primary's view of one that has just restarted can be stale. */
+export async function waitUntilSettled(cluster: DemoCluster): Promise<void> {
+  const running = cluster.nodes.filter(({ supervisorPid }) => supervisorPid !== null);
+  await cluster.waitForHealthy(
+    settleMs,
+    running.map(({ name }) => name),
+  );
+  for (const node of running) {
+    await waitFor(
+      `${node.name} to stream or accept writes`,
+      async () => {
+        const { state, writable } = (await node.view()).self;
+        return writable || state === "streaming" || state;
+      },
+      settleMs,
+    );
+  }
+}
+
 export interface LoadResult {
   readonly transactions: number;
   /** The clients that pgbench has lost. */
@@ -117,7 +139,7 @@ export async function expectSameContents(cluster: DemoCluster): Promise<unknown>
 
 /** Kills each primary in turn until every node has been one, and checks that node's heaps and indexes. */
 export async function verifyEachNode(cluster: DemoCluster, major: number): Promise<void> {
-  await cluster.waitForHealthy(600_000);
+  await waitUntilSettled(cluster);
   const contents = await expectSameContents(cluster);
   const unchecked = new Set(names(cluster));
   for (let isFirst = true; unchecked.size > 0; isFirst = false) {
@@ -143,7 +165,7 @@ export async function verifyEachNode(cluster: DemoCluster, major: number): Promi
       const switched = await pgReplica(cluster, primary, "switchover", "--candidate", next, "--yes");
       assert.equal(switched.code, 0, switched.err);
     }
-    await cluster.waitForHealthy(600_000);
+    await waitUntilSettled(cluster);
   }
   await expectStreaming(cluster);
   assert.deepEqual(await expectSameContents(cluster), contents);

@@ -9,7 +9,7 @@ export interface Host {
   candidateAccess(): CandidateAccess;
   /** Absent on a machine without a file system. */
   readonly directories?: DirectoryProbes;
-  /** Absent on a node without a server. */
+  /** Absent on a witness. */
   readonly upgrade?: UpgradeAccess | undefined;
   /** Null unless `pg_replica setup` created this node. */
   provisioner(): Provisioner | null;

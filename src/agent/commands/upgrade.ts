@@ -14,7 +14,7 @@ interface NodeWithHost {
 
 function accessOf({ host }: NodeWithHost): UpgradeAccess {
   if (host.upgrade !== undefined) return host.upgrade;
-  throw new CommandError("no-server", "this node has no PostgreSQL server");
+  throw new CommandError("no-server", "a witness has no server");
 }
 
 const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));

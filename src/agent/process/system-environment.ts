@@ -86,7 +86,7 @@ export function systemEnvironment(
           ask: (dsn, command, args) => runTask("askCandidate", { dsn, command, args }),
         }),
         directories: directoryProbes,
-        upgrade: agent.hasServer ? upgradeAccess(agent.config, runTask) : undefined,
+        upgrade: agent.config().kind === "witness" ? undefined : upgradeAccess(agent.config, runTask),
         provisioner: () => provisioning.provisioner,
       },
       exit,

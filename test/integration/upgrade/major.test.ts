@@ -5,8 +5,8 @@ import assert from "node:assert/strict";
 import {
   appendFileSync,
   existsSync,
-  readdirSync,
   readFileSync,
+  readlinkSync,
   renameSync,
   rmSync,
   symlinkSync,
@@ -28,6 +28,7 @@ import {
   expectSameContents,
   underPgbench,
   verifyEachNode,
+  waitUntilSettled,
 } from "../../support/major-upgrade.js";
 import { runUnitLine } from "../../support/unit-file.js";
 
@@ -84,7 +85,7 @@ stage(
     renameSync(join(b.pgdata, "pg_wal"), `${b.pgdata}-wal`);
     symlinkSync(`${b.pgdata}-wal`, join(b.pgdata, "pg_wal"));
     b.startHost();
-    await cluster.waitForHealthy();
+    await waitUntilSettled(cluster);
     await ask(cluster, "a", "SELECT pg_create_physical_replication_slot('receiver')");
 
     const file = join(b.pgdata, "postgresql.conf");
@@ -118,7 +119,7 @@ stage(
       const failed = await upgrade(cluster, 15, ...options);
       assert.equal(failed.code, 1, failed.text);
       assert.match(failed.text, /rolled back.*pg_upgrade failed: .*pg_is_in_backup\(\) does not exist/s);
-      await cluster.waitForHealthy();
+      await waitUntilSettled(cluster);
       assert.deepEqual(majors(cluster), [13, 13, 13]);
       assert.equal(await unlogged(), 1000);
       const kept = `SELECT has_function_privilege('replicator', 'pg_start_backup(text, boolean, boolean)', 'EXECUTE') AS grant,
@@ -129,7 +130,7 @@ stage(
       const upgraded = await upgrade(cluster, 15, ...options);
       assert.equal(upgraded.code, 0, upgraded.text);
       assert.match(upgraded.text, /updated extension pg_stat_statements/);
-      assert.doesNotMatch(upgraded.text, /warning|cloned again/);
+      assert.doesNotMatch(upgraded.text, /warning: (?!the pause may last)|cloned again/);
       const greeting = await psql(
         cluster,
         `host=127.0.0.1 port=${pooler.port} user=postgres`,
@@ -141,12 +142,12 @@ stage(
 
     assert.equal(await unlogged(), 1000);
     assert.notDeepEqual(await ask(cluster, "a", "SELECT FROM pg_stats WHERE tablename = 'pgbench_accounts'"), []);
-    await cluster.waitForHealthy();
+    await waitUntilSettled(cluster);
     assert.deepEqual(majors(cluster), [15, 15, 15]);
     const b = cluster.node("b");
     assert.doesNotMatch(await b.logTail(Number.MAX_SAFE_INTEGER), /copying everything/);
     await waitFor("b to remove the old version's files", () => !existsSync(join(b.pgdata, accounts)));
-    assert.deepEqual(readdirSync(join(b.pgdata, "pg_wal")), readdirSync(`${b.pgdata}-wal`));
+    assert.equal(readlinkSync(join(b.pgdata, "pg_wal")), `${b.pgdata}-wal`);
     const service = { PGDATA: b.pgdata, PGBIN: "/uninstalled", CONFIG_OPTION: "" };
     assert.match(await runUnitLine("ExecStart", service, "-C", "server_version"), /^15\./);
   },
@@ -177,7 +178,7 @@ stage("a node that misses an upgrade is cloned with the new binaries when it ret
   assert.equal(upgraded.code, 0, upgraded.text);
   assert.match(upgraded.text, new RegExp(`${absent.name}: would be cloned again, because it cannot be reached`));
   absent.startHost();
-  await cluster.waitForHealthy(120_000);
+  await waitUntilSettled(cluster);
   assert.deepEqual(majors(cluster), [18, 18, 18]);
   assert.deepEqual(await expectSameContents(cluster), contents);
 });

@@ -1,6 +1,7 @@
 /** The work of a major upgrade on each node. src/agent/operations/major-upgrade orders it. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { splitAddress } from "../../../../control/api/view.js";
+import { describeError } from "../../../../control/errors.js";
 import type { UpgradePlan } from "../../../../control/operations/kinds/major-upgrade.js";
 import { stagingDirectory } from "../../../../postgres/generation/places.js";
 import { analyzeFully, analyzeRoughly, updateExtensions } from "../../../../postgres/upgrade/chores.js";
@@ -38,7 +39,8 @@ async function parcelSource({ config, input, signal, progress }: StepTaskContext
         if (!response.ok) throw new Error(response.message);
         return Buffer.from(String(response.result), "base64");
       } catch (error) {
-        if (attempt === fetchAttempts) throw error;
+        if (attempt === fetchAttempts)
+          throw new Error(`could not fetch the primary's catalogs: ${describeError(error)}`);
         await sleep(250 * attempt, undefined, { signal });
       }
     }
