@@ -5,6 +5,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "catalog/objectaccess.h"
 #include "miscadmin.h"
 #include "replication/logicalworker.h"
 #include "replication/walsender.h"
@@ -13,6 +14,7 @@
 #include "fence/arrivals.h"
 #include "fence/fence.h"
 #include "fence/fence_functions.h"
+#include "fence/marker_guard.h"
 #include "fence/member_names.h"
 #include "fence/sessions.h"
 #include "fence/sync_wait.h"
@@ -26,6 +28,8 @@
 #include "wal/feedback.h"
 #include "wal/stream_wait.h"
 #include "wal/walsenders.h"
+
+static object_access_hook_type previous_object_access = NULL;
 
 /*
  * The library's only transaction callback, because each extra callback costs a short statement more than all the work
@@ -46,6 +50,23 @@ transaction_callback(XactEvent event, void *arg)
 	pg_replica_fence_event(event);
 }
 
+/* The only hook for objects too, because it runs for every operator and function of every statement. */
+static void
+object_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
+{
+	if (previous_object_access)
+		previous_object_access(access, class_id, object_id, sub_id, arg);
+	if (access == OAT_FUNCTION_EXECUTE)
+	{
+		pg_replica_fence_function(object_id);
+		pg_replica_watch_decoding(object_id);
+	}
+	else if (access == OAT_DROP)
+		pg_replica_guard_drop(class_id, object_id);
+	else if (access == OAT_POST_ALTER)
+		pg_replica_guard_alter(class_id);
+}
+
 void
 pg_replica_install_hooks(void)
 {
@@ -64,6 +85,8 @@ pg_replica_install_hooks(void)
 	pg_replica_install_sync_wait();
 	pg_replica_install_statement_fence(pg_replica_check_tablespace);
 	pg_replica_install_function_fence();
+	previous_object_access = object_access_hook;
+	object_access_hook = object_access;
 
 	pg_replica_install_sessions();
 	pg_replica_install_arrivals();

@@ -25,7 +25,6 @@
 
 #include <sys/socket.h>
 
-#include "access/relation.h"
 #include "access/transam.h"
 #include "access/xact.h"
 #include "access/xlog.h"
@@ -167,18 +166,13 @@ is_temporary(Oid relation)
 	return OidIsValid(relation) && get_rel_persistence(relation) == RELPERSISTENCE_TEMP;
 }
 
-/*
- * Opens the relation instead of using the syscache: the executor is about to open it too, so this touches no additional
- * memory. The relation is already locked.
- */
+/* Once the executor has started, it usually has the relation open. In any case the relation is already locked. */
 static char
-persistence_of(Oid target)
+persistence_of(const PlannedStmt *statement, const EState *executor, Index target)
 {
-	Relation	relation = relation_open(target, NoLock);
-	char		persistence = relation->rd_rel->relpersistence;
-
-	relation_close(relation, NoLock);
-	return persistence;
+	if (executor != NULL && executor->es_plannedstmt == statement && executor->es_relations[target - 1] != NULL)
+		return executor->es_relations[target - 1]->rd_rel->relpersistence;
+	return get_rel_persistence(rt_fetch(target, statement->rtable)->relid);
 }
 
 /*
@@ -186,14 +180,14 @@ persistence_of(Oid target)
  * is not known to be temporary.
  */
 static char
-persistence_of_targets(const PlannedStmt *statement)
+persistence_of_targets(const PlannedStmt *statement, const EState *executor)
 {
 	char		longest = statement->resultRelations != NIL ? RELPERSISTENCE_TEMP : RELPERSISTENCE_UNLOGGED;
 	ListCell   *cell;
 
 	foreach(cell, statement->resultRelations)
 	{
-		char		persistence = persistence_of(rt_fetch(lfirst_int(cell), statement->rtable)->relid);
+		char		persistence = persistence_of(statement, executor, lfirst_int(cell));
 
 		if (persistence == RELPERSISTENCE_PERMANENT)
 			return persistence;
@@ -204,14 +198,10 @@ persistence_of_targets(const PlannedStmt *statement)
 }
 
 static void
-check_change(const QueryDesc *query, FenceState state)
+note_change(char persistence)
 {
-	char		persistence = persistence_of_targets(query->plannedstmt);
-
 	if (persistence == RELPERSISTENCE_TEMP)
 		return;
-	if (state != FENCE_CLEAR)
-		refuse(state, operation_name(query->operation));
 	transaction.beyond_temporary = true;
 	transaction.changes_rows = persistence == RELPERSISTENCE_PERMANENT;
 }
@@ -236,20 +226,27 @@ watch_foreign_targets(const PlannedStmt *statement)
 static void
 executor_start(QueryDesc *query, int eflags)
 {
+	const PlannedStmt *statement = query->plannedstmt;
 	FenceState	state = check_statement();
+	bool		writes = changes_rows(query) && !(eflags & EXEC_FLAG_EXPLAIN_ONLY);
 
-	if (changes_rows(query) && !(eflags & EXEC_FLAG_EXPLAIN_ONLY) && (state != FENCE_CLEAR || !transaction.changes_rows))
-		check_change(query, state);
-	/* Read-only mode blocks row locks, nextval() and writes inside functions. */
 	if (state != FENCE_CLEAR)
+	{
+		if (writes && persistence_of_targets(statement, NULL) != RELPERSISTENCE_TEMP)
+			refuse(state, operation_name(query->operation));
+		/* Read-only mode blocks row locks, nextval() and writes inside functions. */
 		become_read_only();
+	}
 	FAULT_POINT("statement_checked");
 	if (previous_executor_start)
 		previous_executor_start(query, eflags);
 	else
 		standard_ExecutorStart(query, eflags);
-	if (!(eflags & EXEC_FLAG_EXPLAIN_ONLY))
-		watch_foreign_targets(query->plannedstmt);
+	if (!writes)
+		return;
+	if (!transaction.changes_rows)
+		note_change(persistence_of_targets(statement, query->estate));
+	watch_foreign_targets(query->plannedstmt);
 }
 
 bool

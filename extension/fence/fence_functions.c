@@ -14,14 +14,11 @@
 #include "postgres.h"
 
 #include "access/transam.h"
-#include "catalog/objectaccess.h"
-#include "catalog/pg_proc.h"
 #include "fmgr.h"
 #include "utils/fmgrtab.h"
 
 #include "fence/fence.h"
 #include "fence/fence_functions.h"
-#include "fence/marker_guard.h"
 
 typedef struct WritingFunction
 {
@@ -71,21 +68,13 @@ static const WritingFunction writing_functions[] = {
 /* The index in the table above plus one, or 0 if the function is not listed. Consulted for every function call. */
 static uint8 position_of[FirstGenbkiObjectId];
 
-static object_access_hook_type previous_object_access = NULL;
-
-static void
-object_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
+/* Called when a function is about to be executed. */
+void
+pg_replica_fence_function(Oid function_id)
 {
-	if (previous_object_access)
-		previous_object_access(access, class_id, object_id, sub_id, arg);
-	if (access == OAT_DROP)
-		pg_replica_guard_drop(class_id, object_id);
-	if (access == OAT_POST_ALTER)
-		pg_replica_guard_alter(class_id);
-	if (access == OAT_FUNCTION_EXECUTE && class_id == ProcedureRelationId && object_id < lengthof(position_of) &&
-		position_of[object_id] != 0)
+	if (function_id < lengthof(position_of) && position_of[function_id] != 0)
 	{
-		const WritingFunction *function = &writing_functions[position_of[object_id] - 1];
+		const WritingFunction *function = &writing_functions[position_of[function_id] - 1];
 
 		pg_replica_check_function(function->name, function->minds_read_only);
 	}
@@ -104,6 +93,4 @@ pg_replica_install_function_fence(void)
 		if (OidIsValid(oid) && oid < lengthof(position_of))
 			position_of[oid] = (uint8) (i + 1);
 	}
-	previous_object_access = object_access_hook;
-	object_access_hook = object_access;
 }

@@ -8,6 +8,7 @@
 #pragma GCC visibility push(hidden)
 
 extern void pg_replica_install_function_fence(void);
+extern void pg_replica_fence_function(Oid function_id);
 
 #pragma GCC visibility pop
 

@@ -82,6 +82,9 @@ static bool cancel_is_held = false;
 static bool unblock_cancel = false;
 static bool cancel_came_before = false;
 
+/* The set that holds only SIGINT. */
+static sigset_t interrupt;
+
 /* Log once per session, because an application that lowers synchronous_commit does so in every transaction. */
 static bool raise_was_logged = false;
 
@@ -202,21 +205,12 @@ raise_synchronous_commit(void)
 		elog(ERROR, "synchronous_commit could not be raised");
 }
 
-static void
-only_interrupt(sigset_t *set)
-{
-	sigemptyset(set);
-	sigaddset(set, SIGINT);
-}
-
 /* A cancel that is already pending still aborts the transaction here, since nothing is committed yet. */
 static void
 hold_cancel(void)
 {
-	sigset_t	interrupt;
 	sigset_t	before;
 
-	only_interrupt(&interrupt);
 	sigprocmask(SIG_BLOCK, &interrupt, &before);
 	unblock_cancel = !sigismember(&before, SIGINT);
 	cancel_is_held = true;
@@ -244,40 +238,35 @@ begin(void)
 static bool
 release_cancel(bool statement_is_done)
 {
-	struct timespec now = {0, 0};
-	sigset_t	interrupt;
-	sigset_t	pending;
-	bool		came = cancel_came_before;
-	bool		drop;
+	bool		was_pending;
+	bool		came;
 
 	if (!cancel_is_held)
 		return false;
-	only_interrupt(&interrupt);
-	sigpending(&pending);
-	came = came || sigismember(&pending, SIGINT);
-	drop = came && statement_is_done;
-	if (drop)
-	{
-		/*
-		 * Discard a cancel aimed at a statement that succeeded. It could still replace the result with an error
-		 * (logging checks for interrupts), and the client would repeat committed work.
-		 */
-		if (unblock_cancel)
-			(void) sigtimedwait(&interrupt, NULL, &now);
-		(void) get_timeout_indicator(LOCK_TIMEOUT, true);
-		(void) get_timeout_indicator(STATEMENT_TIMEOUT, true);
-	}
-	else if (cancel_came_before)
+	/* A pending SIGINT reaches PostgreSQL's own handler before sigprocmask() returns. That only sets flags. */
+	was_pending = QueryCancelPending;
+	if (unblock_cancel)
+		sigprocmask(SIG_UNBLOCK, &interrupt, NULL);
+	came = cancel_came_before || (QueryCancelPending && !was_pending);
+	cancel_is_held = false;
+	cancel_came_before = false;
+	if (!came)
+		return false;
+	if (!statement_is_done)
 	{
 		QueryCancelPending = true;
 		InterruptPending = true;
+		return false;
 	}
-	cancel_is_held = false;
-	cancel_came_before = false;
-	/* What is pending and not dropped reaches PostgreSQL's own handler here. */
-	if (unblock_cancel)
-		sigprocmask(SIG_UNBLOCK, &interrupt, NULL);
-	return drop;
+
+	/*
+	 * Discard a cancel aimed at a statement that succeeded. It could still replace the result with an error (logging
+	 * checks for interrupts), and the client would repeat committed work.
+	 */
+	QueryCancelPending = was_pending;
+	(void) get_timeout_indicator(LOCK_TIMEOUT, true);
+	(void) get_timeout_indicator(STATEMENT_TIMEOUT, true);
+	return true;
 }
 
 /* The position only grows and a backend that waited has already seen it, so the lock is usually unnecessary. */
@@ -440,7 +429,8 @@ pg_replica_sync_wait_event(XactEvent event)
 
 		case XACT_EVENT_COMMIT:
 			/* A procedure, or a utility statement that commits internally, still has work that can be canceled. */
-			finish(XactLastCommitEnd, ActivePortal == NULL);
+			if (must_be_confirmed || may_be_promised || cancel_is_held)
+				finish(XactLastCommitEnd, ActivePortal == NULL);
 			return;
 
 		case XACT_EVENT_PREPARE:
@@ -580,6 +570,8 @@ process_utility(UTILITY_PARAMETERS)
 void
 pg_replica_install_sync_wait(void)
 {
+	sigemptyset(&interrupt);
+	sigaddset(&interrupt, SIGINT);
 	previous_process_utility = ProcessUtility_hook;
 	ProcessUtility_hook = process_utility;
 }

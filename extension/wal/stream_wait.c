@@ -16,7 +16,6 @@
 #include <poll.h>
 
 #include "access/xlog.h"
-#include "catalog/objectaccess.h"
 #include "libpq/auth.h"
 #include "libpq/libpq.h"
 #include "miscadmin.h"
@@ -43,7 +42,6 @@
 #define FENCED_WAIT_MS 100
 
 static ClientAuthentication_hook_type previous_authentication = NULL;
-static object_access_hook_type previous_object_access = NULL;
 static const PQcommMethods *previous_methods = NULL;
 static PQcommMethods methods;
 
@@ -282,14 +280,12 @@ begin_decoding(void)
 	has_sent_row = false;
 }
 
-static void
-object_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
+/* Called when a function is about to be executed. */
+void
+pg_replica_watch_decoding(Oid function_id)
 {
-	if (previous_object_access)
-		previous_object_access(access, class_id, object_id, sub_id, arg);
-	if (access == OAT_FUNCTION_EXECUTE &&
-		(object_id == F_PG_LOGICAL_SLOT_GET_CHANGES || object_id == F_PG_LOGICAL_SLOT_GET_BINARY_CHANGES ||
-		 object_id == F_PG_LOGICAL_SLOT_PEEK_CHANGES || object_id == F_PG_LOGICAL_SLOT_PEEK_BINARY_CHANGES) &&
+	if ((function_id == F_PG_LOGICAL_SLOT_GET_CHANGES || function_id == F_PG_LOGICAL_SLOT_GET_BINARY_CHANGES ||
+		 function_id == F_PG_LOGICAL_SLOT_PEEK_CHANGES || function_id == F_PG_LOGICAL_SLOT_PEEK_BINARY_CHANGES) &&
 		!RecoveryInProgress())
 		begin_decoding();
 }
@@ -308,6 +304,4 @@ pg_replica_install_stream_wait(void)
 {
 	previous_authentication = ClientAuthentication_hook;
 	ClientAuthentication_hook = authenticated;
-	previous_object_access = object_access_hook;
-	object_access_hook = object_access;
 }

@@ -10,6 +10,7 @@
 #pragma GCC visibility push(hidden)
 
 extern void pg_replica_install_stream_wait(void);
+extern void pg_replica_watch_decoding(Oid function_id);
 
 extern bool pg_replica_await_replicated(XLogRecPtr lsn);
 extern void pg_replica_end_fenced_stream(void);
