@@ -1,6 +1,6 @@
 /** Finds the entries of a local data directory that would make a base backup of it fail. */
-import { constants } from "node:fs";
-import { access, opendir, readdir } from "node:fs/promises";
+import { constants, type Dirent, type Stats } from "node:fs";
+import { access, lstat, opendir, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { errorCode } from "../../storage/errors.js";
 import { readText } from "../../storage/limited-read.js";
@@ -45,7 +45,22 @@ function tarNameProblem(path: string): string | null {
   return isTooLong ? `has a path longer than ${maxTarNameBytes} bytes, the limit of a base backup` : null;
 }
 
-const relationFile = /^(base|global|pg_tblspc)\/(.*\/)?(t\d+_)?\d+(_fsm|_vm|_init)?(\.\d+)?$/;
+const databaseDirectory = /^(global|(base|pg_tblspc\/\d+\/PG_\d+_\d+)\/\d+)$/;
+const relationFile = /^(t\d+_)?\d+(_fsm|_vm|_init)?(\.\d+)?$/;
+
+/** Leaves out relation files. Reading only the names is several times faster than reading each entry's type too. */
+async function* entriesOf(directory: string, absolute: string): AsyncGenerator<readonly [string, Dirent | Stats]> {
+  if (!databaseDirectory.test(directory)) {
+    for await (const entry of await opendir(absolute, { bufferSize: 512 })) yield [entry.name, entry];
+    return;
+  }
+  for (const name of (await readdir(absolute)).filter((one) => !relationFile.test(one))) {
+    const found = await lstat(join(absolute, name)).catch((error: unknown) =>
+      errorCode(error) === "ENOENT" ? null : Promise.reject(error),
+    );
+    if (found !== null) yield [name, found];
+  }
+}
 
 /**
  * Lists up to `limit` entries, sorted by path. Must run as the server's user; the server may be running.
@@ -70,16 +85,16 @@ export async function findUncopyable(pgdata: string, limit = 20): Promise<Uncopy
 
   function scan(directory: string): Promise<void> {
     return attempt(directory, async (absolute) => {
-      for await (const entry of await opendir(absolute, { bufferSize: 512 })) {
+      for await (const [name, entry] of entriesOf(directory, absolute)) {
         if (found.length >= limit) return;
-        const path = join(directory, entry.name);
+        const path = join(directory, name);
         if (directory === "pg_tblspc" && entry.isSymbolicLink()) await scanTablespace(path);
         // Sockets, pipes and other links are skipped with a warning.
         if (!(entry.isFile() || entry.isDirectory()) || !isReadByBaseBackup(path)) continue;
         const cause = tarNameProblem(path);
         if (cause !== null) found.push({ path, cause });
         else if (entry.isDirectory()) await scan(path);
-        else if (!relationFile.test(path)) await attempt(path, (file) => access(file, constants.R_OK));
+        else await attempt(path, (file) => access(file, constants.R_OK));
       }
     });
   }

@@ -153,7 +153,10 @@ async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<boolean | strin
   }
   if (changed) await syncDataDirectory(rejoin.tool, rejoin.shadow.path);
   rejoin.step("rewound");
-  if (changed) return (await completeRewoundWal(rejoin, source, divergence)) ?? true;
+  if (changed) {
+    // One login serves every segment.
+    return (await connected(source, (client) => completeRewoundWal(rejoin, { ...source, client }, divergence))) ?? true;
+  }
   rejoin.enter("ready");
   // The primary's WAL cannot follow the checkpoint that crash recovery wrote here.
   if (rejoin.phase.recovered) return "pg_rewind saw no divergence although crash recovery wrote WAL here";

@@ -25,6 +25,8 @@ export interface Source {
   readonly superseded: string | null;
   /** True for a node of a standby cluster, which can be copied but not rewound to. */
   readonly isStandby?: boolean;
+  /** An open connection that `connected` uses instead of making one. */
+  readonly client?: pg.Client;
 }
 
 export interface SourceWish {
@@ -254,7 +256,7 @@ export async function readWalOf(client: pg.Client, timeline: number): Promise<So
 
 /** The first `bytes` of a WAL file of the source, in pieces; fewer when the file is gone or shorter. */
 export async function readSourceSegment(
-  source: Pick<Source, "dsn">,
+  source: Pick<Source, "dsn" | "client">,
   name: string,
   bytes: number,
   write: (piece: Buffer) => void,
@@ -287,6 +289,10 @@ export async function readSegmentOf(
 
 const segmentPieceBytes = 1 << 20;
 
-export function connected<T>(source: Pick<Source, "dsn">, use: (client: pg.Client) => Promise<T>): Promise<T> {
+export function connected<T>(
+  source: Pick<Source, "dsn" | "client">,
+  use: (client: pg.Client) => Promise<T>,
+): Promise<T> {
+  if (source.client !== undefined) return use(source.client);
   return withConnection(source.dsn, { application_name: "pg_replica prepare", query_timeout: answerTimeoutMs }, use);
 }

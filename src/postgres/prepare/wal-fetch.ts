@@ -46,7 +46,7 @@ export async function fetchWal({ source, directory, chain, toLsn }: WalWish): Pr
  * @returns the number of bytes fetched, which is less than needed if the source lacks the file
  */
 export async function fetchSegment(
-  source: Pick<Source, "dsn">,
+  source: Pick<Source, "dsn" | "client">,
   directory: string,
   name: string,
   segmentBytes: number,

@@ -19,6 +19,7 @@ test("findUncopyable reports what a base backup fails on, and nothing that it sk
   const longName = "x".repeat(100);
   for (const path of ["PG_VERSION", "base/1/1259", "pg_tblspc/readable", longName]) add(path, 0o400);
   const skipped = ["pg_wal/a", "pg_stat_tmp/a", "base/pgsql_tmp/a", "../space/a", "../space/PG_14_1/a"];
+  skipped.push("base/1/2608_fsm", "global/1262.1", "../space/PG_15_1/5/t3_16384");
   for (const path of [...skipped, "base/1/1259.bak", "../space/PG_15_1/a"]) add(path, 0);
   mkdirSync(join(pgdata, "lost+found"), { mode: 0 });
   symlinkSync(join(root, "space"), join(pgdata, "pg_tblspc/7"));
