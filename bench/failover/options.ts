@@ -23,7 +23,7 @@ const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|al
   --bundle   measure this pg_replica.mjs instead of the installed one
   --quorum   with pg_replica.synchronous = quorum
   --sizes    3, 5, 7 and 9 nodes as on hosts of their own, each with the same share of a processor (root); cause: postmaster
-  --with-patroni  the same faults on three nodes under Patroni, which has to be installed: postmaster,host,switchover
+  --with-patroni  the same faults on three nodes under Patroni, which needs etcd: postmaster,host,switchover
   --resume   continue an interrupted comparison with Patroni
   --keep     leave the servers' folder (with their logs) where it is`;
 

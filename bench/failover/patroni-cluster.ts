@@ -37,8 +37,8 @@ export function patroniProblem(): string | null {
   const missing = ["patroni", "etcd"].filter((name) => findProgram(name) === null);
   if (missing.length === 0) return null;
   return (
-    `${missing.join(" and ")} not found: --with-patroni compares with what is installed, and installs nothing. On Debian: ` +
-    "apt-get install --no-install-recommends patroni etcd-server python3-etcd"
+    `${missing.join(" and ")} not found: --with-patroni needs both in PATH. On Debian, bench/failover.sh fetches ` +
+    "Patroni itself; for etcd, run: apt-get install --no-install-recommends etcd-server"
   );
 }
 
