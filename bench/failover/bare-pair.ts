@@ -26,6 +26,8 @@ export interface BarePairOptions {
   readonly hosts: number;
   /** How many standbys a commit waits for. */
   readonly acknowledgements: number;
+  /** The superuser's password; default: random. */
+  readonly password?: string;
 }
 
 const deadlineMs = 30_000;
@@ -39,7 +41,7 @@ const kickMs = 20;
 
 export class BarePair {
   readonly #options: BarePairOptions;
-  readonly #password = randomBytes(18).toString("base64url");
+  readonly #password: string;
   /** The pair. */
   readonly #servers: readonly [StockServer, StockServer];
   readonly #others: readonly StockServer[];
@@ -47,8 +49,9 @@ export class BarePair {
   /** The postmaster that a fault has signalled. */
   #lostPid = 0;
 
-  private constructor(options: BarePairOptions, ports: readonly number[]) {
+  protected constructor(options: BarePairOptions, ports: readonly number[]) {
     this.#options = options;
+    this.#password = options.password ?? randomBytes(18).toString("base64url");
     const { directory, bindir } = options;
     const server = (name: string, index: number) =>
       new StockServer({ name, directory, port: ports[index] ?? 0 }, bindir);
@@ -110,14 +113,18 @@ export class BarePair {
     });
   }
 
-  /** Swaps the roles after a fault, and re-clones the old primary from the new one. */
+  /** Swaps the roles after a fault, and makes the old primary a standby of the new one. */
   async swap(): Promise<void> {
     const lost = this.primary;
     await waitFor(`${lost.name} to exit`, () => !existsSync(`/proc/${this.#lostPid}`), deadlineMs);
     this.#primary = 1 - this.#primary;
-    await rm(lost.pgdata, { recursive: true, force: true });
-    await this.#clone(lost);
+    await this.bringBack(lost);
     await this.waitForStreaming();
+  }
+
+  protected async bringBack(lost: StockServer): Promise<void> {
+    await rm(lost.pgdata, { recursive: true, force: true });
+    await this.clone(lost);
   }
 
   async waitForStreaming(): Promise<void> {
@@ -144,12 +151,23 @@ export class BarePair {
   }
 
   async #make(): Promise<void> {
-    const { directory, bindir, settings, acknowledgements } = this.#options;
+    const { directory, acknowledgements } = this.#options;
     await mkdir(directory, { recursive: true, mode: 0o700 });
+    await writeFile(this.#passfile(), `*:*:*:postgres:${this.#password}\n`, { mode: 0o600 });
+    for (const path of [directory, this.#passfile()]) own(path);
+    await this.createPrimary();
+    await this.clone(this.standby);
+    // A standby that confirms no commits has no upstream, so it need not be repointed.
+    const upstream = acknowledgements > 0 ? {} : { primary_conninfo: "" };
+    for (const other of this.#others) await this.clone(other, upstream);
+    await this.waitForStreaming();
+  }
+
+  protected async createPrimary(): Promise<void> {
+    const { directory, bindir, settings, acknowledgements } = this.#options;
     const password = join(directory, "password");
     await writeFile(password, `${this.#password}\n`, { mode: 0o600 });
-    await writeFile(this.#passfile(), `*:*:*:postgres:${this.#password}\n`, { mode: 0o600 });
-    for (const path of [directory, password, this.#passfile()]) own(path);
+    own(password);
     const { pgdata } = this.primary;
     const auth = ["--username=postgres", "--auth=scram-sha-256", `--pwfile=${password}`];
     await runTool(join(bindir, "initdb"), [
@@ -170,15 +188,10 @@ export class BarePair {
       ...settings,
     });
     await this.primary.launch();
-    await this.#clone(this.standby);
-    // A standby that confirms no commits has no upstream, so it need not be repointed.
-    const upstream = acknowledgements > 0 ? {} : { primary_conninfo: "" };
-    for (const other of this.#others) await this.#clone(other, upstream);
-    await this.waitForStreaming();
   }
 
-  async #clone(server: StockServer, settings: Readonly<Record<string, string>> = {}): Promise<void> {
-    await server.copy(this.#conninfo(this.primary), ["-R"]);
+  protected async clone(server: StockServer, settings: Readonly<Record<string, string>> = {}): Promise<void> {
+    await server.copy(this.conninfo(this.primary), ["-R"]);
     await server.launch(settings);
   }
 
@@ -199,7 +212,7 @@ export class BarePair {
       const promoter = new Promoter(await connect(this.standby));
       const others = await Promise.all(this.#followers.map(connect));
       const result = await body(promoter);
-      const conninfo = pg.escapeLiteral(this.#conninfo(this.standby));
+      const conninfo = pg.escapeLiteral(this.conninfo(this.standby));
       await Promise.all(
         others.map(async (client) => {
           await client.query(`ALTER SYSTEM SET primary_conninfo = ${conninfo}`);
@@ -212,7 +225,7 @@ export class BarePair {
     }
   }
 
-  #conninfo(server: StockServer): string {
+  protected conninfo(server: StockServer): string {
     return `host=127.0.0.1 port=${server.port} user=postgres passfile=${this.#passfile()}`;
   }
 

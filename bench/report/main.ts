@@ -8,24 +8,26 @@ import type { Kept } from "./parts.js";
 
 const usage = `report.sh [--measure [${names.join(",")}]] [--resume]
   --measure  runs these benches first (default: all but ${[...namedOnly].join(", ")}) and keeps what they say in bench/results/
-  --resume   continues an interrupted comparison with Patroni`;
+  --resume   continues an interrupted run of patroni or scale`;
 
 /** What stands behind each figure of the page. */
 const commands: Readonly<Record<keyof Results, string>> = {
   overhead: "bench/overhead.sh --json",
   control: "bench/overhead.sh --control --json",
+  instructions: "bench/instructions.sh --json",
   quorum: "bench/quorum.sh --json",
   footprint: "bench/footprint.sh --json",
   failover: "bench/failover.sh --rounds 31 --json",
   "failover-quorum": "bench/failover.sh --quorum --rounds 31 --cause postmaster,host,switchover --json",
   sizes: "bench/failover.sh --sizes --rounds 61 --json",
   patroni: "bench/failover.sh --with-patroni --json",
+  scale: "bench/scale.sh --json",
   clients: "bench/clients.sh --json",
   sites: "bench/sites.sh --json",
   saturated: "bench/saturated.sh --json",
-  soak: "bench/soak.sh --minutes 120 --json",
+  soak: "bench/soak.sh --minutes 30 --json",
 };
-const resumable: ReadonlySet<string> = new Set(["patroni"]);
+const resumable: ReadonlySet<string> = new Set(["patroni", "scale"]);
 const directory = "bench/results";
 const fileOf = (name: keyof Results) => join(directory, `${name}.json`);
 

@@ -2,9 +2,11 @@
 
 import type { Comparison } from "../failover/patroni-result.js";
 import type { MeasuredSizes } from "../failover/sizes-result.js";
+import type { InstructionsResult } from "../instructions/result.js";
 import type { FootprintResult } from "../resources/footprint-result.js";
 import { comparison, partNames, parts } from "../resources/footprint-result.js";
 import type { SaturatedResult, SoakResult } from "../resources/soak-result.js";
+import type { ScaleResult } from "../scale/result.js";
 import { type ClientsResult, clientsSection } from "./clients.js";
 import {
   type FailoverResult,
@@ -16,8 +18,10 @@ import {
 import { saturatedSection, soakSection } from "./long.js";
 import { describeMachine, type Kept, megabytes, table } from "./parts.js";
 import { barPlot } from "./plot.js";
+import { scaleSection } from "./scale.js";
 import { type SitesResult, sitesSection } from "./sites.js";
 import {
+  instructionsSection,
   type OverheadResult,
   overheadControlParagraph,
   overheadSection,
@@ -29,12 +33,14 @@ import {
 export interface Results {
   readonly overhead?: Kept<OverheadResult>;
   readonly control?: Kept<OverheadResult>;
+  readonly instructions?: Kept<InstructionsResult>;
   readonly footprint?: Kept<FootprintResult>;
   readonly failover?: Kept<FailoverResult>;
   readonly "failover-quorum"?: Kept<FailoverResult>;
   readonly sizes?: Kept<MeasuredSizes>;
   readonly quorum?: Kept<QuorumResult>;
   readonly patroni?: Kept<Comparison>;
+  readonly scale?: Kept<ScaleResult>;
   readonly clients?: Kept<ClientsResult>;
   readonly sites?: Kept<SitesResult>;
   readonly saturated?: Kept<SaturatedResult>;
@@ -45,12 +51,14 @@ export interface Results {
 export const resultNames = [
   "overhead",
   "control",
+  "instructions",
   "quorum",
   "footprint",
   "failover",
   "failover-quorum",
   "sizes",
   "patroni",
+  "scale",
   "clients",
   "sites",
   "saturated",
@@ -58,7 +66,7 @@ export const resultNames = [
 ] as const satisfies ReadonlyArray<keyof Results>;
 
 /** Those that take too long, or need too much, to be measured without being named. */
-export const namedOnly: ReadonlySet<keyof Results> = new Set(["sizes", "patroni", "saturated", "soak"]);
+export const namedOnly: ReadonlySet<keyof Results> = new Set(["sizes", "patroni", "scale", "saturated", "soak"]);
 
 export interface Report {
   readonly page: string;
@@ -74,11 +82,13 @@ export function report(results: Results): Report {
     ...(results.overhead === undefined ? [] : [overheadSection(results.overhead, plots)]),
     ...(results.control === undefined ? [] : [overheadControlParagraph(results.control)]),
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
+    ...(results.instructions === undefined ? [] : [instructionsSection(results.instructions)]),
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
     ...(results["failover-quorum"] === undefined ? [] : [failoverQuorumParagraph(results["failover-quorum"])]),
     ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
     ...(results.patroni === undefined ? [] : [patroniSection(results.patroni, plots)]),
+    ...(results.scale === undefined ? [] : [scaleSection(results.scale)]),
     ...(results.clients === undefined ? [] : [clientsSection(results.clients)]),
     ...(results.sites === undefined ? [] : [sitesSection(results.sites)]),
     ...(results.saturated === undefined ? [] : [saturatedSection(results.saturated)]),
@@ -106,7 +116,7 @@ function releases(results: Results): string[] {
 const again = `## Repeating the measurements
 
 \`bench/report.sh --measure\` runs the benchmarks and regenerates this page, which takes about an hour on an idle machine. Add a
-name to run only that benchmark. \`patroni\`, \`sizes\`, \`saturated\` and \`soak\` run only when named.`;
+name to run only that benchmark. \`patroni\`, \`sizes\`, \`scale\`, \`saturated\` and \`soak\` run only when named.`;
 
 function residentPart(result: FootprintResult): string {
   const rows = comparison(result);

@@ -1,4 +1,5 @@
 /** The sections of docs/reference/performance.md about throughput. */
+import { type InstructionsResult, rowsOf } from "../instructions/result.js";
 import { isBiased, type Kind, type KindResult, kindNames, kinds } from "../throughput/overhead-result.js";
 import {
   type Kind as QuorumKind,
@@ -33,6 +34,17 @@ ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}. A ratio
 ![Throughput with pg_replica, relative to stock PostgreSQL](../images/overhead.svg)
 
 ${throughputTable(measured(result, kinds, kindNames))}
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
+
+export function instructionsSection({ command, measuredOn, result }: Kept<InstructionsResult>): string {
+  return `## Instructions per transaction
+
+What one backend executes in user space, counted with callgrind over ${result.transactions} prepared transactions. Time in the kernel, waits for
+the client or a standby, and other processes are not counted. The target is at most 1% more than stock PostgreSQL.
+
+${table(rowsOf(result.counts))}
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }

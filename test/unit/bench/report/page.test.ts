@@ -3,6 +3,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { describe, it } from "node:test";
 import { evaluate as evaluateFailover } from "../../../../bench/failover/result.js";
 import { flatness } from "../../../../bench/failover/sizes-result.js";
+import { isHeld as areFewEnough } from "../../../../bench/instructions/result.js";
 import type { Machine } from "../../../../bench/lib/machine.js";
 import { summarize } from "../../../../bench/lib/statistics.js";
 import { type Results, report, resultNames } from "../../../../bench/report/page.js";
@@ -161,6 +162,33 @@ describe("bench/report", () => {
     assert.match(page, /\| settings \| failover_timeout_ms 2000 \| ttl 20 \|\n\| postmaster killed \| {2}\| {2}\|/);
     assert.match(page, /\| host killed \| 2100 ms \| 20400 ms \|/);
     assert.deepEqual([...plots.keys()], ["failover-patroni.svg"]);
+  });
+
+  it("shows instructions relative to stock, and holds every workload to 1% more", () => {
+    const stock = { select: 1000, tpcb: 1000, quorumInsert: 1000, quorumTpcb: 1000 };
+    const counts = { stock, current: { ...stock, select: 1010, tpcb: 999 } };
+    const { page } = report({ instructions: kept({ transactions: 300, counts, machine, loadBefore: [0.1] }) });
+    assert.match(page, /\| read-only \| 1000 \| 1010 \(\+1\.00 %\) \|\n\| TPC-B \| 1000 \| 999 \(-0\.10 %\) \|/);
+    assert.equal(areFewEnough(counts), true);
+    assert.equal(areFewEnough({ stock, current: { ...stock, quorumInsert: 1011 } }), false);
+  });
+
+  it("compares a large database with stock tools and with the smaller one, and marks missed targets", () => {
+    const stock = { crashGap: [100], switchoverGap: [100], rejoin: [10_000], copy: [1000] };
+    const managed = { crashGap: [500, 120, 110], switchoverGap: [121], rejoin: [13_000], copy: [900] };
+    const idle = { cpuPercent: 0.5, privateMb: 10, doctorMs: 500 };
+    const sizes = [
+      { size: { gigabytes: 1, files: 10, databases: 1 }, stock, managed, idle },
+      { size: { gigabytes: 9, files: 90, databases: 9 }, stock, managed, idle: { ...idle, doctorMs: 700 } },
+    ];
+    const { page } = report({ scale: kept({ rounds: 3, clients: 0, sizes, machine, loadBefore: [0.1] }) });
+    assert.match(page, /killed \| 1 GB, 10 files \| 120 ms \| 100 ms \| 1\.20 x \| 120 ms \|/);
+    assert.match(page, /streaming \| 9 GB, 90 files \| 13000 ms \| 10000 ms \| 1\.30 x \| 13000 ms \|/);
+    const missed = page.split("\n").filter((line) => line.includes("missed"));
+    assert.deepEqual(
+      missed.map((line) => line.split(" | ")[0]),
+      ["| write gap, switchover", "| write gap, switchover", "| doctor"],
+    );
   });
 
   it("tells what long runs have shown, and what grows", () => {

@@ -1,0 +1,118 @@
+/** The baseline: two copies of the large database without pg_replica, which are kept in step with PostgreSQL's own tools. */
+import { mkdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { freePorts } from "../../src/cli/demo/free-ports.js";
+import { hasCrashed } from "../../src/postgres/server/control-file.js";
+import { own, runTool } from "../../test/harness/installation.js";
+import type { Settings } from "../../test/harness/server.js";
+import { waitFor } from "../../test/harness/wait.js";
+import { timed } from "../clone/copies.js";
+import { BarePair } from "../failover/bare-pair.js";
+import { bareKilled, bareSwitchedOver } from "../failover/rounds.js";
+import { note } from "../lib/run.js";
+import type { StockServer } from "../lib/stock-server.js";
+import { serverProcesses } from "../resources/processes.js";
+import { checkpoint, deadlineMs, query, timeUnderLoad, waitForStandbys, workBeforeCrash } from "./load.js";
+import type { ScaleOptions } from "./options.js";
+import type { Times } from "./result.js";
+
+/** The product forces the same retry interval. */
+const stockSettings = "shared_preload_libraries = ''\nwal_retrieve_retry_interval = '500ms'\n";
+const slot = "old_primary";
+
+export class StockPair extends BarePair {
+  readonly #times = { crashGap: [], switchoverGap: [], rejoin: [], copy: [] } as Record<keyof Times, number[]>;
+
+  private constructor(
+    private readonly cluster: DemoCluster,
+    private readonly space: string,
+    private readonly options: ScaleOptions,
+    directory: string,
+    ports: readonly number[],
+  ) {
+    const { bindir, password } = cluster;
+    super({ directory, bindir, password, settings: {}, hosts: ports.length, acknowledgements: 0 }, ports);
+  }
+
+  /**
+   * Call this while node "a" is still small. The third host only turns clients away, so it is copied now.
+   * @param space the location of the tablespace that node "a" will have
+   */
+  static async create(cluster: DemoCluster, space: string, options: ScaleOptions, directory: string) {
+    const pair = new StockPair(cluster, space, options, directory, await freePorts(3));
+    mkdirSync(directory, { mode: 0o700 });
+    own(directory);
+    const [, , third] = pair.servers;
+    await third?.copy(cluster.nodeConnectionString("a"));
+    third?.write("postgresql.auto.conf", stockSettings);
+    third?.write("standby.signal", "");
+    return pair;
+  }
+
+  /** Leaves the servers running. */
+  async measure(): Promise<Times> {
+    await this.start();
+    const times = this.#times;
+    for (let number = 1; number <= this.options.rounds; number++) {
+      times.crashGap.push(await this.#round(bareKilled));
+      times.switchoverGap.push(await this.#round(bareSwitchedOver));
+      const last = (key: keyof Times) => `${key} ${times[key].at(-1)?.toFixed(0)} ms`;
+      note(`stock, round ${number}: ${last("crashGap")}, ${last("rejoin")}, ${last("switchoverGap")}`);
+    }
+    return times;
+  }
+
+  async #round(fault: typeof bareKilled): Promise<number> {
+    await checkpoint(this.config(this.primary), [this.config(this.standby)]);
+    await query(this.config(this.standby), `SELECT pg_create_physical_replication_slot('${slot}', true)`);
+    await workBeforeCrash(this.conninfo(this.primary));
+    const gap = await fault({ pair: this });
+    await query(this.config(this.primary), `SELECT pg_drop_replication_slot('${slot}')`);
+    return gap;
+  }
+
+  protected override async createPrimary(): Promise<void> {
+    const { primary } = this;
+    await this.#copy(primary, this.cluster.nodeConnectionString("a"), this.space, []);
+    for (const name of ["standby.signal", "pg_replica"]) rmSync(join(primary.pgdata, name), { recursive: true });
+    primary.write("postgresql.auto.conf", stockSettings);
+    await primary.launch();
+  }
+
+  protected override async clone(server: StockServer, settings: Settings = {}): Promise<void> {
+    if (server === this.standby) await this.#copy(server, this.conninfo(this.primary), spaceOf(this.primary), ["-R"]);
+    await server.launch(settings);
+  }
+
+  async #copy(server: StockServer, dsn: string, space: string, args: readonly string[]): Promise<void> {
+    const seconds = await timed(() =>
+      server.copy(dsn, [...args, "--no-manifest", "-T", `${space}=${spaceOf(server)}`]),
+    );
+    this.#times.copy.push(1000 * seconds);
+    note(`pg_basebackup: ${seconds.toFixed(1)} s`);
+  }
+
+  protected override async bringBack(lost: StockServer): Promise<void> {
+    await waitFor(`every process of ${lost.name} to exit`, () => serverProcesses(lost.pgdata).length === 0, deadlineMs);
+    const [dsn, primary] = [this.conninfo(this.primary), this.config(this.primary)];
+    const follow = async () => {
+      lost.write("standby.signal", "");
+      lost.write("postgresql.auto.conf", `${stockSettings}primary_conninfo = '${dsn}'\n`);
+      await lost.launch();
+      await waitForStandbys(primary, 1);
+    };
+    if (!hasCrashed(lost.pgdata)) return follow();
+    const rewind = async () => {
+      // pg_rewind's own recovery would remove WAL that it needs.
+      const single = ["--single", "-D", lost.pgdata, "-c", "wal_keep_size=100GB", "template1"];
+      await runTool("/bin/sh", ["-c", '"$@" </dev/null', "sh", lost.program, ...single]);
+      await query(primary, "CHECKPOINT");
+      await runTool("pg_rewind", ["-D", lost.pgdata, `--source-server=${dsn}`]);
+      await follow();
+    };
+    this.#times.rejoin.push(await timeUnderLoad(dsn, this.options.clients, rewind));
+  }
+}
+
+const spaceOf = ({ pgdata }: StockServer) => `${pgdata}.space`;
