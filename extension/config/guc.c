@@ -67,6 +67,7 @@ static const struct config_enum_entry synchronous_options[] = {
 static const struct config_enum_entry clone_from_options[] = {
 	{"primary", 0, false},
 	{"standby", 1, false},
+	{"repository", 2, false},
 	{NULL, 0, false}
 };
 
@@ -591,11 +592,11 @@ define_failover(void)
 							check_rebuild_max_rate, NULL, NULL);
 	define_string("pg_replica.clone_command",
 				  "Shell command that restores a backup when this node is re-cloned.",
-				  "If it is empty or fails, the server named by pg_replica.clone_from is copied.",
+				  "If it is empty or fails, the source named by pg_replica.clone_from is copied.",
 				  &pg_replica_clone_command, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
 	DefineCustomEnumVariable("pg_replica.clone_from",
-							 "The kind of server that is copied when this node is re-cloned.",
-							 "If no standby can be copied, the primary is.",
+							 "The kind of source that is copied when this node is re-cloned.",
+							 "If a standby or the backup repository cannot be copied, the primary is.",
 							 &pg_replica_clone_from, 0, clone_from_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.wal_space_reserve",
 							"Minimum free space on the pg_wal volume.",

@@ -130,6 +130,27 @@ groups:
         annotations:
           summary: "A readiness check of {{ or $labels.member $labels.cluster }} cannot run ({{ $labels.check }})"
           description: "Run pg_replica doctor for the cause and the fix."
+      - alert: PgReplicaNotRecoverable
+        expr: max by (cluster) (pg_replica_backup_recoverable) == 0
+        for: 1h
+        labels: { severity: critical }
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has no backup that can be restored to the present"
+          description: "Run pg_replica doctor, and then pg_replica backup now."
+      - alert: PgReplicaBackupFailed
+        expr: max by (cluster) (pg_replica_backup_failed + pg_replica_backup_verification_failed) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A backup or verification of cluster {{ $labels.cluster }} has failed"
+          description: "Run pg_replica doctor for the cause and the fix."
+      - alert: PgReplicaBackupOverdue
+        expr: max by (cluster) (pg_replica_backup_overdue) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A scheduled backup or verification of cluster {{ $labels.cluster }} has missed two turns"
+          description: "Run pg_replica backup list, and pg_replica doctor."
       - alert: PgReplicaPaused
         expr: max by (cluster) (pg_replica_paused) == 1
         for: 1h

@@ -1,5 +1,7 @@
 /** Every scenario. The unit tests run each with several seeds. */
+
 import { timelineBetweenTenures } from "./archive.js";
+import { backupAfterFailover, backupOutlivesAgent } from "./backups.js";
 import { exitBeforePromotion } from "./exit-notice.js";
 import { noStreamingAnywhere, strandedPrimary, undialedLeader } from "./firewalls.js";
 import { lateStepRequests, operationAfterCancellation } from "./operations.js";
@@ -30,6 +32,8 @@ export const scenarios: readonly Scenario[] = [
   handoverUsedOnce,
   handoverAfterForcedPromotion,
   handoverTakenBack,
+  backupAfterFailover,
+  backupOutlivesAgent,
   lateStepRequests,
   operationAfterCancellation,
 ];

@@ -13,6 +13,7 @@ import { whyNotRecovered } from "../checks/cluster/recovery.js";
 import { whyVoteIsMissing } from "../checks/cluster/votes.js";
 import type { Scope } from "../engine/scope.js";
 import { Violation } from "../engine/violation.js";
+import { startBackups } from "../faults/cluster/backups.js";
 import { ConfigChanges } from "../faults/cluster/configuration.js";
 import { maybeCrashInStep, maybeCrashMachine, maybeCrashProposer } from "../faults/cluster/crash-points.js";
 import { Disks } from "../faults/cluster/disks.js";
@@ -107,6 +108,7 @@ export class AgentLayer implements Layer, AgentRunner {
       startRetentionFaults(cluster);
     }
     startOperations(cluster);
+    startBackups(cluster);
     return cluster.truth.clusterId === "" ? null : encodeState(cluster.truth);
   }
 
@@ -281,6 +283,7 @@ export class AgentLayer implements Layer, AgentRunner {
       whyVoteIsMissing(this.cluster) ??
       this.checker.operations.whyNotRecovered() ??
       this.checker.waits.whyNotRecovered() ??
+      this.checker.backups.whyNotRecovered() ??
       whyNotConverged(this.cluster, this.#configChanges.acknowledged) ??
       this.checker.retention.whyNotRecovered()
     );

@@ -4,7 +4,7 @@ import type { Knobs } from "../engine/knobs.js";
 import { Random } from "../engine/random.js";
 import { drawProfile, pickProfile, stableRaftKnobs } from "../faults/cluster/profiles.js";
 import { drawAgentKnobs } from "../world/conditions/agent-knobs.js";
-import { drawOperations, drawRetention, drawSites, drawSwaps } from "../world/conditions/features.js";
+import { drawBackups, drawOperations, drawRetention, drawSites, drawSwaps } from "../world/conditions/features.js";
 import { type ClusterKnobs, drawClusterKnobs } from "../world/conditions/knobs.js";
 import type { StackOptions } from "./options.js";
 
@@ -54,6 +54,7 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
     }),
     ...(options.stack === "features" && { drains: true, changesConfig: true }),
     runsOperations: given === undefined && (options.stack === "features" || drawOperations(seed)),
+    takesBackups: given === undefined && (options.stack === "features" || drawBackups(seed)),
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };

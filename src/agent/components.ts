@@ -17,6 +17,7 @@ import type { NodeState } from "../storage/types.js";
 import type { Transport } from "../transport/types.js";
 import { Poolers } from "./api/poolers.js";
 import { buildGossip, buildView } from "./api/view.js";
+import { BackupKeeper } from "./backups/keeper.js";
 import { ScheduledSwitchovers } from "./commands/schedule.js";
 import { ConfigApplier, type ConfigContext } from "./config/applier.js";
 import type { ChangedSettings } from "./config/changed-settings.js";
@@ -159,6 +160,8 @@ export class Components implements NodeContext {
   readonly successors: SuccessorKeeper;
   readonly retention: Retention;
   readonly archivePermit: ArchivePermit;
+  readonly backupAccess: Environment["backupAccess"];
+  readonly backups: BackupKeeper;
   readonly stalls: StallMonitor;
   readonly members: MemberKeeper;
   readonly saveNode: Environment["saveNode"];
@@ -261,6 +264,8 @@ export class Components implements NodeContext {
     this.successors = new SuccessorKeeper(this);
     this.retention = new Retention(this);
     this.archivePermit = new ArchivePermit(this);
+    this.backupAccess = env.backupAccess;
+    this.backups = new BackupKeeper(this);
     this.stalls = new StallMonitor(this);
     this.members = new MemberKeeper(this);
     this.saveNode = env.saveNode;
@@ -369,6 +374,7 @@ export class Components implements NodeContext {
     this.leader.evaluate();
     this.reconciler.stateChanged();
     this.applier.poll();
+    this.backups.poll();
     this.tasks.stateChanged();
     this.hold.poll();
     this.held.stateChanged();
@@ -448,6 +454,7 @@ export class Components implements NodeContext {
     periodic.every(500, () => this.operations.poll());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());
+    periodic.every(1000, () => this.backups.poll());
     periodic.every(1000, () => this.reachability.tick());
     periodic.every(1000, () => this.storageWatch.tick());
     periodic.every(1000, () => this.readiness.tick());
@@ -625,6 +632,7 @@ export class Components implements NodeContext {
       waitingFor: this.leader.waitingFor,
       switchover: this.reconciler.switchover.progress,
       task: this.tasks.progress,
+      backup: this.backups.gossip(),
       poolers: this.poolers.connected(),
       lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
       leaderSeenAgoMs: this.quorumStatus.leaderSeenAgoMs,

@@ -8,6 +8,7 @@ import type { RejoinNote } from "../postgres/prepare/index.js";
 import type { LocalServer, RestartProbes } from "../postgres/types.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
+import type { BackupAccess } from "./backups/access.js";
 import type { Caller } from "./commands/access.js";
 import type { Args } from "./commands/context.js";
 import type { Host } from "./commands/host.js";
@@ -43,6 +44,8 @@ export interface Environment {
   readonly restartProbes?: RestartProbes | undefined;
   /** Absent on a node without a server. */
   readonly configuration?: ServerConfiguration | undefined;
+  /** Absent on a node without a server. */
+  readonly backupAccess?: BackupAccess | undefined;
   /** Absent on a witness. */
   readonly volumeProbes?: VolumeProbes | undefined;
   /** Saves what the node needs if its data directory is emptied. Absent on a node without a server. */

@@ -3,6 +3,7 @@
 import { Command } from "commander";
 import { exitCodesHelp } from "./errors.js";
 import type { Terminal } from "./output/terminal.js";
+import { addBackupCommands } from "./program/backup.js";
 import { addConfigCommands } from "./program/config.js";
 import { addFailoverCommands } from "./program/failover.js";
 import { addInspectCommands } from "./program/inspect.js";
@@ -11,6 +12,7 @@ import { addMachineCommands } from "./program/machine.js";
 import { addManageCommands } from "./program/manage.js";
 import { addOperationCommands } from "./program/operation.js";
 import { normalizePaths } from "./program/paths.js";
+import { addRestoreCommand } from "./program/restore.js";
 import { addRoutingCommands } from "./program/routing.js";
 import { addInternalCommands, addServiceCommands } from "./program/service.js";
 import { addSetupCommands } from "./program/setup.js";
@@ -41,6 +43,8 @@ export function buildProgram(terminal: Terminal): Command {
   addManageCommands(program, terminal);
   addUpgradeCommand(program, terminal);
   addOperationCommands(program, terminal);
+  addBackupCommands(program, terminal);
+  addRestoreCommand(program, terminal);
   addStandbyCommands(program, terminal);
   addConfigCommands(program, terminal);
 

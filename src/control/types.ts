@@ -5,6 +5,8 @@
 
 import type { LogIndex, Millis, NodeId, Term } from "../raft/types.js";
 import type { Finding, Readiness } from "./api/findings.js";
+import type { BackupCommand, BackupState } from "./backups/record.js";
+import type { BackupGossip, BackupsView } from "./backups/view-types.js";
 import type { ClusterConfig, ConfigDocument } from "./config/document.js";
 import type { ClusterStop, Generation, GenerationCommand } from "./generation/record.js";
 import type { Operation, OperationCommand, StepId } from "./operations/record.js";
@@ -355,6 +357,8 @@ export interface ControlState {
   readonly slots?: SlotRecord;
   /** Absent unless the primary has archive_mode = on. */
   readonly archive?: ArchiveRecord;
+  /** Absent until backups are first set up. */
+  readonly backups?: BackupState;
   /** The newest operations, oldest first. Absent until the first one starts. */
   readonly operations?: readonly Operation[];
   readonly history: readonly HistoryEntry[];
@@ -388,6 +392,7 @@ export type Command = { readonly atMs: Millis; readonly by: string } & CommandBo
 export type CommandBody =
   | OperationCommand
   | GenerationCommand
+  | BackupCommand
   | {
       readonly type: "bootstrap";
       readonly clusterId: string;
@@ -693,6 +698,8 @@ export interface Gossip {
    * whose servers it has connected to since.
    */
   readonly stalled?: { readonly token: Token; readonly reaches: readonly NodeId[] };
+  /** Absent unless backups are set up. */
+  readonly backup?: BackupGossip;
   /** The progress of a rewind or copy; absent if there is none or it is unknown. */
   readonly rejoinPercent?: number;
   /** The recipient's last position as known to the sender. It is sent to a member that has just connected. */
@@ -804,6 +811,8 @@ export interface NodeView {
   readonly operations?: readonly Operation[];
   /** The time since the active operation's record last changed, by this node's wall clock. */
   readonly operationIdleMs?: Millis;
+  /** Absent unless backups are set up. */
+  readonly backups?: BackupsView;
   /** The poolers connected to this node; absent if there are none. */
   readonly poolers?: readonly string[];
   /** The number of registered pooler keys; absent if there are none. */

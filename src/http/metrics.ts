@@ -3,12 +3,14 @@
  * (labels scope and name), so that dashboards and alerts made for Patroni keep working. Unknown values are omitted
  * rather than shown as 0.
  */
+
 import Gauge from "prom-client/lib/gauge.js";
 import Registry from "prom-client/lib/registry.js";
 import { diagnose } from "../control/api/diagnosis.js";
 import type { Finding } from "../control/api/findings.js";
 import { failoverOutlook } from "../control/api/outlook.js";
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
+import { backupMetrics } from "./backup-metrics.js";
 import { dcsLastSeen, isUnlocked, toBytes } from "./bodies.js";
 import { isStandbyLeader, isUp, isWritablePrimary, ownMember, replicationState } from "./health.js";
 
@@ -350,7 +352,7 @@ export function renderMetrics(view: NodeView, nowMs: number = Date.now()): Promi
   const own = { cluster: view.clusterId ?? "", node: view.self.name };
   const patroni = { scope: view.clusterName ?? view.clusterId ?? "", name: view.self.name };
   addInfo(registry, view, own);
-  for (const metric of ownMetrics) addSample(registry, "pg_replica_", metric, view, own);
+  for (const metric of [...ownMetrics, ...backupMetrics]) addSample(registry, "pg_replica_", metric, view, own);
   for (const metric of memberMetrics) addMemberSamples(registry, metric, view, own, nowMs);
   addFindings(registry, view, own);
   for (const metric of patroniMetrics) addSample(registry, "patroni_", metric, view, patroni);

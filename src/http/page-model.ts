@@ -74,6 +74,8 @@ export interface PageState {
   readonly slots?: readonly PageSlot[];
   /** Null if the primary does not archive. */
   readonly archive?: PageArchive | null;
+  /** Absent unless backups are set up. */
+  readonly backups?: NonNullable<NodeView["backups"]>;
   /** True if this endpoint accepts authenticated changes. */
   readonly takesChanges: boolean;
 }
@@ -125,6 +127,7 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
     poolers: { connected: view.poolers ?? [], keys: view.poolerKeyCount ?? 0 },
     slots: pageSlots(view, findings),
     archive: pageArchive(view, findings),
+    ...(view.backups && { backups: view.backups }),
     takesChanges,
   };
 }

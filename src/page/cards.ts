@@ -3,13 +3,14 @@ import type { PageState } from "../http/page-model.js";
 import type { PageSlot } from "../http/page-retention.js";
 import { byId, element, hasChanged, setText, setTone } from "./dom.js";
 import { bytesText } from "./layout.js";
-import { activities, archiveSummary, poolerSummary, type Summary, slotStatus } from "./summaries.js";
+import { activities, archiveSummary, backupSummary, poolerSummary, type Summary, slotStatus } from "./summaries.js";
 
 export const localTime = (atMs: number): string => new Date(atMs).toLocaleString();
 
 export function showCards(state: PageState): void {
   showSummary("poolers", poolerSummary(state));
   showSummary("archive", archiveSummary(state));
+  showSummary("backups", backupSummary(state, localTime));
   const lines = activities(state, localTime);
   byId("activities").hidden = lines.length === 0;
   showLines(byId("activities-lines"), lines);

@@ -45,6 +45,27 @@ export function archiveSummary({ archive, upstream }: PageState): Summary | null
   };
 }
 
+export function backupSummary({ backups, upstream }: PageState, timeText: TimeText): Summary | null {
+  if (backups === undefined || upstream !== undefined) return null;
+  const { lastBackup, lastVerification, recoverable, running, failures, overdue } = backups;
+  const problem = failures.length > 0 ? "failed" : overdue.length > 0 ? "overdue" : null;
+  const percent = running?.percent == null ? "" : ` (${running.percent}% done)`;
+  return {
+    status:
+      recoverable === null
+        ? { text: "nothing to restore", tone: "bad" }
+        : { text: problem ?? "good", tone: problem === null ? "good" : "warn" },
+    lines: [
+      `Last backup: ${lastBackup === null ? "none" : timeText(lastBackup.atMs)}`,
+      `Last verification: ${lastVerification === null ? "none" : timeText(lastVerification.atMs)}`,
+      ...(recoverable === null
+        ? []
+        : [`Recoverable from ${timeText(recoverable.fromMs)} to ${timeText(recoverable.untilMs)}`]),
+      ...(running === null ? [] : [`A ${running.kind === "verify" ? "verification" : "backup"} is running${percent}.`]),
+    ],
+  };
+}
+
 /** What a change of primary would do with the slot. */
 export function slotStatus({ fate, node, troubledNodes }: PageSlot): Status {
   if (fate === "lost") return { text: "lost", tone: "bad" };

@@ -15,6 +15,8 @@ const text = v.pipe(v.string(), v.maxLength(65_536));
 const integer = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 const nodeId = v.pipe(v.number(), v.safeInteger(), v.minValue(1));
 const millis = v.pipe(v.number(), v.finite());
+/** Within the range that can be shown as a date. */
+const dateMs = v.pipe(millis, v.minValue(0), v.maxValue(8e15));
 const lsn = v.pipe(v.string(), v.regex(/^[0-9A-Fa-f]{1,8}\/[0-9A-Fa-f]{1,8}$/));
 const stampNs = v.pipe(v.string(), v.regex(/^\d{1,20}$/));
 
@@ -129,6 +131,7 @@ const gossip: Schema<Gossip> = v.object({
   generation: v.exactOptional(token),
   held: v.exactOptional(text),
   stagedFor: v.exactOptional(integer),
+  backup: v.exactOptional(v.object({ archivedAtMs: v.exactOptional(dateMs), percent: v.exactOptional(integer) })),
   promotionWait: v.exactOptional(v.object({ token, reason: text })),
   collations: v.exactOptional(v.record(text, text)),
   readiness: v.exactOptional(v.object({ findings, hbaRevision: integer })),

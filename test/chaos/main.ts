@@ -15,6 +15,7 @@ import { expectIdentical, expectOneWriterAtATime, expectStreaming, names, standi
 import { Load } from "../support/load.js";
 import { describeAccidents, planAccidents } from "./accident-plan.js";
 import { inflictAccidents } from "./accident-round.js";
+import { expectRestorable, startBackups } from "./backups.js";
 import { ConfigChanges } from "./config-changes.js";
 import { playDoctorRounds } from "./doctor/round.js";
 import { inflict } from "./faults.js";
@@ -202,6 +203,7 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
   await stage.mode.settle();
   if (options.sites && options.mode === "quorum") await preferSecondSite(stage.cluster);
   await stage.streams?.start();
+  if (options.backups) await startBackups(stage.cluster);
   const hasRoundsLeft = () => totals.rounds < options.rounds && performance.now() < untilMs;
   if (options.doctor !== null) return playDoctorRounds(stage, options, options.doctor, totals, hasRoundsLeft);
   while (hasRoundsLeft()) {
@@ -212,6 +214,7 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
     console.error(`  held: ${held}, ${totals.acknowledged} transactions acknowledged so far`);
   }
   await stage.streams?.finish(totals.streams);
+  if (options.backups) totals.backupJobs = await expectRestorable(stage.cluster, options.healMs);
 }
 
 function report(
@@ -226,7 +229,12 @@ function report(
     console.log(json ? JSON.stringify(result) : totals.verdicts.describe());
     return;
   }
-  const result = { ...totals.result, ...(streams && totals.streams.result), ...run };
+  const result = {
+    ...totals.result,
+    ...(streams && totals.streams.result),
+    ...(totals.backupJobs > 0 && { backupJobs: totals.backupJobs }),
+    ...run,
+  };
   if (json) console.log(JSON.stringify(result));
   else {
     console.log(

@@ -17,6 +17,7 @@ export const usage = `usage: npm run chaos -- [options]
                   streams, with --streams, where they take every second round: ${streamFaultNames.join(", ")}
   --streams       add schema changes, logical consumers, an inbound subscription, a flaky archive and a pooler, and
                   compare each with the acknowledged rows; leaves out ${notWithStreams.join(", ")}
+  --backups       take scheduled backups, and at the end compare a restore with the primary; needs pgBackRest
   --sites         put a and b, c and d, and the other nodes in three sites; adds siteDies and siteCut
   --mode MODE     quorum or async (default quorum)
   --network NET   namespaces: each node on a host of its own, needed for ${[...faultNames, ...accidentNames].filter(needsLab).join(", ")};
@@ -55,6 +56,7 @@ export interface ChaosOptions {
   readonly only: readonly FaultName[];
   readonly accidents: readonly AccidentName[];
   readonly streams: boolean;
+  readonly backups: boolean;
   readonly streamFaults: readonly StreamFaultName[];
   readonly sites: boolean;
   readonly mode: ModeName;
@@ -81,6 +83,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       faults: { type: "string", default: "2" },
       only: { type: "string" },
       streams: { type: "boolean", default: false },
+      backups: { type: "boolean", default: false },
       sites: { type: "boolean", default: false },
       mode: { type: "string", default: "quorum" },
       network: { type: "string" },
@@ -104,6 +107,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
   const misplaced = (["confirm", "settle", "notice", "keep-going"] as const).find((name) => name in values);
   if (!doctor && misplaced !== undefined) throw new Error(`--${misplaced} needs --doctor`);
   if (doctor && streams) throw new Error("--doctor cannot be used with --streams");
+  if (values.backups && (doctor || streams)) throw new Error("--backups cannot be used with --doctor or --streams");
   if (doctor && values.network === "loopback") throw new Error("--doctor cannot be used with --network loopback");
   const known = [...faultNames, ...accidentNames, ...streamFaultNames, "failures", "accidents", "streams"] as const;
   const listed = values.only ?? `failures,accidents${streams ? ",streams" : ""}`;
@@ -128,6 +132,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       .filter(fits),
     streams,
     streamFaults,
+    backups: values.backups,
     sites: values.sites || selected.some((name) => name.startsWith("site")),
     accidents: accidentNames.filter((name) => selected.includes(name) || selected.includes("accidents")).filter(fits),
     mode: oneOf("mode", values.mode, ["quorum", "async"] as const),

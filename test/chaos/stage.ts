@@ -14,6 +14,7 @@ import { Network, outside } from "../lab/network.js";
 import { siteArguments } from "../lab/sites.js";
 import { SlowDisk } from "../lab/slow-disk.js";
 import { Volume } from "../lab/volume.js";
+import { readyToArchive } from "../support/backups.js";
 import { archiveSettings } from "./doctor/server-faults.js";
 import { Mode } from "./mode.js";
 import type { ChaosOptions } from "./options.js";
@@ -61,6 +62,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
     settings: {
       log_min_error_statement: "panic",
       "pg_replica.synchronous": options.mode,
+      ...(options.backups && readyToArchive),
       // With the default, no freeze of a server would last long enough to cause a failover.
       "pg_replica.unresponsive_timeout": `${options.leaseMs}ms`,
       // Keeps it cheap to fill every slot of every server.

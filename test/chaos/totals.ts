@@ -44,6 +44,7 @@ export class Totals {
   indeterminate = 0;
   promotions = 0;
   configChanges = 0;
+  backupJobs = 0;
   /** Rounds in which acknowledged transactions were gone, or refused ones were there. */
   lost = 0;
   /** Rounds in which two primaries acknowledged at once. */

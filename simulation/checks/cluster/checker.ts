@@ -14,6 +14,7 @@ import type { ClusterObserver } from "../../world/cluster/observer.js";
 import type { Pooler } from "../../world/cluster/pooler.js";
 import type { Server } from "../../world/postgres/server.js";
 import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../../world/postgres/wal.js";
+import { BackupChecks } from "./backups.js";
 import { CrashChecks } from "./crashes.js";
 import { OperationChecks } from "./operations.js";
 import { RetentionChecks } from "./retention.js";
@@ -33,6 +34,7 @@ interface Observed {
 export class Checker implements ClusterObserver {
   readonly crashes: CrashChecks;
   readonly operations: OperationChecks;
+  readonly backups: BackupChecks;
   readonly retention: RetentionChecks;
   readonly streams: StreamChecks;
   readonly swaps: SwapChecks;
@@ -58,6 +60,7 @@ export class Checker implements ClusterObserver {
   constructor(cluster: Cluster, pooler: Pooler) {
     this.#cluster = cluster;
     this.crashes = new CrashChecks(cluster);
+    this.backups = new BackupChecks(cluster);
     this.operations = new OperationChecks(cluster);
     this.retention = new RetentionChecks(cluster);
     this.streams = new StreamChecks(cluster);
@@ -258,6 +261,7 @@ export class Checker implements ClusterObserver {
 
   committed(command: Command, before: ControlState, state: ControlState): void {
     checkSets(state);
+    this.backups.committed(command, before, state);
     this.operations.committed(command, before, state);
     if (command.type === "begin" && command.reason === "open-timeout") {
       this.waits.checkOpenTimeout(before, command.atMs);

@@ -22,6 +22,7 @@ const siteStream = 60;
 const retentionStream = 70;
 const operationStream = 80;
 const swapStream = 90;
+const backupStream = 100;
 const never = Number.POSITIVE_INFINITY;
 const policies: readonly QuorumPolicy[] = [
   { second_site: "preferred" },
@@ -56,4 +57,8 @@ export function drawOperations(seed: number): boolean {
 
 export function drawRetention(seed: number): boolean {
   return new Random(seed, retentionStream).chance(0.1);
+}
+
+export function drawBackups(seed: number): boolean {
+  return new Random(seed, backupStream).chance(0.1);
 }

@@ -50,6 +50,8 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     retention: false,
     /** An operator starts and cancels rolling restarts. */
     runsOperations: false,
+    /** Backups and verifications run on a schedule. */
+    takesBackups: false,
     witnesses: Math.min(witnesses, Math.max(nodes - 2, 0)),
     faultsMs: random.chance(0.08) ? d(15, 30) : d(5, 9),
     /** Faults begin when commits first wait for standbys, or at this time. */

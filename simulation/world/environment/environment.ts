@@ -8,6 +8,7 @@ import type { LocalServer } from "../../../src/postgres/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Cluster } from "../cluster/cluster.js";
 import { crash, stopRolledBack } from "../machines/lifecycle.js";
+import { modelBackups } from "./backups.js";
 import { modelConfiguration } from "./configuration.js";
 import { modelServer } from "./local-server.js";
 import { modelPostmaster, modelStore, modelSupervisor } from "./machine.js";
@@ -37,6 +38,7 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
     link,
     runHook: (call) => runHook(cluster, process, call),
     probes: null,
+    backupAccess: agent.hasServer ? modelBackups(cluster, process) : undefined,
     configuration: agent.hasServer ? modelConfiguration(process) : undefined,
     exit: (code) => {
       const isRolledBack = code === 1 && machine.rolledBack !== null;

@@ -2,6 +2,7 @@
 
 import type { Readiness } from "../../control/api/findings.js";
 import { memberViews, primaryPosition } from "../../control/api/view.js";
+import { backupsView } from "../../control/backups/view.js";
 import { reportedProgress } from "../../control/failover/handover.js";
 import { mayHaveDiverged, mayHoldOwnCommits } from "../../control/failover/lineage/divergence.js";
 import type { Branch } from "../../control/failover/lineage/lineage.js";
@@ -69,6 +70,7 @@ export interface ViewSources {
   readonly task?: string | null;
   readonly mayBeOutdated?: boolean;
   readonly held?: Pick<Gossip, "held" | "stagedFor" | "restartWaitMs">;
+  readonly backup?: Gossip["backup"];
   readonly poolers?: readonly string[];
   readonly lease: { readonly token: Token | null; readonly remainingMs: number; readonly open: boolean };
   /** The time since this node last knew a Raft leader. */
@@ -128,6 +130,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     ...(sources.task && { task: sources.task }),
     ...(sources.state.generation && { generation: sources.state.generation.token }),
     ...sources.held,
+    ...(sources.backup && { backup: sources.backup }),
     collations: observation?.collations ?? {},
     ...(sources.readiness === undefined ? {} : { readiness: sources.readiness }),
     ...(sources.configStatus && { config: sources.configStatus }),
@@ -199,6 +202,7 @@ export function buildView(sources: ViewSources): NodeView {
     scheduled: scheduledView(state),
     waitingFor: gossip.get(raft.leader)?.gossip.waitingFor || null,
     ...(switchover === null ? {} : { switchover }),
+    ...backupsView(state, gossip, sources.wallMs),
     ...operationsView(state, sources.wallMs),
     ...(sources.poolers?.length ? { poolers: sources.poolers } : {}),
     ...(state.poolerKeys && { poolerKeyCount: state.poolerKeys.length }),

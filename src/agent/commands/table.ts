@@ -1,6 +1,16 @@
 /** Every command of the agent, under its name on the wire. See docs/contributing/commands.md. */
 
 import type * as v from "valibot";
+import {
+  archiveNow,
+  cancelBackup,
+  getRepository,
+  inspectArchiving,
+  listBackups,
+  probeRepository,
+  setRepository,
+  startBackup,
+} from "../backups/commands.js";
 import type { Components } from "../components.js";
 import {
   awaitConfig,
@@ -97,6 +107,16 @@ const clusterCommands = {
   publicConfig,
   revisions,
   profile,
+
+  // Backups
+  inspectArchiving,
+  probeRepository,
+  setRepository,
+  getRepository,
+  startBackup,
+  cancelBackup,
+  listBackups,
+  archiveNow,
 
   // Standby clusters
   clusterRole,

@@ -25,6 +25,7 @@ import { LocalSocket, localSocketPath } from "../api/local-socket.js";
 import type { Args } from "../commands/context.js";
 import type { AgentHandle, Endpoints, Environment, Network, Postmaster } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
+import { createBackupAccess } from "./backup-access.js";
 import { loadCredentials } from "./credentials.js";
 import { localDataDirectory } from "./data-directory.js";
 import { directoryProbes } from "./directory-probes.js";
@@ -78,6 +79,7 @@ export function systemEnvironment(
         ? createProbes(agent.config, server, runTask, () => agent.state())
         : createWitnessProbes(agent.config),
       restartProbes: agent.hasServer ? createRestartProbes(agent.config().server.pgdata, server) : undefined,
+      backupAccess: agent.hasServer ? createBackupAccess(agent.config, server, runTask) : undefined,
       volumeProbes: createVolumeProbes(agent.config()),
       saveNode: agent.hasServer ? (facts) => saveLocalNode(agent.config(), facts) : undefined,
       host: {

@@ -36,6 +36,7 @@ export function readinessInputs(
     database,
     successors,
     retention,
+    backups,
     poolers,
     reachability,
     storageWatch,
@@ -54,6 +55,7 @@ export function readinessInputs(
     database: Reporter;
     successors: Reporter;
     retention: Reporter;
+    backups: Reporter;
     poolers: Reporter;
     reachability: Pick<Reachability, "findings" | "servers" | "isClosed">;
     storageWatch: Reporter;
@@ -73,6 +75,7 @@ export function readinessInputs(
       ...(reconciler.serverGone ? [] : smartStop.findings),
       ...successors.findings,
       ...retention.findings,
+      ...backups.findings,
       ...poolers.findings,
       ...reachability.findings,
       ...storageWatch.findings,

@@ -111,7 +111,7 @@ async function joinCluster(container: Container, token: TokenContents, terminal:
   const { plan } = container;
   await enroll(container, token);
   replaceFileDurably(progressFile(plan.pgdata), "join");
-  await createDataDirectory(plan, undefined, terminal);
+  await createDataDirectory(plan, {}, terminal);
   removeFileDurably(progressFile(plan.pgdata));
 }
 
@@ -135,6 +135,6 @@ async function createCluster(container: Container, scriptRunner: string, termina
   await installJoinSecret(container.joinSecret, true);
   replaceFileDurably(progressFile(pgdata), "adopt");
   includeArguments(pgdata);
-  await createDataDirectory(plan, undefined, terminal);
+  await createDataDirectory(plan, {}, terminal);
   removeFileDurably(progressFile(pgdata));
 }

@@ -4,6 +4,7 @@ import { examine, withFindings } from "../../agent/commands/examination.js";
 import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
 import { type Finding, skipped } from "../../control/api/findings.js";
 import { describeOutlook, failoverOutlook } from "../../control/api/outlook.js";
+import { backupReport, describeBackups } from "../../control/backups/view.js";
 import { siteLosses } from "../../control/failover/sites/site-loss.js";
 import type { MemberView } from "../../control/types.js";
 import { parseFindings } from "../../transport/schemas.js";
@@ -42,6 +43,7 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
     summary,
     findings,
     sites,
+    ...(view.backups && { backups: backupReport(view.backups) }),
   };
   const rows = findings.map((finding) => ({ ...finding, blocks: finding.blocks.join(",") }));
   const verdicts = [
@@ -51,6 +53,7 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
   const pretty = () =>
     [
       ...(flags.isBeingBuilt ? [] : verdicts),
+      ...(view.backups ? [describeBackups(view.backups).map(printable).join("\n")] : []),
       ...(findings.length === 0
         ? [`All checks passed on ${printable(members.map(({ name }) => name).join(", "))}.`]
         : []),

@@ -293,7 +293,7 @@ async function refuseNode(flags: NodeFlags): Promise<void> {
   throw new CliError(
     "is-node",
     `"${flags.pgdata}" is already node "${meta.nodeName}" of cluster ${meta.clusterId}`,
-    'See pg_replica list. To create a new cluster from its data, see "Point-in-time recovery" in docs/operating/backups.md.',
+    'See pg_replica list. To create a new cluster from its data, see "Point-in-time recovery" in docs/operating/archiving.md.',
   );
 }
 

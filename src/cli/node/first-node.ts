@@ -7,7 +7,7 @@ import { readControlFile } from "../../postgres/server/control-file.js";
 import { CliError } from "../errors.js";
 
 export const restoreHint =
-  'To create a new cluster from a backup, see "Point-in-time recovery" in docs/operating/backups.md.';
+  'To create a new cluster from a backup, see "Point-in-time recovery" in docs/operating/archiving.md.';
 
 /** standby.signal is not enough, because a former member has it even as a primary. An unstarted backup has its source's state. */
 export function isStandby(pgdata: string): boolean {

@@ -43,6 +43,7 @@ export type JoinFlags = NodeFlags & {
   readonly wait?: number;
   readonly cloneCommand?: string;
   readonly cloneFallback?: boolean;
+  readonly fromRepository?: boolean;
   /** Lets `setup` add the configuration files that the clone lacks. */
   readonly afterClone?: () => void;
 };
@@ -138,14 +139,15 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   await requireUnusedState(flags);
   const source = (isHalfClone(flags.pgdata) ? null : await nearbyStandby(flags, info, terminal)) ?? primary;
   if (flags.cloneCommand === undefined || flags.cloneFallback === true) requireWholeSource(source.name, info);
-  const how = flags.cloneCommand === undefined ? "" : " with the clone command";
+  const fill = flags.fromRepository && (await (await import("../backups/join.js")).repositoryFiller(flags, info));
+  const how = fill ? " from the backup repository" : flags.cloneCommand === undefined ? "" : " with the clone command";
   if (flags.dryRun === true) {
     if (flags.cloneCommand === undefined) await requireReplicationLogin(primary);
     terminal.print(`would do: clone ${source.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
     return;
   }
   // An interrupted run may have copied an earlier primary.
-  const isNewCopy = flags.cloneCommand === undefined && !isHalfClone(flags.pgdata);
+  const isNewCopy = flags.cloneCommand === undefined && !fill && !isHalfClone(flags.pgdata);
   terminal.note(`cloning ${source.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
   const bar = new ProgressBar(terminal);
   let primarySettings: ReadonlyMap<string, string> = new Map();
@@ -156,6 +158,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
     bindir,
     sourceDsn: source.dsn,
     maxRateKb: flags.maxRate,
+    ...(fill && { fill }),
     ...(flags.cloneCommand === undefined
       ? {}
       : { command: cloneCommand(flags, flags.cloneCommand, info, primary), fallback: flags.cloneFallback === true }),
@@ -191,7 +194,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
 
 /** A standby in the new node's site spares the link between sites. A run that follows a failed one copies the primary. */
 async function nearbyStandby(flags: JoinFlags, info: ClusterInfo, terminal: Terminal): Promise<ClusterInfo["primary"]> {
-  if (!flags.site || flags.cloneCommand !== undefined) return null;
+  if (!flags.site || flags.cloneCommand !== undefined || flags.fromRepository) return null;
   const nearby = info.members.filter(({ site, name }) => site === flags.site && name !== flags.nodeId);
   const standby = nearby.find(({ caughtUp, lacksVolume }) => caughtUp && !lacksVolume);
   if (standby === undefined || nearby.some(({ name }) => name === info.primary?.name)) return null;

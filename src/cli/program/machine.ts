@@ -1,4 +1,5 @@
 /** `setup`, and the commands for the tokens and certificates of a cluster that it created. */
+
 import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseDocument } from "../../control/config/input.js";
@@ -9,6 +10,7 @@ import { setting } from "../node/node-options.js";
 import { nodeId, siteName } from "../node/peers.js";
 import type { Terminal } from "../output/terminal.js";
 import type { SetupFlags } from "../setup/flags.js";
+import { withRepository, withRestoreTarget } from "./backup.js";
 import { agentOf, type TargetFlags, withChange, withFormat, withTarget } from "./options.js";
 import { absolutePath } from "./paths.js";
 import { copyRate, seconds, wholeNumber } from "./values.js";
@@ -71,7 +73,24 @@ function addSetup(program: Command, terminal: Terminal): void {
       "after",
       '\nRun "pg_replica setup" as root on the first machine. It prints the command for the others.',
     );
-  withInitdbOptions(withChange(setup)).action(async (flags: SetupFlags) =>
+  setup
+    .addOption(
+      new Option("--from-repository", "with --join: copy the newest backup instead of the primary").conflicts([
+        "adopt",
+        "witness",
+        "maxRate",
+      ]),
+    )
+    .addOption(
+      new Option("--restore", "create the cluster from the backups in --repo").conflicts([
+        "adopt",
+        "join",
+        "joinFile",
+        "witness",
+      ]),
+    )
+    .option("--without-backups", "with --restore: never write to the repository, because its cluster still exists");
+  withInitdbOptions(withChange(withRepository(withRestoreTarget(setup)))).action(async (flags: SetupFlags) =>
     (await import("../setup/setup.js")).runSetup(flags, terminal),
   );
   program

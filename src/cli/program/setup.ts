@@ -1,7 +1,7 @@
 /** Commands that create a node. */
 
 import { resolve } from "node:path";
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import type { DiscoverFlags } from "../node/discover.js";
 import { withInitdbOptions } from "../node/initdb-options.js";
 import type { JoinFlags } from "../node/join.js";
@@ -43,6 +43,12 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
       "shell command that restores a backup into $PG_REPLICA_TARGET (default: use pg_basebackup)",
     )
     .option("--clone-fallback", "use pg_basebackup if --clone-command does not produce a usable copy")
+    .addOption(
+      new Option(
+        "--from-repository",
+        "copy the newest backup instead of the primary; resumes if interrupted",
+      ).conflicts(["cloneCommand", "maxRate"]),
+    )
     .option("--wait <seconds>", "how long to retry if the cluster is not available yet", seconds(0, 86_400), 0)
     .option(superviseFlag, superviseText)
     .action(async (flags: JoinFlags & SuperviseFlag) => {

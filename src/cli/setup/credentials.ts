@@ -31,9 +31,10 @@ export async function generateCredentials(plan: Plan, own: OwnCertificates): Pro
   store(files.key, own.key ?? generateKey());
   const subject = { name: plan.nodeId, host: plan.address };
   const cert = own.cert ?? (await issueCertificate(files, await createRequest(files.key), subject));
-  // An adopted database keeps its superuser password, and may already have a "replicator" that others depend on.
-  const replicationUser = plan.adopt ? `replicator_${randomHex(3)}` : "replicator";
-  const roles = plan.adopt ? [replicationUser] : [replicationUser, serverUser];
+  // An adopted or restored database keeps its superuser password, and may already have a "replicator" that others depend on.
+  const isExisting = plan.adopt || plan.restored === true;
+  const replicationUser = isExisting ? `replicator_${randomHex(3)}` : "replicator";
+  const roles = isExisting ? [replicationUser] : [replicationUser, serverUser];
   await install(ca, {
     cluster: { replicationUser, issuesCertificates: caKey !== null, peers: [] },
     secret: `${randomHex(32)}\n`,

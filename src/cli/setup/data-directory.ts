@@ -19,16 +19,26 @@ import type { Terminal } from "../output/terminal.js";
 import type { Plan } from "./layout.js";
 import { requireLocales } from "./locales.js";
 import { credentialFlags, initialHba, nodeFlags, withReplicationRules } from "./node-flags.js";
+import { type RestoreRequest, restoreDatabase } from "./restore.js";
 import { isMovingWal, moveWal } from "./wal-directory.js";
 
 /** Long enough for a failover to finish. */
 const joinRetrySeconds = 30;
 
-export async function createDataDirectory(plan: Plan, maxRate: number | undefined, terminal: Terminal): Promise<void> {
+export interface DataSource {
+  readonly maxRate?: number | undefined;
+  /** For a standby. */
+  readonly fromRepository?: boolean | undefined;
+  /** For a first node. */
+  readonly restore?: RestoreRequest | null;
+}
+
+export async function createDataDirectory(plan: Plan, source: DataSource, terminal: Terminal): Promise<void> {
   const cluster = await readClusterFacts();
   if (plan.waldir !== undefined && isMovingWal(plan.pgdata)) await moveWal(plan.pgdata, plan.waldir);
-  if (plan.role === "standby") await joinCluster(plan, cluster, maxRate, terminal);
+  if (plan.role === "standby") await joinCluster(plan, cluster, source, terminal);
   else if (plan.adopt) await runInit(nodeFlags(plan, cluster), terminal);
+  else if (source.restore) await restore(plan, cluster, source.restore, terminal);
   else await initialize(plan, cluster, { ...terminal, note: (text) => /^warning/.test(text) && terminal.note(text) });
   const hbaFile = resolve(plan.pgdata, await readSetting({ ...plan, name: "hba_file" }));
   editRawFile(hbaFile, (hba) => withReplicationRules(hba ?? "", cluster.replicationUser));
@@ -51,6 +61,22 @@ async function initialize(plan: Plan, cluster: ClusterFacts, terminal: Terminal)
     renameSync(unfinished, finished);
     fsyncDirectory(pgdata);
   }
+  moveUp(pgdata);
+}
+
+/** Uses the same subdirectories. The unfinished one is kept, so that another attempt fetches only what is missing. */
+async function restore(plan: Plan, cluster: ClusterFacts, request: RestoreRequest, terminal: Terminal): Promise<void> {
+  const { pgdata } = plan;
+  const unfinished = join(pgdata, "setup.unfinished");
+  await restoreDatabase(plan, unfinished, request, terminal);
+  await runInit(nodeFlags({ ...plan, pgdata: unfinished }, cluster), terminal);
+  renameSync(unfinished, join(pgdata, "setup.finished"));
+  fsyncDirectory(pgdata);
+  moveUp(pgdata);
+}
+
+function moveUp(pgdata: string): void {
+  const finished = join(pgdata, "setup.finished");
   if (!existsSync(finished)) return;
   for (const name of readdirSync(finished)) renameSync(join(finished, name), join(pgdata, name));
   rmdirSync(finished);
@@ -62,9 +88,14 @@ export function hasDatabase(pgdata: string): boolean {
   return holdsServer(pgdata) || existsSync(join(pgdata, "setup.finished"));
 }
 
-async function joinCluster(plan: Plan, cluster: ClusterFacts, maxRate: number | undefined, terminal: Terminal) {
+async function joinCluster(
+  plan: Plan,
+  cluster: ClusterFacts,
+  { maxRate, fromRepository = false }: DataSource,
+  terminal: Terminal,
+) {
   const { from, inherited, primaryDsn } = await askCluster(cluster);
-  const options = { from, wait: joinRetrySeconds, ...(maxRate === undefined ? {} : { maxRate }) };
+  const options = { from, fromRepository, wait: joinRetrySeconds, ...(maxRate === undefined ? {} : { maxRate }) };
   if (plan.adopt) {
     await runJoin({ ...nodeFlags(plan, cluster), ...options }, terminal);
     return;

@@ -28,6 +28,8 @@ const planSchema = v.object({
   adopt: v.boolean(),
   /** By default, `serverUser`. Only a container chooses another. */
   superuser: v.optional(v.string()),
+  /** True if the database comes from a backup repository. */
+  restored: v.exactOptional(v.boolean()),
   /** The Debian cluster that is adopted or that has to give up the port, as in "15/main". */
   debianCluster: v.optional(v.string()),
   /** The cluster's name, until it has been set. */

@@ -82,6 +82,7 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
     pgdata: role === "witness" ? witnessDirectory : (flags.pgdata ?? join(serverAccount().home, "pg_replica")),
     bindir: role === "witness" ? "" : findInstallation(flags.bindir),
     adopt: flags.adopt !== undefined,
+    ...((flags.restore || saved?.restored) && role === "first" && { restored: true }),
     name: flags.name,
     set: flags.set ?? {},
     initdb: flags.initdb,
@@ -91,6 +92,7 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
     isCreated: false,
   };
   if (draft.adopt) refuseInitdbOptions(draft.initdb, "an adopted database keeps its own");
+  else if (draft.restored) refuseInitdbOptions(draft.initdb, "a restored database keeps its own");
   else if (role !== "first") refuseInitdbOptions(draft.initdb, "the first node has created the database");
   if (draft.waldir !== undefined) requireUsableWalDirectory(draft.pgdata, draft.waldir);
   await requireIdentity(draft);

@@ -1,4 +1,5 @@
 /** `pg_replica setup`: turns this machine into a running node. Repeating it continues where an earlier run stopped. */
+
 import { once } from "node:events";
 import { existsSync, mkdirSync } from "node:fs";
 import { createServer } from "node:net";
@@ -21,6 +22,7 @@ import { serverAccount } from "./host.js";
 import { type OwnCertificates, readOwnCertificates, readToken } from "./inputs.js";
 import { configDirectory, type Plan, readPlan, savePlan } from "./layout.js";
 import { isFinal, makePlan } from "./plan.js";
+import { type RestoreRequest, readRestoreRequest } from "./restore.js";
 import { createServerDirectory } from "./server-directory.js";
 import { type Service, serviceFor, writeEnvironmentFile } from "./service.js";
 import { runAsServerUser } from "./steps.js";
@@ -35,6 +37,7 @@ interface Run {
   readonly token: TokenContents | null;
   readonly own: OwnCertificates;
   readonly plan: Plan;
+  readonly restore: RestoreRequest | null;
   readonly service: Service;
   readonly terminal: Terminal;
 }
@@ -51,11 +54,21 @@ export async function runSetup(flags: SetupFlags, terminal: Terminal): Promise<v
   await lockMachine();
   const saved = readPlan();
   const plan = await makePlan(flags, token, saved);
-  const run = { flags, token, plan, terminal, own: await readOwnCertificates(flags, plan), service: serviceFor(plan) };
+  const restore = await readRestoreRequest(flags, plan, saved !== null && isFinal(saved));
+  const run = {
+    flags,
+    token,
+    plan,
+    restore,
+    terminal,
+    own: await readOwnCertificates(flags, plan),
+    service: serviceFor(plan),
+  };
   const needsCredentials = saved === null || isCredentialChange(run, saved);
 
   if (plan.isCreated) terminal.print(`This machine is already set up as node "${plan.nodeId}".`);
   else terminal.print(await describePlan(plan, needsCredentials ? credentialSource(run) : "kept", run.service));
+  if (restore !== null) await runAsServerUser({ kind: "previewRestore", plan, restore });
   if (flags.dryRun === true) {
     if (!plan.isCreated)
       await runAsServerUser({ kind: "check", plan, own: run.own, token: needsCredentials ? token : null });
@@ -95,7 +108,7 @@ function credentialSource({ token, own }: Run): string {
   return own.ca === null ? "a new CA, certificate and passwords" : "your CA, and a new certificate and passwords";
 }
 
-async function createNode({ flags, plan, own, token, service, terminal }: Run, needsCredentials: boolean) {
+async function createNode({ flags, plan, restore, own, token, service, terminal }: Run, needsCredentials: boolean) {
   if (service.isActive()) {
     throw new CliError(
       "running",
@@ -115,7 +128,13 @@ async function createNode({ flags, plan, own, token, service, terminal }: Run, n
     terminal.note(`${plan.adopt ? "adopting" : "creating"} data directory "${plan.pgdata}"`);
     // join needs a standby to be stopped. Any other server keeps running until its replacement is ready.
     if (plan.adopt && plan.role === "standby" && plan.debianCluster) stopDebianCluster(plan.debianCluster);
-    await runAsServerUser({ kind: "data", plan, maxRate: flags.maxRate });
+    await runAsServerUser({
+      kind: "data",
+      plan,
+      maxRate: flags.maxRate,
+      fromRepository: flags.fromRepository,
+      restore,
+    });
   }
   writeEnvironmentFile(plan, await readClusterFacts());
   if (plan.debianCluster) stopDebianCluster(plan.debianCluster);
@@ -157,6 +176,7 @@ async function startNode({ flags, plan, service, terminal }: Run): Promise<void>
 
 async function finish({ plan, service, terminal }: Run): Promise<void> {
   const agent = await findAgent(targetOf(plan));
+  if (plan.restored) await runAsServerUser({ kind: "handOver", plan });
   if (plan.name !== undefined) {
     await agent.call("configChange", { patch: { name: plan.name } });
     savePlan({ ...plan, isCreated: true, name: undefined });

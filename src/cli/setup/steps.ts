@@ -2,6 +2,7 @@
  * The steps of `setup` that run as the server's user, each in a child process. Root never writes to that user's
  * directories, and secrets travel over a pipe instead of in arguments.
  */
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -13,18 +14,21 @@ import { CliError, describeError, exitCodeOf, exitCodes, hintOf } from "../error
 import type { Terminal } from "../output/terminal.js";
 import { ownProgram } from "../run.js";
 import { generateCredentials, redeemToken } from "./credentials.js";
-import { createDataDirectory } from "./data-directory.js";
+import { createDataDirectory, type DataSource } from "./data-directory.js";
 import { setStartMode } from "./debian.js";
 import { type Advice, writeDebianFiles } from "./debian-files.js";
 import { checkPlan } from "./dry-run.js";
 import { becomeServerUser, cleanEnvironment } from "./host.js";
 import type { OwnCertificates } from "./inputs.js";
 import type { Plan } from "./layout.js";
+import { handOver, previewRestore, type RestoreRequest } from "./restore.js";
 
 export type Step = { readonly plan: Plan } & (
   | { readonly kind: "credentials" | "check"; readonly own: OwnCertificates; readonly token: TokenContents | null }
-  | { readonly kind: "data"; readonly maxRate: number | undefined }
   | { readonly kind: "debian"; readonly advice: Advice }
+  | ({ readonly kind: "data" } & DataSource)
+  | { readonly kind: "previewRestore"; readonly restore: RestoreRequest }
+  | { readonly kind: "handOver" }
 );
 
 interface Failure {
@@ -84,11 +88,13 @@ async function perform(step: Step, terminal: Terminal): Promise<void> {
   const { plan } = step;
   if (step.kind === "check") return checkPlan(plan, step.own, step.token);
   if (step.kind === "debian") return writeDebianFiles(plan, step.advice, terminal);
+  if (step.kind === "previewRestore") return previewRestore(plan, step.restore, terminal);
+  if (step.kind === "handOver") return handOver(plan, terminal);
   if (step.kind !== "data") {
     await (step.token === null ? generateCredentials(plan, step.own) : redeemToken(plan, step.own, step.token));
     return;
   }
-  await createDataDirectory(plan, step.maxRate, terminal);
+  await createDataDirectory(plan, step, terminal);
   if (plan.debianCluster === undefined) return;
   setStartMode(join(debianConfigRoot, plan.debianCluster), plan.adopt ? "disabled" : "manual");
 }

@@ -26,7 +26,8 @@ export async function describePlan(plan: Plan, credentials: string, service: Ser
     ...(plan.adopt ? await describeChangedSettings(plan) : []),
     ...Object.entries(plan.set).map(([name, value]) => describeSetting(name, value)),
   ];
-  const newData = plan.role === "standby" ? "cloned from the primary" : "new";
+  const newData =
+    plan.role === "standby" ? "cloned from the primary" : plan.restored ? "restored from a backup" : "new";
   const debianFate = plan.adopt
     ? "will be restarted under pg_replica, which disconnects its clients"
     : `has no tables; it will be stopped, and its configuration moved to ${setAsideDirectory(plan.debianCluster ?? "")}`;
@@ -40,7 +41,7 @@ export async function describePlan(plan: Plan, credentials: string, service: Ser
     "WAL directory": plan.waldir,
     "Debian cluster": plan.debianCluster && `${plan.debianCluster} ${debianFate}`,
     Settings: settings.join(nextLine),
-    Memory: hasServer && !plan.adopt && (await describeMemory(plan)).join(nextLine),
+    Memory: hasServer && !plan.adopt && !plan.restored && (await describeMemory(plan)).join(nextLine),
     "pg_hba.conf": plan.adopt && "entries for the cluster's replication role are added; yours are kept",
     Credentials: `${credentialsDirectory} (${credentials})`,
     Service: service.summary,

@@ -1,5 +1,6 @@
 /** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
 
+import { backupFindings } from "../backups/view.js";
 import { policyProblems } from "../failover/sites/refusal.js";
 import { operationFindings } from "../operations/view.js";
 import type { MemberView, NodeView } from "../types.js";
@@ -34,7 +35,9 @@ export function diagnose(view: NodeView): Diagnosis[] {
       fix,
     });
   return [
-    ...[...clusterFindings(view), ...topologyFindings(view), ...operationFindings(view)].map(on(null)),
+    ...[...clusterFindings(view), ...topologyFindings(view), ...operationFindings(view), ...backupFindings(view)].map(
+      on(null),
+    ),
     ...view.members.flatMap((member) => memberFindings(member, view).map(on(member.name))),
   ].sort(bySeverity);
 }

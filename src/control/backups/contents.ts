@@ -1,10 +1,9 @@
 /** What a repository holds, and which backups and WAL belong to which history. */
+
 import type { Millis } from "../../raft/types.js";
 import type { Lsn } from "../types.js";
 import { compareLsn, formatLsn, parseLsn } from "../values/lsn.js";
-
-export const backupKinds = ["full", "diff", "incr"] as const;
-export type BackupKind = (typeof backupKinds)[number];
+import type { BackupKind } from "./record.js";
 
 export interface BackupSet {
   readonly label: string;
@@ -83,12 +82,15 @@ export function groupPeriods(periods: readonly Period[], hasWal: (timeline: numb
   return branches;
 }
 
-/** Oldest first. A backup that ended after its timeline was left has changes that the history lacks. */
-export function backupsOn({ database, timeline, forks }: History): BackupSet[] {
-  return database.backups.filter((backup) => {
-    const left = forks.find((fork) => fork.timeline === backup.timeline);
-    return backup.timeline === timeline || (left !== undefined && compareLsn(backup.stopLsn, left.lsn) <= 0);
-  });
+/** A backup that ended after its timeline was left has changes that the history lacks. */
+export function isOnHistory({ timeline, forks }: Omit<History, "database">, backup: BackupSet): boolean {
+  const left = forks.find((fork) => fork.timeline === backup.timeline);
+  return backup.timeline === timeline || (left !== undefined && compareLsn(backup.stopLsn, left.lsn) <= 0);
+}
+
+/** Oldest first. */
+export function backupsOn(history: History): BackupSet[] {
+  return history.database.backups.filter((backup) => isOnHistory(history, backup));
 }
 
 /** The timeline that wrote the WAL just before `lsn`. */

@@ -2,13 +2,13 @@
  * Chooses the backup and the timeline for a restore. Left to themselves, pgBackRest and PostgreSQL take the newest of each,
  * which after an earlier restore silently gives the data of another branch.
  */
+
 import type { Millis } from "../../raft/types.js";
 import type { Lsn } from "../types.js";
 import * as c from "../values/check.js";
 import { compareLsn } from "../values/lsn.js";
 import {
   type BackupSet,
-  backupKinds,
   backupsOn,
   type History,
   type RepositoryContents,
@@ -18,7 +18,9 @@ import {
   timelineAt,
 } from "./contents.js";
 import { BackupError } from "./errors.js";
-import { checkTarget, describeTarget, formatTime, type RestoreTarget } from "./target.js";
+import { backupKinds } from "./record.js";
+import { checkTarget, describeTarget, type RestoreTarget } from "./target.js";
+import { formatTime } from "./time.js";
 
 /** Where recovery stops. A restore point has been replaced by its position. */
 export type Stop = Exclude<RestoreTarget, { kind: "name" }>;
@@ -75,18 +77,16 @@ export function choosePlan(contents: RepositoryContents, stop: Stop, nowMs: Mill
     throw unreachable(stop, `the oldest backup ended at ${formatTime(oldest.stoppedAtMs)} (${oldest.stopLsn})`);
   }
   const archivedToLsn = requireWal(history, backup, stop);
-  const { major, systemIdentifier, superuser } = history.database;
-  const { newestTimeline } = contents;
-  return {
-    backup,
-    timeline: history.timeline,
-    stop,
-    archivedToLsn,
-    major,
-    systemIdentifier,
-    superuser,
-    newestTimeline,
-  };
+  return planFrom(history, backup, { stop, archivedToLsn, newestTimeline: contents.newestTimeline });
+}
+
+export function planFrom(
+  { database, timeline }: History,
+  backup: BackupSet,
+  rest: Pick<RestorePlan, "stop" | "archivedToLsn" | "newestTimeline">,
+): RestorePlan {
+  const { major, systemIdentifier, superuser } = database;
+  return { backup, timeline, major, systemIdentifier, superuser, ...rest };
 }
 
 function historyFor({ branches }: RepositoryContents, stop: Stop): History | undefined {

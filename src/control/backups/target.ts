@@ -1,9 +1,11 @@
 /** The point to which a database is restored, as the operator writes it. */
 // biome-ignore-all lint/style/noRestrictedGlobals: Date only converts between text and numbers here, and reads no clock
+
 import type { Millis } from "../../raft/types.js";
 import * as c from "../values/check.js";
 import { formatLsn, parseLsn } from "../values/lsn.js";
 import { BackupError } from "./errors.js";
+import { formatTime } from "./time.js";
 
 export type RestoreTarget =
   | { readonly kind: "latest" }
@@ -56,11 +58,6 @@ function time(text: string): RestoreTarget {
   const wholeMs = localMs - (sign === "-" ? -1 : 1) * (Number(hours) * 60 + Number(minutes)) * 60_000;
   const atMs = wholeMs + Number(fraction.slice(1, 4).padEnd(3, "0"));
   return { kind: "time", time: formatTime(wholeMs).replace("+", `${fraction}+`), atMs };
-}
-
-/** To the second, in a form that `parseTarget` and PostgreSQL accept. */
-export function formatTime(atMs: Millis): string {
-  return `${new Date(atMs).toISOString().slice(0, 19).replace("T", " ")}+00`;
 }
 
 export function describeTarget(target: RestoreTarget): string {

@@ -6,6 +6,7 @@
  */
 
 import type { Millis } from "../../raft/types.js";
+import { type BackupPolicy, checkBackupPolicy } from "../backups/policy.js";
 import { checkQuorumPolicy, checkSitePolicy, type QuorumPolicy, type SitePolicy } from "../failover/sites/policy.js";
 import * as c from "../values/check.js";
 
@@ -19,6 +20,7 @@ export interface ConfigDocument {
   readonly slots?: Readonly<Record<string, SlotConfig>>;
   readonly sites?: SitePolicy;
   readonly quorum?: QuorumPolicy;
+  readonly backup?: BackupPolicy;
 }
 
 export interface ServerConfig {
@@ -76,6 +78,7 @@ export const checkDocument = c.object<ConfigDocument>({
   slots: c.optional(c.record(slot)),
   sites: c.optional(checkSitePolicy),
   quorum: c.optional(checkQuorumPolicy),
+  backup: c.optional(checkBackupPolicy),
 });
 
 const revision = { version: c.integer(1), atMs: c.millis, by: c.text, summary: c.text, document: checkDocument };

@@ -1,4 +1,5 @@
 /** Turns a document or a patch, as a user wrote it, into a canonical `ConfigDocument`. */
+import { type BackupPolicy, parseAnchor, parseInterval, parseKeep } from "../backups/policy.js";
 import type { QuorumPolicy, SitePolicy } from "../failover/sites/policy.js";
 import {
   type ConfigDocument,
@@ -57,6 +58,7 @@ const sections: Fields<ConfigDocument> = {
       preferred: (item, at) => matching(item, at, /^[a-z0-9_.-]{1,63}$/, "invalid site name"),
     }),
   quorum: quorumPolicy,
+  backup: backupPolicy,
 };
 
 export const sectionNames: readonly string[] = Object.keys(sections);
@@ -194,5 +196,22 @@ function quorumPolicy(value: unknown, path: Path): QuorumPolicy | undefined {
       if (isStrict === null) throw new ConfigError(at, 'expected "on" or "off"');
       return isStrict || undefined;
     },
+  });
+}
+
+function backupPolicy(value: unknown, path: Path): BackupPolicy | undefined {
+  const parsedBy = (parse: (written: string) => unknown, expected: string) => (item: unknown, at: Path) => {
+    const written = text(item, at).trim();
+    if (parse(written) === null) throw new ConfigError(at, `expected ${expected}`);
+    return written;
+  };
+  const interval = parsedBy(parseInterval, 'an interval such as "12h" or "7d", or "off"');
+  return fields<BackupPolicy>(value, path, {
+    full_every: interval,
+    incremental_every: interval,
+    verify_every: interval,
+    at: parsedBy(parseAnchor, 'a time in UTC such as "02:30" or "sat 02:30"'),
+    keep: parsedBy(parseKeep, 'a number of full backups, or of days such as "14d"'),
+    scratch_directory: (item, at) => matching(item, at, /^\/\P{Cc}*$/u, "expected an absolute path"),
   });
 }

@@ -3,6 +3,7 @@
  * decoded would halt every node that applies it.
  */
 
+import { backupCommandFields, checkBackupState } from "../backups/record.js";
 import { checkClusterConfig, checkDocument } from "../config/document.js";
 import { ControlError, describeError } from "../errors.js";
 import { noDurability } from "../failover/durability/rules.js";
@@ -272,6 +273,11 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     keptSlots: c.list(c.name),
     text: c.text,
   }),
+  setRepository: kind("setRepository", backupCommandFields.setRepository),
+  startBackupJob: kind("startBackupJob", backupCommandFields.startBackupJob),
+  finishBackupJob: kind("finishBackupJob", backupCommandFields.finishBackupJob),
+  failBackupJob: kind("failBackupJob", backupCommandFields.failBackupJob),
+  recordBackupRange: kind("recordBackupRange", backupCommandFields.recordBackupRange),
   startOperation: kind("startOperation", { id: c.integer(1), plan: checkPlan, requestedBy: c.text }),
   cancelOperation: kind("cancelOperation", { id: c.integer(1), requestedBy: c.text }),
   beginStep: kind("beginStep", { step: checkStepId, baseline: checkBaseline }),
@@ -399,6 +405,7 @@ const checkState = c.object<ControlState>({
   joinTokens: c.optional(c.list(joinToken)),
   slots: c.optional(checkSlotRecord),
   archive: c.optional(checkArchiveRecord),
+  backups: c.optional(checkBackupState),
   operations: c.optional(c.list(checkOperation)),
   history: c.list(
     c.object<HistoryEntry>({

@@ -4,6 +4,7 @@
  */
 
 import { setPoolerKey } from "../api/pooler-keys.js";
+import { applyBackupCommand } from "../backups/apply.js";
 import { configure } from "../config/revisions.js";
 import {
   beginSetChange,
@@ -181,6 +182,12 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
       return recordSlots(state, command, place);
     case "recordArchive":
       return recordArchive(state, command);
+    case "setRepository":
+    case "startBackupJob":
+    case "finishBackupJob":
+    case "failBackupJob":
+    case "recordBackupRange":
+      return applyBackupCommand(state, command, place);
     case "settleLease":
       return settleLease(state, command);
     case "amendRecruit":

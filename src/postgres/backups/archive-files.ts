@@ -2,10 +2,12 @@
  * Lists, reads and writes the files in a repository's archive. pgBackRest archives a file of any name, encrypts it like the
  * WAL, and lets it be replaced unless it is a segment. That is how pg_replica's own small files get there.
  */
+
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { type Repository, readConfig } from "./config-file.js";
+import type { RepositorySettings } from "../../control/backups/repository.js";
+import { type Repository, readConfig, renderConfig } from "./config-file.js";
 import { pgbackrest, type RunOptions } from "./pgbackrest.js";
 
 export interface ArchivedFile {
@@ -41,10 +43,10 @@ export function readArchived(
 }
 
 /** Writes to the archive of the newest database, which must be the one in the configured data directory. */
-export function writeArchived(repository: Repository, name: string, text: string): Promise<void> {
+export function writeArchived(repository: Repository, name: string, text: string, run?: RunOptions): Promise<void> {
   return withScratch(async (directory) => {
     await writeFile(join(directory, name), text);
-    await pgbackrest(repository, ["archive-push", join(directory, name)]);
+    await pgbackrest(repository, ["archive-push", join(directory, name)], run);
   });
 }
 
@@ -56,4 +58,17 @@ export async function withScratch<T>(use: (directory: string) => Promise<T>): Pr
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
+}
+
+/** Reaches a repository that this machine has no configuration file for. */
+export function withRepository<T>(
+  settings: RepositorySettings,
+  pgdata: string,
+  use: (repository: Repository) => Promise<T>,
+): Promise<T> {
+  return withScratch(async (directory) => {
+    const configFile = join(directory, "pgbackrest.conf");
+    await writeFile(configFile, renderConfig(settings, { pgdata }, directory), { mode: 0o600 });
+    return use({ configFile });
+  });
 }

@@ -7,13 +7,13 @@ import {
   type RepositoryContents,
   type StoredDatabase,
 } from "../../control/backups/contents.js";
-import { formatLsn, parseLsn } from "../../control/values/lsn.js";
-import { historyForks, segmentName, segmentOf, timelineName, timelineOf } from "../prepare/wal-chain.js";
-import { withoutUnreached } from "../wal/timeline-history.js";
+import { parseLsn } from "../../control/values/lsn.js";
+import { segmentName, segmentOf, timelineName, timelineOf } from "../prepare/wal-chain.js";
 import { type ArchivedFile, listArchive, readArchived } from "./archive-files.js";
 import { type CatalogEntry, readNewestEntry, recordedPeriods } from "./catalog.js";
 import type { Repository } from "./config-file.js";
 import { type DatabaseInfo, readInfo } from "./info.js";
+import { forksOf } from "./node.js";
 import type { RunOptions } from "./pgbackrest.js";
 
 export interface Contents extends RepositoryContents {
@@ -36,8 +36,7 @@ export async function readContents(repository: Repository, run: RunOptions = {})
     const name = `${timelineName(timeline)}.history`;
     const isThere = historyFiles.has(`${database.archiveId}/${name}`);
     const text = isThere ? await readArchived(repository, database.archiveId, name, run) : "";
-    const forks = historyForks(withoutUnreached(text)).map((fork) => ({ ...fork, lsn: formatLsn(fork.lsn) }));
-    return { database, timeline, forks };
+    return { database, timeline, forks: forksOf(text) };
   };
 
   for (const info of await readInfo(repository, run)) {

@@ -1,7 +1,8 @@
 /** The result of `pgbackrest info`. */
 import * as v from "valibot";
-import { type BackupSet, backupKinds } from "../../control/backups/contents.js";
+import type { BackupSet } from "../../control/backups/contents.js";
 import { BackupError } from "../../control/backups/errors.js";
+import { backupKinds } from "../../control/backups/record.js";
 import { timelineOf } from "../prepare/wal-chain.js";
 import type { Repository } from "./config-file.js";
 import { pgbackrest, type RunOptions, withoutSecrets } from "./pgbackrest.js";
@@ -39,7 +40,10 @@ const stanzaSchema = v.object({
 const unreadableStatus = 99;
 
 /** Returns the stanza's databases, oldest first, or none if there is no such stanza. @throws BackupError */
-export async function readInfo(repository: Repository, run?: RunOptions): Promise<DatabaseInfo[]> {
+export async function readInfo(
+  repository: Repository,
+  run?: RunOptions & { readonly isStrict?: boolean },
+): Promise<DatabaseInfo[]> {
   const text = await pgbackrest(repository, ["info", "--output=json"], run);
   // A system identifier does not fit into a JavaScript number.
   const [stanza] = v.parse(v.array(stanzaSchema), JSON.parse(text.replace(/("system-id":)(\d+)/g, '$1"$2"')));

@@ -15,6 +15,8 @@ export interface RunOptions {
 
 interface Run extends RunOptions {
   readonly environment?: Readonly<Record<string, string | undefined>>;
+  /** Fails on an option in the configuration file that pgBackRest would only warn of. */
+  readonly isStrict?: boolean;
   /** Receives the percentage of the files' bytes that has been copied. */
   readonly onPercent?: ((percent: number) => void) | undefined;
 }
@@ -79,7 +81,7 @@ export async function pgbackrest(repository: Repository, args: readonly string[]
   };
   const logging = [`--log-level-console=${onPercent ? "detail" : "off"}`, "--log-level-stderr=warn"];
   try {
-    await runTool({
+    const lines = await runTool({
       bindir: programDirectory(),
       tool,
       args: [...commonArguments(repository), ...logging, "--no-log-timestamp", ...args],
@@ -90,6 +92,8 @@ export async function pgbackrest(repository: Repository, args: readonly string[]
       ...(signal && { signal }),
       ...(lockFd !== undefined && { lockFd }),
     });
+    const ignored = lines.map((line) => /WARN: configuration file contains (.*)/.exec(line)?.[1]).find(Boolean);
+    if (run.isStrict && ignored) throw new BackupError("bad-repository", `pgBackRest rejects an option: ${ignored}`);
     return output.join("\n");
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;

@@ -2,6 +2,7 @@
  * A server on a restored copy that no client, standby or archive can reach. It reads none of the copy's configuration files,
  * which name the original's ports, certificates and commands.
  */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,6 +16,7 @@ import { readFileIfThere } from "../../storage/durable-file.js";
 import { withConnection } from "../client/connection.js";
 import { withParameters } from "../client/conninfo.js";
 import { changeSettings } from "../config/parser.js";
+import { descendantsOf, processTable, sum, totalBytesOf } from "../server/process-activity.js";
 import { StallGuard, stallLimitOf } from "../server/stall-guard.js";
 import { runTool } from "../server/tools.js";
 import type { RunOptions } from "./pgbackrest.js";
@@ -114,6 +116,16 @@ export class PrivateServer {
   get problem(): string {
     const first = this.#lines.findIndex((line) => /^(FATAL|PANIC):|ERROR: /.test(line));
     return (first < 0 ? this.#lines.slice(-3) : this.#lines.slice(first, first + 3)).join("; ").replace(/\s+/g, " ");
+  }
+
+  get socketDirectory(): string {
+    return this.#home;
+  }
+
+  /** Changes while its processes read or write. */
+  activity(): string {
+    const processes = descendantsOf(processTable(), this.#process.pid ?? 0);
+    return String(sum(processes.map(({ pid }) => totalBytesOf(pid))));
   }
 
   dsn(database = "template1"): string {

@@ -40,6 +40,8 @@ export interface CloneOptions {
   readonly maxRateKb?: number | undefined;
   /** Restores the copy with a command instead of pg_basebackup. */
   readonly command?: CloneCommand;
+  /** Makes the copy instead of pg_basebackup, continuing with what an interrupted run has left in the directory. */
+  readonly fill?: (directory: string, options: CloneOptions, lockFd: number) => Promise<void>;
   /** Use pg_basebackup if the command's copy is unusable. */
   readonly fallback?: boolean;
   /** Receives the settings in the source's `pg_replica.conf` by lower-case name, since that file is not copied. */
@@ -135,8 +137,9 @@ async function copy(options: CloneOptions, pgdata: string, lock: ToolLock, step:
   const staging = join(stagingPlace(pgdata), "staging");
   writeClonePhase(pgdata, "copy");
   step("phase:copy");
-  rmSync(staging, { recursive: true, force: true });
-  if (options.command === undefined || !(await restored(options, options.command, staging, lock))) {
+  if (options.fill === undefined) rmSync(staging, { recursive: true, force: true });
+  if (options.fill !== undefined) await options.fill(staging, options, lock.fd);
+  else if (options.command === undefined || !(await restored(options, options.command, staging, lock))) {
     await baseBackup(options, staging, lock);
   }
   readControlFile(staging);

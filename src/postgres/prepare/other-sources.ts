@@ -4,19 +4,19 @@ import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import type { CloneStandby } from "../../control/failover/lineage/clone-source.js";
 import { parseLsn } from "../../control/values/lsn.js";
-import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
+import { readFileIfThere } from "../../storage/durable-file.js";
 import { restoreCopy } from "../bootstrap/restored-copy.js";
 import { withConnection } from "../client/connection.js";
 import { readControlFile } from "../server/control-file.js";
 import { runTool } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
-import { ancestorHistories, reserveTimelines } from "../wal/timeline-history.js";
+import { writeHistories } from "../wal/timeline-history.js";
 import type { Rejoin } from "./rejoin.js";
 import { findGap } from "./rewind-wal.js";
 import { readSourceWal, readTablespaces, type Source } from "./source.js";
 import { incoming } from "./spaces.js";
 import type { Layout } from "./state.js";
-import { isSegmentName, segmentOf, startOfBackupLabel, timelineName } from "./wal-chain.js";
+import { isSegmentName, segmentOf, startOfBackupLabel } from "./wal-chain.js";
 import { fetchWal } from "./wal-fetch.js";
 
 export type Standby = Source & CloneStandby;
@@ -90,7 +90,7 @@ export async function completeStandbyBackup(rejoin: Rejoin, intent: RejoinIntent
  * Adds the primary's WAL up to its current position. The node's position counts in an election as soon as its data has the
  * marker, so the copy must include every commit that the node confirmed before.
  */
-async function catchUp(rejoin: Rejoin, intent: RejoinIntent, primary: Source, startLsn: bigint): Promise<void> {
+export async function catchUp(rejoin: Rejoin, intent: RejoinIntent, primary: Source, startLsn: bigint): Promise<void> {
   const directory = join(rejoin.stagingNew, "pg_wal");
   const { timeline } = primary;
   const { files: sourceFiles, history, currentLsn } = await readSourceWal(primary);
@@ -99,11 +99,5 @@ async function catchUp(rejoin: Rejoin, intent: RejoinIntent, primary: Source, st
   const missing = await fetchWal({ source: primary, directory, chain, toLsn: currentLsn });
   if (missing !== null) throw new Error(`node "${primary.node}" has removed WAL segment ${missing}`);
   if ((await rejoin.findSource(intent)).timeline !== timeline) throw new Error("the primary changed during the copy");
-  // Recovery looks for the latest timeline one number at a time.
-  const own = timeline === 1 ? [] : [{ timeline, name: `${timelineName(timeline)}.history`, text: history }];
-  for (const name of readdirSync(directory)) if (name.endsWith(".history")) rmSync(join(directory, name));
-  for (const file of [...ancestorHistories(history), ...own]) {
-    reserveTimelines(rejoin.stagingNew, file.timeline - 1);
-    replaceFileDurably(join(directory, file.name), file.text);
-  }
+  writeHistories(rejoin.stagingNew, timeline, history);
 }

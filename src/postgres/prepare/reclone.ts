@@ -18,12 +18,14 @@ import {
 } from "../../control/failover/lineage/clone-source.js";
 import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
 import { errorCode } from "../../storage/errors.js";
+import { nodeRepository } from "../backups/config-file.js";
 import { runBaseBackup, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { runTrialBackup, whyNotCopyable } from "./copy-check.js";
 import { deleteEntries, moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";
+import { restoreFromRepository } from "./from-repository.js";
 import { keepDivergedWal } from "./keep-wal.js";
 import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
 import type { Rejoin } from "./rejoin.js";
@@ -45,6 +47,8 @@ interface Method {
   readonly isInPlace: boolean;
   /** True if the copy may share blocks with a snapshot. */
   readonly maySaveSpace?: boolean;
+  /** True if it continues in `Rejoin.resumable`. */
+  readonly isResumable?: boolean;
   readonly run: () => Promise<void>;
 }
 
@@ -53,11 +57,16 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
   const check = { isStopped: true, files: wasPostponed(rejoin.stateDir, intent.token, "copy-failed") };
   const { readSetting = async () => "" } = rejoin.options;
   const command = await readSetting("pg_replica.clone_command");
+  const cloneFrom = (await readSetting("pg_replica.clone_from")).toLowerCase();
   const preferences = {
     requested: intent.cloneSource,
     nearby: intent.nearby,
     hasCommand: command !== "",
-    prefersStandby: (await readSetting("pg_replica.clone_from")).toLowerCase() === "standby",
+    prefersStandby: cloneFrom === "standby",
+    repository: nodeRepository(rejoin.pgdata) && {
+      isPreferred: cloneFrom === "repository",
+      isBegun: existsSync(rejoin.resumable),
+    },
     isRetry: intent.unfinished !== undefined || (rejoin.phase.phase === "rebuild" && !rejoin.options.isEmptied),
   };
   const source = await rejoin.findSource(intent, async ({ node, dsn }) => {
@@ -113,6 +122,12 @@ function methodOf(
     const isInPlace = Object.keys(layout.tablespaces).length > 0;
     return { name: "the clone command", server: primary, isInPlace, maySaveSpace: true, run };
   }
+  const repository = choice.kind === "repository" ? nodeRepository(rejoin.pgdata) : null;
+  if (repository !== null) {
+    const run = () => restoreFromRepository(rejoin, intent, { primary, layout, repository });
+    const isInPlace = Object.keys(layout.tablespaces).length > 0;
+    return { name: "the backup repository", server: primary, isInPlace, isResumable: true, run };
+  }
   const server = choice.kind === "standby" ? choice.standby : primary;
   const run = async () => {
     await takeBackup(rejoin, server, layout);
@@ -151,6 +166,7 @@ async function planLayout(rejoin: Rejoin, source: Source): Promise<Layout> {
 /** On success the copy is complete and the old data is gone. */
 async function copy(rejoin: Rejoin, method: Method, layout: Layout): Promise<void> {
   const source = method.server;
+  if (!method.isResumable) rejoin.removeResumable();
   const warn = (text: string) => rejoin.options.log("warning", text);
   const room = await Room.measure(source.dsn, { ...layout, pgdata: rejoin.pgdata }, warn);
   const fitsBeside = rejoin.isRecoverable() && !method.isInPlace && room.isAmple;
@@ -183,6 +199,7 @@ async function requireRoom(rejoin: Rejoin, method: Method, layout: Layout, room:
     ...[rejoin.pgdata, rejoin.staging].flatMap((directory) => ownEntries.map((name) => join(directory, name))),
     ...(layout.walDirectory === null ? [] : [layout.walDirectory]),
     ...dataDirectoriesOf(layout),
+    rejoin.resumable,
     // It is given up if the copy runs out of space.
     join(rejoin.stateDir, divergedWalDirectory),
   ];

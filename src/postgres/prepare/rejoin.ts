@@ -36,6 +36,8 @@ import type { PrepareOptions } from "./types.js";
 export class Rejoin {
   readonly staging: string;
   readonly stagingNew: string;
+  /** An unfinished copy from the backup repository. Unlike other scratch files, it outlasts a killed `prepare`. */
+  readonly resumable: string;
   readonly shadow: Shadow;
   readonly tool: ToolOptions & { readonly lockFd: number };
   phase: Phase;
@@ -54,6 +56,7 @@ export class Rejoin {
     const place = stagingPlace(pgdata);
     this.staging = join(place, "staging");
     this.stagingNew = join(place, "staging.new");
+    this.resumable = join(place, "staging.backup");
     this.shadow = new Shadow(pgdata, this.staging, () => this.layout().major);
     this.tool = { bindir: options.bindir, lockFd: lock.fd };
     this.phase = { format: 1, phase: "recover", from: null, recovered: false };
@@ -79,6 +82,7 @@ export class Rejoin {
   /** Ends the rejoin with the data that the node had. */
   keepData(kept: Kept): void {
     this.removeScratch();
+    this.removeResumable();
     if (readPhase(this.stateDir) === null) {
       clearState(this.stateDir, kept, () => {});
       return;
@@ -94,6 +98,10 @@ export class Rejoin {
     rmSync(this.stagingNew, { recursive: true, force: true });
     const layout = readLayout(this.stateDir);
     if (layout !== null) removeIncoming(this.pgdata, layout);
+  }
+
+  removeResumable(): void {
+    rmSync(this.resumable, { recursive: true, force: true });
   }
 
   placeSpaces(source: Source, layout: Layout): Promise<Layout["tablespaces"]> {
@@ -116,6 +124,7 @@ export class Rejoin {
     moveIn(from, this.pgdata, ownEntries, (name) => this.step(`move-in:${name}`));
     rmSync(this.staging, { recursive: true, force: true });
     rmSync(this.stagingNew, { recursive: true, force: true });
+    this.removeResumable();
     if (from === this.stagingNew) forgetTablespaceRecords(this.stateDir);
     this.step("staging-removed");
     clearState(this.stateDir, kept, (name) => this.step(name));

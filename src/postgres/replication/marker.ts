@@ -27,7 +27,7 @@ export interface StoredMarker {
   readonly isParked: boolean;
 }
 
-const parkingPlace = "pg_shdescription WHERE objoid = 0 AND classoid = 'pg_database'::regclass";
+export const parkingPlace = "pg_shdescription WHERE objoid = 0 AND classoid = 'pg_database'::regclass";
 
 /** A marker is committed locally; a longer wait means that this promotion cannot open. */
 const markerDeadlineMs = 10_000;

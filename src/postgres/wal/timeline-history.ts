@@ -6,7 +6,7 @@
  * claims that the older timeline continues to that switch point, past where this server left it. Nodes with different
  * WAL in that range would appear able to follow, to the cluster, PostgreSQL and pg_rewind alike.
  */
-import { readdirSync } from "node:fs";
+import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { Lsn } from "../../control/types.js";
 import { formatLsn } from "../../control/values/lsn.js";
@@ -78,6 +78,17 @@ export function reserveTimelines(pgdata: string, newest: number): void {
   const unreached = placeholderHistory(readHistory(pgdata, own), own);
   for (let timeline = own + 1; timeline <= newest; timeline += 1) {
     replaceFileDurably(join(directory, `${timelineName(timeline)}.history`), unreached);
+  }
+}
+
+/** Replaces a copy's history files with those of its primary. Recovery looks for the latest timeline one number at a time. */
+export function writeHistories(copy: string, timeline: number, history: string): void {
+  const directory = join(copy, "pg_wal");
+  const own = timeline === 1 ? [] : [{ timeline, name: `${timelineName(timeline)}.history`, text: history }];
+  for (const name of readdirSync(directory)) if (name.endsWith(".history")) rmSync(join(directory, name));
+  for (const file of [...ancestorHistories(history), ...own]) {
+    reserveTimelines(copy, file.timeline - 1);
+    replaceFileDurably(join(directory, file.name), file.text);
   }
 }
 

@@ -81,18 +81,18 @@ withMachines("the manual's procedures", () => {
   });
 
   test("restoring a backup of a tagged standby to a point in time", async () => {
-    const [enable, script = ""] = blocks("backups", "Archiving WAL");
+    const [enable, script = ""] = blocks("archiving", "Archiving WAL");
     writeFileSync(`${shared}/archive-wal`, script, { mode: 0o755 });
     await db2.run("pg_replica config set --node db4 pg_replica.tags=nofailover --yes");
     await db2.waitForCommand("pg_replica restart --rolling --dry-run");
     await type(db2, enable);
-    await type(db4, blocks("backups", "Taking a backup")[0], "postgres");
+    await type(db4, blocks("archiving", "Taking a backup")[0], "postgres");
     await db1.sql("CREATE TABLE notes AS SELECT 'kept' AS note");
     const time = await db1.sql("SELECT now()");
     const segment = await db1.sql("DROP TABLE notes; SELECT pg_walfile_name(pg_switch_wal())");
     await db1.waitForCommand(`test -e ${shared}/archive/${segment}`);
 
-    const [retire, restore = "", recover = "", detach, adopt] = blocks("backups", "Point-in-time recovery");
+    const [retire, restore = "", recover = "", detach, adopt] = blocks("archiving", "Point-in-time recovery");
     for (const machine of [db4, db2, db1]) await type(machine, retire);
     const dryRun = () => db1.run("pg_replica setup --adopt -D ~postgres/pg_replica --dry-run", { status: 2 });
     const discard = () => db1.run("rm -r ~postgres/pg_replica");

@@ -150,7 +150,7 @@ async function expectRows(cluster: DemoCluster): Promise<void> {
   );
 }
 
-/** The steps of docs/operating/backups.md, "Point-in-time recovery": the backup in the node's place, as data that belong to no cluster. */
+/** The steps of docs/operating/archiving.md, "Point-in-time recovery": the backup in the node's place, as data that belong to no cluster. */
 async function restoreAlone(cluster: DemoCluster, node: DemoNode): Promise<void> {
   await node.wipe();
   execFileSync("cp", ["-a", join(cluster.directory, "backup"), node.pgdata]);

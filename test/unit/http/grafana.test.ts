@@ -7,9 +7,14 @@ import { primaryView, standbyView } from "./fake-view.js";
 
 const folder = fileURLToPath(new URL("../../../../packaging/grafana/", import.meta.url));
 
+const backups = {
+  ...{ location: "/backups", stanza: "main", jobs: 0, failures: [], overdue: [], ended: [] },
+  ...{ lastBackup: null, lastVerification: null, recoverable: null, running: null },
+};
+
 async function offered(): Promise<{ names: Set<string>; labels: Set<string> }> {
   // A pause is a finding, without which that metric has no sample.
-  const text = `${await renderMetrics(primaryView())}\n${await renderMetrics(standbyView({ paused: true }))}`;
+  const text = `${await renderMetrics(primaryView())}\n${await renderMetrics(standbyView({ paused: true, backups }))}`;
   const samples = text.split("\n").filter((line) => line !== "" && !line.startsWith("#"));
   return {
     names: new Set(samples.map((line) => line.replace(/[{ ].*/, ""))),

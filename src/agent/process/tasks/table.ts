@@ -7,6 +7,7 @@ import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-
 import { whyNotCopyable } from "../../../postgres/prepare/copy-check.js";
 import { checkUpgrade } from "../../../postgres/upgrade/check.js";
 import type { CheckRequest } from "../../../postgres/upgrade/types.js";
+import { backupTasks } from "./backups.js";
 import { checkCopying } from "./copying.js";
 import { generationTasks } from "./generation.js";
 import { operationTask } from "./operations/table.js";
@@ -22,6 +23,7 @@ export interface TaskContext {
 export type Task = (input: never, context: TaskContext) => Promise<unknown>;
 
 export const tasks = {
+  ...backupTasks,
   askCandidate: ({ dsn, command, args }: { dsn: string; command: string; args: object }) =>
     askCandidate(dsn, command, args),
   checkCopying,

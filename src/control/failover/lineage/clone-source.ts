@@ -10,12 +10,14 @@ export interface CloneStandby {
 }
 
 export interface CloneRequest {
-  /** From `reinit --source`: "primary", "standby", "command" or a node's name. */
+  /** From `reinit --source`: "primary", "standby", "command", "repository" or a node's name. */
   readonly requested: string | undefined;
   /** pg_replica.clone_command is set. */
   readonly hasCommand: boolean;
   /** pg_replica.clone_from is "standby". */
   readonly prefersStandby: boolean;
+  /** Null without backups. It is preferred if pg_replica.clone_from names it, and begun if a copy from it was interrupted. */
+  readonly repository?: { readonly isPreferred: boolean; readonly isBegun: boolean } | null;
   /** The previous copy or rewind did not bring the node back, or its data is already deleted. */
   readonly isRetry: boolean;
   readonly primary: string;
@@ -24,17 +26,17 @@ export interface CloneRequest {
 }
 
 export type CloneSource<T> =
-  | { readonly kind: "command" | "primary" }
+  | { readonly kind: "command" | "repository" | "primary" }
   | { readonly kind: "standby"; readonly standby: T };
 
-const keywords: readonly string[] = ["primary", "standby", "command"];
+const keywords: readonly string[] = ["primary", "standby", "command", "repository"];
 
 /** False if the choice does not depend on the standbys, which then need not be contacted. */
 export function considersStandbys({ requested, prefersStandby, primary, nearby = [] }: CloneRequest): boolean {
   const isPrimaryRemote = nearby.length > 0 && !nearby.includes(primary);
   return requested === undefined
     ? prefersStandby || isPrimaryRemote
-    : !["primary", "command", primary].includes(requested);
+    : !["primary", "command", "repository", primary].includes(requested);
 }
 
 /**
@@ -50,9 +52,13 @@ export function chooseCloneSources<T extends CloneStandby>(
   const isPreferred = (standby: CloneStandby) => isNear(standby) || (prefersStandby && !nearby.includes(primary));
   const sources: CloneSource<T>[] = [];
   const isAutomatic = requested === undefined;
+  const { repository } = request;
+  const wantsRepository = repository && (isAutomatic ? repository.isPreferred : requested === "repository");
+  if (wantsRepository && isRetry && repository.isBegun) return [{ kind: "repository" }, { kind: "primary" }];
   // Using the same backup again could fail in the same way for ever.
   if (isAutomatic && isRetry) return [{ kind: "primary" }];
   if (hasCommand && (isAutomatic || requested === "command")) sources.push({ kind: "command" });
+  if (wantsRepository) sources.push({ kind: "repository" });
   const [standby] = standbys
     .filter((one) => (isAutomatic ? isPreferred(one) : requested === "standby" || requested === one.node))
     .sort((a, b) => Number(isNear(b)) - Number(isNear(a)) || compareLsn(b.replayLsn, a.replayLsn));
@@ -61,16 +67,17 @@ export function chooseCloneSources<T extends CloneStandby>(
   return sources;
 }
 
-export const cloneSourceHint = 'Use "primary", "standby", "command" or the name of a streaming standby.';
+export const cloneSourceHint = 'Use "primary", "standby", "command", "repository" or the name of a streaming standby.';
 
 /** Returns why `node` cannot be cloned from the requested source, or null. */
 export function whyNotCloneSource(
-  { members, primary, self }: NodeView,
+  { members, primary, self, backups }: NodeView,
   node: string,
   requested: string,
 ): string | null {
   const old = members.find(({ name, version }) => [node, self.name].includes(name) && version?.startsWith("0.1."));
   if (old !== undefined) return `node "${old.name}" runs pg_replica ${old.version}, which can only copy the primary`;
+  if (requested === "repository" && backups === undefined) return "backups are not set up";
   const standbys = members.filter(
     ({ name, role, state }) => name !== node && role === "standby" && state === "streaming",
   );
@@ -88,5 +95,6 @@ export function whyNotCloneSource(
 export function describeCloneSource(requested: string | undefined): string {
   if (requested === undefined) return "its configured source (by default the primary)";
   if (!keywords.includes(requested)) return `node "${requested}"`;
+  if (requested === "repository") return "the backup repository";
   return requested === "command" ? "pg_replica.clone_command" : requested === "standby" ? "a standby" : "the primary";
 }

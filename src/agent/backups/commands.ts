@@ -1,0 +1,158 @@
+/** The commands behind `pg_replica backup`. */
+import * as v from "valibot";
+import { jobKinds } from "../../control/backups/record.js";
+import { type RepositorySettings, requireValidSettings } from "../../control/backups/repository.js";
+import { describeError } from "../../control/errors.js";
+import { command } from "../commands/command.js";
+import { accepted, type CommandContext, namedMember, requester } from "../commands/context.js";
+import { noArgs, nodeArg, noResult, onlyNode, operationId, outline, userArg } from "../commands/schemas.js";
+import type { Network } from "../environment.js";
+import { CommandError, hintOf } from "../errors.js";
+import type { ArchiveSettings, BackupAccess, BackupQueries, Listing } from "./access.js";
+
+interface BackupNode {
+  readonly backupAccess: BackupAccess | undefined;
+  readonly network: Pick<Network, "isAuthenticated">;
+}
+
+const line = v.pipe(v.string(), v.regex(/^\P{Cc}{1,1000}$/u));
+const settings = v.object({ location: line, stanza: v.string(), options: v.record(v.string(), v.string()) });
+
+export const inspectArchiving = command({
+  args: onlyNode,
+  result: outline<ArchiveSettings>(v.object({})),
+  permission: "operate",
+  runsOn: "namedNode",
+  protocol: 3,
+  run: (_context, _args, node: BackupNode) => ask(node, (queries) => queries.inspect()),
+});
+
+/** pgBackRest's options can name programs, so they need the same authority as the cluster configuration. */
+export const probeRepository = command({
+  args: v.object({ node: nodeArg, settings, creates: v.boolean(), expects: v.nullable(line), writes: line }),
+  result: noResult,
+  permission: "admin",
+  runsOn: "namedNode",
+  protocol: 3,
+  async run(_context, probe, node: BackupNode) {
+    requireValid(probe.settings);
+    await ask(node, (queries) => queries.probe(probe));
+    return null;
+  },
+});
+
+export const setRepository = command({
+  args: v.object({ settings: v.nullable(settings) }),
+  result: noResult,
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 3,
+  async run(context, { settings: repository }, { network }: BackupNode) {
+    if (!network.isAuthenticated()) {
+      const hint = "Set pg_replica.secret_file on every node first.";
+      throw new CommandError("not-authenticated", "backups require a cluster secret or certificates", hint);
+    }
+    if (repository !== null) requireValid(repository);
+    accepted(context, await context.submit({ type: "setRepository", repository }));
+    await context.confirmState?.();
+    return null;
+  },
+});
+
+/** For a node that joins from the repository. */
+export const getRepository = command({
+  args: noArgs,
+  result: settings,
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 3,
+  run: requireRepository,
+});
+
+/** The caller chooses the ID, which follows that of the last job. A backup runs on the primary, and a verification on `on`. */
+export const startBackup = command({
+  args: v.object({
+    id: operationId,
+    kind: v.picklist(jobKinds),
+    on: nodeArg,
+    directory: v.optional(v.pipe(line, v.startsWith("/"))),
+  }),
+  result: noResult,
+  permission: "operate",
+  runsOn: "receiver",
+  protocol: 3,
+  async run(context, { id, kind, on, directory }) {
+    requireRepository(context);
+    const member = kind === "verify" ? namedMember(context, on) : null;
+    if (member?.kind === "witness") throw new CommandError("witness", `${member.name} is a witness: it has no server`);
+    if (member !== null && !context.isAlive(member.id))
+      throw new CommandError("unreachable", `node "${member.name}" is unreachable`);
+    if (member === null && context.state().standby !== undefined)
+      throw new CommandError("standby-cluster", "a standby cluster takes no backups", "Back up its upstream.");
+    const job = { id, kind, node: member?.id ?? null, ...(directory !== undefined && { directory }) };
+    accepted(context, await context.submit({ type: "startBackupJob", job }));
+    return null;
+  },
+});
+
+export const cancelBackup = command({
+  args: v.object({ id: operationId, user: userArg }),
+  result: noResult,
+  permission: "operate",
+  runsOn: "receiver",
+  protocol: 3,
+  async run(context, { id, user }) {
+    const message = `canceled by ${requester(context, user)}`;
+    accepted(context, await context.submit({ type: "failBackupJob", id, message, isCanceled: true }));
+    return null;
+  },
+});
+
+/** This starts programs and reads the repository, which is more than "read" allows. */
+export const listBackups = command({
+  args: onlyNode,
+  result: outline<Listing>(v.object({ backups: v.array(v.object({})), recoverable: v.array(v.object({})) })),
+  permission: "operate",
+  runsOn: "namedNode",
+  protocol: 3,
+  run(context, _args, node: BackupNode) {
+    requireRepository(context);
+    return ask(node, (queries) => queries.list());
+  },
+});
+
+export const archiveNow = command({
+  args: onlyNode,
+  result: noResult,
+  permission: "operate",
+  runsOn: "namedNode",
+  protocol: 3,
+  async run(context, _args, node: BackupNode) {
+    requireRepository(context);
+    await ask(node, (queries) => queries.archiveNow());
+    return null;
+  },
+});
+
+function requireRepository({ state }: CommandContext): RepositorySettings {
+  const repository = state().backups?.repository;
+  if (repository) return repository;
+  throw new CommandError("no-repository", "backups are not set up", 'Run "pg_replica backup setup".');
+}
+
+function requireValid(given: RepositorySettings): void {
+  try {
+    requireValidSettings(given);
+  } catch (error) {
+    throw new CommandError("bad-request", describeError(error), "", "22023");
+  }
+}
+
+async function ask<T>({ backupAccess }: BackupNode, query: (queries: BackupQueries) => Promise<T>): Promise<T> {
+  if (backupAccess?.queries === undefined) throw new CommandError("no-server", "this node has no running server");
+  try {
+    return await query(backupAccess.queries);
+  } catch (error) {
+    throw new CommandError("backup-failed", describeError(error), hintOf(error));
+  }
+}

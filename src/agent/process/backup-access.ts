@@ -1,0 +1,53 @@
+/** Implements `BackupAccess`. All but the configuration file and one query is done in tasks. */
+import { mkdir, rm } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { configFileName } from "../../control/backups/commands.js";
+import type { AgentConfig } from "../../control/types.js";
+import { renderNodeConfig } from "../../postgres/backups/config-file.js";
+import type { LocalServer } from "../../postgres/types.js";
+import { writeFileAtomically } from "../../storage/disk.js";
+import { readText } from "../../storage/limited-read.js";
+import type { BackupAccess, JobRun } from "../backups/access.js";
+import type { RunTask } from "./tasks/protocol.js";
+
+const archiverSql = `
+SELECT CASE WHEN current_setting('archive_mode') = 'off' OR current_setting('archive_library', true) <> '' THEN ''
+            ELSE current_setting('archive_command') END AS command,
+       (extract(epoch FROM last_archived_time) * 1000)::float8 AS "archivedAtMs"
+  FROM pg_stat_archiver`;
+
+export function createBackupAccess(
+  config: () => AgentConfig,
+  server: Pick<LocalServer, "inspect">,
+  runTask: RunTask,
+): BackupAccess {
+  const node = () => ({ server: config().server, dsn: config().advertiseDsn, stateDir: config().stateDir });
+  const following = ({ signal, onPercent }: JobRun) => ({
+    signal,
+    onProgress: (percent: unknown) => onPercent(Number(percent)),
+  });
+  return {
+    async install(settings) {
+      const path = join(config().server.pgdata, configFileName);
+      if (settings === null) return rm(path, { force: true });
+      const text = renderNodeConfig(settings, config().server);
+      if ((await readText(path).catch(() => "")) === text) return;
+      await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+      await writeFileAtomically(path, text, 0o600);
+    },
+    async archiver() {
+      const [row] = await server.inspect<{ command: string; archivedAtMs: number | null }>(archiverSql);
+      return row ?? { command: "", archivedAtMs: null };
+    },
+    check: (signal) => runTask("checkRepository", node(), { signal }),
+    sync: (request, signal) => runTask("syncRepository", { ...node(), ...request }, { signal }),
+    backup: (request, run) => runTask("takeBackup", { ...node(), ...request }, following(run)),
+    verify: (request, run) => runTask("verifyBackup", { ...node(), ...request }, following(run)),
+    queries: {
+      inspect: () => runTask("inspectArchiving", node()),
+      probe: (probe) => runTask("probeRepository", { ...node(), ...probe }),
+      list: () => runTask("listBackups", node()),
+      archiveNow: () => runTask("archiveNow", node()),
+    },
+  };
+}

@@ -1,0 +1,82 @@
+/** The tasks of `backup-access.ts`. */
+import { join } from "node:path";
+import { configFileName, isOwnCommand } from "../../../control/backups/commands.js";
+import { BackupError } from "../../../control/backups/errors.js";
+import { listContents } from "../../../control/backups/listing.js";
+import type { BackupKind } from "../../../control/backups/record.js";
+import { parseBoolean } from "../../../control/config/parameters.js";
+import { archiveNow } from "../../../postgres/backups/archive-now.js";
+import { takeBackup } from "../../../postgres/backups/backup.js";
+import { readContents } from "../../../postgres/backups/contents.js";
+import { type BackupNode, localDsn } from "../../../postgres/backups/node.js";
+import { requireSupported } from "../../../postgres/backups/pgbackrest.js";
+import { probeRepository } from "../../../postgres/backups/probe.js";
+import { checkRepository, syncRepository } from "../../../postgres/backups/sync.js";
+import { verifyBackup } from "../../../postgres/backups/verify.js";
+import { readStartSettings } from "../../../postgres/checks/settings.js";
+import type { ArchiveSetting, ArchiveSettings, Listing, Probe, SyncRequest } from "../../backups/access.js";
+
+/** As in table.ts, which imports this file. */
+interface Context {
+  readonly signal: AbortSignal;
+  readonly progress: (value: unknown) => void;
+}
+
+/** A little less than the time for which a member waits for another's answer. */
+const probeLimitMs = 9000;
+
+const repositoryOf = ({ server }: BackupNode) => ({ configFile: join(server.pgdata, configFileName) });
+
+/** Passes on only whole percents. */
+function following({ signal, progress }: Context) {
+  let last = -1;
+  const onPercent = (percent: number) => {
+    if (Math.floor(percent) !== last) progress(Math.floor(percent));
+    last = Math.floor(percent);
+  };
+  return { signal, onPercent };
+}
+
+export const backupTasks = {
+  archiveNow: (node: BackupNode) => archiveNow(localDsn(node)),
+  checkRepository: (node: BackupNode, { signal }: Context) => checkRepository(repositoryOf(node), node, signal),
+  inspectArchiving,
+  listBackups: async (node: BackupNode, { signal }: Context): Promise<Listing> =>
+    listContents(await readContents(repositoryOf(node), { signal })),
+  async probeRepository(input: BackupNode & Probe): Promise<void> {
+    const signal = AbortSignal.timeout(probeLimitMs);
+    await probeRepository(input, input, signal).catch((error: unknown) => {
+      if (!signal.aborted) throw error;
+      const message = `the repository did not answer within ${probeLimitMs / 1000} s`;
+      throw new BackupError("backup-failed", message, "Check its address, and the network between this node and it.");
+    });
+  },
+  syncRepository: (input: BackupNode & SyncRequest, { signal }: Context) =>
+    syncRepository(repositoryOf(input), input, input, signal),
+  takeBackup: (input: BackupNode & { kind: BackupKind; name: string }, context: Context) =>
+    takeBackup(repositoryOf(input), input, { ...input, ...following(context) }),
+  verifyBackup: (input: BackupNode & { directory: string | null }, context: Context) =>
+    verifyBackup(repositoryOf(input), input, { ...input, ...following(context) }),
+};
+
+/** Reads the files, because a server that does not archive hides its archive_command. */
+async function inspectArchiving({ server }: BackupNode): Promise<ArchiveSettings> {
+  await requireSupported(Math.floor(server.versionNum / 10_000));
+  const all = await readStartSettings(server);
+  // The agent overrides restore_command there.
+  const shared = await readStartSettings(server, new Map([[join(server.pgdata, "postgresql.auto.conf"), ""]]));
+  const describe = (name: string, isOwn: (value: string) => boolean): ArchiveSetting => {
+    const isManaged = name === "restore_command";
+    const value = (all.values.get(name) || (isManaged ? shared.values.get(name) : "")) ?? "";
+    const isUnset = ["", ":"].includes(value) || (!name.endsWith("_command") && parseBoolean(value) === false);
+    const isLocal = !isManaged && (all.locations.get(name)?.includes("postgresql.auto.conf") ?? false);
+    return { state: isUnset ? "unset" : isOwn(value) ? "own" : "other", isLocal };
+  };
+  return {
+    archive_mode: describe("archive_mode", (value) => parseBoolean(value) === true),
+    archive_command: describe("archive_command", isOwnCommand),
+    archive_library: describe("archive_library", () => false),
+    archive_timeout: describe("archive_timeout", () => false),
+    restore_command: describe("restore_command", isOwnCommand),
+  };
+}

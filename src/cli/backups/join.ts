@@ -1,0 +1,27 @@
+/** `join --from-repository`. */
+import { join } from "node:path";
+import { configFileName } from "../../control/backups/commands.js";
+import { cloneFromRepository } from "../../postgres/backups/clone.js";
+import { renderNodeConfig } from "../../postgres/backups/config-file.js";
+import { requireSupported } from "../../postgres/backups/pgbackrest.js";
+import type { CloneOptions } from "../../postgres/bootstrap/clone.js";
+import { replaceFileDurably } from "../../storage/durable-file.js";
+import { findAgent, type TargetOptions } from "../client/agent-client.js";
+
+/** Asks the cluster for its repository. Returns the function that fills the clone's staging directory. */
+export async function repositoryFiller(
+  node: TargetOptions & { readonly pgdata: string; readonly from: string },
+  cluster: { readonly systemIdentifier: string; readonly serverMajor: number },
+): Promise<NonNullable<CloneOptions["fill"]>> {
+  const settings = await (await findAgent({ ...node, host: node.from })).call("getRepository");
+  await requireSupported(cluster.serverMajor);
+  return async (directory, { sourceDsn, bindir, onProgress, log = () => {} }, lockFd) => {
+    const configFile = join(node.pgdata, configFileName);
+    replaceFileDurably(configFile, renderNodeConfig(settings, { pgdata: node.pgdata }));
+    const { systemIdentifier } = cluster;
+    await cloneFromRepository(
+      { configFile },
+      { directory, bindir, lockFd, onProgress, log, sourceDsn, systemIdentifier },
+    );
+  };
+}

@@ -1,0 +1,161 @@
+/** `backup setup` and `backup disable`. Both can be repeated after an interruption. */
+import { randomUUID } from "node:crypto";
+import type { ArchiveSettings } from "../../agent/backups/access.js";
+import { isAgentAlive } from "../../control/api/outlook.js";
+import { archiveCommand, isOwnCommand, restoreCommand } from "../../control/backups/commands.js";
+import { defaultPolicy } from "../../control/backups/policy.js";
+import type { RepositorySettings } from "../../control/backups/repository.js";
+import type { NodeView } from "../../control/types.js";
+import { type AgentClient, readView } from "../client/agent-client.js";
+import { CliError, exitCodes } from "../errors.js";
+import { runRestart } from "../manage/restart.js";
+import { isAgreed, type Terminal } from "../output/terminal.js";
+import { agentOf, type ChangeFlags, changeOf } from "../program/options.js";
+import { awaitFirstBackup } from "./jobs.js";
+import { type RepositoryFlags, readSettings } from "./settings.js";
+
+export interface BackupSetupFlags extends ChangeFlags, RepositoryFlags {
+  readonly replaceArchiveCommand?: boolean;
+  readonly restart: boolean;
+  readonly wait: boolean;
+}
+
+type Found = ReadonlyMap<string, ArchiveSettings>;
+
+const restartLimitMs = 300_000;
+
+export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal): Promise<void> {
+  const settings = await readSettings(flags);
+  if (settings === null) throw new CliError("bad-usage", "backup setup requires --repo");
+  const agent = await agentOf(flags);
+  const view = await readView(agent);
+  const nodes = dataNodes(view);
+  const found = new Map<string, ArchiveSettings>();
+  for (const node of nodes) found.set(node, await agent.call("inspectArchiving", { node }));
+  const replaced = requireReplaceable(found, flags);
+  const major = (await agent.call("nodeView", { node: nodes[0] })).self.serverVersionNum ?? 0;
+  const parameters = chooseParameters(settings, found, Math.floor(major / 10_000));
+  const { document } = await agent.call("configGet");
+  const patch = { postgresql: { parameters }, backup: { ...defaultPolicy, ...document.backup } };
+  const overriding = Object.entries(document.nodes ?? {}).find(([, own]) =>
+    Object.keys(own.parameters ?? {}).some((name) => /^archive_(mode|command|library)$/.test(name)),
+  );
+  if (overriding !== undefined) {
+    const hint = `Remove them with "pg_replica config unset --node ${overriding[0]}".`;
+    throw new CliError("has-archive", `node "${overriding[0]}" has archive parameters of its own`, hint);
+  }
+  await agent.call("configChange", { patch, dry_run: true });
+
+  const changes = [
+    `keep backups and WAL in ${settings.location}`,
+    ...(replaced.length > 0 ? [`stop the present archiving on ${replaced.join(", ")}`] : []),
+    ...("archive_mode" in parameters &&
+    flags.restart &&
+    [...found.values()].some((one) => one.archive_mode.state !== "own")
+      ? ["restart every server in turn for archive_mode, which includes a switchover"]
+      : []),
+  ];
+  if (!(await isAgreed(terminal, changes.join("; "), changeOf(flags)))) return;
+  await proveShared(agent, settings, nodes);
+  terminal.print(`${nodes.join(", ")} can read and write the same repository`);
+  await agent.call("setRepository", { settings });
+  await changeConfig(agent, patch);
+  if (await needsRestart(agent, nodes)) {
+    if (!flags.restart) return terminal.print('backups begin after "pg_replica restart --rolling --pending"');
+    const order = { node: null, rolling: true, pendingOnly: true, inPlace: false, candidate: null };
+    await runRestart(agent, { ...order, yes: true, dryRun: false, deadlineMs: restartLimitMs }, terminal);
+  }
+  if (flags.wait) await awaitFirstBackup(agent, terminal);
+  else terminal.print('backups are set up; "pg_replica backup list" shows them');
+}
+
+/** The primary comes first. @throws CliError unless all of them can take part */
+function dataNodes(view: NodeView): string[] {
+  if (view.standbyCluster !== undefined)
+    throw new CliError("standby-cluster", "a standby cluster takes no backups", "Set them up after its promotion.");
+  const members = view.members.filter(({ role }) => role !== "witness");
+  const absent = members.find((member) => !isAgentAlive(member, view) || member.role === "stopped");
+  if (absent !== undefined || view.primary === null) {
+    const message = absent === undefined ? "the cluster has no primary" : `node "${absent.name}" is not running`;
+    throw new CliError(
+      "not-ready",
+      message,
+      "Every data node must show that it reaches the repository.",
+      exitCodes.failed,
+    );
+  }
+  return [...new Set([view.primary, ...members.map(({ name }) => name)])];
+}
+
+/** Returns the nodes whose archiving would end. @throws CliError */
+function requireReplaceable(found: Found, { replaceArchiveCommand }: BackupSetupFlags): string[] {
+  for (const [node, settings] of found) {
+    for (const name of ["archive_mode", "archive_command", "archive_library"] as const) {
+      const { isLocal, state } = settings[name];
+      if (!isLocal || state === (name === "archive_library" ? "unset" : "own")) continue;
+      const hint = `Run "ALTER SYSTEM RESET ${name}" there, and then this command at once.`;
+      throw new CliError("has-archive", `ALTER SYSTEM has set ${name} on node "${node}"`, hint);
+    }
+  }
+  const archiving = [...found].flatMap(([node, { archive_command, archive_library }]) =>
+    archive_command.state === "other" || archive_library.state === "other" ? [node] : [],
+  );
+  if (archiving.length === 0 || replaceArchiveCommand === true) return archiving;
+  throw new CliError(
+    "has-archive",
+    `an archive_command or archive_library is already set on ${archiving.join(", ")}`,
+    "Add --replace-archive-command to end that archive. Its backups could not be restored beyond that moment.",
+  );
+}
+
+/** The operator's restore_command and archive_timeout stay. */
+function chooseParameters({ stanza }: RepositorySettings, found: Found, major: number): Record<string, string> {
+  const some = (name: keyof ArchiveSettings) => [...found.values()].some((one) => one[name].state === "other");
+  return {
+    archive_mode: "on",
+    archive_command: archiveCommand(stanza),
+    ...(some("archive_library") && { archive_library: "" }),
+    ...(!some("archive_timeout") && { archive_timeout: "60s" }),
+    // On PostgreSQL 13, a clone that starts with this command needs a restart before it can be promoted.
+    ...(major >= 14 && !some("restore_command") && { restore_command: restoreCommand(stanza) }),
+  };
+}
+
+/** Each node reads what the one before it has written, and the primary closes the ring. */
+async function proveShared(agent: AgentClient, settings: RepositorySettings, nodes: readonly string[]): Promise<void> {
+  let expects: string | null = null;
+  for (const node of nodes.length === 1 ? nodes : [...nodes, nodes[0]]) {
+    const writes = randomUUID();
+    await agent.call("probeRepository", { node, settings, creates: expects === null, expects, writes });
+    expects = writes;
+  }
+}
+
+async function changeConfig(agent: AgentClient, patch: object): Promise<void> {
+  const failed = (await agent.call("configChange", { patch })).nodes.find(({ state }) => state !== "applied");
+  if (failed === undefined) return;
+  const message = `node "${failed.node}" has not applied the configuration: ${failed.error ?? "it did not answer"}`;
+  throw new CliError("not-applied", message, "Run this command again.", exitCodes.failed);
+}
+
+async function needsRestart(agent: AgentClient, nodes: readonly string[]): Promise<boolean> {
+  const pending = await Promise.all(nodes.map((node) => agent.call("pendingRestart", { node })));
+  return pending.some(({ settings }) => settings.includes("archive_mode"));
+}
+
+/** archive_mode changes only at a restart. Until then, a command that does nothing keeps the WAL from piling up. */
+export async function runBackupDisable(flags: ChangeFlags, terminal: Terminal): Promise<void> {
+  const agent = await agentOf(flags);
+  const { backups } = await readView(agent);
+  if (backups === undefined) return terminal.print("backups are not set up");
+  const what = `stop taking backups and archiving WAL to ${backups.location}, which keeps its files`;
+  if (!(await isAgreed(terminal, what, changeOf(flags)))) return;
+  const current = (await agent.call("configGet")).document.postgresql?.parameters ?? {};
+  const parameters = {
+    ...(isOwnCommand(current.archive_command ?? "") && { archive_mode: "off", archive_command: ":" }),
+    ...(isOwnCommand(current.restore_command ?? "") && { restore_command: null }),
+  };
+  await agent.call("configChange", { patch: { postgresql: { parameters } } });
+  await agent.call("setRepository", { settings: null });
+  terminal.print("backups are disabled");
+}

@@ -1,0 +1,76 @@
+/** Takes a backup of the primary. */
+import { readdirSync } from "node:fs";
+import { relative, resolve } from "node:path";
+import { type BackupSet, isOnHistory } from "../../control/backups/contents.js";
+import { BackupError } from "../../control/backups/errors.js";
+import type { BackupKind, JobResult } from "../../control/backups/record.js";
+import { oneRow, withConnection } from "../client/connection.js";
+import { scratchPrefix } from "../prepare/strays.js";
+import { readHistory } from "../wal/timeline-history.js";
+import type { Repository } from "./config-file.js";
+import { jobAnnotation, readInfo } from "./info.js";
+import { type BackupNode, forksOf, localDsn, loginEnvironment, timelineSql } from "./node.js";
+import { pgbackrest, requireSupported } from "./pgbackrest.js";
+
+interface Request {
+  readonly kind: BackupKind;
+  /** The same for each attempt at one job. */
+  readonly name: string;
+  readonly signal: AbortSignal;
+  readonly onPercent: (percent: number) => void;
+}
+
+const checkpointLimitMs = 1_800_000;
+
+/** Removes no backups, because this server may have been replaced by the time it finishes. @throws BackupError */
+export async function takeBackup(repository: Repository, node: BackupNode, request: Request): Promise<JobResult> {
+  const { pgdata, versionNum, systemIdentifier } = node.server;
+  const { name, signal, onPercent } = request;
+  await requireSupported(Math.floor(versionNum / 10_000));
+  const timeline = await checkpointedTimeline(node);
+  const history = { timeline, forks: forksOf(readHistory(pgdata, timeline)) };
+  const isUsable = (backup: BackupSet | undefined) => backup !== undefined && isOnHistory(history, backup);
+  const readBackups = async () =>
+    (await readInfo(repository, { signal })).findLast((one) => one.systemIdentifier === systemIdentifier)?.backups ??
+    [];
+  const isResult = (backup: BackupSet) => backup.job === name && isUsable(backup);
+
+  const before = await readBackups();
+  let taken = before.findLast(isResult);
+  if (taken === undefined) {
+    // pgBackRest builds on the newest backup, which would tie this one to an abandoned history.
+    const hasBase = isUsable(before.at(-1)) && isUsable(before.findLast(({ kind }) => kind === "full"));
+    const args = [
+      "backup",
+      `--type=${hasBase ? request.kind : "full"}`,
+      `--annotation=${jobAnnotation}=${name}`,
+      "--no-expire-auto",
+      // A replaced primary may still be writing to the unfinished backup.
+      "--no-resume",
+      ...excluded(node).map((path) => `--exclude=${path}`),
+    ];
+    await pgbackrest(repository, args, { signal, onPercent, environment: loginEnvironment(node) });
+    taken = (await readBackups()).findLast(isResult);
+  }
+  if (taken === undefined) throw new BackupError("backup-failed", "the repository does not list the new backup");
+  return { label: taken.label, kind: taken.kind, bytes: taken.bytes, text: "" };
+}
+
+/** pgBackRest reads the timeline from pg_control, which keeps the old one until the first checkpoint after a promotion. */
+function checkpointedTimeline(node: BackupNode): Promise<number> {
+  const sql = `SELECT ${timelineSql} AS timeline, timeline_id AS recorded FROM pg_control_checkpoint()`;
+  const options = { application_name: "pg_replica backup", query_timeout: checkpointLimitMs };
+  return withConnection(localDsn(node), options, async (client) => {
+    const { timeline, recorded } = await oneRow<{ timeline: number; recorded: number }>(client, sql);
+    if (timeline !== recorded) await client.query("CHECKPOINT");
+    return timeline;
+  });
+}
+
+/** The node's identity, its votes, the repository's secrets, and copies on their way in or out. */
+function excluded({ server: { pgdata }, stateDir }: BackupNode): string[] {
+  const state = relative(pgdata, resolve(pgdata, stateDir));
+  const scratch = readdirSync(pgdata).filter((name) => name.startsWith(scratchPrefix));
+  const own = ["pg_replica", "pg_replica.staging", "lost+found", ...scratch];
+  return [...new Set(state === "" || state.startsWith("../") ? own : [...own, state])];
+}

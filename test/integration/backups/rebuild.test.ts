@@ -1,0 +1,54 @@
+// @postgres installed
+// @long
+// `setup --restore` after the loss of every machine.
+import assert from "node:assert/strict";
+import { rmSync } from "node:fs";
+import { after, test } from "node:test";
+import { temporaryDirectory } from "../../harness/installation.js";
+import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
+import { Network } from "../../lab/network.js";
+
+withMachines("setup --restore", () => {
+  const shared = temporaryDirectory();
+  const repository = `--repo ${shared}/repository --passphrase-file ${shared}/passphrase`;
+  const network = Network.create(["a", "b", "c"]);
+  const machines: Machine[] = [];
+  after(() => {
+    for (const machine of machines) machine.destroy();
+  });
+  process.on("exit", () => rmSync(shared, { recursive: true, force: true }));
+
+  async function install(name: string): Promise<Machine> {
+    const machine = await Machine.boot(await network, name, shared);
+    machines.push(machine);
+    // Debian's own cluster would only cost time here.
+    await machine.run("sed -i /pg_createcluster/d /run/bin/apt-get; apt-get install pg-replica");
+    return machine;
+  }
+
+  test("a cluster is rebuilt from the repository alone, with its configuration, and continues its backups", async () => {
+    const [a, b, c] = await Promise.all([install("a"), install("b"), install("c")]);
+    await a.run("pg_replica setup --yes --name shop --set pg_replica.failover_timeout_ms=8000");
+    await a.run(`echo sesame > ${shared}/passphrase; pg_replica config set work_mem=7MB --yes`);
+    await a.run(`pg_replica backup setup ${repository} --yes`);
+    await a.sql(`CREATE TABLE orders AS SELECT 42 AS id; CREATE VIEW own AS TABLE pg_replica.token;
+      SELECT pg_create_restore_point('before the mistake')`);
+    await a.sql("DELETE FROM orders");
+    const segment = await a.sql("SELECT pg_walfile_name(pg_switch_wal())");
+    await a.waitForRows(`SELECT last_archived_wal >= '${segment}' FROM pg_stat_archiver`, "t");
+    a.destroy();
+
+    const restore = `pg_replica setup --yes --restore ${repository}`;
+    assert.match(await b.run(`${restore} --to '2020-01-01 00:00+00'`, { status: 2 }), /the oldest backup ended/);
+    await b.run("test ! -e /etc/pg_replica");
+    const token = tokenIn(await b.run(`${restore} --to 'before the mistake'`));
+    assert.equal(await b.sql("TABLE orders; SHOW work_mem; SELECT count(*) FROM own"), "42\n7MB\n1");
+    assert.match(await b.run("pg_replica config show"), /name: shop/);
+    await b.waitForCommand("pg_replica backup list", /(full.*){2}/s);
+
+    await c.run(`pg_replica setup --yes --join ${token} --from-repository`);
+    assert.equal(await c.sql("TABLE orders"), "42");
+    const unshared = await b.run("pg_replica backup setup --repo /var/lib/postgresql/own --yes", { status: 2 });
+    assert.match(unshared, /c: \/var\/lib\/postgresql\/own lacks what another node wrote/);
+  });
+});

@@ -1,0 +1,30 @@
+// Managed backups in a test's cluster. Debian 12's pgBackRest supports PostgreSQL up to 15.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import type { BackupsView } from "../../src/control/backups/view-types.js";
+import { pgReplica } from "./commands.js";
+
+/** Give a cluster these settings to spare `backup setup` its rolling restart. */
+export const readyToArchive = { archive_mode: "on" };
+
+/** Runs pg_replica on a node, and requires that it succeeds. @returns its standard output */
+export async function succeed(cluster: DemoCluster, node: string, ...args: string[]): Promise<string> {
+  const { code, out, err } = await pgReplica(cluster, node, ...args);
+  assert.equal(code, 0, `pg_replica ${args.join(" ")}:\n${out}\n${err}`);
+  return out;
+}
+
+/** Resolves with the repository's path once the first backup has been taken. */
+export async function setUpBackups(cluster: DemoCluster, ...more: string[]): Promise<string> {
+  const repository = join(cluster.directory, "repository");
+  const [first] = cluster.nodes;
+  await succeed(cluster, first?.name ?? "", "backup", "setup", "--repo", repository, "--yes", ...more);
+  return repository;
+}
+
+export async function backupsOf(cluster: DemoCluster, node: string): Promise<BackupsView> {
+  const { backups } = await cluster.node(node).view();
+  assert.ok(backups, `node ${node} knows of no repository`);
+  return backups;
+}

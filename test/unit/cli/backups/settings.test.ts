@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { test } from "node:test";
+import { type RepositoryFlags, readSettings } from "../../../../src/cli/backups/settings.js";
+import { archiveCommand } from "../../../../src/control/backups/commands.js";
+import { chooseCloneSources } from "../../../../src/control/failover/lineage/clone-source.js";
+
+test("an S3 location becomes pgBackRest's options", async () => {
+  const flags = {
+    repo: "s3://bucket/a/b/",
+    endpoint: "https://localhost:9000",
+    option: ["--repo1-s3-key-type=web-id"],
+  };
+  assert.deepEqual(await readSettings(flags), {
+    location: "s3://bucket/a/b",
+    stanza: "main",
+    options: {
+      "repo1-type": "s3",
+      "repo1-s3-bucket": "bucket",
+      "repo1-path": "/a/b",
+      "repo1-s3-endpoint": "localhost",
+      "repo1-s3-region": "us-east-1",
+      "repo1-s3-uri-style": "path",
+      "repo1-storage-port": "9000",
+      "repo1-s3-key-type": "web-id",
+    },
+  });
+});
+
+test("unusable options are refused without quoting a value", async () => {
+  const cases: Array<[RepositoryFlags, RegExp]> = [
+    [{ repo: "relative" }, /invalid value for --repo/],
+    [{ repo: "s3://key:sesame@bucket" }, /invalid value for --repo/],
+    [{ repo: "s3://bucket", endpoint: "localhost" }, /needs credentials/],
+    [{ repo: "/b", option: ["repo1-cipher-pass=sesame"] }, /visible on the command line/],
+    [{ repo: "/b", option: ["sesame"] }, /not of the form NAME=VALUE/],
+    [{ repo: "/b", option: ["process-max=2\nsesame=1"] }, /must be one line/],
+    [{ repo: "/b", option: ["archive-push-queue-max=1GB"] }, /would discard WAL/],
+    [{ repo: "/b", option: ["repo1-path=/c"] }, /conflicts with --repo/],
+    [{ repo: "/b", stanza: "a b" }, /a stanza name/],
+    [{ stanza: "a" }, /require --repo/],
+  ];
+  for (const [flags, expected] of cases)
+    await assert.rejects(
+      readSettings(flags),
+      ({ message }: Error) => expected.test(message) && !/sesame/.test(message),
+    );
+});
+
+test("the archive command overlooks only a duplicate partial segment", () => {
+  const succeeds = (file: string, status: number) =>
+    spawnSync("sh", ["-c", `pgbackrest() { return ${status}; }; ${archiveCommand("main").replaceAll("%f", file)}`])
+      .status === 0;
+  assert.deepEqual(
+    [succeeds("1", 0), succeeds("1", 45), succeeds("1.partial", 45), succeeds("1.partial", 103)],
+    [true, false, true, false],
+  );
+});
+
+test("a re-clone returns to the repository only to continue an interrupted copy", () => {
+  const kinds = (isRetry: boolean, isBegun: boolean, isPreferred = true) => {
+    const request = { requested: undefined, hasCommand: false, prefersStandby: false, primary: "a", isRetry };
+    return chooseCloneSources({ ...request, repository: { isPreferred, isBegun } }, []).map(({ kind }) => kind);
+  };
+  assert.deepEqual(kinds(false, false), ["repository", "primary"]);
+  assert.deepEqual(kinds(true, true), ["repository", "primary"]);
+  assert.deepEqual(kinds(true, false), ["primary"]);
+  assert.deepEqual(kinds(false, false, false), ["primary"]);
+});

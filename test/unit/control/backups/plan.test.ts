@@ -1,0 +1,111 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type BackupSet, groupPeriods, type StoredDatabase } from "../../../../src/control/backups/contents.js";
+import { fullBackupsToKeep, rangeOf } from "../../../../src/control/backups/listing.js";
+import { choosePlan, type Stop } from "../../../../src/control/backups/plan.js";
+import { parseTarget } from "../../../../src/control/backups/target.js";
+import { whyTooOld } from "../../../../src/postgres/backups/pgbackrest.js";
+
+const hourMs = 3_600_000;
+const lsn = (segment: number) => `0/${segment.toString(16).toUpperCase()}000100`;
+const at = (hour: number): Stop => ({ kind: "time", time: `hour ${hour}`, atMs: hour * hourMs });
+
+/** It lies in one segment. Segment N of timelines 1 and 2 is archived at hour N. */
+function backup(label: string, timeline: number, segment: number, hour = segment): BackupSet {
+  const position = { startLsn: lsn(segment), stopLsn: lsn(segment), stoppedAtMs: hour * hourMs };
+  return { label, kind: "full", timeline, ...position, bytes: 1, storedBytes: 1, job: null };
+}
+
+/** A failover in segment 4 lost the backup "lost". At hour 10, a restore went back to segment 3. */
+function repository(missing = 0) {
+  const archived = (from: number, to: number, delay = 0) =>
+    new Map(
+      Array.from({ length: to - from + 1 }, (_, index) => from + index)
+        .filter((segment) => segment !== missing)
+        .map((segment) => [segment, (segment + delay) * hourMs]),
+    );
+  const database: StoredDatabase = {
+    ...{ archiveId: "15-1", major: 15, systemIdentifier: "7", segmentBytes: 2 ** 24, superuser: "postgres" },
+    backups: [backup("first", 1, 2), backup("lost", 1, 5), backup("second", 2, 7), backup("third", 3, 5, 13)],
+    segments: new Map([
+      [1, archived(1, 5)],
+      [2, archived(4, 10)],
+      [3, archived(3, 6, 8)],
+    ]),
+  };
+  const abandoned = { database, timeline: 2, forks: [{ timeline: 1, lsn: lsn(4) }], startedAtMs: 0 };
+  const current = { database, timeline: 3, forks: [{ timeline: 1, lsn: lsn(3) }], startedAtMs: 10 * hourMs };
+  return { databases: [database], branches: [abandoned, current], newestTimeline: 3, abandoned };
+}
+
+function chosen(stop: Stop, contents = repository()): string {
+  const plan = choosePlan(contents, stop, 100 * hourMs);
+  return `${plan.backup.label} on ${plan.timeline}`;
+}
+
+test("a time is restored on the branch that was the cluster's then, from a backup of that branch", () => {
+  assert.equal(chosen(at(6)), "first on 2");
+  assert.equal(chosen(at(9)), "second on 2");
+  assert.equal(chosen(at(11)), "first on 3");
+  assert.equal(chosen({ kind: "latest" }), "third on 3");
+});
+
+test("a WAL position is refused only where two branches differ", () => {
+  assert.equal(chosen({ kind: "lsn", lsn: lsn(3) }), "first on 3");
+  assert.equal(chosen({ kind: "lsn", lsn: lsn(9) }), "second on 2");
+  assert.throws(() => chosen({ kind: "lsn", lsn: lsn(6) }), /exists on timelines 2 and 3/);
+});
+
+test("a target before the oldest backup, in the future or behind a gap is refused", () => {
+  assert.throws(() => chosen(at(1)), /the oldest backup ended/);
+  assert.throws(() => chosen(at(101)), /in the future/);
+  assert.throws(() => chosen(at(20)), /the archive ends/);
+  assert.throws(() => chosen(at(9.5), repository(8)), /has a gap at 0\/8000000/);
+});
+
+test("the recoverable range begins after the last gap", () => {
+  assert.deepEqual(rangeOf(repository().abandoned), { fromMs: 2 * hourMs, untilMs: 10 * hourMs });
+  assert.equal(rangeOf(repository(6).abandoned)?.fromMs, 7 * hourMs);
+  assert.equal(rangeOf(repository(8).abandoned), null);
+});
+
+test("retention does not count a backup that a failover has lost", () => {
+  assert.deepEqual(
+    [1, 2, 3, 9].map((usable) => fullBackupsToKeep(repository(), usable)),
+    [1, 2, 4, 9],
+  );
+});
+
+test("a timeline without a record continues a branch only if that branch goes on after it", () => {
+  const periods = ["a", null, "a", null, "b", "b"].map((branch, index) => ({
+    timeline: index + 1,
+    startedAtMs: index,
+    branch,
+  }));
+  const branches = groupPeriods(periods, (timeline) => timeline !== 6);
+  assert.deepEqual(
+    branches.map(({ timeline, startedAtMs }) => [timeline, startedAtMs]),
+    [
+      [3, 0],
+      [4, 3],
+      [5, 4],
+    ],
+  );
+});
+
+test("a target is a time only with an offset from UTC", () => {
+  const time = { kind: "time", time: "2030-01-31 12:35:00.123456+00", atMs: Date.UTC(2030, 0, 31, 12, 35, 0, 123) };
+  assert.deepEqual(parseTarget("2030-01-31T14:05:00.123456+01:30"), time);
+  for (const text of ["2030-01-31 14:05", "2030-01-31", "2030-01-31 14:05 IST", "14:05", "01/02/2030", "2 hours ago"])
+    assert.throws(() => parseTarget(text), /is ambiguous/, text);
+  assert.throws(() => parseTarget("2030-02-30 14:05Z"), /does not exist/);
+  assert.deepEqual(parseTarget("a/00b"), { kind: "lsn", lsn: "A/B" });
+  assert.deepEqual(parseTarget("name:latest"), { kind: "name", name: "latest" });
+  assert.throws(() => parseTarget(""), /invalid restore target/);
+});
+
+test("pgBackRest must be new enough for the server", () => {
+  assert.equal(whyTooOld("2.45", 15), null);
+  assert.equal(whyTooOld("2.100.0", 18), null);
+  assert.equal(whyTooOld("2.53", 17), "pgBackRest 2.53 is too old; PostgreSQL 17 needs 2.53.1 or later");
+});
