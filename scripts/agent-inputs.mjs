@@ -7,6 +7,7 @@ const excluded = [
   /^src\/agent\/process\/tasks\/(?!(child|protocol)\.ts)/,
   /^src\/postgres\/backups\/(?!config-file\.ts)/,
   /^src\/postgres\/bootstrap\/(clone|copyable|init|restored-copy)\.ts/,
+  /^src\/postgres\/restore\//,
   /^src\/postgres\/generation\/swap\.ts/,
   /^src\/postgres\/checks\/archive\.ts/,
   /^src\/postgres\/upgrade\//,

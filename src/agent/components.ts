@@ -48,6 +48,7 @@ import { MemberKeeper } from "./membership/member-record.js";
 import { NodeSaver } from "./membership/node-saver.js";
 import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
 import { NodeTasks } from "./operations/node-tasks.js";
+import { RestoreSearch } from "./operations/restore/commands.js";
 import { OperationRunner } from "./operations/runner.js";
 import { GossipTable } from "./peers/gossip.js";
 import { answerGuest, type GuestContext } from "./peers/guests.js";
@@ -151,6 +152,7 @@ export class Components implements NodeContext {
   readonly hold: Hold;
   readonly staging: Staging;
   readonly held: Held;
+  readonly restoreSearch: RestoreSearch;
   readonly health: HealthMonitor;
   readonly volumeProbes: Environment["volumeProbes"];
   readonly volumes: VolumeMonitor;
@@ -250,6 +252,7 @@ export class Components implements NodeContext {
     this.hold = new Hold(this, () => agent.terminate());
     this.staging = new Staging(this);
     this.held = new Held(this);
+    this.restoreSearch = new RestoreSearch(env.planRestore);
     this.health = new HealthMonitor(this);
     this.volumeProbes = env.volumeProbes;
     this.volumes = new VolumeMonitor(this);

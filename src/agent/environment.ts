@@ -15,6 +15,7 @@ import type { Host } from "./commands/host.js";
 import type { DataDirectory } from "./generation/data-directory.js";
 import type { NodeFacts } from "./membership/node-saver.js";
 import type { RunStepTask } from "./operations/node-tasks.js";
+import type { PlanRestore } from "./operations/restore/commands.js";
 import type { Link } from "./process/supervisor-link.js";
 import type { Clock } from "./runtime/clock.js";
 import type { Logger } from "./runtime/logger.js";
@@ -38,6 +39,8 @@ export interface Environment {
   readonly runStepTask?: RunStepTask | undefined;
   /** Absent on a witness. */
   readonly dataDirectory?: DataDirectory | undefined;
+  /** Absent on a witness. */
+  readonly planRestore?: PlanRestore | undefined;
   /** Null on a node without a server. */
   readonly probes: ReadinessProbes | null;
   /** Absent on a node without a server. */

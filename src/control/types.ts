@@ -12,9 +12,9 @@ import type { ClusterStop, Generation, GenerationCommand } from "./generation/re
 import type { Operation, OperationCommand, StepId } from "./operations/record.js";
 import type { ArchiveRecord, SlotRecord } from "./retention/record.js";
 import type { RetentionView } from "./retention/view.js";
+import type { Lsn } from "./values/lsn.js";
 
-/** A WAL position in PostgreSQL's notation, e.g. "0/3000148". Compare with `compareLsn`, never as text. */
-export type Lsn = string;
+export type { Lsn };
 
 /**
  * Fencing token: (Raft term, log index) of the committed `begin` entry that starts a promotion. Ordered

@@ -29,6 +29,7 @@ export const guards: Readonly<Record<string, readonly string[]>> = {
   deletion: [
     ...names("control/failover/lineage", "clone-source lineage"),
     ...names("control/failover", "node"),
+    ...names("control/generation", "apply catch-up leader rules"),
     ...names("control/retention", "apply slot-rules"),
     ...names("agent", "failover/follow failover/rejoin commands/node commands/remove server/slots"),
     ...names("agent/retention", "archive-keeper copy-validity local-slots retention slot-copier slot-recorder"),

@@ -21,6 +21,7 @@ import {
   publicConfig,
   revisions,
 } from "../config/commands.js";
+import { archiveWal, ownRoles, planRestore } from "../operations/restore/commands.js";
 import { demoteCluster, promoteCluster, setUpstream } from "../standby/commands.js";
 import { clusterRole } from "../standby/role-report.js";
 import { add } from "./add.js";
@@ -98,6 +99,9 @@ const clusterCommands = {
   runTask,
   checkUpgrade,
   upgradeParcel,
+  planRestore,
+  archiveWal,
+  ownRoles,
 
   // The cluster configuration
   configGet,

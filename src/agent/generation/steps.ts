@@ -70,8 +70,8 @@ export function nextTimeline(context: RunContext): number {
   const { state, gossip } = leaderOf(context);
   const known = [...state().promotions, ...[...gossip.values()].map((heard) => heard.gossip)];
   // A promotion that has not been marked may have taken the next number.
-  const unmarked = state().promotions.filter(({ timeline }) => timeline === null).length;
-  return Math.max(1, ...known.map(({ timeline }) => timeline ?? 1)) + 1 + (unmarked > 0 ? 1 : 0);
+  const isTaken = state().promotions.at(-1)?.timeline === null;
+  return Math.max(1, ...known.map(({ timeline }) => timeline ?? 1)) + 1 + Number(isTaken);
 }
 
 export interface Commit extends StagedData {

@@ -73,6 +73,13 @@ export function systemEnvironment(
       configuration: agent.hasServer ? createServerConfiguration(configured, processes) : undefined,
       link,
       runHook,
+      planRestore:
+        agent.config().kind === "witness"
+          ? undefined
+          : (request, signal) => {
+              const { server, stateDir } = agent.config();
+              return runTask("planClusterRestore", { ...request, config: { server, stateDir } }, { signal });
+            },
       dataDirectory: agent.config().kind === "witness" ? undefined : localDataDirectory(agent.config(), runTask),
       runStepTask: stepTasks(agent, runTask),
       probes: agent.hasServer

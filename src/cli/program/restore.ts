@@ -4,13 +4,27 @@ import type { IntoFlags } from "../backups/into.js";
 import { CliError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 import { addIntoOptions, withRestoreTarget } from "./backup.js";
-import { withChange, withTarget } from "./options.js";
+import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "./options.js";
+import { seconds } from "./values.js";
+
+type RestoreFlags = Partial<IntoFlags> & TimedFlags & { readonly node?: string };
 
 export function addRestoreCommand(program: Command, terminal: Terminal): void {
-  const restore = program.command("restore").description("restore the database from the backup repository");
-  withChange(withTarget(addIntoOptions(withRestoreTarget(restore)))).action(async (flags: Partial<IntoFlags>) => {
-    const { into } = flags;
-    if (into === undefined) throw new CliError("bad-usage", "restore requires --into");
-    await (await import("../backups/into.js")).runRestoreInto({ ...flags, into }, terminal);
-  });
+  const restore = program.command("restore").description("restore the whole cluster, or a copy, from its backups");
+  withChange(withTarget(addIntoOptions(withRestoreTarget(restore))))
+    .option("--node <name>", "node that restores the data and becomes the primary (default: the last primary)")
+    .option("--timeout <seconds>", "how long to wait for a node to stop, answer or start", seconds(1, 3600), 120)
+    .action(async (flags: RestoreFlags) => {
+      const { into, to, node, repo } = flags;
+      if (into !== undefined) {
+        if (node !== undefined) throw new CliError("bad-usage", "--node cannot be combined with --into");
+        return (await import("../backups/into.js")).runRestoreInto({ ...flags, into }, terminal);
+      }
+      if (to === undefined) throw new CliError("bad-usage", "restore requires --to or --into");
+      if (repo !== undefined)
+        throw new CliError("bad-usage", "--repo requires --into", "A cluster is restored from its own repository.");
+      const { runClusterRestore } = await import("../restore/cluster.js");
+      const options = { ...flags, ...changeOf(flags), to, timeoutMs: Math.ceil(flags.timeout * 1000) };
+      await runClusterRestore(await agentOf(flags), options, terminal);
+    });
 }

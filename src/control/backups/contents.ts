@@ -1,8 +1,7 @@
 /** What a repository holds, and which backups and WAL belong to which history. */
 
 import type { Millis } from "../../raft/types.js";
-import type { Lsn } from "../types.js";
-import { compareLsn, formatLsn, parseLsn } from "../values/lsn.js";
+import { compareLsn, formatLsn, type Lsn, parseLsn } from "../values/lsn.js";
 import type { BackupKind } from "./record.js";
 
 export interface BackupSet {

@@ -4,9 +4,8 @@
  */
 
 import type { Millis } from "../../raft/types.js";
-import type { Lsn } from "../types.js";
 import * as c from "../values/check.js";
-import { compareLsn } from "../values/lsn.js";
+import { compareLsn, type Lsn } from "../values/lsn.js";
 import {
   type BackupSet,
   backupsOn,

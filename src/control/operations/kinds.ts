@@ -2,11 +2,13 @@
 import * as c from "../values/check.js";
 import type { Definition } from "./definition.js";
 import { majorUpgrade } from "./kinds/major-upgrade.js";
+import { restore } from "./kinds/restore.js";
 import { rollingRestart } from "./kinds/rolling-restart.js";
 
 const definitions = {
   rollingRestart,
   majorUpgrade,
+  restore,
 };
 
 export type Plan = ReturnType<(typeof definitions)[keyof typeof definitions]["checkPlan"]>;

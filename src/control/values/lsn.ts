@@ -1,6 +1,8 @@
 /** WAL positions in PostgreSQL's notation: two hexadecimal halves of a 64-bit byte position, "16/B374D848". */
 import { ControlError } from "../errors.js";
-import type { Lsn } from "../types.js";
+
+/** A WAL position in PostgreSQL's notation, e.g. "0/3000148". Compare with `compareLsn`, never as text. */
+export type Lsn = string;
 
 /** Avoids BigInt, which is slow: every gossip message leads to several comparisons. */
 function halves(text: Lsn): { high: number; low: number } {

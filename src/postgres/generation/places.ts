@@ -29,3 +29,13 @@ export function stagedSpace(directory: string): string {
 export function retiredOn(volume: string): string {
   return join(volume, `${scratchPrefix}retired`);
 }
+
+/** Holds staged tablespaces whose volume is not known yet. */
+export function looseSpaces(pgdata: string): string {
+  return join(stagingPlace(pgdata), "pgsql_tmp.spaces");
+}
+
+/** A file in which one task leaves something for a later one. */
+export function stagingNotes(pgdata: string): string {
+  return join(pgdata, "pg_replica", "pgsql_tmp.notes");
+}

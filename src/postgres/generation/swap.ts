@@ -38,7 +38,15 @@ import { cleanShutdownLsn } from "../server/primary-start.js";
 import { dataMajor } from "../upgrade/binaries.js";
 import { forgetTablespaceRecords } from "../volumes/records.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
-import { retiredDirectory, retiredOn, stagedSpace, stagingDirectory, swapFile } from "./places.js";
+import {
+  looseSpaces,
+  retiredDirectory,
+  retiredOn,
+  stagedSpace,
+  stagingDirectory,
+  stagingNotes,
+  swapFile,
+} from "./places.js";
 
 const swapSchema = v.pipe(
   v.string(),
@@ -149,7 +157,8 @@ function install(pgdata: string, { walDirectory }: Layout, names: readonly strin
   moveIn(staging, pgdata, names, (name) => step(`move-in:${name}`));
 }
 
-function relink(link: string, target: string, temporary: string): void {
+/** Replaces a link atomically. */
+export function relink(link: string, target: string, temporary: string): void {
   rmSync(temporary, { force: true });
   symlinkSync(target, temporary);
   renameSync(temporary, link);
@@ -186,7 +195,8 @@ export async function removeStaged(pgdata: string): Promise<void> {
   const staging = stagingDirectory(pgdata);
   const staged = Object.values(surveyLayout(staging, 0).tablespaces).filter((to) => to === stagedSpace(dirname(to)));
   const own = Object.values(surveyLayout(pgdata, 0).tablespaces).map(stagedSpace);
-  for (const path of [...staged, ...own, staging]) await rm(path, { recursive: true, force: true });
+  for (const path of [...staged, ...own, looseSpaces(pgdata), stagingNotes(pgdata), staging])
+    await rm(path, { recursive: true, force: true });
 }
 
 /** Deletes staged data and the data that a swap has replaced, except for stray files among the latter. */

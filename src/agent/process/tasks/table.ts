@@ -10,6 +10,7 @@ import type { CheckRequest } from "../../../postgres/upgrade/types.js";
 import { backupTasks } from "./backups.js";
 import { checkCopying } from "./copying.js";
 import { generationTasks } from "./generation.js";
+import { planClusterRestore } from "./operations/restore.js";
 import { operationTask } from "./operations/table.js";
 
 export interface TaskContext {
@@ -30,6 +31,7 @@ export const tasks = {
   checkUpgrade: (request: CheckRequest, { signal }: TaskContext) => checkUpgrade(request, signal),
   inspectCandidate,
   operationTask,
+  planClusterRestore,
   ...generationTasks,
   whyNotCopyable: (dsn: string) => whyNotCopyable(dsn, { isStopped: false, files: true }),
 } satisfies Record<string, Task>;

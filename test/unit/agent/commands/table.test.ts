@@ -76,6 +76,9 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   probeRepository: admins,
   setRepository: admins,
   getRepository: admins,
+  planRestore: admins,
+  archiveWal: admins,
+  ownRoles: admins,
   configGet: admins,
   configChange: admins,
   configValidate: admins,
@@ -206,6 +209,9 @@ test("a command for another node is forwarded with its input unparsed", async ()
     "unscheduleRestart",
     "runTask",
     "checkUpgrade",
+    "planRestore",
+    "archiveWal",
+    "ownRoles",
   ];
   assert.deepEqual(forwarded, ["nodeView", "reload", "reinit", ...restarts]);
   for (const name of forwarded) {

@@ -1,12 +1,15 @@
 /** The tasks of each kind of operation that has any. */
+
 import type { Facts, Plan } from "../../../../control/operations/record.js";
 import type { AgentConfig } from "../../../../control/types.js";
 import type { TaskCall } from "../../../operations/node-tasks.js";
 import type { StepTasks } from "./context.js";
 import { majorUpgradeTasks } from "./major-upgrade.js";
+import { restore } from "./restore.js";
 
 const tables: { readonly [K in Plan["kind"]]?: StepTasks } = {
   majorUpgrade: majorUpgradeTasks,
+  restore,
 };
 
 export type StepTaskNews = { readonly progress: string } | { readonly level: "info" | "warning"; readonly log: string };

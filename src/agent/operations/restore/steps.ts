@@ -1,0 +1,123 @@
+/** The steps of a restore of the whole cluster. The work on the nodes' files is done by tasks. */
+import { describeError } from "../../../control/errors.js";
+import { finalLsn } from "../../../control/generation/rules.js";
+import { isElectable, memberById, whyNotElectable } from "../../../control/membership/members.js";
+import type { ClusterRestorePlan } from "../../../control/operations/kinds/restore.js";
+import { factsOf } from "../../../control/operations/progress.js";
+import type { StepReport } from "../../../control/operations/record.js";
+import type { OwnRole, Restored } from "../../../postgres/restore/types.js";
+import { awaitHeld, awaitOpen, commitGeneration, gossipOf, nextTimeline, stopCluster } from "../../generation/steps.js";
+import { onNode } from "../on-node.js";
+import { type Kind, leaderOf, Obsolete, OperationError, type RunContext } from "../step.js";
+
+const quiet: StepReport = { messages: [], warnings: [] };
+/** How long the last primary may take to stop, or be silent, before the restore goes on without its last WAL. */
+const archiveWaitMs = 15_000;
+
+export const restore: Kind<ClusterRestorePlan> = {
+  steps: {
+    check: { observe: (context, _, plan) => check(context, plan) },
+    stage: { observe: (context, _, plan) => stage(context, plan) },
+    stop: {
+      async observe(context) {
+        await stopCluster(context, { drain: { timeoutMs: null, force: true }, awaitsReplay: false, mayForce: true });
+        return quiet;
+      },
+    },
+    archive: { observe: archive },
+    commit: { observe: (context, _, plan) => commit(context, plan) },
+    open: {
+      async observe(context) {
+        return { messages: [`${await awaitOpen(context)} is the primary of the restored database`], warnings: [] };
+      },
+    },
+  },
+  async rollback(context, { primary }) {
+    if (primary !== null) await awaitOpen(context);
+  },
+};
+
+async function check(context: RunContext, { node, source }: ClusterRestorePlan): Promise<StepReport> {
+  const state = leaderOf(context).state();
+  const member = state.members.findLast(({ name }) => name === node);
+  const refuse = (code: string, message: string) => new OperationError(code, message, "", true);
+  if (state.standby !== undefined) throw refuse("standby-cluster", "a standby cluster cannot be restored");
+  if (source.systemIdentifier !== state.systemIdentifier)
+    throw refuse("bad-request", "the backup is of another database");
+  if (!isElectable(member)) throw refuse("not-electable", `node "${node}" ${whyNotElectable(member)}`);
+  const roles = await readOwnRoles(context);
+  await onNode(context, { node, name: "check", input: { roles } });
+  if (roles !== null || state.poolerKeys === undefined) return quiet;
+  const warning = "no server is running, so a pooler that was set up after the target needs pg_replica pgbouncer again";
+  return { messages: [], warnings: [warning] };
+}
+
+/** Asks the primary first. Returns null if no server answers. */
+async function readOwnRoles(context: RunContext): Promise<OwnRole[] | null> {
+  const roleOf = (name: string) => gossipOf(context, name)?.role;
+  const names = leaderOf(context)
+    .state()
+    .members.map(({ name }) => name);
+  for (const node of ["primary", "standby"].flatMap((role) => names.filter((name) => roleOf(name) === role))) {
+    const roles = await context.call("ownRoles", { node }).catch(() => null);
+    if (roles !== null) return roles as OwnRole[];
+  }
+  return null;
+}
+
+async function stage(context: RunContext, { node, timeoutMs }: ClusterRestorePlan): Promise<StepReport> {
+  const { stop, members } = leaderOf(context).state();
+  if (stop !== undefined) await requireHeld(context, node, timeoutMs);
+  const input = { aboveTimeline: nextTimeline(context) - 1, dsn: members.findLast(({ name }) => name === node)?.dsn };
+  const facts = await onNode<Restored>(context, { node, name: "stage", input }).catch((error: unknown) => {
+    if (!(error instanceof OperationError) || error.code !== "unreachable-target") throw error;
+    throw new OperationError(error.code, error.message, error.hint, true);
+  });
+  const last = facts.lastCommitAt === null ? "" : `, after the commit at ${facts.lastCommitAt}`;
+  return { messages: [`recovery ended at ${facts.forkLsn}${last}`], warnings: facts.warnings, facts };
+}
+
+/** A later restore can return only to what is in the archive. A restore is needed most when that is not everything. */
+async function archive(context: RunContext): Promise<StepReport> {
+  const state = leaderOf(context).state();
+  const node = memberById(state, state.lastGranted?.holder ?? 0)?.name;
+  if (node === undefined) return quiet;
+  const lacks = (why: string) => ({
+    messages: [],
+    warnings: [`the archive may lack the last commits of "${node}": ${why}`],
+  });
+  const isClean = finalLsn(state) !== null;
+  if (!isClean && gossipOf(context, node) === undefined) return lacks("that node is unreachable");
+  try {
+    if (!(await awaitHeld(context, node, archiveWaitMs))) return lacks("that node has not stopped");
+    const { problem } = await onNode<{ problem: string | null }>(context, {
+      node,
+      name: "archive",
+      silenceMs: archiveWaitMs,
+    });
+    if (problem !== null) return lacks(problem);
+  } catch (error) {
+    if (error instanceof Obsolete) throw error;
+    return lacks(describeError(error));
+  }
+  return isClean ? quiet : lacks("it did not shut down cleanly as the primary");
+}
+
+async function commit(context: RunContext, { node, source, timeoutMs }: ClusterRestorePlan): Promise<never> {
+  const restored = factsOf<Restored>(context.operation, "stage");
+  if (restored === undefined) throw new Error("the plan has no step that restores the backup");
+  const { timeline, forkLsn, endLsn } = restored;
+  await requireHeld(context, node, timeoutMs);
+  await onNode(context, { node, name: "verify", input: { endLsn } });
+  return commitGeneration(context, {
+    ...{ opener: node, holders: [node], keptSlots: [], timeline, forkLsn, endLsn },
+    ...{ systemIdentifier: source.systemIdentifier, serverMajor: source.major },
+    text: `The database was restored to ${forkLsn} on timeline ${source.timeline}, and continues on timeline ${timeline}.`,
+  });
+}
+
+async function requireHeld(context: RunContext, node: string, ms: number): Promise<void> {
+  if (await awaitHeld(context, node, ms)) return;
+  const hint = "Check that its service is running, or choose another node with --node.";
+  throw new OperationError("timeout", `node "${node}" did not stop its server and report back within ${ms} ms`, hint);
+}

@@ -1,0 +1,88 @@
+/** The tasks of a restore of the whole cluster (src/agent/operations/restore). */
+import { BackupError } from "../../../../control/backups/errors.js";
+import type { RestorePlan } from "../../../../control/backups/plan.js";
+import type { AgentConfig } from "../../../../control/types.js";
+import { nodeRepository, type Repository } from "../../../../postgres/backups/config-file.js";
+import { requireSupported } from "../../../../postgres/backups/pgbackrest.js";
+import { planRestore } from "../../../../postgres/backups/plan-restore.js";
+import { endServersIn } from "../../../../postgres/backups/restore.js";
+import { readOwnSetting } from "../../../../postgres/config/settings.js";
+import { stagingDirectory, stagingNotes } from "../../../../postgres/generation/places.js";
+import { requireSwappable } from "../../../../postgres/generation/swap.js";
+import { archiveLeftovers } from "../../../../postgres/prepare/archive.js";
+import { requireRoomToStage, stageBackup } from "../../../../postgres/restore/stage.js";
+import { cleanShutdownLsn } from "../../../../postgres/server/primary-start.js";
+import { describeFiles, filesToArchive } from "../../../../postgres/wal/archive-status.js";
+import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
+import type { PlanRestore } from "../../../operations/restore/commands.js";
+import type { StepTaskContext, StepTasks } from "./context.js";
+
+export const restore: StepTasks = {
+  /** Also keeps the roles, because no server may be left to ask when they are needed. */
+  async check(context) {
+    const { config, input, signal } = context;
+    const { pgdata } = config.server;
+    requireSwappable(pgdata);
+    await requireRoomToStage(repositoryOf(pgdata), sourceOf(context), { pgdata, stateDir: config.stateDir, signal });
+    replaceFileDurably(stagingNotes(pgdata), JSON.stringify(input.roles));
+    return {};
+  },
+
+  async stage(context) {
+    const { config, input, signal, progress } = context;
+    const { pgdata, bindir } = config.server;
+    const libraries = await readOwnSetting({ ...config.server, name: "shared_preload_libraries" }).catch(() => "");
+    return stageBackup(repositoryOf(pgdata), sourceOf(context), {
+      ...{ pgdata, bindir, stateDir: config.stateDir, signal, progress, libraries },
+      roles: JSON.parse(readFileIfThere(stagingNotes(pgdata)) ?? "null"),
+      dsn: String(input.dsn),
+      aboveTimeline: Number(input.aboveTimeline),
+    });
+  },
+
+  async archive({ config: { server }, log }) {
+    await archiveLeftovers({ ...server, log });
+    const left = filesToArchive(server.pgdata);
+    return { problem: left.length === 0 ? null : `it could not archive ${describeFiles(left)}` };
+  },
+
+  async verify({ config, input }) {
+    if ((await cleanShutdownLsn(stagingDirectory(config.server.pgdata))) === input.endLsn) return {};
+    throw new BackupError("backup-failed", "the restored data has been changed or removed", "Run the restore again.");
+  },
+
+  /** The live data is untouched, but a killed task may have left its server running. */
+  async undo({ config }) {
+    await endServersIn(stagingDirectory(config.server.pgdata));
+    return {};
+  },
+};
+
+/** Reads only. It refuses what the restore would refuse, as far as that can be known without replaying. */
+export async function planClusterRestore(
+  {
+    config,
+    target,
+    timeline,
+  }: Parameters<PlanRestore>[0] & { readonly config: Pick<AgentConfig, "server" | "stateDir"> },
+  { signal }: { readonly signal: AbortSignal },
+): Promise<RestorePlan> {
+  const { pgdata, bindir } = config.server;
+  const repository = repositoryOf(pgdata);
+  const plan = await planRestore(repository, target, { timeline, pgdata, bindir, signal });
+  await requireSupported(plan.major);
+  requireSwappable(pgdata);
+  await requireRoomToStage(repository, plan, { pgdata, stateDir: config.stateDir, signal });
+  return plan;
+}
+
+function repositoryOf(pgdata: string): Repository {
+  const repository = nodeRepository(pgdata);
+  if (repository !== null) return repository;
+  throw new BackupError("bad-repository", "backups are not set up", 'See "pg_replica backup setup".');
+}
+
+function sourceOf({ plan }: StepTaskContext): RestorePlan {
+  if (plan?.kind !== "restore") throw new Error("the operation is not a restore");
+  return plan.source;
+}

@@ -1,0 +1,165 @@
+/** `restore --to`: shows what a restore of the whole cluster would discard, and starts it. */
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { isAgentAlive } from "../../control/api/outlook.js";
+import { healthyPrimary, whyNotPromoted } from "../../control/api/progress.js";
+import type { RestorePlan } from "../../control/backups/plan.js";
+import { describeTarget, parseTarget, type RestoreTarget } from "../../control/backups/target.js";
+import { describeError } from "../../control/errors.js";
+import { conflictOf } from "../../control/operations/conflict.js";
+import { planClusterRestore } from "../../control/operations/kinds/restore.js";
+import type { MemberView, NodeView } from "../../control/types.js";
+import { type AgentClient, readView } from "../client/agent-client.js";
+import { CliError, exitCodes } from "../errors.js";
+import { runOperation } from "../operations/run.js";
+import { printable } from "../output/formats.js";
+import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
+
+export interface RestoreOptions extends ChangeOptions {
+  readonly to: string;
+  readonly timeline?: number | undefined;
+  readonly node?: string | undefined;
+  readonly timeoutMs: number;
+}
+
+/** How long the primary's archiver may make no progress. */
+const archivePatienceMs = 30_000;
+const archivePollMs = 50;
+const majorityWaitMs = 15_000;
+
+export async function runClusterRestore(
+  agent: AgentClient,
+  options: RestoreOptions,
+  terminal: Terminal,
+): Promise<void> {
+  const target = parseTarget(options.to);
+  const view = await viewWithMajority(agent);
+  requireRestorable(view);
+  const { name: node } = chooseNode(view, options.node);
+  const primary = healthyPrimary(view)?.name ?? null;
+  const unarchived = primary === null ? "the cluster has no primary" : await archiveNow(agent, primary);
+  const source = await findSource(agent, node, target, options.timeline);
+  if (source.systemIdentifier !== view.systemIdentifier) {
+    const message = `cannot restore to ${describeTarget(target)}: the database was on PostgreSQL ${source.major} then`;
+    throw new CliError(
+      "unreachable-target",
+      message,
+      "Use --into, or build a new cluster with pg_replica setup --restore.",
+    );
+  }
+  const plan = planClusterRestore({ node, primary, source, timeoutMs: options.timeoutMs });
+  const steps = plan.steps.map(({ text }, at) => `  ${at + 1}. ${text}`);
+  for (const line of [...steps, ...consequences(view, node, source, target, unarchived)])
+    terminal.print(printable(line));
+  if (!(await isAgreed(terminal, `restore the whole cluster to ${describeTarget(target)}`, options))) return;
+  await runOperation(agent, plan, terminal);
+}
+
+/** After a restore, each rejoining node is briefly without an agent. */
+async function viewWithMajority(agent: AgentClient): Promise<NodeView> {
+  for (const untilMs = performance.now() + majorityWaitMs; ; await sleep(200)) {
+    const view = await readView(agent);
+    if (view.quorum || performance.now() > untilMs) return view;
+  }
+}
+
+function requireRestorable(view: NodeView): void {
+  if (view.standbyCluster !== undefined) {
+    throw new CliError(
+      "standby-cluster",
+      "a standby cluster cannot be restored",
+      "Restore its upstream, or promote it first.",
+    );
+  }
+  if (!view.quorum) {
+    const hint =
+      "Start the missing nodes. If they are lost, see pg_replica force-quorum and pg_replica setup --restore.";
+    throw new CliError("no-leader", "a restore needs a majority of the members", hint, exitCodes.failed);
+  }
+  const conflict = conflictOf(view);
+  if (conflict === null) return;
+  const hint = "Wait for it with pg_replica operation show --wait, or cancel it.";
+  throw new CliError(conflict.code, conflict.message, hint, exitCodes.failed);
+}
+
+/** Prefers the last primary, so that clients find the database where it was. */
+function chooseNode(view: NodeView, wanted: string | undefined): MemberView {
+  const whyNot = (member: MemberView) => (isAgentAlive(member, view) ? whyNotPromoted(member) : "it is unreachable");
+  if (wanted !== undefined) {
+    const named = view.members.findLast(({ name }) => name === wanted);
+    const why = named === undefined ? "it is not a member" : whyNot(named);
+    if (named !== undefined && why === null) return named;
+    throw new CliError("not-electable", `cannot restore on node "${wanted}": ${why}`, "Name another node.");
+  }
+  const rank = ({ name, state }: MemberView) => (state === "rejoining" ? 2 : Number(name !== view.primary));
+  const [best] = view.members
+    .filter((member) => whyNot(member) === null)
+    .sort((a, b) => rank(a) - rank(b) || b.tags.failoverPriority - a.tags.failoverPriority);
+  if (best !== undefined) return best;
+  throw new CliError("no-candidate", "no reachable node may become the primary", "See pg_replica list.");
+}
+
+/** Returns null once everything up to now is in the archive, or why it is not. */
+async function archiveNow(agent: AgentClient, node: string): Promise<string | null> {
+  try {
+    let { segment, files } = await agent.call("archiveWal", { node });
+    for (let untilMs = performance.now() + archivePatienceMs; files > 0; await sleep(archivePollMs)) {
+      const before = files;
+      ({ files } = await agent.call("archiveWal", { node, segment }));
+      if (files < before) untilMs = performance.now() + archivePatienceMs;
+      if (files > 0 && performance.now() > untilMs) return `${node} has not archived ${segment}`;
+    }
+    return null;
+  } catch (error) {
+    if (error instanceof CliError && error.code === "unknown-command") throw error;
+    return describeError(error);
+  }
+}
+
+async function findSource(
+  agent: AgentClient,
+  node: string,
+  target: RestoreTarget,
+  timeline: number | undefined,
+): Promise<RestorePlan> {
+  const request = { node, id: randomUUID(), target, timeline };
+  for (;;) {
+    const found = await agent.call("planRestore", request);
+    if (found === null) continue;
+    if ("plan" in found) return found.plan;
+    const { code, message, hint } = found.failure;
+    throw new CliError(
+      code,
+      message,
+      hint,
+      ["backup-failed", "internal"].includes(code) ? exitCodes.failed : exitCodes.refused,
+    );
+  }
+}
+
+/** @param unarchived why the newest WAL may be missing from the archive */
+function consequences(
+  view: NodeView,
+  node: string,
+  { archivedToLsn, timeline }: RestorePlan,
+  target: RestoreTarget,
+  unarchived: string | null,
+): string[] {
+  const primary = healthyPrimary(view);
+  const now = primary?.lsn ? ` The primary is at ${primary.lsn} on timeline ${primary.timeline}.` : "";
+  const isEverything = target.kind === "latest" && unarchived === null && timeline === primary?.timeline;
+  const others = view.members.filter(({ name, role }) => name !== node && role !== "witness");
+  const absent = others.filter((member) => !isAgentAlive(member, view));
+  const namesOf = (members: readonly MemberView[]) => members.map(({ name }) => name).join(", ");
+  return [
+    isEverything
+      ? "No commit will be discarded if archiving keeps working."
+      : `Every commit after ${describeTarget(target)} will be discarded.${now}`,
+    unarchived === null
+      ? "Discarded commits stay in the archive, so a restore to a later target brings them back."
+      : `Commits after ${archivedToLsn} may be missing from the archive (${unarchived}), and would be lost for good.`,
+    "Unlogged tables will be empty, and logical replication slots will be lost.",
+    ...(others.length === 0 ? [] : [`These nodes will be rewound or cloned again: ${namesOf(others)}.`]),
+    ...(absent.length === 0 ? [] : [`These are unreachable, and will catch up when they return: ${namesOf(absent)}.`]),
+  ];
+}
