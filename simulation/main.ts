@@ -1,4 +1,5 @@
 /** Runs the recorded seeds and then new schedules on all cores. Prints how to replay each violation. */
+
 import { randomInt } from "node:crypto";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
@@ -8,6 +9,7 @@ import { integer, runProgram, UsageError } from "./runner/arguments.js";
 import { recordedSeeds } from "./runner/recorded-seeds.js";
 import { failing, failingScenario, gitCommit, replay, replayOptions, replayUsage } from "./runner/report.js";
 import type { Failure, Progress, WorkOrder } from "./runner/worker.js";
+import { interruptedGenerations } from "./scenarios/generations.js";
 import { scenarios } from "./scenarios/index.js";
 import { interruptedOperations } from "./scenarios/operations.js";
 import type { Scenario } from "./scenarios/script.js";
@@ -74,7 +76,9 @@ function stackNamed(name: string): Stack {
 }
 
 function scenarioNamed(name: string): Scenario {
-  const scenario = [...scenarios, ...interruptedOperations].find((known) => known.name === name);
+  const scenario = [...scenarios, ...interruptedOperations, ...interruptedGenerations].find(
+    (known) => known.name === name,
+  );
   if (scenario !== undefined) return scenario;
   throw new UsageError(`--scenario must be one of ${scenarios.map((known) => known.name).join(", ")}, not "${name}"`);
 }

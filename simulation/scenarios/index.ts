@@ -4,6 +4,13 @@ import { timelineBetweenTenures } from "./archive.js";
 import { backupAfterFailover, backupOutlivesAgent } from "./backups.js";
 import { exitBeforePromotion } from "./exit-notice.js";
 import { noStreamingAnywhere, strandedPrimary, undialedLeader } from "./firewalls.js";
+import {
+  lateCommit,
+  missedRestores,
+  missedUpgrade,
+  outdatedStandbyRuns,
+  restoreWithoutPrimary,
+} from "./generations.js";
 import { lateStepRequests, operationAfterCancellation } from "./operations.js";
 import type { Scenario } from "./script.js";
 import { promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
@@ -36,4 +43,9 @@ export const scenarios: readonly Scenario[] = [
   backupOutlivesAgent,
   lateStepRequests,
   operationAfterCancellation,
+  restoreWithoutPrimary,
+  missedRestores,
+  missedUpgrade,
+  outdatedStandbyRuns,
+  lateCommit,
 ];

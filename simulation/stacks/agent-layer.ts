@@ -4,6 +4,7 @@ import { encodeState } from "../../src/control/consensus/codec.js";
 import { leaseTimings, longestLeaseMs } from "../../src/control/failover/lease.js";
 import { memberById } from "../../src/control/membership/members.js";
 import type { Token } from "../../src/control/types.js";
+import { holdFile } from "../../src/postgres/types.js";
 import type { NodeId, RaftNode } from "../../src/raft/types.js";
 import type { AppMessage } from "../../src/transport/types.js";
 import { checkExitNotice, checkPledgeIsDurable, checkRelease } from "../checks/cluster/agents.js";
@@ -17,6 +18,7 @@ import { startBackups } from "../faults/cluster/backups.js";
 import { ConfigChanges } from "../faults/cluster/configuration.js";
 import { maybeCrashInStep, maybeCrashMachine, maybeCrashProposer } from "../faults/cluster/crash-points.js";
 import { Disks } from "../faults/cluster/disks.js";
+import { startGenerations } from "../faults/cluster/generations.js";
 import { chooseJoinMethod, drawWrongSettings, modelCandidateAccess } from "../faults/cluster/joins.js";
 import { startOperations } from "../faults/cluster/operations.js";
 import { repair, startOperator } from "../faults/cluster/operator.js";
@@ -109,6 +111,7 @@ export class AgentLayer implements Layer, AgentRunner {
     }
     startOperations(cluster);
     startBackups(cluster);
+    startGenerations(cluster);
     return cluster.truth.clusterId === "" ? null : encodeState(cluster.truth);
   }
 
@@ -150,8 +153,11 @@ export class AgentLayer implements Layer, AgentRunner {
   }
 
   nodeCrashed(node: SimulatedNode, scope: Scope): void {
+    const process = this.cluster.processes[node.id];
+    const host = this.#host(node.id);
     this.cluster.processes[node.id] = undefined;
-    if (scope === "machine") this.#host(node.id).crashHost();
+    if (scope === "machine") host.crashHost();
+    else if (process?.isHeld && host.isHeld) host.heldAgentEnded(process.hasExited && process.hasTicket);
     else maybeCrashMachine(this.cluster, node.id);
   }
 
@@ -234,6 +240,7 @@ export class AgentLayer implements Layer, AgentRunner {
   check(): void {
     this.checker.check();
     this.checker.operations.check();
+    this.checker.generations.check();
     for (const node of this.#world.nodes) {
       if (node === undefined) continue;
       const host = this.#host(node.id);
@@ -282,6 +289,7 @@ export class AgentLayer implements Layer, AgentRunner {
       whyNotRecovered(this.cluster, this.checker, this.disks.missing()) ??
       whyVoteIsMissing(this.cluster) ??
       this.checker.operations.whyNotRecovered() ??
+      this.checker.generations.whyNotRecovered() ??
       this.checker.waits.whyNotRecovered() ??
       this.checker.backups.whyNotRecovered() ??
       whyNotConverged(this.cluster, this.#configChanges.acknowledged) ??
@@ -296,6 +304,7 @@ export class AgentLayer implements Layer, AgentRunner {
     const details = [
       { phase, timeline, written, flushed, replayed, markerToken, lease, conninfo, rejoin, listOnDisk },
       { ...host.nodeState, slots: [...host.slots], usesSlot: host.primarySlotName, files: host.files?.describe() },
+      { hold: host.stateFiles.get(holdFile), swap: host.staged.swap, stagedEnd: host.staged.copy?.end },
       state,
     ];
     return details.map((line) => JSON.stringify(line)).join("\n  ");

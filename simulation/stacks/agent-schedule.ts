@@ -4,7 +4,14 @@ import type { Knobs } from "../engine/knobs.js";
 import { Random } from "../engine/random.js";
 import { drawProfile, pickProfile, stableRaftKnobs } from "../faults/cluster/profiles.js";
 import { drawAgentKnobs } from "../world/conditions/agent-knobs.js";
-import { drawBackups, drawOperations, drawRetention, drawSites, drawSwaps } from "../world/conditions/features.js";
+import {
+  drawBackups,
+  drawGenerations,
+  drawOperations,
+  drawRetention,
+  drawSites,
+  drawSwaps,
+} from "../world/conditions/features.js";
 import { type ClusterKnobs, drawClusterKnobs } from "../world/conditions/knobs.js";
 import type { StackOptions } from "./options.js";
 
@@ -55,6 +62,10 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
     ...(options.stack === "features" && { drains: true, changesConfig: true }),
     runsOperations: given === undefined && (options.stack === "features" || drawOperations(seed)),
     takesBackups: given === undefined && (options.stack === "features" || drawBackups(seed)),
+    // The model has no second cluster that could follow a restore, and no operator who replaces the only restored copy.
+    ...(given === undefined &&
+      swaps === null &&
+      drawGenerations(seed) && { changesGenerations: true, taskFailureChance: 0.03, diskFaults: false }),
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };

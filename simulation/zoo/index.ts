@@ -6,6 +6,7 @@ import { crashes } from "./crashes.js";
 import { elections } from "./elections.js";
 import { exitNotice } from "./exit-notice.js";
 import { failover } from "./failover.js";
+import { generations } from "./generations.js";
 import { lease } from "./lease.js";
 import { liveness } from "./liveness.js";
 import { membership } from "./membership.js";
@@ -48,4 +49,5 @@ export const mutants: readonly Mutant[] = [
   ...retention,
   ...streams,
   ...operations,
+  ...generations,
 ];

@@ -16,6 +16,7 @@ import type { Server } from "../../world/postgres/server.js";
 import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../../world/postgres/wal.js";
 import { BackupChecks } from "./backups.js";
 import { CrashChecks } from "./crashes.js";
+import { GenerationChecks } from "./generations.js";
 import { OperationChecks } from "./operations.js";
 import { RetentionChecks } from "./retention.js";
 import { checkCopies } from "./sites.js";
@@ -33,6 +34,7 @@ interface Observed {
 
 export class Checker implements ClusterObserver {
   readonly crashes: CrashChecks;
+  readonly generations: GenerationChecks;
   readonly operations: OperationChecks;
   readonly backups: BackupChecks;
   readonly retention: RetentionChecks;
@@ -61,6 +63,7 @@ export class Checker implements ClusterObserver {
     this.#cluster = cluster;
     this.crashes = new CrashChecks(cluster);
     this.backups = new BackupChecks(cluster);
+    this.generations = new GenerationChecks(cluster);
     this.operations = new OperationChecks(cluster);
     this.retention = new RetentionChecks(cluster);
     this.streams = new StreamChecks(cluster);
@@ -107,6 +110,7 @@ export class Checker implements ClusterObserver {
       );
     }
     this.#newestAckToken = token;
+    this.generations.requireCurrent(server, "acknowledges a write");
     checkCopies(this.#cluster, server, at);
     this.swaps.acknowledged(server, at);
     const told: Observed = { branch: server.branch, at, what: "write" };
@@ -198,6 +202,7 @@ export class Checker implements ClusterObserver {
   }
 
   opening(server: Server): void {
+    if (server.isLive()) this.generations.requireCurrent(server, "opens");
     this.swaps.opening(server);
     this.#checkOpening(server);
     this.streams.opening(server);
@@ -263,6 +268,11 @@ export class Checker implements ClusterObserver {
     checkSets(state);
     this.backups.committed(command, before, state);
     this.operations.committed(command, before, state);
+    this.generations.committed(command, before, this.#acknowledged);
+    if (command.type === "commitGeneration") {
+      this.#checkLeasesEndWithin(0, "early-commit");
+      this.#promised = this.#acknowledged = this.#acknowledgedWhileOpen = null;
+    }
     if (command.type === "begin" && command.reason === "open-timeout") {
       this.waits.checkOpenTimeout(before, command.atMs);
     }

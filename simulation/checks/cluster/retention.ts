@@ -90,7 +90,11 @@ export class RetentionChecks implements RetentionObserver {
 
   committed(command: Command, before: ControlState, state: ControlState): void {
     if (state.durability.inForce === null) this.#resumesAt.clear();
-    if (before.standby === undefined && state.standby !== undefined) this.#demoted();
+    if (before.standby === undefined && state.standby !== undefined) this.#forget();
+    if (command.type === "commitGeneration") {
+      this.#forget();
+      if (state.archive) this.#protectedFrom = segmentAt(fromLsn(command.endLsn));
+    }
     if (before.archive === undefined && state.archive) {
       const { holder = 0, forkLsn } = state.promotions.at(-1) ?? {};
       // A node can receive a released primary's WAL after its report, so its own timeline may begin after `forkLsn`.
@@ -114,8 +118,8 @@ export class RetentionChecks implements RetentionObserver {
     }
   }
 
-  /** A standby cluster carries no slots and archives nothing. */
-  #demoted(): void {
+  /** A standby cluster carries no slots and archives nothing, and a new generation begins without either. */
+  #forget(): void {
     for (const name of this.#confirmed.keys()) this.#dropped.add(name);
     this.#protectedFrom = Number.POSITIVE_INFINITY;
     this.#recoveredAt = undefined;

@@ -22,6 +22,11 @@ export class AgentProcess extends Process {
   readonly id = this.machine.id;
   readonly #votesOnly = this.host.phase === "preparing";
   readonly #claims = this.host.primaryStart.isClaiming;
+  readonly #launchedIn = this.host.life;
+  readonly isHeld = this.host.isHeld;
+  /** This held agent has let the server start outside recovery. */
+  hasTicket = false;
+  hasExited = false;
   readonly #wrongSettings: Launch["wrongSettings"];
   readonly agent: Agent;
   /** Null until the transport is listening. */
@@ -35,6 +40,7 @@ export class AgentProcess extends Process {
   constructor(host: AgentHost, { wrongSettings, environment }: Launch) {
     super(host.cluster.world, host.machine, host, host.cluster.knobs);
     this.#wrongSettings = wrongSettings;
+    if (host.alive) host.readServerFacts();
     this.agent = new Agent(this.#config(), (agent) => environment(this, agent));
   }
 
@@ -71,7 +77,8 @@ export class AgentProcess extends Process {
   relayServerEvents(): void {
     const { host, agent } = this;
     if (!agent.hasServer) {
-      if (this.#votesOnly && host.phase !== "preparing") this.#once("prepared", () => agent.terminate());
+      const isPrepared = host.phase !== "preparing" || host.life !== this.#launchedIn;
+      if (this.#votesOnly && isPrepared) this.#once("prepared", () => agent.terminate());
     } else if (!this.hasPostmaster) {
       const { backendsGone } = host;
       this.#once("postmaster exit", () => {
@@ -89,7 +96,8 @@ export class AgentProcess extends Process {
 
   /** Adds the member before its machine exists, because a simulated machine is identified by its Raft ID. */
   reserveId(member: Omit<Member, "id">): void {
-    this.propose({ type: "addMember", ...system, member });
+    const { systemIdentifier, serverMajor } = this.state.generation ? this.state : system;
+    this.propose({ type: "addMember", systemIdentifier, serverMajor, member });
   }
 
   propose(command: CommandBody): void {
@@ -110,8 +118,9 @@ export class AgentProcess extends Process {
   }
 
   #config(): AgentConfig {
+    const standsInFor = this.isHeld ? "hold" : this.#claims ? "start" : "rejoin";
     return this.#votesOnly
-      ? { ...this.host.config, standsInFor: this.#claims ? "start" : "rejoin", onRoleChange: "", prePromote: "" }
+      ? { ...this.host.config, standsInFor, onRoleChange: "", prePromote: "" }
       : { ...this.host.config, ...this.#wrongSettings };
   }
 }

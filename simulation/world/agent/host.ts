@@ -4,22 +4,27 @@ import { unfitSource } from "../../../src/control/failover/lineage/lineage.js";
 import type { AgentConfig, ControlState, Member, Token } from "../../../src/control/types.js";
 import { formatToken, newerToken, parseToken } from "../../../src/control/values/token.js";
 import type { RejoinNote } from "../../../src/postgres/prepare/index.js";
-import type { RejoinIntent } from "../../../src/postgres/types.js";
+import { holdFile, type RejoinIntent } from "../../../src/postgres/types.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { emptyNodeState } from "../../../src/storage/node-state.js";
 import type { Meta } from "../../../src/storage/types.js";
+import { Violation } from "../../engine/violation.js";
 import { hostOf } from "../conditions/addresses.js";
 import type { AgentKnobs, Outage } from "../conditions/agent-knobs.js";
 import type { SimulatedNode } from "../machines/simulated-node.js";
 import { Server, type ServerCluster } from "../postgres/server.js";
-import { reserveBytes } from "../postgres/slots.js";
-import { branchAt, commonEnd } from "../postgres/wal.js";
+import { Retained, reserveBytes } from "../postgres/slots.js";
+import { type Branch, branchAt, commonEnd, type WalPosition } from "../postgres/wal.js";
+import { WalFiles } from "../postgres/wal-files.js";
 import { PrimaryStart } from "./primary-start.js";
+import { type Copy, StagedData } from "./staged-data.js";
 
 /** How long `prepare` looks for a source before it starts the server with its old data. */
 const findSourceMs = 5000;
 /** How long a node without data waits for a primary before it copies a node of a standby cluster. */
 const anyCopyAfterMs = 30_000;
+/** How long a node without data waits for a source before `prepare` fails and runs again. */
+const sourceDeadlineMs = 60_000;
 
 export interface StepFaults {
   /** The agent is about to take the named step. */
@@ -30,6 +35,8 @@ export interface StepFaults {
 export interface HostCluster extends ServerCluster {
   readonly processes: ReadonlyArray<{ readonly host: Server; readonly state: ControlState } | undefined>;
   readonly faults: StepFaults;
+  readonly root: Branch;
+  readonly backups: ReadonlyMap<string, WalPosition>;
   serverAt(id: NodeId): Server | undefined;
   crashHost(id: NodeId): void;
 }
@@ -46,7 +53,56 @@ export class AgentHost extends Server<HostCluster> {
   /** The last role passed to `on_role_change`. */
   announcedRole = "";
   readonly outageUntilMs: Partial<Record<Outage, number>> = {};
+  readonly staged = new StagedData();
   #intent: RejoinIntent | null = null;
+  #heldIn = -1;
+
+  /** True while `prepare` runs the held agent. */
+  get isHeld(): boolean {
+    return this.phase === "preparing" && this.#heldIn === this.life;
+  }
+
+  /** A rejoin that the held agent has requested goes ahead. */
+  get #mustHold(): boolean {
+    const text = this.stateFiles.get(holdFile);
+    return text !== undefined && (this.rejoin === null || this.#intent?.hold !== text);
+  }
+
+  protected override waitsForHold(): boolean {
+    if (!this.#mustHold) {
+      if (this.staged.isWhole) return false;
+      throw new Violation("mixed-generations", `node ${this.id} uses data that is half swapped or disabled`);
+    }
+    // Ends any other vote-only agent.
+    this.#heldIn = ++this.life;
+    return true;
+  }
+
+  /** @param hasTicket the agent has exited normally, and has claimed the restart permit */
+  heldAgentEnded(hasTicket: boolean): void {
+    this.life++;
+    this.phase = "down";
+    if (hasTicket) this.primaryStart.giveTicket();
+    this.later(1 + this.cluster.delay(this.cluster.knobs.claimToStartMeanMs), "start", () => this.start());
+  }
+
+  swapIn({ branch, end }: Copy): void {
+    const { segmentRecords } = this.cluster.knobs;
+    const files = segmentRecords === 0 ? null : WalFiles.staged(segmentRecords, branch);
+    const data = { branch, written: end, flushed: end, newestTimeline: branch.timeline, files };
+    this.restore({ ...data, listOnDisk: this.listOnDisk, rejoin: null });
+    this.shutdownAt = end;
+    this.stoppedAsPrimary = branch.writer === this.id;
+    this.slots.clear();
+    this.retained.copyFrom(new Retained(this));
+    Object.assign(this.staged, { swap: "done", isLinked: false });
+  }
+
+  /** A vote-only agent has the settings that the server's last agent has saved. */
+  readServerFacts(): void {
+    const { systemIdentifier, major } = this.branch.database;
+    this.config = { ...this.config, server: { ...this.config.server, systemIdentifier, versionNum: major * 10_000 } };
+  }
 
   /** A node that is not one of the first members still has to register. */
   install({ name, kind, tags, incarnation }: Member, isFirst: boolean, knobs: AgentKnobs): void {
@@ -58,7 +114,7 @@ export class AgentHost extends Server<HostCluster> {
       nodeName: name,
       incarnation,
       clusterId: cluster.truth.clusterId,
-      systemIdentifier: "1",
+      systemIdentifier: this.branch.database.systemIdentifier,
       raftId: isFirst ? id : 0,
     };
     const peers = Array.from({ length: cluster.world.maxNodes }, (_, i) => ({
@@ -134,6 +190,7 @@ export class AgentHost extends Server<HostCluster> {
           (one) =>
             one?.phase === "primary" &&
             this.reaches(one) &&
+            (this.#intent === null || this.#intent.systemIdentifier === one.branch.database.systemIdentifier) &&
             (rejoin.token === null ? one.mayWrite() : unfitSource(rejoin.token, one.markerToken) === null),
         );
     const needsAnyCopy = !isIntact && cluster.world.nowMs - sinceMs > anyCopyAfterMs;
@@ -147,7 +204,10 @@ export class AgentHost extends Server<HostCluster> {
       this.#truncate(rejoin.method === "rebuild" ? 0 : Math.min(this.written, commonEnd(this.branch, source.branch)));
       this.#copy(source);
     } else if (isIntact && cluster.world.nowMs - sinceMs > findSourceMs) this.#finishRejoin("given-up");
-    else {
+    else if (this.#mustHold && cluster.world.nowMs - sinceMs > sourceDeadlineMs) {
+      this.phase = "down";
+      this.start();
+    } else {
       cluster.marks.rejoinWaitedForSource++;
       this.later(250, "prepare again", () => this.prepare(sinceMs));
     }
@@ -182,6 +242,8 @@ export class AgentHost extends Server<HostCluster> {
       this.retained.copyFrom(source.retained);
       if (isJoin && source.markerToken !== null)
         this.nodeState = { ...this.nodeState, pointedAt: formatToken(source.markerToken) };
+      if (isJoin && this.meta !== null)
+        this.meta = { ...this.meta, systemIdentifier: this.branch.database.systemIdentifier };
       cluster.marks.rejoinDone++;
       this.#finishRejoin("complete");
     });
@@ -196,6 +258,7 @@ export class AgentHost extends Server<HostCluster> {
   #finishRejoin(ending: RejoinNote["ending"]): void {
     const intent = this.#intent;
     this.rejoinNote = intent && { ending, token: intent.token, unfinished: intent.unfinished ?? null };
+    if (ending !== "given-up" && intent?.hold === this.stateFiles.get(holdFile)) this.stateFiles.delete(holdFile);
     this.rejoin = null;
     this.phase = "down";
     this.start();

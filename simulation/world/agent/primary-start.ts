@@ -43,6 +43,12 @@ export class PrimaryStart {
     return "claim";
   }
 
+  /** The held agent has made the claim. */
+  giveTicket(): void {
+    this.#preparedIn = this.host.life;
+    this.#hasTicket = true;
+  }
+
   /** Call between the exit of the server's agent and the start of the vote-only agent. */
   beforeClaim(): void {
     if (!this.isClaiming) return;

@@ -17,7 +17,7 @@ import type { Server } from "../postgres/server.js";
 import { Branch } from "../postgres/wal.js";
 import type { ClusterObserver } from "./observer.js";
 import { RemoteSite } from "./remote-site.js";
-import { RetentionModel } from "./retention.js";
+import { RetentionModel, type WalPosition } from "./retention.js";
 
 /** The points at which the models let a fault in. */
 export interface FaultPoints extends StepFaults {
@@ -44,6 +44,8 @@ export class Cluster extends Conditions implements HostCluster {
   /** Indexed by node ID, like `processes`. */
   readonly servers: Array<AgentHost | undefined> = [undefined];
   readonly processes: Array<AgentProcess | undefined> = [undefined];
+  /** The target of each planned restore, by the label of its backup. */
+  readonly backups = new Map<string, WalPosition>();
   applied = 0;
 
   /** True if a primary is writable and, in quorum mode, a synchronous standby could replace it. */

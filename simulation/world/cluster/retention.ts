@@ -5,16 +5,13 @@ import { Random } from "../../engine/random.js";
 import type { Conditions } from "../conditions/conditions.js";
 import type { Server } from "../postgres/server.js";
 import { logicalSlot, replicatedOn, snapshotAt } from "../postgres/slots.js";
-import { type Branch, holds, toLsn } from "../postgres/wal.js";
+import { holds, toLsn, type WalPosition } from "../postgres/wal.js";
 
 const eventStream = 71;
 const slotCount = 2;
 export const shortageMs = 6000;
 
-export interface WalPosition {
-  readonly branch: Branch;
-  readonly at: number;
-}
+export type { WalPosition };
 
 export const hasRecord = (server: Server, { branch, at }: WalPosition) =>
   holds(server.branch, server.written, branch, at);

@@ -21,6 +21,7 @@ export interface SwapKnobs {
 const siteStream = 60;
 const retentionStream = 70;
 const operationStream = 80;
+const generationStream = 82;
 const swapStream = 90;
 const backupStream = 100;
 const never = Number.POSITIVE_INFINITY;
@@ -53,6 +54,10 @@ export function drawSwaps(seed: number, always = false): SwapKnobs | null {
 
 export function drawOperations(seed: number): boolean {
   return new Random(seed, operationStream).chance(0.1);
+}
+
+export function drawGenerations(seed: number): boolean {
+  return new Random(seed, generationStream).chance(0.15);
 }
 
 export function drawRetention(seed: number): boolean {

@@ -52,6 +52,9 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     runsOperations: false,
     /** Backups and verifications run on a schedule. */
     takesBackups: false,
+    /** An operator restores and upgrades the cluster. */
+    changesGenerations: false,
+    taskFailureChance: 0,
     witnesses: Math.min(witnesses, Math.max(nodes - 2, 0)),
     faultsMs: random.chance(0.08) ? d(15, 30) : d(5, 9),
     /** Faults begin when commits first wait for standbys, or at this time. */

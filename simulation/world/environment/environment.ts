@@ -10,9 +10,11 @@ import type { Cluster } from "../cluster/cluster.js";
 import { crash, stopRolledBack } from "../machines/lifecycle.js";
 import { modelBackups } from "./backups.js";
 import { modelConfiguration } from "./configuration.js";
+import { modelDataDirectory } from "./data-directory.js";
 import { modelServer } from "./local-server.js";
 import { modelPostmaster, modelStore, modelSupervisor } from "./machine.js";
 import { modelNetwork } from "./network.js";
+import { modelTasks } from "./tasks.js";
 
 /** A real agent keeps running this long after it decides to exit. */
 const exitDelayMs = 20;
@@ -37,12 +39,15 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
     postmaster: modelPostmaster(process, link),
     link,
     runHook: (call) => runHook(cluster, process, call),
+    runStepTask: modelTasks(process),
+    dataDirectory: process.host.absent ? undefined : modelDataDirectory(process),
     probes: null,
     backupAccess: agent.hasServer ? modelBackups(cluster, process) : undefined,
     configuration: agent.hasServer ? modelConfiguration(process) : undefined,
     exit: (code) => {
       const isRolledBack = code === 1 && machine.rolledBack !== null;
       process.require(code === 0 || isRolledBack, "agent-failed", `exits: ${lastError}`);
+      process.hasExited = true;
       if (isRolledBack) process.later(0, "exit", () => stopRolledBack(world, machine));
       else process.later(exitDelayMs, "exit", () => crash(world, machine, "agent"));
     },

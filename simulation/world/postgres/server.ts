@@ -508,6 +508,10 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
       this.later(20, "start", () => this.start());
       return;
     }
+    if (this.waitsForHold()) {
+      this.phase = "preparing";
+      return;
+    }
     if (this.rejoin !== null) {
       this.phase = "preparing";
       this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "prepare", () => this.prepare());
@@ -601,6 +605,11 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.checkpointerGeneration = 1;
     old.retire();
     this.reconnect(0);
+  }
+
+  /** Called before each start. Returns true if a held agent must run first. */
+  protected waitsForHold(): boolean {
+    return false;
   }
 
   /** Carries out `rejoin` before a start. */

@@ -25,6 +25,17 @@ export class WalFiles {
     this.#branch = branch;
   }
 
+  /** The files of staged data, which has the true history of each timeline that leads to `branch`. */
+  static staged(segmentRecords: number, branch: Branch): WalFiles {
+    const files = new WalFiles(segmentRecords, branch);
+    const historyOf = ({ parent, forkAt }: Branch): string =>
+      parent === null ? "" : `${historyOf(parent)}${parent.timeline}\t${toLsn(forkAt)}\tstaged\n`;
+    for (let at = branch; at.parent !== null; at = at.parent) files.#histories.set(at.timeline, historyOf(at));
+    files.#aim = branch.timeline;
+    files.#keep(files.#nameOf(branch.timeline, branch.forkAt), branch.forkAt % segmentRecords);
+    return files;
+  }
+
   copy(): WalFiles {
     const copy = new WalFiles(this.#size, this.#branch);
     copy.#aim = this.#aim;

@@ -11,8 +11,20 @@ export interface MarkerRecord {
   readonly token: Token;
 }
 
+export interface Database {
+  readonly systemIdentifier: string;
+  readonly major: number;
+}
+
+/** How the data of a new generation differs from its parent's. */
+interface Origin {
+  readonly marker: Token | null;
+  readonly database?: Database;
+}
+
 export class Branch {
   readonly depth: number;
+  readonly database: Database;
   /** Position of the newest record that its writer made. */
   end: number;
   /** Position of the newest commit record that its writer made, acknowledged or not. */
@@ -25,10 +37,17 @@ export class Branch {
     readonly forkAt: number,
     readonly timeline: number,
     readonly writer: number,
+    readonly origin?: Origin,
   ) {
+    this.database = origin?.database ?? parent?.database ?? { systemIdentifier: "1", major: 15 };
     this.depth = parent === null ? 0 : parent.depth + 1;
     this.end = forkAt;
   }
+}
+
+export interface WalPosition {
+  readonly branch: Branch;
+  readonly at: number;
 }
 
 /** Up to here two branches hold the same records. */
@@ -68,6 +87,7 @@ export function markerAt(branch: Branch, position: number): Token | null {
       const marker = at.markers[i] as MarkerRecord;
       if (marker.at <= limit) return marker.token;
     }
+    if (at.origin !== undefined && limit > at.forkAt) return at.origin.marker;
     limit = Math.min(limit, at.forkAt);
   }
   return null;

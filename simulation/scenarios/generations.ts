@@ -1,0 +1,213 @@
+/** Restores and upgrades that are interrupted or missed. Each must end with all nodes in one generation. */
+
+import { isActive, nextOperationId } from "../../src/control/operations/progress.js";
+import type { Operation, Plan } from "../../src/control/operations/record.js";
+import { planRestore, planUpgrade } from "../faults/cluster/generations.js";
+import type { AgentProcess } from "../world/agent/agent-process.js";
+import type { AgentHost } from "../world/agent/host.js";
+import type { WalPosition } from "../world/cluster/retention.js";
+import type { Scenario, Script } from "./script.js";
+
+const timeoutMs = 20_000;
+const never = Number.POSITIVE_INFINITY;
+
+interface Sample {
+  readonly name: string;
+  readonly actions: readonly string[];
+  plan(script: Script, primary: AgentHost, target: WalPosition): Plan;
+}
+
+const restore: Sample = {
+  name: "restore",
+  actions: ["check", "stage", "stop", "archive", "commit", "open"],
+  plan: ({ cluster }, { config: { nodeId } }, target) =>
+    planRestore(cluster, { node: nodeId, primary: nodeId, target, timeoutMs }),
+};
+
+const upgrade: Sample = {
+  name: "upgrade",
+  actions: ["prepare", "stop", "convert", "distribute", "commit", "open", "sample", "extensions", "statistics"],
+  plan: ({ state }, { config }) => planUpgrade(state, config.nodeId, timeoutMs),
+};
+
+const samples: readonly Sample[] = [restore, upgrade];
+
+/** Moments within the step "open", in which the opener acts without log entries. */
+const opening = {
+  swap: ({ staged }) => staged.swap === "begun",
+  swapped: ({ staged }) => staged.swap === "done",
+  start: ({ staged, phase }) => staged.swap === "done" && phase === "primary",
+} satisfies Record<string, (opener: AgentHost) => boolean>;
+
+const interruptions = {
+  "primary-crash": (script, primary) => script.crashMachine(primary.id, script.leaseMs / 2),
+  "primary-agent-crash": (script, primary) => primary.machine.running && script.crashAgent(primary.id),
+  "primary-outage": (script, primary) => script.crashMachine(primary.id, timeoutMs + 4 * script.leaseMs),
+  "standby-crash": (script, primary) => script.crashMachine(standbyOf(script, primary).id, script.leaseMs / 2),
+  "all-crash": (script) => {
+    for (const { id } of script.hosts) script.crashMachine(id, script.leaseMs / 2);
+  },
+  cancel: (script) => anyAgent(script)?.command("cancelOperation", { id: newest(script).id }),
+} satisfies Record<string, (script: Script, primary: AgentHost) => unknown>;
+type Interruption = keyof typeof interruptions;
+
+/** Every interruption at every step. Half of them run in quorum mode. */
+export const interruptedGenerations: readonly Scenario[] = samples.flatMap((sample) =>
+  [...sample.actions, ...Object.keys(opening)].flatMap((moment, row) =>
+    (Object.keys(interruptions) as Interruption[]).map((how, column) => ({
+      name: `${sample.name}-${moment}-${how}`,
+      text: "All nodes end in the new generation, or in the old one if the operation has failed before its commit.",
+      knobs: { quorum: (row + column) % 2 === 0 },
+      async run(script) {
+        const { primary, target } = await withHistory(script);
+        const plan = sample.plan(script, primary, target);
+        script.expect(plan.steps.map(({ action }) => action).join() === sample.actions.join(), "other steps");
+        await start(script, plan);
+        const isReached = opening[moment as keyof typeof opening];
+        const index = sample.actions.indexOf(moment);
+        await script.until(moment, () => (index < 0 ? isReached(primary) : newest(script).reports.length >= index));
+        interruptions[how](script, primary);
+        const { status, failure } = await ended(script);
+        const isCommitted = script.state.generation !== undefined;
+        script.expect(isCommitted || status !== "succeeded", "a commit before the success");
+        const mustSucceed =
+          how === "standby-crash" || (sample === restore && how !== "cancel" && how !== "primary-outage");
+        script.expect(!mustSucceed || status === "succeeded", `a success, not ${status}: ${failure?.message}`);
+      },
+    })),
+  ),
+);
+
+export function interruptedGeneration(name: string): Scenario {
+  const scenario = interruptedGenerations.find((one) => one.name === name);
+  if (scenario === undefined) throw new Error(`scenario "${name}" does not exist`);
+  return scenario;
+}
+
+export const missedUpgrade: Scenario = {
+  name: "missed-upgrade",
+  text: "A node that has missed an upgrade and lacks the new binaries keeps its data, and its vote lets an upgraded standby take over.",
+  async run(script) {
+    const { primary } = await withHistory(script);
+    const absent = standbyOf(script, primary);
+    const { branch } = absent;
+    absent.staged.lacksBinaries = true;
+    script.crashMachine(absent.id, never);
+    const plan = planUpgrade(script.state, primary.config.nodeId, timeoutMs);
+    await succeed(script, { ...plan, standbys: plan.standbys.filter((name) => name !== absent.config.nodeId) });
+    script.switchOn(absent.id);
+    await script.sleep(2 * script.leaseMs);
+    script.crashMachine(primary.id, never);
+    await script.acknowledged();
+    script.expect(absent.isHeld && absent.branch === branch, "the node without binaries to be held with its data");
+  },
+};
+
+export const restoreWithoutPrimary: Scenario = {
+  name: "restore-without-primary",
+  text: "A standby restores the cluster while an unreachable primary still has its lease.",
+  async run(script) {
+    const { primary, target } = await withHistory(script);
+    const node = standbyOf(script, primary);
+    script.agent(node.id).command("pause", {});
+    await script.until("the pause", () => script.state.paused);
+    script.cutAgents(primary.id);
+    await succeed(
+      script,
+      planRestore(script.cluster, { node: node.config.nodeId, primary: null, target, timeoutMs }),
+      node,
+    );
+    script.expect(script.cluster.writable === node, "the restored node to be the primary");
+  },
+};
+
+export const missedRestores: Scenario = {
+  name: "missed-restores",
+  text: "A node that has missed two restores is not promoted in place of the lost primary, and then catches up.",
+  async run(script) {
+    const { primary, target } = await withHistory(script);
+    const absent = standbyOf(script, primary);
+    const abandoned = { branch: primary.branch, at: primary.flushed };
+    script.crashMachine(absent.id, never);
+    for (const to of [target, abandoned]) await succeed(script, restore.plan(script, primary, to));
+    script.crashMachine(primary.id, never);
+    script.switchOn(absent.id);
+    await script.until("the returning node to be held", () => absent.isHeld);
+    await script.sleep(4 * script.leaseMs);
+  },
+};
+
+export const outdatedStandbyRuns: Scenario = {
+  name: "outdated-standby-runs",
+  text: "A standby that was cut off during a restore fails its health checks and reports no position when it learns of it.",
+  async run(script) {
+    const { primary, target } = await withHistory(script);
+    const isolated = standbyOf(script, primary);
+    script.cutAgents(isolated.id);
+    await succeed(script, restore.plan(script, primary, target), primary);
+    script.crashMachine(primary.id, never);
+    script.reconnect();
+    await script.until("the outdated node to be held", () => isolated.isHeld);
+    anyAgent(script)?.command("failover", { allow_data_loss: true });
+    await script.sleep(4 * script.leaseMs);
+  },
+};
+
+export const lateCommit: Scenario = {
+  name: "late-commit",
+  text: "A commit that follows the cancellation of its restore changes nothing.",
+  async run(script) {
+    const { primary, target } = await withHistory(script);
+    await start(script, restore.plan(script, primary, target));
+    const index = restore.actions.indexOf("commit");
+    await script.until("the commit step", () => newest(script).reports.length === index);
+    const runner = await script.until("a leader", () => script.cluster.processes.find((one) => one?.machine.leads));
+    const lsns = { forkLsn: "0/1", endLsn: "0/1" };
+    // These share one commit, so the rollback has no turn between them.
+    runner.propose({ type: "cancelOperation", id: 1, requestedBy: "the script" });
+    runner.propose({
+      ...{ type: "commitGeneration", step: { operation: 1, index }, opener: primary.id, holders: [primary.id] },
+      ...{ systemIdentifier: "1", serverMajor: 15, timeline: 9, keptSlots: [], text: "", ...lsns },
+    });
+    script.expect((await ended(script)).status === "canceled", "the restore to be canceled");
+  },
+};
+
+/** `target` lies before some acknowledged writes. */
+async function withHistory(script: Script): Promise<{ primary: AgentHost; target: WalPosition }> {
+  const primary = await script.steady();
+  const target = { branch: primary.branch, at: primary.flushed };
+  await script.sleep(script.leaseMs / 2);
+  return { primary, target };
+}
+
+async function start(script: Script, plan: Plan, through?: AgentHost): Promise<void> {
+  const id = nextOperationId(script.state);
+  const isNear = ({ id }: AgentProcess) => !through || id === through.id || script.world.linked(id, through.id);
+  const leads = () => script.cluster.processes.find((one) => one?.machine.leads && isNear(one));
+  (await script.until("a leader", leads)).command("startOperation", { id, plan });
+  await script.until(`operation ${id} to start`, () => nextOperationId(script.state) > id);
+}
+
+/** @param through a node in the majority */
+async function succeed(script: Script, plan: Plan, through?: AgentHost): Promise<void> {
+  await start(script, plan, through);
+  const { status, failure } = await ended(script);
+  script.expect(status === "succeeded", `a success, not ${status}: ${failure?.message}`);
+}
+
+function ended(script: Script): Promise<Operation> {
+  return script.until("the operation to end", () => !isActive(newest(script)) && newest(script), 6 * timeoutMs);
+}
+
+function newest(script: Script): Operation {
+  return script.state.operations?.at(-1) as Operation;
+}
+
+function anyAgent({ cluster }: Script) {
+  return cluster.processes.find((one) => one?.agent.components && !one.hasExited);
+}
+
+function standbyOf(script: Script, primary: AgentHost): AgentHost {
+  return script.hosts.find((host) => host !== primary) as AgentHost;
+}

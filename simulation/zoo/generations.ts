@@ -1,0 +1,72 @@
+/** Bugs in a change of generation. */
+import {
+  interruptedGeneration,
+  lateCommit,
+  missedRestores,
+  outdatedStandbyRuns,
+  restoreWithoutPrimary,
+} from "../scenarios/generations.js";
+import { bug, exposedBy, type Mutant } from "./mutant.js";
+
+export const generations: readonly Mutant[] = [
+  exposedBy(
+    restoreWithoutPrimary,
+    bug(
+      "generation-ignores-lease",
+      "I49",
+      "A forced stop does not wait for the last primary's lease to run out.",
+      "src/control/generation/leader.js",
+      { "&& input.mayGrant.ok": "" },
+    ),
+  ),
+  exposedBy(
+    lateCommit,
+    bug(
+      "generation-after-cancellation",
+      "I49",
+      "A generation is committed although its operation was canceled.",
+      "src/control/generation/apply.js",
+      { 'active?.status !== "running"': "active === undefined" },
+    ),
+  ),
+  exposedBy(
+    outdatedStandbyRuns,
+    bug(
+      "generation-unnoticed",
+      "I49",
+      "A node that has missed a restore takes its data for current.",
+      "src/control/generation/rules.js",
+      { "return own === null || compareTokens(own, first) < 0": "return own === null" },
+    ),
+  ),
+  exposedBy(
+    missedRestores,
+    bug(
+      "generation-released-unchanged",
+      "I49",
+      "A held agent lets its server start on outdated data.",
+      "src/agent/generation/held.js",
+      { "isOutdated(generation?.token, reconciler.record) ?": "false ?" },
+    ),
+  ),
+  exposedBy(
+    interruptedGeneration("upgrade-distribute-cancel"),
+    bug(
+      "generation-not-undone",
+      "I49",
+      "After an aborted upgrade, a server starts on the data that pg_upgrade has disabled.",
+      "src/agent/generation/staging.js",
+      { 'name: "undo"': 'name: "none"' },
+    ),
+  ),
+  exposedBy(
+    interruptedGeneration("restore-swap-primary-crash"),
+    bug(
+      "generation-swap-not-resumed",
+      "I49",
+      "A swap that a crash has interrupted counts as finished.",
+      "src/agent/generation/staging.js",
+      { 'work.stage !== "settled" && !isOpen': 'work.stage === "staged" && !isOpen' },
+    ),
+  ),
+];
