@@ -1,14 +1,17 @@
 /** The entry point of `bench/lifecycle.sh`. */
+
 import { loadavg } from "node:os";
 import { describeError } from "../../src/control/errors.js";
 import { bindir } from "../../test/harness/installation.js";
 import { machine } from "../lib/machine.js";
 import { round } from "../lib/statistics.js";
 import { type LifecycleOptions, type Measured, readOptions } from "./options.js";
+import { measureRestores } from "./restores.js";
 import { measureUpgrades } from "./upgrades.js";
 
 const parts: Readonly<Record<string, (options: LifecycleOptions) => Promise<Measured[]>>> = {
   upgrades: measureUpgrades,
+  restores: measureRestores,
 };
 
 async function main(): Promise<number> {

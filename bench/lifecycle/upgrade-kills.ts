@@ -17,7 +17,7 @@ const victimSets = [["a"], ["b"], ["a", "b", "c"]];
 const limitMs = 600_000;
 
 /** Asks every node, because each is away at times. */
-async function newestOperation(cluster: DemoCluster): Promise<Operation | undefined> {
+export async function newestOperation(cluster: DemoCluster): Promise<Operation | undefined> {
   const views = await Promise.all(cluster.nodes.map((node) => node.view().catch(() => null)));
   return views.toSorted((a, b) => (b?.applied ?? 0) - (a?.applied ?? 0))[0]?.operations?.at(-1);
 }
