@@ -6,6 +6,7 @@ import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, writeFileSync }
 import { connect } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
+import { serversIn } from "../../../src/postgres/prepare/processes.js";
 import { forgetRejoinNote, readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { timelineName } from "../../../src/postgres/prepare/wal-chain.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
@@ -283,6 +284,7 @@ describe("a standby that is behind the fork", () => {
     await runTool("pg_ctl", ["-D", standby.pgdata, "-w", "-s", "promote"]);
     await standby.killPostmaster();
     signal(checkpointer, "SIGKILL");
+    await waitFor("the killed server's processes to exit", () => serversIn(standby.pgdata).length === 0);
     standby.standAlone();
     await standby.start();
     await standby.stop();
