@@ -1,5 +1,5 @@
 /** The credentials that a node presents and accepts. Both can be replaced at run time. */
-import { X509Certificate } from "node:crypto";
+import { createHash, X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 
@@ -19,7 +19,35 @@ export interface PeerCredentials {
    */
   readonly legacySecrets?: readonly Uint8Array[];
   readonly tls: TlsFiles | null;
+  /**
+   * If present, a peer's certificate must have one of these keys (`keyDigest`). Whoever has the secret and the CA's key can
+   * make a certificate for any name, but not for a member's key.
+   */
+  readonly peerKeys?: readonly string[] | undefined;
 }
+
+const peerCertificates = new WeakMap<TLSSocket, X509Certificate | undefined>();
+
+/** On the dialing side, each call of Node.js 20's method removes the certificate that it returns from the peer's chain. */
+function peerCertificate(socket: TLSSocket): X509Certificate | undefined {
+  if (!peerCertificates.has(socket)) peerCertificates.set(socket, socket.getPeerX509Certificate());
+  return peerCertificates.get(socket);
+}
+
+export function keyDigest({ publicKey }: X509Certificate): string {
+  return createHash("sha256")
+    .update(publicKey.export({ type: "spki", format: "der" }))
+    .digest("hex");
+}
+
+export function hasAcceptedKey(socket: Socket, { peerKeys }: Pick<PeerCredentials, "peerKeys">): boolean {
+  if (peerKeys === undefined) return true;
+  const certificate = socket instanceof TLSSocket ? peerCertificate(socket) : undefined;
+  return certificate !== undefined && peerKeys.includes(keyDigest(certificate));
+}
+
+/** Completes a sentence about a peer that fails `hasAcceptedKey`. */
+export const foreignKey = "does not have the key of a node that takes part in the rotation of the credentials";
 
 /** Returns the expiry time of the first certificate in `pem`, which is the node's own. @throws if it is invalid */
 export function certificateEndMs(pem: string): number {
@@ -41,7 +69,7 @@ const nodeName = /^[a-z0-9_-][a-z0-9_.-]{0,62}$/;
 /** Whether the peer's certificate was issued (as a DNS name in SAN) for this node; true without TLS. */
 export function certifies(socket: Socket, name: string): boolean {
   if (!(socket instanceof TLSSocket)) return true;
-  const certificate = socket.getPeerX509Certificate();
+  const certificate = peerCertificate(socket);
   if (certificate === undefined || !nodeName.test(name)) return false;
   const exactly = { subject: "never", wildcards: false, partialWildcards: false } as const;
   return certificate.checkHost(name, exactly) !== undefined;

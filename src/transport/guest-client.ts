@@ -1,7 +1,7 @@
 /** Sends one request to a node without being a member. Used by joining nodes and the CLI. */
 import type { Socket } from "node:net";
 import { Connection, describeEnding, type Ending } from "./connection.js";
-import { certifies, type TlsFiles } from "./credentials.js";
+import { certifies, foreignKey, hasAcceptedKey, type PeerCredentials, type TlsFiles } from "./credentials.js";
 import { dial } from "./dialing.js";
 import { errorCode, TransportError } from "./errors.js";
 import { maxFrameBytes, wellFormed } from "./frames.js";
@@ -9,7 +9,7 @@ import { Dialer, describePeer, HandshakeError } from "./handshake.js";
 import { parseGuestResponse } from "./schemas.js";
 import type { GuestRequest, GuestResponse, PeerIdentity } from "./types.js";
 
-export interface GuestOptions {
+export interface GuestOptions extends Pick<PeerCredentials, "peerKeys"> {
   readonly host: string;
   readonly port: number;
   readonly secret: Uint8Array | null;
@@ -28,7 +28,7 @@ export function guestRequest(options: GuestOptions, request: GuestRequest): Prom
   const place = `${host}:${port}`;
   return new Promise((resolve, reject) => {
     const self = { clusterId, id: 0, name, incarnation: "" };
-    const dialer = new Dialer({ self, to: 0, secret, check: (peer) => checkCertificate(socket, peer) });
+    const dialer = new Dialer({ self, to: 0, secret, check: (peer) => checkCertificate(socket, peer, options) });
     let welcome = false;
     const socket: Socket = dial(host, port, tls, () => connection.send(dialer.hello));
     const connection: Connection = new Connection(socket, maxFrameBytes, {
@@ -56,7 +56,8 @@ export function guestRequest(options: GuestOptions, request: GuestRequest): Prom
   });
 }
 
-function checkCertificate(socket: Socket, peer: PeerIdentity): void {
+function checkCertificate(socket: Socket, peer: PeerIdentity, options: GuestOptions): void {
+  if (!hasAcceptedKey(socket, options)) throw new HandshakeError(foreignKey);
   if (certifies(socket, peer.name)) return;
   throw new HandshakeError(`is ${describePeer(peer)}, and its certificate was not issued for that name`);
 }

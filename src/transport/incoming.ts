@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 import { describeError } from "../control/errors.js";
 import type { Message, NodeId } from "../raft/types.js";
 import { Connection, type Ending } from "./connection.js";
-import { certifies, isAccepted } from "./credentials.js";
+import { certifies, foreignKey, hasAcceptedKey, isAccepted } from "./credentials.js";
 import { FrameError, maxFrameBytes, wellFormed } from "./frames.js";
 import { Acceptor, describePeer, PeerRefusal } from "./handshake.js";
 import type { Seat } from "./lobby.js";
@@ -88,11 +88,14 @@ export class IncomingLink {
     this.#connection.close();
   }
 
-  /** Closes the connection if its secret is no longer accepted or the CAs have changed. */
+  /** Closes the connection if its secret or key is no longer accepted, or the CAs have changed. */
   credentialsChanged(isOtherCa: boolean): void {
     // The end of a handshake checks its secret again.
     const known = this.peer ?? this.#guest;
-    if (!isOtherCa && (known === null || this.#hasAcceptedSecret(known.id))) return;
+    const isStillAccepted =
+      known === null ||
+      (this.#hasAcceptedSecret(known.id) && hasAcceptedKey(this.#socket, this.#options.credentials()));
+    if (!isOtherCa && isStillAccepted) return;
     this.#replace(this.peer === null ? null : reconnectFrame(this.#acceptor.peerVersion));
   }
 
@@ -126,6 +129,7 @@ export class IncomingLink {
       throw new PeerRefusal(`(${describePeer(peer)}) ${why}`, isSuperseded);
     };
     if (!this.#hasAcceptedSecret(peer.id)) refuse("uses a secret that was withdrawn during the handshake");
+    if (!hasAcceptedKey(this.#socket, this.#options.credentials())) refuse(foreignKey);
     if (peer.id === 0) {
       if (peer.clusterId !== "" && peer.clusterId !== self.clusterId) {
         refuse(`wants cluster "${peer.clusterId}", but this node belongs to cluster "${self.clusterId}"`);

@@ -3,7 +3,7 @@ import type { Socket } from "node:net";
 import { splitAddress } from "../control/api/view.js";
 import type { Message, NodeId } from "../raft/types.js";
 import { Connection, describeEnding, type Ending } from "./connection.js";
-import { certifies, isAccepted } from "./credentials.js";
+import { certifies, foreignKey, hasAcceptedKey, isAccepted } from "./credentials.js";
 import { dial } from "./dialing.js";
 import { errorCode } from "./errors.js";
 import { encodeFrame, FrameError, maxFrameBytes } from "./frames.js";
@@ -56,6 +56,7 @@ export class OutgoingLink {
   readonly #events: OutgoingEvents;
   readonly #key: string;
   #connection: Connection | null = null;
+  #socket: Socket | null = null;
   #secret: Uint8Array | null = null;
   #established = false;
   #peerUsesLegacySecrets = false;
@@ -133,9 +134,12 @@ export class OutgoingLink {
     this.#dial();
   }
 
-  /** Reconnects if the link's secret is no longer accepted or the CAs have changed. */
+  /** Reconnects if the link's secret or key is no longer accepted, or the CAs have changed. */
   credentialsChanged(isOtherCa: boolean): void {
-    if (!isOtherCa && isAccepted(this.#secret, this.#options.credentials())) return;
+    const credentials = this.#options.credentials();
+    // The end of a handshake checks the key.
+    const hasKey = !this.#established || this.#socket === null || hasAcceptedKey(this.#socket, credentials);
+    if (!isOtherCa && hasKey && isAccepted(this.#secret, credentials)) return;
     this.#replace(this.#established ? reconnectFrame(this.#peerVersion) : null);
   }
 
@@ -210,6 +214,7 @@ export class OutgoingLink {
       onEnd: (ending) => this.#onEnd(ending, opened),
     });
     this.#connection = connection;
+    this.#socket = socket;
     this.#watchAttempts(socket, connection);
     this.#timer = setTimeout(() => {
       if (opened) connection.fail(`did not complete the handshake within ${this.#tuning.handshakeTimeoutMs} ms`);
@@ -246,6 +251,7 @@ export class OutgoingLink {
     if (!certifies(socket, peer.name)) {
       throw new HandshakeError(`is ${describePeer(peer)}, and its certificate was not issued for that name`);
     }
+    if (!hasAcceptedKey(socket, this.#options.credentials())) throw new HandshakeError(foreignKey);
     const verdict = this.#options.accepts(peer);
     if (!verdict.ok) throw new HandshakeError(`is ${describePeer(peer)}, which is not accepted: ${verdict.why}`);
   }
@@ -316,6 +322,7 @@ export class OutgoingLink {
     const wasEstablished = this.#established;
     this.#established = false;
     this.#connection = null;
+    this.#socket = null;
     if (this.#stopped) return;
     this.#failure = describeFailure(ending, opened, wasEstablished);
     this.#reportEnding(ending, opened, wasEstablished);

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
 import { it, type TestContext } from "node:test";
 import { connect as connectTls } from "node:tls";
+import { keyDigest } from "../../../src/transport/credentials.js";
 import { guestRequest, type PeerCredentials, type TlsFiles } from "../../../src/transport/index.js";
 import { Authority } from "../../certificates.js";
 import { connectPair, identity, startNode, waitForTransport } from "./helpers.js";
@@ -65,6 +67,37 @@ it("a certificate of the CA speaks for the node that it names and for no other, 
     await impostor.transport.stop();
   }
   assert.deepEqual(a.transport.connected(), []);
+});
+
+it("with a list of keys, a certificate of the CA for another key is rejected on both sides", async (t) => {
+  const ours = authority(t);
+  const [first, second, third] = [ours.issue("DNS:n1"), ours.issue("DNS:n2"), ours.issue("DNS:n3")];
+  const listed = [first, second].map(({ cert }) => keyDigest(new X509Certificate(cert)));
+  let peerKeys: string[] | undefined;
+  const a = await startNode(t, 1, { credentials: () => ({ secrets: [], tls: first, peerKeys }) });
+  const b = await startNode(t, 2, { credentials: () => ({ secrets: [], tls: second, peerKeys: listed }) });
+  const c = await startNode(t, 3, { tls: third });
+  const addressOf = (id: number, { port }: typeof a) => ({ id, address: `127.0.0.1:${port}` });
+  a.transport.setPeers([addressOf(2, b), addressOf(3, c)]);
+  for (const other of [b, c]) other.transport.setPeers([addressOf(1, a)]);
+  const isLinked = (id: number, other: typeof a) =>
+    a.transport.roundTripMs(id) !== null && other.transport.roundTripMs(1) !== null;
+  await waitForTransport("all links", () => isLinked(2, b) && isLinked(3, c));
+
+  peerKeys = listed;
+  a.transport.credentialsChanged();
+  const isRejected = (failure: string | null) => /does not have the key/.test(failure ?? "");
+  await waitForTransport(
+    "both rejections",
+    () => isRejected(a.transport.failure(3)) && isRejected(c.transport.failure(1)),
+  );
+  assert.deepEqual([a.transport.connected(), isLinked(2, b), b.problems], [[2], true, []]);
+  const ask = ({ port }: typeof a, tls: TlsFiles) =>
+    guestRequest({ host: "127.0.0.1", port, secret: null, timeoutMs: 5000, tls, peerKeys }, { kind: "clusterInfo" });
+  assert.equal((await ask(a, second)).ok, true);
+  await assert.rejects(ask(a, ours.issue("DNS:n2")), /refused this node: .* does not have the key/);
+  await assert.rejects(ask(c, second), /does not have the key/);
+  assert.deepEqual(c.guests, []);
 });
 
 it("a name that begins with a dot matches no certificate", async (t) => {
