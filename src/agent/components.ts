@@ -32,6 +32,7 @@ import { ReadBarrier } from "./consensus/read-barrier.js";
 import { StateCheck } from "./consensus/state-check.js";
 import { controlMachine } from "./consensus/state-machine.js";
 import type { NodeContext } from "./context.js";
+import { CredentialKeeper } from "./credentials/keeper.js";
 import type { AgentHandle, Environment, Network, Postmaster, StateStore } from "./environment.js";
 import { divergedWalPruner } from "./failover/diverged-wal.js";
 import { ExitNotice } from "./failover/exit-notice.js";
@@ -145,6 +146,7 @@ export class Components implements NodeContext {
   readonly inPlace: RestartInPlace;
   readonly restartSchedule: RestartSchedule;
   readonly operations: OperationRunner;
+  readonly credentialKeeper: CredentialKeeper;
   readonly runStepTask: Environment["runStepTask"];
   readonly tasks: NodeTasks;
   readonly dataDirectory: Environment["dataDirectory"];
@@ -253,6 +255,7 @@ export class Components implements NodeContext {
     this.staging = new Staging(this);
     this.held = new Held(this);
     this.restoreSearch = new RestoreSearch(env.planRestore);
+    this.credentialKeeper = new CredentialKeeper(this);
     this.health = new HealthMonitor(this);
     this.volumeProbes = env.volumeProbes;
     this.volumes = new VolumeMonitor(this);
@@ -382,6 +385,7 @@ export class Components implements NodeContext {
     this.hold.poll();
     this.held.stateChanged();
     this.operations.poll();
+    this.credentialKeeper.poll();
   }
 
   get #votesOnly(): boolean {
@@ -455,6 +459,7 @@ export class Components implements NodeContext {
     onServer(3000, () => this.stalls.tick());
     periodic.every(500, () => switchovers.look());
     periodic.every(500, () => this.operations.poll());
+    periodic.every(500, () => this.credentialKeeper.poll());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());
     periodic.every(1000, () => this.backups.poll());

@@ -13,6 +13,7 @@ import { addManageCommands } from "./program/manage.js";
 import { addOperationCommands } from "./program/operation.js";
 import { normalizePaths } from "./program/paths.js";
 import { addRestoreCommand } from "./program/restore.js";
+import { addRotateCommand } from "./program/rotate.js";
 import { addRoutingCommands } from "./program/routing.js";
 import { addInternalCommands, addServiceCommands } from "./program/service.js";
 import { addSetupCommands } from "./program/setup.js";
@@ -42,6 +43,7 @@ export function buildProgram(terminal: Terminal): Command {
   addFailoverCommands(program, terminal);
   addManageCommands(program, terminal);
   addUpgradeCommand(program, terminal);
+  addRotateCommand(program, terminal);
   addOperationCommands(program, terminal);
   addBackupCommands(program, terminal);
   addRestoreCommand(program, terminal);

@@ -8,6 +8,7 @@ import type { Finding, Readiness } from "./api/findings.js";
 import type { BackupCommand, BackupState } from "./backups/record.js";
 import type { BackupGossip, BackupsView } from "./backups/view-types.js";
 import type { ClusterConfig, ConfigDocument } from "./config/document.js";
+import type { CredentialCommand, CredentialRecord } from "./credentials/record.js";
 import type { ClusterStop, Generation, GenerationCommand } from "./generation/record.js";
 import type { Operation, OperationCommand, StepId } from "./operations/record.js";
 import type { ArchiveRecord, SlotRecord } from "./retention/record.js";
@@ -361,6 +362,7 @@ export interface ControlState {
   readonly backups?: BackupState;
   /** The newest operations, oldest first. Absent until the first one starts. */
   readonly operations?: readonly Operation[];
+  readonly credentials?: CredentialRecord;
   readonly history: readonly HistoryEntry[];
 }
 
@@ -393,6 +395,7 @@ export type CommandBody =
   | OperationCommand
   | GenerationCommand
   | BackupCommand
+  | CredentialCommand
   | {
       readonly type: "bootstrap";
       readonly clusterId: string;
@@ -412,7 +415,8 @@ export type CommandBody =
       readonly member: Omit<Member, "id">;
     }
   | { readonly type: "updateMember"; readonly member: Member }
-  | { readonly type: "removeMember"; readonly id: NodeId }
+  /** With `keepsCredentials`, a rotation becomes due. */
+  | { readonly type: "removeMember"; readonly id: NodeId; readonly keepsCredentials?: boolean }
   | {
       readonly type: "createJoinToken";
       readonly hash: string;
@@ -809,6 +813,7 @@ export interface NodeView {
   readonly switchover?: string;
   /** As in `ControlState`. */
   readonly operations?: readonly Operation[];
+  readonly credentials?: CredentialRecord;
   /** The time since the active operation's record last changed, by this node's wall clock. */
   readonly operationIdleMs?: Millis;
   /** Absent unless backups are set up. */

@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import { countClients } from "./access/end-clients.js";
 import { createLoginAccess } from "./access/login-access.js";
+import { createLoginRoles } from "./access/login-roles.js";
 import { openTransactions } from "./access/open-transactions.js";
 import { PoolerRoles } from "./access/pooler-roles.js";
 import type { Deadlines, ServerAccess } from "./access/types.js";
@@ -146,6 +147,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       (await access.sql.query<{ row: T }>(`SELECT to_json(q) AS row FROM (${text}) q`, values)).map(({ row }) => row),
     parser: access.parser,
     poolerRoles: new PoolerRoles(access.sql),
+    loginRoles: createLoginRoles(access.sql),
     markerDatabase,
     countClients: () => countClients(access.sql),
     close: async () => access.close(),

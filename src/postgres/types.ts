@@ -3,6 +3,7 @@
 import type { Fork } from "../control/failover/lineage/lineage.js";
 import type { KeptWal } from "../control/failover/lineage/loss.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
+import type { LoginRoles } from "./access/login-roles.js";
 import type { PoolerRoles } from "./access/pooler-roles.js";
 import type { ConfigParser } from "./access/types.js";
 import type { Marker } from "./replication/marker.js";
@@ -227,6 +228,8 @@ export interface LocalServer {
   readonly parser?: ConfigParser | undefined;
   /** Absent in the simulator. */
   readonly poolerRoles?: PoolerRoles;
+  /** Absent without a server. */
+  readonly loginRoles?: LoginRoles;
   /** Absent in the simulator. */
   readonly markerDatabase?: MarkerDatabase;
   /** Counts client sessions, excluding those of this node's agent. */

@@ -45,6 +45,11 @@ export function parseCertificates(pem: string): X509Certificate[] {
   return blocks.map((block) => new X509Certificate(block));
 }
 
+/** True for a CA that `createAuthority` has made. */
+export function isOwnAuthority({ ca, subject, issuer }: X509Certificate): boolean {
+  return ca && subject === issuer && /^CN=pg_replica CA [0-9a-f]{8}$/.test(subject);
+}
+
 export function coversHost(certificate: X509Certificate, host: string): boolean {
   return (
     (isIP(host) === 0 ? certificate.checkHost(host, { subject: "never" }) : certificate.checkIP(host)) !== undefined

@@ -59,6 +59,13 @@ export function parseSecretFile(content: Buffer, file: string): ClusterSecrets {
   };
 }
 
+/** @param file names the file in messages @throws SecretTextError if a node would not start with the result */
+export function formatSecretFile(secrets: readonly string[], file: string): string {
+  const text = secrets.map((secret) => `${comment.test(secret) ? literalPrefix : ""}${secret}\n`).join("");
+  parseSecretFile(Buffer.from(text), file);
+  return text;
+}
+
 /** @param file names the file in messages @throws SecretTextError */
 export function parseTokenFile(content: Buffer, file: string): string {
   const [line, extra] = secretLines(content, file);

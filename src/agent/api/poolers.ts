@@ -1,6 +1,7 @@
 /** Answers the long polls of `pg_replica pgbouncer follow`, and knows which poolers have drained. */
 
 import { type Finding, warning } from "../../control/api/findings.js";
+import { poolerKeyId } from "../../control/api/pooler-keys.js";
 import { type Route, routeExpiryMs, routePollMs, type ServerAddress } from "../../control/api/route.js";
 import { splitAddress } from "../../control/api/view.js";
 import { currentHolder, isReleased, memberById } from "../../control/membership/members.js";
@@ -62,6 +63,12 @@ export class Poolers {
     for (const [name, { atMs, digest }] of this.#seen)
       if (now - atMs >= routeExpiryMs || !this.#isRegistered(digest)) this.#seen.delete(name);
     return [...this.#seen.keys()].sort();
+  }
+
+  /** The connected poolers, by the ID of each registered key. */
+  byKey(): Record<string, string[]> {
+    const usersOf = (digest: string) => this.connected().filter((name) => this.#seen.get(name)?.digest === digest);
+    return Object.fromEntries((this.#options.state().poolerKeys ?? []).map((one) => [poolerKeyId(one), usersOf(one)]));
   }
 
   /** Every node hears the same poolers, so only the primary reports them. */

@@ -204,6 +204,7 @@ export function buildView(sources: ViewSources): NodeView {
     ...(switchover === null ? {} : { switchover }),
     ...backupsView(state, gossip, sources.wallMs),
     ...operationsView(state, sources.wallMs),
+    ...(state.credentials && { credentials: state.credentials }),
     ...(sources.poolers?.length ? { poolers: sources.poolers } : {}),
     ...(state.poolerKeys && { poolerKeyCount: state.poolerKeys.length }),
     ...retentionView(state),

@@ -2,9 +2,10 @@
 
 import type { Finding } from "../../control/api/findings.js";
 import { candidateHint, whyNotPromoted } from "../../control/api/progress.js";
+import type { Refusal } from "../../control/consensus/outcome.js";
 import { ruleThatNeeds } from "../../control/failover/sites/sync-set.js";
 import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/membership/members.js";
-import { conflictOf } from "../../control/operations/conflict.js";
+import { conflictOf, exclusionOf } from "../../control/operations/conflict.js";
 import type { StepId } from "../../control/operations/record.js";
 import type {
   CommandBody,
@@ -159,11 +160,19 @@ export function requireDispensable(state: ControlState, { id, name }: Member): v
 }
 
 /**
- * Every command that stops a server, moves the primary role as planned or removes a member calls this.
+ * Every command that stops a server or moves the primary role as planned calls this.
  * @param step the step of an operation that makes the request, if any
  */
-export function requireNoConflict({ state, view }: CommandContext, step?: StepId): void {
-  const conflict = conflictOf(state(), step);
+export function requireNoConflict(context: CommandContext, step?: StepId): void {
+  refuseConflict(context, conflictOf(context.state(), step), step);
+}
+
+/** See `exclusionOf`. */
+export function requireNoOperation(context: CommandContext): void {
+  refuseConflict(context, exclusionOf(context.state()));
+}
+
+function refuseConflict({ view }: CommandContext, conflict: Refusal | null, step?: StepId): void {
   // Without a majority, an operation can neither end nor be canceled, and a restart may be what brings the majority back.
   if (conflict === null || (step === undefined && !view().quorum)) return;
   const hint = step === undefined ? "Wait for it with pg_replica operation show --wait, or cancel it." : "";

@@ -1,6 +1,7 @@
 /** What commands need of the machine: arbitrary paths, credential files, and servers outside the cluster. */
 import type { Candidate } from "../../postgres/client/remote-server.js";
 import type { CheckRequest, NodeCheck } from "../../postgres/upgrade/types.js";
+import type { CredentialStore } from "../credentials/store.js";
 import type { CommandContext } from "./context.js";
 import type { Applicant, Grant, InheritedConfig, TokenRow } from "./provisioning-messages.js";
 
@@ -13,6 +14,8 @@ export interface Host {
   readonly upgrade?: UpgradeAccess | undefined;
   /** Null unless `pg_replica setup` created this node. */
   provisioner(): Provisioner | null;
+  /** Null unless `pg_replica setup` created this node. */
+  credentials?(): CredentialStore | null;
 }
 
 /** Access to a server that is being added. */

@@ -12,6 +12,8 @@ export const applicantSchema = v.object({
   certificateRequest: v.nullable(v.string()),
   /** Null for a witness. The system identifier is known only for an existing standby. */
   server: v.nullable(v.object({ major: v.number(), systemIdentifier: v.nullable(v.string()) })),
+  /** For a node that has missed a rotation: the ID of its cluster. The grant repeats it. */
+  memberOf: v.optional(v.string()),
   /** Run the checks, but neither use the token nor grant anything. */
   dryRun: v.optional(v.boolean()),
 });
@@ -32,6 +34,7 @@ export const grantSchema = v.object({
   cert: v.nullable(v.string()),
   caKey: v.nullable(v.string()),
   passwords: v.nullable(v.string()),
+  memberOf: v.optional(v.string()),
 });
 export type Grant = v.InferOutput<typeof grantSchema>;
 

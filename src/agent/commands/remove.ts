@@ -12,8 +12,10 @@ import {
   namedMember,
   primaryId,
   requireDispensable,
-  requireNoConflict,
+  requireNoOperation,
 } from "./context.js";
+import type { Host } from "./host.js";
+import { submitWithNewerFields } from "./newer-fields.js";
 import { onlyNode } from "./schemas.js";
 
 /** How long the command waits for the removal. After that, the removal continues in the background. */
@@ -27,17 +29,25 @@ export const remove = command({
   hasDryRun: true,
   runsOn: "receiver",
   protocol: 1,
-  run: (context, { node }) => removeNode(context, memberToRemove(context, node)),
+  run: (context, { node }, { host }: { readonly host?: Pick<Host, "credentials"> }) =>
+    removeNode(context, memberToRemove(context, node), Boolean(host?.credentials?.())),
 });
 
 /** Returns a message saying that the node was removed, or what the removal is waiting for. */
-async function removeNode(context: CommandContext, member: Member): Promise<string> {
-  accepted(context, await context.submit({ type: "removeMember", id: member.id }));
+async function removeNode(context: CommandContext, member: Member, canRotate: boolean): Promise<string> {
+  const { id, name } = member;
+  const removal = { type: "removeMember", id } as const;
+  const { outcome, whyOmitted } = canRotate
+    ? await submitWithNewerFields(context.submit, removal, { keepsCredentials: true })
+    : { outcome: await context.submit(removal), whyOmitted: null };
+  accepted(context, outcome);
   const isRemoved = await waitUntil(
     context.clock,
     () => memberById(context.state(), member.id) === undefined,
     removalWaitMs,
   );
+  // The member whose version was unknown may have been the one that is now gone.
+  if (whyOmitted !== null) await context.submit({ type: "exposeCredentials", id, name });
   if (isRemoved) return `node ${member.name} was removed`;
   return `node ${member.name} will be removed as soon as the other standbys can acknowledge commits without it`;
 }
@@ -46,7 +56,7 @@ async function removeNode(context: CommandContext, member: Member): Promise<stri
 function memberToRemove(context: CommandContext, node: unknown): Member {
   const state = context.state();
   const member = namedMember(context, node);
-  requireNoConflict(context);
+  requireNoOperation(context);
   if (member.kind === "data" && state.members.every(({ id, kind }) => id === member.id || kind !== "data")) {
     throw new CommandError(
       "last-data-node",

@@ -5,7 +5,7 @@ import { checkPlan, type Plan } from "../../control/operations/record.js";
 import type { Network } from "../environment.js";
 import { CommandError } from "../errors.js";
 import { command } from "./command.js";
-import { accepted, namedMember, requester, requireNoConflict } from "./context.js";
+import { accepted, namedMember, requester, requireNoOperation } from "./context.js";
 import { checkedByHandler, noResult, operationId, userArg } from "./schemas.js";
 
 /** The caller chooses the ID, so that it can repeat a request whose answer was lost. */
@@ -23,7 +23,7 @@ export const startOperation = command({
     }
     const plan = parsePlan(input);
     for (const { node } of plan.steps) namedMember(context, node);
-    requireNoConflict(context);
+    requireNoOperation(context);
     accepted(
       context,
       await context.submit({ type: "startOperation", id, plan, requestedBy: requester(context, user) }),

@@ -46,6 +46,15 @@ import {
 import { reload } from "./reload.js";
 import { remove } from "./remove.js";
 import { pendingRestart, previewRestart, restart, scheduleRestart, unscheduleRestart } from "./restart.js";
+import {
+  confirmRotation,
+  dismissRotation,
+  newCredentials,
+  roleVerifiers,
+  rotationStatus,
+  rotationStep,
+  secretInUse,
+} from "./rotation.js";
 import { runTask } from "./run-task.js";
 import { schedule, unschedule } from "./schedule.js";
 import { startOperation } from "./start-operation.js";
@@ -144,6 +153,15 @@ const clusterCommands = {
   signCertificate,
   renewCertificate,
   inheritedConfig,
+
+  // The rotation of the credentials
+  rotationStatus,
+  rotationStep,
+  confirmRotation,
+  dismissRotation,
+  newCredentials,
+  secretInUse,
+  roleVerifiers,
 };
 
 export const commands = { ...clusterCommands, dryRun: dryRunOf<Components>(clusterCommands), join };

@@ -7,10 +7,12 @@ import { isDeepStrictEqual } from "node:util";
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
 import type { HttpTls } from "../../http/server.js";
+import { isMissing } from "../../storage/durable-file.js";
 import { readBytes, readOpenFile, readText } from "../../storage/limited-read.js";
 import type { PeerCredentials } from "../../transport/index.js";
 import { parseSecretFile, parseTokenFile, SecretTextError, secretsStillIn } from "../../transport/secret-text.js";
 import { AgentError } from "../errors.js";
+import { isProvisioned, rotationFiles } from "./provisioning/files.js";
 
 export interface Credentials extends PeerCredentials {
   /** Describes lines of the secret file that are usable but may be a mistake. */
@@ -19,7 +21,18 @@ export interface Credentials extends PeerCredentials {
 
 /** @throws AgentError naming the setting and the file. */
 export async function loadCredentials(config: AgentConfig): Promise<Credentials> {
-  return { ...(await loadSecrets(config)), tls: await loadTls(config) };
+  return { ...(await loadSecrets(config)), tls: await loadTls(config), ...(await loadPeerKeys(config)) };
+}
+
+async function loadPeerKeys(config: AgentConfig): Promise<Pick<Credentials, "peerKeys">> {
+  if (!isProvisioned(config)) return {};
+  try {
+    return { peerKeys: (await readText(rotationFiles.peerKeys)).split("\n").filter((line) => line !== "") };
+  } catch (error) {
+    if (isMissing(error)) return {};
+    const message = `could not read file ${rotationFiles.peerKeys}: ${describeError(error)}`;
+    throw new AgentError("unreadable-file", message, "Let the server's operating system user read the file.");
+  }
 }
 
 async function loadSecrets(config: AgentConfig): Promise<Omit<Credentials, "tls">> {
@@ -46,7 +59,12 @@ export async function reloadCredentials(
     const ca = (await readOrNothing(config, config.tlsCaFile)).toString();
     return previous.tls !== null && hasCertificate(ca) ? { ...previous.tls, ca } : previous.tls;
   });
-  return { ...secrets, tls };
+  const { peerKeys } = await loadPeerKeys(config).catch((error: unknown) => {
+    onProblem(error);
+    return previous;
+  });
+  const { peerKeys: _, ...rest } = { ...secrets, tls };
+  return { ...rest, ...(peerKeys && { peerKeys }) };
 }
 
 /** Like `reloadCredentials`. The cluster does not depend on HTTP clients, so without a usable CA file none is trusted. */

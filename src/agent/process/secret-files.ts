@@ -66,9 +66,10 @@ export class SecretFiles {
     this.warnOfExpiry();
   }
 
-  /** Reloads the files. See `reloadCredentials` for what happens if one is unusable. */
-  readAgain(): void {
+  /** Reloads the files. See `reloadCredentials` for what happens if one is unusable. Never rejects. */
+  readAgain(): Promise<void> {
     this.#reading = this.#reading.then(() => this.#takeChanges().catch((error: unknown) => this.#report(error)));
+    return this.#reading;
   }
 
   #report(error: unknown): void {
@@ -95,9 +96,10 @@ export class SecretFiles {
     if (JSON.stringify(credentials) !== JSON.stringify(this.#credentials)) {
       this.#use(credentials);
       onCredentials();
-      const { secrets, tls } = credentials;
+      const { secrets, tls, peerKeys } = credentials;
+      const restriction = peerKeys === undefined ? "" : ", and only the nodes of the rotation are admitted";
       log.info(
-        `the secret or certificate was replaced: ${secrets.length} secrets are accepted, TLS is ${tls === null ? "off" : "on"}`,
+        `the secret or certificate was replaced: ${secrets.length} secrets are accepted, TLS is ${tls === null ? "off" : "on"}${restriction}`,
       );
       this.#warnIfOpen();
       this.warnOfExpiry();

@@ -33,6 +33,8 @@ import { garbageCollector, lookAtHeapEveryMs, v8Heap } from "./gc.js";
 import { noServer } from "./no-server.js";
 import type { Parts } from "./parts.js";
 import { whyNoConnection } from "./port-probe.js";
+import { CredentialFiles } from "./provisioning/credential-files.js";
+import { isProvisioned } from "./provisioning/files.js";
 import { Provisioning } from "./provisioning/provisioning.js";
 import { createProbes, createWitnessProbes } from "./readiness-probes.js";
 import { createRestartProbes } from "./restart-probes.js";
@@ -59,6 +61,7 @@ export function systemEnvironment(
     const server = agent.hasServer ? localServer(agent, link) : noServer;
     const runTask = taskCaller(parts.tasks, agent.config().server.bindir);
     const { network, endpoints, provisioning } = sockets(agent, parts, runTask);
+    const credentials = new CredentialFiles(agent, server, provisioning, runTask);
     const processes = localPostmaster(agent, link);
     const configured = { installation: agent.config().server, inspect: server.inspect, parser: server.parser };
     return {
@@ -97,6 +100,7 @@ export function systemEnvironment(
         directories: directoryProbes,
         upgrade: agent.config().kind === "witness" ? undefined : upgradeAccess(agent.config, runTask),
         provisioner: () => provisioning.provisioner,
+        credentials: () => (isProvisioned(agent.config()) ? credentials : null),
       },
       exit,
     };
@@ -196,10 +200,10 @@ function sockets(
     },
     async request(address, request, timeoutMs, clusterId) {
       const isMember = request.kind === "command";
-      const { secrets, tls } = isMember ? await loadCredentials(config()) : files.credentials;
+      const { secrets, tls, peerKeys } = isMember ? await loadCredentials(config()) : files.credentials;
       const name = isMember ? config().nodeId : "guest";
       return guestRequest(
-        { ...splitAddress(address), secret: secrets[0] ?? null, tls, timeoutMs, clusterId, name },
+        { ...splitAddress(address), secret: secrets[0] ?? null, tls, peerKeys, timeoutMs, clusterId, name },
         request,
       );
     },
@@ -237,7 +241,7 @@ function sockets(
       );
     },
     reloadCredentials() {
-      files.readAgain();
+      void files.readAgain();
       provisioning.reloaded();
     },
   };

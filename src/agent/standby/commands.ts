@@ -20,7 +20,7 @@ import {
   type CommandContext,
   namedMember,
   requireCandidate,
-  requireNoConflict,
+  requireNoOperation,
   requirePrimary,
   resolveTarget,
 } from "../commands/context.js";
@@ -107,7 +107,7 @@ export const setUpstream = command({
 const nothingLost = { lossless: true, lostBytes: 0, node: null, lsn: null };
 
 async function demote(context: CommandContext, args: DemoteArgs, node: StandbyNode): Promise<RoleChange> {
-  requireNoConflict(context);
+  requireNoOperation(context);
   const state = context.state();
   const from = requireToken(state, args);
   if (state.standby !== undefined) {

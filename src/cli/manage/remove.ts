@@ -5,6 +5,7 @@ import { type AgentClient, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
+import { offerRotation } from "../rotate/offer.js";
 import { memberNamed, propose, runFailover } from "./failover.js";
 import { dryRun } from "./preflight.js";
 
@@ -58,6 +59,7 @@ export async function runRemove(
     );
   }
   terminal.print(`${node} is no longer a member`);
+  await offerRotation(agent, node, options.yes, terminal);
 }
 
 /** Shuts the primary down cleanly. If it is dead or partitioned, this becomes the failover that is due anyway. */

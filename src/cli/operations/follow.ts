@@ -15,6 +15,7 @@ const pollMs = 200;
  * Returns the final record.
  * @param patienceMs how long the agent may be away, as it is while its own server restarts, or without a majority
  * @param onRecord called with each version of the record
+ * @param isPaused makes this return a record that is not final
  */
 export async function follow(
   agent: AgentClient,
@@ -22,6 +23,7 @@ export async function follow(
   patienceMs: number,
   terminal: Terminal,
   onRecord?: (operation: Operation) => void,
+  isPaused?: (operation: Operation) => boolean,
 ): Promise<Operation> {
   const showSwitchover = switchoverProgress(terminal);
   const showTasks = taskProgress(terminal);
@@ -33,7 +35,7 @@ export async function follow(
       if (operation === undefined) problem = "the node does not know it";
       else {
         onRecord?.(operation);
-        if (!isActive(operation)) return operation;
+        if (!isActive(operation) || isPaused?.(operation)) return operation;
         showSwitchover(view);
         showTasks(view);
         if (view.quorum) untilMs = performance.now() + patienceMs;

@@ -35,8 +35,8 @@ export function taskProgress(terminal: Terminal): (view: Pick<NodeView, "members
  * Returns a function that prints what is new in a record. An agent that has restarted may briefly return an older one.
  * The function throws a CliError if a step is being retried, which may go on until the operator acts.
  */
-export function progressPrinter(terminal: Terminal): (operation: Operation) => void {
-  let [reported, announced] = [0, -1];
+export function progressPrinter(terminal: Terminal, fromStep = 0): (operation: Operation) => void {
+  let [reported, announced] = [fromStep, fromStep - 1];
   return (operation) => {
     for (const report of operation.reports.slice(reported)) printReport(report, terminal);
     reported = Math.max(reported, operation.reports.length);

@@ -22,13 +22,23 @@ export async function runOperation(agent: AgentClient, plan: Plan, terminal: Ter
   const id = nextOperationId(await readView(agent));
   const obstacle = await start(agent, id, plan, terminal);
   if (obstacle === null) {
-    terminal.note(`operation ${id} has started, and continues if this command is interrupted`);
+    terminal.note(started(id));
     requireSuccess(await follow(agent, id, plan.timeoutMs, terminal, progressPrinter(terminal)));
   } else {
     terminal.note(`${obstacle}, so this stops if the command is interrupted`);
     requireSuccess(await runHere(agent, plan, terminal));
   }
 }
+
+/** For a kind that does not run in the CLI. Returns the operation's ID. */
+export async function startOperation(agent: AgentClient, plan: Plan, terminal: Terminal): Promise<number> {
+  const id = nextOperationId(await readView(agent));
+  await start(agent, id, plan, terminal);
+  terminal.note(started(id));
+  return id;
+}
+
+const started = (id: number) => `operation ${id} has started, and continues if this command is interrupted`;
 
 /** Returns why the cluster cannot run operations, or null if this one has started. */
 async function start(agent: AgentClient, id: number, plan: Plan, terminal: Terminal): Promise<string | null> {

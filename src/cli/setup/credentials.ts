@@ -1,13 +1,16 @@
 /** Fills the credentials directory, by generating a new cluster's credentials or by redeeming a join token. */
 import { createHmac, randomBytes } from "node:crypto";
+import { join } from "node:path";
 import * as v from "valibot";
 import { type Applicant, type Grant, grantSchema } from "../../agent/commands/provisioning-messages.js";
-import { credentialFiles as files } from "../../agent/process/provisioning/files.js";
+import { credentialFiles as files, rotationFiles } from "../../agent/process/provisioning/files.js";
+import { readSavedNode } from "../../postgres/prepare/saved-node.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { readMeta } from "../../storage/index.js";
 import { requestEnrollment } from "../../transport/enrollment.js";
 import { TransportError } from "../../transport/errors.js";
-import type { TokenContents } from "../../transport/join-token.js";
+import { sha256, type TokenContents } from "../../transport/join-token.js";
 import {
   createAuthority,
   createRequest,
@@ -47,13 +50,32 @@ export async function generateCredentials(plan: Plan, own: OwnCertificates): Pro
 export async function redeemToken(plan: Plan, own: OwnCertificates, token: TokenContents): Promise<void> {
   // The key identifies this machine to the cluster, so it must be durable before the token is used.
   const key = nodeKey(own);
+  const isOtherCa = plan.isCreated && token.caHash !== sha256(readFileIfThere(files.ca) ?? "");
+  const memberOf = isOtherCa ? await ownClusterId(plan) : undefined;
   store(files.key, key);
   const { ca, result } = await enrollWithAnyNode(token, {
+    memberOf,
     ...(await identify(plan, token, key)),
     certificateRequest: own.cert === null ? await createRequest(files.key) : null,
   });
   const grant = v.parse(grantSchema, result);
+  // Release 0.3.0 ignores `memberOf`.
+  if (grant.memberOf !== memberOf) throw inOtherCluster(plan);
   await install(ca, { ...grant, cert: own.cert ?? grant.cert });
+}
+
+/** After a rotation, only its ID shows that a token is from the node's own cluster. */
+async function ownClusterId(plan: Plan): Promise<string> {
+  const { role, pgdata } = plan;
+  const stateDir = role === "witness" ? pgdata : (readSavedNode(pgdata)?.stateDir ?? join(pgdata, "pg_replica"));
+  const clusterId = (await readMeta(stateDir))?.clusterId;
+  if (!clusterId) throw inOtherCluster(plan);
+  return clusterId;
+}
+
+function inOtherCluster({ nodeId }: Plan): CliError {
+  const hint = 'To set up this machine differently, see "Starting over" in docs/setup/install.md.';
+  return new CliError("is-node", `this machine is already set up as node "${nodeId}", in another cluster`, hint);
 }
 
 /** Fails if the cluster would refuse this machine. Does not use up the token. */
@@ -111,7 +133,8 @@ async function install(ca: string, grant: Grant): Promise<void> {
     throw new CliError("bad-certificate", `cannot use this node's certificate: ${describeError(error)}`, hint);
   });
   store(files.ca, ca);
-  for (const name of ["caKey", "cert", "secret", "passwords"] as const) store(files[name], grant[name]);
+  for (const name of ["caKey", "cert", "passwords", "secret"] as const) store(files[name], grant[name]);
+  for (const file of Object.values(rotationFiles)) store(file, null);
   store(files.cluster, `${JSON.stringify(grant.cluster)}\n`);
 }
 

@@ -1,9 +1,8 @@
 /** Decides what `setup` will do, from its options, the record of an earlier run and the machine. Changes nothing. */
 import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
-import { readFileIfThere } from "../../storage/durable-file.js";
 import { requireFreePort } from "../../transport/index.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";
 import { isCertifiableHost, isCertifiableName } from "../../transport/pki.js";
@@ -27,7 +26,7 @@ export async function makePlan(flags: SetupFlags, token: TokenContents | null, s
   requireOwnSettings(flags.set ?? {});
   if (saved === null) return planNode(flags, token, null);
   if (isFinal(saved)) {
-    requireSameNode(flags, token, saved);
+    requireSameNode(flags, saved);
     return saved;
   }
   if (saved.isCreated && token === null) {
@@ -149,7 +148,7 @@ function requireNoOtherNode(): void {
   if (file !== undefined) throw new CliError("is-node", `a node is already configured in "${file}"`, startOverHint);
 }
 
-function requireSameNode(flags: SetupFlags, token: TokenContents | null, saved: Plan): void {
+function requireSameNode(flags: SetupFlags, saved: Plan): void {
   const refuse = (detail: string, hint = startOverHint) =>
     new CliError("is-node", `this machine is already set up as node "${saved.nodeId}", ${detail}`, hint);
   for (const name of ["nodeId", "site", "address", "pgdata", "waldir", "port", "raftPort", "httpPort"] as const) {
@@ -159,9 +158,6 @@ function requireSameNode(flags: SetupFlags, token: TokenContents | null, saved: 
   }
   if (flags.witness && saved.role !== "witness") throw refuse("which is a data node");
   if (flags.adopt !== undefined && !saved.adopt) throw refuse(`with its own data directory "${saved.pgdata}"`);
-  const isNewToken = token !== null && joinTokenId(sha256(token.secret)) !== saved.tokenId;
-  if (isNewToken && token.caHash !== sha256(readFileIfThere(credentialFiles.ca) ?? ""))
-    throw refuse("in another cluster");
   const chosen = Object.entries(flags.initdb ?? {}).find(([name, value]) => saved.initdb?.[name] !== value);
   if (chosen !== undefined) throw refuse(`and --${chosen[0]} cannot be changed in its database`);
   const changed = Object.entries(flags.set ?? {}).find(([name, value]) => saved.set[name] !== value);

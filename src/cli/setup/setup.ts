@@ -4,17 +4,17 @@ import { once } from "node:events";
 import { existsSync, mkdirSync } from "node:fs";
 import { createServer } from "node:net";
 import { localSocketPath } from "../../agent/api/local-socket.js";
-import { credentialFiles, credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
+import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
 import { isAgentAlive } from "../../control/api/outlook.js";
 import { healthyPrimary } from "../../control/api/progress.js";
-import { readTextSync } from "../../storage/limited-read.js";
-import { certificateEndMs } from "../../transport/credentials.js";
-import type { TokenContents } from "../../transport/join-token.js";
+import { joinTokenId } from "../../control/membership/join-tokens.js";
+import { sha256, type TokenContents } from "../../transport/join-token.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
-import { CliError, exitCodes } from "../errors.js";
+import { CliError, describeError, exitCodes } from "../errors.js";
 import { freshFindings, runDoctor } from "../inspect/doctor.js";
 import { confirm, type Terminal } from "../output/terminal.js";
+import { needsNewCredentials } from "./catch-up.js";
 import { stopDebianCluster } from "./debian.js";
 import { connectDebianTools } from "./debian-habits.js";
 import type { SetupFlags } from "./flags.js";
@@ -75,10 +75,10 @@ export async function runSetup(flags: SetupFlags, terminal: Terminal): Promise<v
     return;
   }
   if (!plan.isCreated) await createNode(run, needsCredentials);
-  else if (plan.role === "witness") await replaceExpiredCertificate(run);
+  const ready = plan.isCreated ? await replaceStaleCredentials(run) : run;
   await connectDebianTools(plan, run.service, terminal);
-  await startNode(run);
-  await finish(run);
+  await startNode(ready);
+  await finish(ready);
 }
 
 /** An abstract socket, which the kernel releases however this process ends. */
@@ -141,11 +141,20 @@ async function createNode({ flags, plan, restore, own, token, service, terminal 
   savePlan({ ...plan, isCreated: true });
 }
 
-/** A witness has no CA key, and cannot ask for a renewal once its certificate has expired. */
-async function replaceExpiredCertificate({ plan, own, token, service }: Run): Promise<void> {
-  if (token === null || certificateEndMs(readTextSync(credentialFiles.cert)) > Date.now()) return;
+async function replaceStaleCredentials(run: Run): Promise<Run> {
+  const { plan, own, token, service, terminal } = run;
+  if (token === null || !(await needsNewCredentials(plan, token))) return run;
   await runAsServerUser({ kind: "credentials", plan, own, token });
-  if (service.isActive()) service.reload();
+  const renewed = { ...plan, tokenId: joinTokenId(sha256(token.secret)) };
+  terminal.note(`node "${plan.nodeId}" has received the cluster's current credentials`);
+  try {
+    if (service.isActive()) service.reload();
+  } catch (error) {
+    // systemd does not reload a node that is still in `prepare`.
+    terminal.note(`warning: ${describeError(error)}; if the node does not connect, restart it`);
+  }
+  savePlan(renewed);
+  return { ...run, plan: renewed };
 }
 
 function targetOf({ role, pgdata, raftPort }: Plan): TargetOptions {

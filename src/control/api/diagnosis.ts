@@ -1,6 +1,7 @@
 /** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
 
 import { backupFindings } from "../backups/view.js";
+import { credentialFindings } from "../credentials/findings.js";
 import { policyProblems } from "../failover/sites/refusal.js";
 import { operationFindings } from "../operations/view.js";
 import type { MemberView, NodeView } from "../types.js";
@@ -35,9 +36,13 @@ export function diagnose(view: NodeView): Diagnosis[] {
       fix,
     });
   return [
-    ...[...clusterFindings(view), ...topologyFindings(view), ...operationFindings(view), ...backupFindings(view)].map(
-      on(null),
-    ),
+    ...[
+      ...clusterFindings(view),
+      ...topologyFindings(view),
+      ...operationFindings(view),
+      ...backupFindings(view),
+      ...credentialFindings(view),
+    ].map(on(null)),
     ...view.members.flatMap((member) => memberFindings(member, view).map(on(member.name))),
   ].sort(bySeverity);
 }

@@ -5,6 +5,7 @@
 
 import { backupCommandFields, checkBackupState } from "../backups/record.js";
 import { checkClusterConfig, checkDocument } from "../config/document.js";
+import { checkCredentialRecord } from "../credentials/record.js";
 import { ControlError, describeError } from "../errors.js";
 import { noDurability } from "../failover/durability/rules.js";
 import type { ClusterStop, Generation } from "../generation/record.js";
@@ -156,7 +157,10 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     member: checkNewMember,
   }),
   updateMember: kind("updateMember", { member }),
-  removeMember: kind("removeMember", { id: nodeId }),
+  removeMember: kind("removeMember", { id: nodeId, keepsCredentials: c.optional(c.boolean) }),
+  exposeCredentials: kind("exposeCredentials", { id: nodeId, name: c.name }),
+  rotationProgress: kind("rotationProgress", { step: checkStepId }),
+  dismissRotation: kind("dismissRotation", { requestedBy: c.text }),
   createJoinToken: kind("createJoinToken", {
     hash: c.name,
     expiresMs: c.millis,
@@ -407,6 +411,7 @@ const checkState = c.object<ControlState>({
   archive: c.optional(checkArchiveRecord),
   backups: c.optional(checkBackupState),
   operations: c.optional(c.list(checkOperation)),
+  credentials: c.optional(checkCredentialRecord),
   history: c.list(
     c.object<HistoryEntry>({
       index: counter,

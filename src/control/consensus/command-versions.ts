@@ -30,7 +30,7 @@ export const commandVersions: CommandVersions = {
   bootstrap: { command: 1, upstream: 2, ...memberVersions },
   addMember: { command: 1, serverMajor: 1, ...memberVersions },
   updateMember: { command: 1, ...memberVersions },
-  removeMember: 1,
+  removeMember: { command: 1, keepsCredentials: 3 },
   createJoinToken: { command: 2, seal: 3 },
   claimJoinToken: 2,
   revokeJoinToken: 2,
@@ -79,6 +79,9 @@ export const commandVersions: CommandVersions = {
   stopCluster: { command: 3, drain: 3 },
   leaseEnded: 3,
   commitGeneration: 3,
+  exposeCredentials: 3,
+  rotationProgress: 3,
+  dismissRotation: 3,
 };
 
 export function versionNeeded(command: CommandBody, versions: CommandVersions = commandVersions): number {

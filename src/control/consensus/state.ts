@@ -6,6 +6,7 @@
 import { setPoolerKey } from "../api/pooler-keys.js";
 import { applyBackupCommand } from "../backups/apply.js";
 import { configure } from "../config/revisions.js";
+import { afterRemoval, dismissRotation, rotationProgress, withRemovedNode } from "../credentials/apply.js";
 import {
   beginSetChange,
   changingTo,
@@ -119,7 +120,13 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
     case "updateMember":
       return updateMember(state, command, place);
     case "removeMember":
-      return removeMember(state, command, place);
+      return afterRemoval(state, command, removeMember(state, command, place));
+    case "exposeCredentials":
+      return accept(withRemovedNode(state, command));
+    case "rotationProgress":
+      return rotationProgress(state, command, place);
+    case "dismissRotation":
+      return dismissRotation(state, command, place);
     case "createJoinToken":
       return createJoinToken(state, command, place);
     case "claimJoinToken":

@@ -10,6 +10,8 @@ import {
   refusal,
   refuse,
 } from "../consensus/outcome.js";
+import { withNodeEnrolled } from "../credentials/apply.js";
+import { activeRotation } from "../credentials/rotation.js";
 import type { ControlState, JoinToken } from "../types.js";
 
 export const maxTokenUses = 16;
@@ -31,6 +33,7 @@ export function joinTokenStatus(token: JoinToken, nowMs: Millis): "valid" | "use
 export function whyNotClaimable(state: ControlState, hash: string, machine: string, nowMs: Millis): Refusal | null {
   const token = findToken(state, hash);
   if (token === undefined) return unknownToken;
+  if (activeRotation(state) !== undefined) return duringRotation;
   switch (joinTokenStatus(token, nowMs)) {
     case "revoked":
       return refusal("join-token-revoked", "the join token has been revoked");
@@ -46,10 +49,13 @@ export function whyNotClaimable(state: ControlState, hash: string, machine: stri
 }
 
 const unknownToken = refusal("join-token-unknown", "the join token is not known to this cluster");
+/** A token would hand the new credentials to whoever has created it with the old ones. */
+const duringRotation = refusal("in-progress", "no node can join during a rotation of the credentials");
 
 export function createJoinToken(state: ControlState, command: CommandOf<"createJoinToken">, place: Place): Applied {
   const { hash, expiresMs, uses, seal, atMs, by } = command;
   if (findToken(state, hash) !== undefined) return accept(state);
+  if (activeRotation(state) !== undefined) return { state, outcome: duringRotation };
   let kept = state.joinTokens ?? [];
   // Spent tokens are kept while there is room, so that their holders get a specific error.
   if (kept.length >= maxTokens) {
@@ -71,7 +77,7 @@ export function claimJoinToken(state: ControlState, command: CommandOf<"claimJoi
   if (token.claims.some((claim) => claim.machine === machine && claim.node === node)) return accept(state);
   const claims = [...token.claims.filter((claim) => claim.machine !== machine), { machine, node }];
   const text = `Node ${node} used join token ${joinTokenId(hash)}.`;
-  return accept(note(withToken(state, { ...token, claims }), command, place, null, node, text));
+  return accept(note(withNodeEnrolled(withToken(state, { ...token, claims }), node), command, place, null, node, text));
 }
 
 export function revokeJoinToken(state: ControlState, command: CommandOf<"revokeJoinToken">, place: Place): Applied {

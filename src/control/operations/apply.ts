@@ -2,7 +2,7 @@
 import type { Millis } from "../../raft/types.js";
 import { type Applied, accept, type CommandOf, note, type Place, refuse } from "../consensus/outcome.js";
 import type { ControlState } from "../types.js";
-import { conflictOf, staleStep } from "./conflict.js";
+import { exclusionOf, staleStep } from "./conflict.js";
 import { definitionOf } from "./kinds.js";
 import {
   activeOperation,
@@ -22,7 +22,7 @@ const operationsKept = 10;
 
 export function startOperation(state: ControlState, command: CommandOf<"startOperation">, place: Place): Applied {
   const { id, plan, requestedBy, atMs } = command;
-  const conflict = conflictOf(state);
+  const conflict = exclusionOf(state);
   if (conflict !== null) return { state, outcome: conflict };
   // A repeated entry must not run the operation again.
   if (id !== nextOperationId(state)) return refuse(state, "in-progress", "another operation has run in the meantime");

@@ -1,20 +1,25 @@
 /** The one rule that keeps planned changes out of each other's way. Automatic failover and `failover` are not subject to it. */
 import { type Refusal, refusal } from "../consensus/outcome.js";
 import type { NodeView } from "../types.js";
+import { definitionOf } from "./kinds.js";
 import { activeOperation, describeStatus, isAtStep, operationName, type WithOperations } from "./progress.js";
 import type { StepId } from "./record.js";
 
 /**
- * While an operation is active, only its current step may stop a server, move the primary role or remove a member.
+ * While an operation is active, only its current step may stop a server or move the primary role, unless its kind tolerates that.
  * @param step the step that makes the request; undefined for any other request
  */
 export function conflictOf(state: WithOperations, step?: StepId): Refusal | null {
   const active = activeOperation(state);
-  if (step === undefined) {
-    return active === undefined ? null : refusal("in-progress", `${operationName(active)} ${describeStatus(active)}`);
-  }
+  if (step === undefined) return active && definitionOf(active.plan).toleratesRestarts ? null : exclusionOf(state);
   const isUnderWay = active?.status === "running" && active.baseline !== undefined && isAtStep(active, step);
   return isUnderWay ? null : staleStep(step);
+}
+
+/** Every active operation excludes another one, the removal of a member and the demotion of the cluster. */
+export function exclusionOf(state: WithOperations): Refusal | null {
+  const active = activeOperation(state);
+  return active === undefined ? null : refusal("in-progress", `${operationName(active)} ${describeStatus(active)}`);
 }
 
 /** A step restarts only the server process that it saw at its beginning, so a late or repeated request does nothing. */

@@ -35,6 +35,8 @@ export interface Definition<P extends BasePlan = BasePlan, Action = P["steps"][n
   readonly leavesWork?: readonly Action[];
   /** It replaces the database (docs/internals/generations.md). Each node that runs one of its tasks later runs `undo`, or swaps. */
   readonly stagesData?: true;
+  /** Switchovers and restarts do not conflict with it. */
+  readonly toleratesRestarts?: true;
   /** The operation may start during a failover or an outage. */
   readonly needsNoPrimary?: true;
   /** Its steps act only through commands of 0.1.0, so the CLI runs them if the cluster cannot. */

@@ -4,11 +4,13 @@ import type { Definition } from "./definition.js";
 import { majorUpgrade } from "./kinds/major-upgrade.js";
 import { restore } from "./kinds/restore.js";
 import { rollingRestart } from "./kinds/rolling-restart.js";
+import { rotation } from "./kinds/rotation.js";
 
 const definitions = {
   rollingRestart,
   majorUpgrade,
   restore,
+  rotation,
 };
 
 export type Plan = ReturnType<(typeof definitions)[keyof typeof definitions]["checkPlan"]>;

@@ -1,6 +1,6 @@
 /** Creates the role named by pg_replica.replication_user, which can read all data but change nothing. */
-import { createHash, createHmac, pbkdf2Sync, randomBytes } from "node:crypto";
 import pg from "pg";
+import { scramVerifier } from "../client/scram.js";
 
 export interface ReplicationRole {
   readonly name: string;
@@ -40,14 +40,4 @@ export function replicationRoleSql({ name, password, major }: ReplicationRole): 
       ? `GRANT pg_checkpoint TO ${role}`
       : `GRANT EXECUTE ON FUNCTION pg_catalog.pg_start_backup(text, boolean, boolean) TO ${role}`,
   ];
-}
-
-const iterations = 4096;
-
-/** Returns the SCRAM verifier (RFC 5803), so that the password itself never appears in a statement or log. */
-export function scramVerifier(password: string, salt: Buffer = randomBytes(16)): string {
-  const salted = pbkdf2Sync(password.normalize("NFKC"), salt, iterations, 32, "sha256");
-  const key = (text: string) => createHmac("sha256", salted).update(text).digest();
-  const stored = createHash("sha256").update(key("Client Key")).digest("base64");
-  return `SCRAM-SHA-256$${iterations}:${salt.toString("base64")}$${stored}:${key("Server Key").toString("base64")}`;
 }

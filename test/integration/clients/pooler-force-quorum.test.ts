@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { findAgent } from "../../../src/cli/client/agent-client.js";
 import { poolerKeyId, poolerRoleName } from "../../../src/control/api/pooler-keys.js";
 import { poolerKeyDigest } from "../../../src/http/pooler.js";
-import { scramVerifier } from "../../../src/postgres/bootstrap/replication-role.js";
+import { scramVerifier } from "../../../src/postgres/client/scram.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";

@@ -76,8 +76,12 @@ export async function enroll(
   return grant;
 }
 
-function requireCompatible({ state, view }: CommandContext, { name, host, server }: Applicant): void {
-  const { serverMajor, systemIdentifier } = state();
+function requireCompatible({ state, view }: CommandContext, { name, host, server, memberOf }: Applicant): void {
+  const { serverMajor, systemIdentifier, clusterId, superseded } = state();
+  if (memberOf !== undefined && ![clusterId, ...superseded].includes(memberOf)) {
+    const hint = 'To set up the machine differently, see "Starting over" in docs/setup/install.md.';
+    throw new CommandError("is-node", `the machine is already set up as node "${name}", in another cluster`, hint);
+  }
   const current = view();
   const duplicate = current.members.find((member) => member.name === name && isAgentAlive(member, current));
   // At the same address it is the node itself, which needs new credentials.
@@ -120,5 +124,6 @@ async function prepareGrant(context: CommandContext, config: AgentConfig, applic
     cert: request === null ? null : await issueCertificate(credentialFiles, request, applicant),
     caKey: server !== null && canIssue ? await readText(credentialFiles.caKey) : null,
     passwords: server === null ? null : await readText(credentialFiles.passwords),
+    ...(applicant.memberOf !== undefined && { memberOf: applicant.memberOf }),
   };
 }

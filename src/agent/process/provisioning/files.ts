@@ -20,6 +20,17 @@ export const credentialFiles = {
   cluster: `${credentialsDirectory}/cluster.json`,
 } as const;
 
+/** These exist only during a rotation, or after one that was not finished. */
+export const rotationFiles = {
+  /** `StagedCredentials` */
+  staged: `${credentialsDirectory}/rotation.json`,
+  /** `PeerCredentials.peerKeys`, one in each line. */
+  peerKeys: `${credentialsDirectory}/peer-keys`,
+  /** For an operator who issues certificates to clients. */
+  ca: `${credentialsDirectory}/next-ca.crt`,
+  caKey: `${credentialsDirectory}/next-ca.key`,
+} as const;
+
 export async function readClusterFacts(): Promise<ClusterFacts> {
   return v.parse(clusterFactsSchema, JSON.parse(await readText(credentialFiles.cluster)));
 }

@@ -23,13 +23,13 @@ const logRejectionEveryMs = 10_000;
 export class Provisioning {
   readonly #agent: AgentHandle;
   readonly #network: Pick<Network, "request">;
-  readonly #reloadCredentials: () => void;
+  readonly #reloadCredentials: () => Promise<void>;
   #renewal: Promise<string> | null = null;
   #nextRenewalCheckMs = 0;
   #nextRejectionLogMs = 0;
   #writtenPeers: string | null = null;
 
-  constructor(agent: AgentHandle, network: Pick<Network, "request">, reloadCredentials: () => void) {
+  constructor(agent: AgentHandle, network: Pick<Network, "request">, reloadCredentials: () => Promise<void>) {
     this.#agent = agent;
     this.#network = network;
     this.#reloadCredentials = reloadCredentials;
@@ -44,7 +44,7 @@ export class Provisioning {
       listTokens,
       enroll: (context, applicant) => enroll(context, config, applicant),
       signCertificate,
-      renewCertificate: () => this.#renew(),
+      renewCertificate: () => this.renew(),
       inheritedConfig: () => readInheritedConfig(config.server),
     };
   }
@@ -93,19 +93,25 @@ export class Provisioning {
     const { config, log } = this.#agent;
     this.#nextRenewalCheckMs = performance.now() + checkRenewalEveryMs;
     try {
-      if (isProvisioned(config()) && (await isRenewalDue(config()))) await this.#renew();
+      if (isProvisioned(config()) && (await isRenewalDue(config()))) await this.renew();
     } catch (error) {
       log.warning(`could not renew this node's certificate: ${describeWithHint(error)}`);
     }
   }
 
-  #renew(): Promise<string> {
+  /** Resolves when the agent uses the files as they are now, and the server has been told to if asked. */
+  async reload(withServer: boolean): Promise<void> {
+    await this.#reloadCredentials();
+    if (withServer) await this.#reloadServer();
+  }
+
+  /** Resolves with the certificate's new expiry time. */
+  renew(): Promise<string> {
     const agent = this.#agent;
     this.#renewal ??= renewCertificate(agent.config(), this.#network, agent.state()?.members ?? [])
       .then(async (expires) => {
         agent.log.info(`renewed this node's certificate, which now expires at ${expires}`);
-        this.#reloadCredentials();
-        await this.#reloadServer();
+        await this.reload(true);
         return expires;
       })
       .finally(() => {

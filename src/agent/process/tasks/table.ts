@@ -12,6 +12,7 @@ import { checkCopying } from "./copying.js";
 import { generationTasks } from "./generation.js";
 import { planClusterRestore } from "./operations/restore.js";
 import { operationTask } from "./operations/table.js";
+import { createNextAuthority, findRotationObstacles } from "./rotation.js";
 
 export interface TaskContext {
   /** Aborted when the caller cancels the task, or the agent exits. */
@@ -29,6 +30,8 @@ export const tasks = {
     askCandidate(dsn, command, args),
   checkCopying,
   checkUpgrade: (request: CheckRequest, { signal }: TaskContext) => checkUpgrade(request, signal),
+  createNextAuthority,
+  findRotationObstacles,
   inspectCandidate,
   operationTask,
   planClusterRestore,

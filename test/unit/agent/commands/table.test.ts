@@ -93,6 +93,13 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   signCertificate: admins,
   renewCertificate: admins,
   inheritedConfig: admins,
+  rotationStatus: admins,
+  rotationStep: admins,
+  confirmRotation: admins,
+  dismissRotation: admins,
+  newCredentials: admins,
+  secretInUse: admins,
+  roleVerifiers: admins,
 
   pooler: [...trusted, "oldLibrary", "anonymousPeer", "httpPooler"],
   enroll: [...trusted, "oldLibrary", "anonymousPeer", "applicant"],
@@ -212,6 +219,8 @@ test("a command for another node is forwarded with its input unparsed", async ()
     "planRestore",
     "archiveWal",
     "ownRoles",
+    "rotationStatus",
+    "rotationStep",
   ];
   assert.deepEqual(forwarded, ["nodeView", "reload", "reinit", ...restarts]);
   for (const name of forwarded) {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { replicationRoleSql, scramVerifier } from "../../../../src/postgres/bootstrap/replication-role.js";
+import { replicationRoleSql } from "../../../../src/postgres/bootstrap/replication-role.js";
+import { scramVerifier } from "../../../../src/postgres/client/scram.js";
 
 it("computes what PostgreSQL keeps of a password", () => {
   // Of the example in RFC 7677.

@@ -1,0 +1,22 @@
+/** Finds the rotation that is under way. */
+import type { RotationPlan, RotationStep } from "../operations/kinds/rotation.js";
+import { activeOperation, type WithOperations } from "../operations/progress.js";
+
+export interface ActiveRotation {
+  readonly id: number;
+  readonly plan: RotationPlan;
+  readonly index: number;
+  readonly step: RotationStep;
+}
+
+export function activeRotation(state: WithOperations): ActiveRotation | undefined {
+  const operation = activeOperation(state);
+  if (operation?.plan.kind !== "rotation") return undefined;
+  const index = operation.reports.length;
+  const step = operation.plan.steps[index];
+  return step && { id: operation.id, plan: operation.plan, index, step };
+}
+
+export function awaitsConfirmation(state: WithOperations): boolean {
+  return activeRotation(state)?.step.action === "confirm" && activeOperation(state)?.status === "running";
+}
