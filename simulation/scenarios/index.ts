@@ -12,6 +12,7 @@ import {
   restoreWithoutPrimary,
 } from "./generations.js";
 import { lateStepRequests, operationAfterCancellation } from "./operations.js";
+import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
 import { promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
 import { electionDuringSharedStall, electionDuringStall } from "./stalls.js";
@@ -48,4 +49,6 @@ export const scenarios: readonly Scenario[] = [
   missedUpgrade,
   outdatedStandbyRuns,
   lateCommit,
+  passwordTakenBack,
+  repeatedCancellations,
 ];

@@ -25,6 +25,7 @@ import { repair, startOperator } from "../faults/cluster/operator.js";
 import { PromotionWaits } from "../faults/cluster/promotion-waits.js";
 import { endMaintenance, startRestarts } from "../faults/cluster/restarts.js";
 import { startRetentionFaults } from "../faults/cluster/retention.js";
+import { startRotations } from "../faults/cluster/rotations.js";
 import { startServerFaults } from "../faults/cluster/servers.js";
 import { startSiteFaults } from "../faults/cluster/sites.js";
 import { Swaps } from "../faults/cluster/swaps.js";
@@ -112,6 +113,7 @@ export class AgentLayer implements Layer, AgentRunner {
     startOperations(cluster);
     startBackups(cluster);
     startGenerations(cluster);
+    startRotations(cluster);
     return cluster.truth.clusterId === "" ? null : encodeState(cluster.truth);
   }
 
@@ -241,6 +243,7 @@ export class AgentLayer implements Layer, AgentRunner {
     this.checker.check();
     this.checker.operations.check();
     this.checker.generations.check();
+    this.checker.credentials.check();
     for (const node of this.#world.nodes) {
       if (node === undefined) continue;
       const host = this.#host(node.id);
@@ -290,6 +293,7 @@ export class AgentLayer implements Layer, AgentRunner {
       whyVoteIsMissing(this.cluster) ??
       this.checker.operations.whyNotRecovered() ??
       this.checker.generations.whyNotRecovered() ??
+      this.checker.credentials.whyNotRecovered() ??
       this.checker.waits.whyNotRecovered() ??
       this.checker.backups.whyNotRecovered() ??
       whyNotConverged(this.cluster, this.#configChanges.acknowledged) ??

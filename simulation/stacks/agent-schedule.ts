@@ -9,6 +9,7 @@ import {
   drawGenerations,
   drawOperations,
   drawRetention,
+  drawRotations,
   drawSites,
   drawSwaps,
 } from "../world/conditions/features.js";
@@ -66,6 +67,17 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
     ...(given === undefined &&
       swaps === null &&
       drawGenerations(seed) && { changesGenerations: true, taskFailureChance: 0.03, diskFaults: false }),
+    // The model has no enrollment, by which a new machine would get the current credentials, and no roles in a restore.
+    ...(given === undefined &&
+      knobs.warmStart &&
+      !drawGenerations(seed) &&
+      drawRotations(seed, options.stack === "features" ? 0.5 : 0.1) && {
+        rotates: true,
+        diskFaults: false,
+        membershipEveryMs: never,
+        permitRollbackChance: 0,
+        adoptsFirstNode: false,
+      }),
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };

@@ -115,7 +115,7 @@ async function disturb(
     if (fault === "fullDisk") totals.crashes.expect("fullDisk", [node]);
   }
   console.error(`round ${round}: ${describePlan(plans)}`);
-  await inflict(stage, plans);
+  await (stage.rotations?.during(() => inflict(stage, plans)) ?? inflict(stage, plans));
   const inflicted = plans.map(({ fault }) => fault);
   return { overMs: performance.now(), modeChanged: inflicted.includes("modeChanges"), inflicted };
 }
@@ -156,11 +156,12 @@ async function judge(
 }
 
 /** Re-executes this program inside namespaces if they are available. */
-function chooseNetwork({ network, doctor }: ChaosOptions): void {
+function chooseNetwork({ network, doctor, rotates }: ChaosOptions): void {
   if (network === "loopback" || isInLab()) return;
   const problem = labProblem();
   if (problem === null) enterLab();
   else if (doctor !== null) throw new Error(`--doctor: ${problem}`);
+  else if (rotates) throw new Error(`--rotate: ${problem}`);
   else if (network === "namespaces") throw new Error(`--network namespaces: ${problem}`);
   else console.error(`without the faults that need namespaces: ${problem}`);
 }

@@ -5,6 +5,9 @@ import type { ModeName } from "./mode.js";
 import { type FaultName, faultNames, needsLab } from "./plan.js";
 import { notWithStreams, type StreamFaultName, streamFaultNames } from "./streams/plan.js";
 
+/** An operation and a removal are refused during a rotation. */
+const notWithRotation: readonly string[] = ["rollingRestart", "memberLeaves"];
+
 export const usage = `usage: npm run chaos -- [options]
   --rounds N      rounds of faults (default 20; with --minutes: as many as fit)
   --minutes N     run for about N minutes instead
@@ -19,6 +22,8 @@ export const usage = `usage: npm run chaos -- [options]
                   compare each with the acknowledged rows; leaves out ${notWithStreams.join(", ")}
   --backups       take scheduled backups, and at the end compare a restore with the primary; needs pgBackRest
   --sites         put a and b, c and d, and the other nodes in three sites; adds siteDies and siteCut
+  --rotate        use the credentials of setup, and rotate all of them during each round; needs namespaces, and leaves out
+                  accidents and ${notWithRotation.join(", ")}
   --mode MODE     quorum or async (default quorum)
   --network NET   namespaces: each node on a host of its own, needed for ${[...faultNames, ...accidentNames].filter(needsLab).join(", ")};
                   loopback: without them (default: namespaces where this user can make them)
@@ -59,6 +64,7 @@ export interface ChaosOptions {
   readonly backups: boolean;
   readonly streamFaults: readonly StreamFaultName[];
   readonly sites: boolean;
+  readonly rotates: boolean;
   readonly mode: ModeName;
   /** Null: whatever works here. */
   readonly network: "namespaces" | "loopback" | null;
@@ -85,6 +91,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       streams: { type: "boolean", default: false },
       backups: { type: "boolean", default: false },
       sites: { type: "boolean", default: false },
+      rotate: { type: "boolean", default: false },
       mode: { type: "string", default: "quorum" },
       network: { type: "string" },
       lease: { type: "string" },
@@ -109,12 +116,17 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
   if (doctor && streams) throw new Error("--doctor cannot be used with --streams");
   if (values.backups && (doctor || streams)) throw new Error("--backups cannot be used with --doctor or --streams");
   if (doctor && values.network === "loopback") throw new Error("--doctor cannot be used with --network loopback");
+  const { rotate } = values;
+  if (rotate && (doctor || streams || values.network === "loopback"))
+    throw new Error("--rotate cannot be used with --doctor, --streams or --network loopback");
   const known = [...faultNames, ...accidentNames, ...streamFaultNames, "failures", "accidents", "streams"] as const;
-  const listed = values.only ?? `failures,accidents${streams ? ",streams" : ""}`;
+  const listed = values.only ?? (rotate ? "failures" : `failures,accidents${streams ? ",streams" : ""}`);
   const selected = doctor ? [] : listed.split(",").map((name) => oneOf("only", name, known));
-  const fits = (name: string) => !(streams && notWithStreams.includes(name));
+  const fits = (name: string) =>
+    !(streams && notWithStreams.includes(name)) &&
+    !(rotate && [...notWithRotation, ...accidentNames, "accidents"].includes(name));
   const unfit = selected.find((name) => !fits(name));
-  if (unfit !== undefined) throw new Error(`--only ${unfit} cannot be used with --streams`);
+  if (unfit !== undefined) throw new Error(`--only ${unfit} cannot be used with ${rotate ? "--rotate" : "--streams"}`);
   const streamFaults = streamFaultNames.filter((name) => selected.includes(name) || selected.includes("streams"));
   if (streamFaults.length > 0 && !streams) throw new Error(`--only ${streamFaults.join(",")} needs --streams`);
   return {
@@ -134,6 +146,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
     streamFaults,
     backups: values.backups,
     sites: values.sites || selected.some((name) => name.startsWith("site")),
+    rotates: rotate,
     accidents: accidentNames.filter((name) => selected.includes(name) || selected.includes("accidents")).filter(fits),
     mode: oneOf("mode", values.mode, ["quorum", "async"] as const),
     network:

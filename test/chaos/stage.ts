@@ -18,6 +18,7 @@ import { readyToArchive } from "../support/backups.js";
 import { archiveSettings } from "./doctor/server-faults.js";
 import { Mode } from "./mode.js";
 import type { ChaosOptions } from "./options.js";
+import { Rotations } from "./rotation.js";
 import { Archive } from "./streams/archive.js";
 import { Streams, streamSettings } from "./streams/streams.js";
 
@@ -37,6 +38,8 @@ export interface Stage {
   readonly lab: Lab | null;
   /** Null without --streams. */
   readonly streams: Streams | null;
+  /** Null without --rotate. */
+  readonly rotations: Rotations | null;
   readonly directory: string;
   /** Removes everything. */
   readonly destroy: () => Promise<void>;
@@ -52,12 +55,13 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
   chmodSync(directory, 0o711);
   const lab = isInLab() ? await makeLab(directory, options) : null;
   const archive = options.streams ? new Archive(directory) : null;
+  const rotations = options.rotates ? new Rotations(directory) : null;
   const cluster = await createCluster({
     directory: join(directory, "c"),
     bindir: options.bindir,
     names: options.names,
-    ...(lab === null ? {} : { host: (name) => hostOf(lab, name) }),
-    ...(options.sites && { moreArguments: siteArguments }),
+    ...(lab === null ? {} : { host: (name) => rotations?.withOwnFiles(name, hostOf(lab, name)) ?? hostOf(lab, name) }),
+    moreArguments: (name) => [...(options.sites ? siteArguments(name) : []), ...(rotations?.nodeArguments(name) ?? [])],
     failoverTimeoutMs: options.leaseMs,
     settings: {
       log_min_error_statement: "panic",
@@ -71,6 +75,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
       ...(archive !== null && { ...streamSettings, ...archive.settings }),
     },
   });
+  await rotations?.createFiles(cluster);
   const outsideAddress = lab?.network.host(outside).address ?? "127.0.0.1";
   const streams = archive === null ? null : new Streams(cluster, archive, outsideAddress, options);
   return {
@@ -78,6 +83,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
     mode: new Mode(cluster, options.mode),
     lab,
     streams,
+    rotations,
     directory,
     destroy: async () => {
       await streams?.stop();

@@ -17,6 +17,7 @@ import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../../world/po
 import { BackupChecks } from "./backups.js";
 import { CrashChecks } from "./crashes.js";
 import { GenerationChecks } from "./generations.js";
+import { CredentialChecks } from "./credentials.js";
 import { OperationChecks } from "./operations.js";
 import { RetentionChecks } from "./retention.js";
 import { checkCopies } from "./sites.js";
@@ -37,6 +38,7 @@ export class Checker implements ClusterObserver {
   readonly generations: GenerationChecks;
   readonly operations: OperationChecks;
   readonly backups: BackupChecks;
+  readonly credentials: CredentialChecks;
   readonly retention: RetentionChecks;
   readonly streams: StreamChecks;
   readonly swaps: SwapChecks;
@@ -65,6 +67,7 @@ export class Checker implements ClusterObserver {
     this.backups = new BackupChecks(cluster);
     this.generations = new GenerationChecks(cluster);
     this.operations = new OperationChecks(cluster);
+    this.credentials = new CredentialChecks(cluster);
     this.retention = new RetentionChecks(cluster);
     this.streams = new StreamChecks(cluster);
     this.swaps = new SwapChecks(cluster);
@@ -273,6 +276,7 @@ export class Checker implements ClusterObserver {
       this.#checkLeasesEndWithin(0, "early-commit");
       this.#promised = this.#acknowledged = this.#acknowledgedWhileOpen = null;
     }
+    this.credentials.committed(command, before);
     if (command.type === "begin" && command.reason === "open-timeout") {
       this.waits.checkOpenTimeout(before, command.atMs);
     }

@@ -191,6 +191,7 @@ export class AgentHost extends Server<HostCluster> {
             one?.phase === "primary" &&
             this.reaches(one) &&
             (this.#intent === null || this.#intent.systemIdentifier === one.branch.database.systemIdentifier) &&
+            cluster.admitsLogin(this.id, one.id) &&
             (rejoin.token === null ? one.mayWrite() : unfitSource(rejoin.token, one.markerToken) === null),
         );
     const needsAnyCopy = !isIntact && cluster.world.nowMs - sinceMs > anyCopyAfterMs;

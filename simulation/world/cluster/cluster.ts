@@ -15,6 +15,7 @@ import type { SimulatedNode } from "../machines/simulated-node.js";
 import { addMachine } from "../machines/startup.js";
 import type { Server } from "../postgres/server.js";
 import { Branch } from "../postgres/wal.js";
+import { CredentialModel } from "./credentials.js";
 import type { ClusterObserver } from "./observer.js";
 import { RemoteSite } from "./remote-site.js";
 import { RetentionModel, type WalPosition } from "./retention.js";
@@ -40,6 +41,7 @@ export class Cluster extends Conditions implements HostCluster {
   faults!: FaultPoints;
   readonly root = new Branch(null, 16, 1, 0);
   readonly retention: RetentionModel = new RetentionModel(this);
+  readonly credentials = new CredentialModel();
   readonly remote: RemoteSite = new RemoteSite(this);
   /** Indexed by node ID, like `processes`. */
   readonly servers: Array<AgentHost | undefined> = [undefined];
@@ -79,6 +81,12 @@ export class Cluster extends Conditions implements HostCluster {
     if (this.dataPartition.has(from) !== this.dataPartition.has(to)) return false;
     if (remoteIds.includes(from) || remoteIds.includes(to)) return !this.remote.isCutOff;
     return !this.knobs.sharedNetwork || this.world.network.linked(from, to);
+  }
+
+  /** The servers of the other site have passwords of their own. */
+  admitsLogin(client: NodeId, id: NodeId): boolean {
+    const server = this.servers[id];
+    return server === undefined || this.servers[client] === undefined || this.credentials.admitsLogin(client, server);
   }
 
   crashHost(id: NodeId): void {

@@ -22,6 +22,7 @@ const siteStream = 60;
 const retentionStream = 70;
 const operationStream = 80;
 const generationStream = 82;
+const rotationStream = 110;
 const swapStream = 90;
 const backupStream = 100;
 const never = Number.POSITIVE_INFINITY;
@@ -58,6 +59,10 @@ export function drawOperations(seed: number): boolean {
 
 export function drawGenerations(seed: number): boolean {
   return new Random(seed, generationStream).chance(0.15);
+}
+
+export function drawRotations(seed: number, chance: number): boolean {
+  return new Random(seed, rotationStream).chance(chance);
 }
 
 export function drawRetention(seed: number): boolean {

@@ -7,10 +7,12 @@ import { formatToken } from "../../../src/control/values/token.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Cluster } from "../cluster/cluster.js";
+import { secretMark } from "../cluster/credentials.js";
 import { crash, stopRolledBack } from "../machines/lifecycle.js";
 import { modelBackups } from "./backups.js";
 import { modelConfiguration } from "./configuration.js";
 import { modelDataDirectory } from "./data-directory.js";
+import { modelCredentialStore, modelLoginRoles } from "./credential-store.js";
 import { modelServer } from "./local-server.js";
 import { modelPostmaster, modelStore, modelSupervisor } from "./machine.js";
 import { modelNetwork } from "./network.js";
@@ -23,16 +25,25 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
   const { world, machine } = process;
   let lastError = "";
   const link = modelSupervisor(cluster, process, (level, message) => {
+    process.require(!message.includes(secretMark), "leak", "logs a secret");
     if (level === "error") lastError = message;
     world.note(`node ${process.id} ${level}: ${message}`);
   });
-  const createServer = () => modelServer(cluster, process, (line) => agent.lineDisabled(line));
+  const createServer = () => ({
+    ...modelServer(cluster, process, (line) => agent.lineDisabled(line)),
+    loginRoles: modelLoginRoles(cluster, process),
+  });
+  const credentials = cluster.knobs.rotates ? modelCredentialStore(cluster, process) : null;
   return {
     clock: process.clock,
     random: () => machine.random.uniform(),
     // The ID of a new member was reserved for this incarnation.
     randomUuid: () => process.host.incarnation,
-    host: { candidateAccess: () => cluster.faults.candidateAccess(process), provisioner: () => null },
+    host: {
+      candidateAccess: () => cluster.faults.candidateAccess(process),
+      provisioner: () => null,
+      credentials: () => credentials,
+    },
     network: modelNetwork(cluster, process),
     store: modelStore(cluster, process),
     server: agent.hasServer ? checked(cluster, process, createServer()) : noServer,

@@ -22,7 +22,8 @@ export function modelNetwork(cluster: Cluster, process: AgentProcess): Network {
   const whyNoPrimary = (dsn: string) =>
     process.call(2 * oneWayMs, "ask the primary", () => {
       const other = cluster.servers[hostOf(dsn)];
-      return other?.phase === "primary" && host.reaches(other) ? null : "no primary answers";
+      if (other?.phase !== "primary" || !host.reaches(other)) return "no primary answers";
+      return cluster.admitsLogin(id, other.id) ? null : "password authentication failed";
     });
   return {
     hostname: () => `n${id}`,

@@ -54,6 +54,8 @@ export interface ReplicationNetwork extends Conditions {
   /** Also finds those of the other cluster. */
   serverAt(id: NodeId): Peer | undefined;
   dataLinked(from: NodeId, to: NodeId, isReceiverClient?: boolean): boolean;
+  /** Whether the client's password file has the password that the server knows. */
+  admitsLogin(client: NodeId, server: NodeId): boolean;
 }
 
 /** A walsender and its receiver. */
@@ -80,6 +82,7 @@ export function connect(cluster: ReplicationNetwork, standby: Peer): boolean {
   // Only a standby leader streams without a slot.
   if (upstream === cluster.servers[upstream.id] && !upstream.slots.has(standby.primarySlotName)) return false;
   if (!cluster.dataLinked(upstream.id, standby.id) || !cluster.dataLinked(standby.id, upstream.id, false)) return false;
+  if (!cluster.admitsLogin(standby.id, upstream.id)) return false;
   // A removed member has no slot.
   if (memberById(cluster.truth, standby.streamsAs) === undefined) return false;
   // History files come over before the start is refused.

@@ -1,0 +1,89 @@
+/** Members always share credentials, new ones reach only members, and a finished rotation leaves no old one (I50). */
+import { activeRotation } from "../../../src/control/credentials/rotation.js";
+import type { Command, ControlState } from "../../../src/control/types.js";
+import { Violation } from "../../engine/violation.js";
+import type { AgentHost } from "../../world/agent/host.js";
+import type { Cluster } from "../../world/cluster/cluster.js";
+import { type CredentialFiles, secretMark, verifierOf } from "../../world/cluster/credentials.js";
+
+export class CredentialChecks {
+  readonly #cluster: Cluster;
+  #checkedVersion = 0;
+  /** What each machine had when the newest operation started. */
+  #before: readonly CredentialFiles[] = [];
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  get #hosts(): AgentHost[] {
+    return this.#cluster.truth.members.flatMap(({ id }) => this.#cluster.servers[id] ?? []);
+  }
+
+  /** Any process may restart at any time, so the files count as well as what is loaded. */
+  check(): void {
+    const { credentials: model } = this.#cluster;
+    if (model.version === this.#checkedVersion) return;
+    this.#checkedVersion = model.version;
+    const sides = this.#hosts.flatMap((host) => [
+      { host, isAgent: true, files: model.files(host.id) },
+      { host, isAgent: true, files: model.loadedBy("agent", host) },
+      { host, isAgent: false, files: model.loadedBy("server", host) },
+    ]);
+    for (const { host: from, isAgent: dials, files: own } of sides) {
+      for (const { host: to, isAgent: listens, files: other } of sides) {
+        if (own === null || other === null || from === to) continue;
+        const rejected = [
+          dials && listens && !other.secrets.includes(own.secrets[0] ?? "") && "secret",
+          !other.authorities.includes(own.issuer) && "certificate",
+          listens && other.peerKeys?.includes(`key ${from.id}`) === false && "key",
+        ].find(Boolean);
+        if (rejected) throw new Violation("cut-off", `node ${to.id} would reject the ${rejected} of node ${from.id}`);
+      }
+    }
+  }
+
+  committed(command: Command, before: ControlState): void {
+    const { credentials: model, knobs } = this.#cluster;
+    if (!knobs.rotates) return;
+    if (JSON.stringify(command).includes(secretMark)) throw new Violation("leak", `${command.type} contains a secret`);
+    if (command.type === "startOperation") this.#before = this.#hosts.map(({ id }) => model.files(id));
+    const step = command.type === "rotationProgress" ? activeRotation(before)?.step : undefined;
+    // A cancellation lifts the restriction, but this entry is refused after one.
+    for (const host of step === undefined ? [] : this.#hosts) {
+      const files = model.files(host.id);
+      const agent = model.loadedBy("agent", host) ?? files;
+      if (agent.peerKeys === null)
+        throw new Violation("unrestricted", `node ${host.id} admits strangers during a rotation`);
+      if (step?.action === "drop" && this.#keepsOld(host, step.credential, [files, agent]))
+        throw new Violation("old-credential", `node ${host.id} still accepts an old ${step.credential}`);
+    }
+  }
+
+  #keepsOld(host: AgentHost, credential: string, copies: readonly CredentialFiles[]): boolean {
+    const { credentials: model } = this.#cluster;
+    const before = this.#before;
+    if (credential === "secret")
+      return copies.some(
+        ({ secrets }) => secrets.length > 1 || before.some((old) => old.secrets.includes(secrets[0] ?? "")),
+      );
+    if (credential === "ca") {
+      const server = model.loadedBy("server", host);
+      return [...copies, ...(server ? [server] : [])].some(
+        ({ authorities }) => authorities.length > 1 || authorities[0] === "CA 0",
+      );
+    }
+    // A server that is being rewound or copied accepts nobody.
+    if (host.absent || host.rejoin !== null) return false;
+    const whole = { branch: host.branch, replayed: host.written };
+    return (activeRotation(this.#cluster.truth)?.plan.roles ?? []).some((role) =>
+      before.some(({ passwords }) => verifierOf(passwords[role] ?? "") === model.loginOn(whole, role).verifier),
+    );
+  }
+
+  whyNotRecovered(): string | null {
+    const { credentials: model } = this.#cluster;
+    const host = this.#hosts.find((one) => model.files(one.id).peerKeys ?? model.loadedBy("agent", one)?.peerKeys);
+    return host === undefined ? null : `node ${host.id} still admits only the nodes of a rotation`;
+  }
+}

@@ -1,0 +1,60 @@
+/** An operator who starts, confirms and cancels rotations of the credentials. */
+import type { RotationStatus } from "../../../src/agent/commands/rotation.js";
+import { CommandError } from "../../../src/agent/errors.js";
+import { chooseNodes, planRotation, type RotationWish } from "../../../src/agent/operations/rotation/plan.js";
+import { OperationError } from "../../../src/agent/operations/step.js";
+import { credentials } from "../../../src/control/credentials/names.js";
+import { activeRotation, awaitsConfirmation } from "../../../src/control/credentials/rotation.js";
+import { nextOperationId } from "../../../src/control/operations/progress.js";
+import { Random } from "../../engine/random.js";
+import type { AgentProcess } from "../../world/agent/agent-process.js";
+import type { Cluster } from "../../world/cluster/cluster.js";
+
+const eventStream = 111;
+
+/** Does what the command does, up to the start of the operation. A refusal is ignored. */
+export function requestRotation(process: AgentProcess, wish: RotationWish): void {
+  const request = async () => {
+    const view = process.agent.view();
+    const statuses = new Map<string, RotationStatus>();
+    for (const { name } of chooseNodes(view, wish))
+      statuses.set(
+        name,
+        (await process.agent.command({ kind: "socket" }, "rotationStatus", { node: name })) as RotationStatus,
+      );
+    process.command("startOperation", { id: nextOperationId(view), plan: planRotation(view, wish, statuses) });
+  };
+  const isRefusal = (error: unknown) => error instanceof OperationError || error instanceof CommandError;
+  process.later(0, "rotate", () => request().catch((error: unknown) => isRefusal(error) || process.world.fail(error)));
+}
+
+export function startRotations(cluster: Cluster): void {
+  const { world, knobs } = cluster;
+  if (!knobs.rotates) return;
+  const random = new Random(world.seed, eventStream);
+  const { leaseMs } = world.knobs;
+  // A forced promotion of the other cluster can take a password back, which only its operator can repair.
+  const possible = credentials.filter((one) => one !== "password" || knobs.swaps === null);
+  let hasRequested = false;
+  const act = () => {
+    world.after(random.exponential(leaseMs / 4), "rotation", act);
+    const process = random.pick(cluster.processes.filter((one) => one?.agent.components));
+    const wish = {
+      credentials: random.chance(0.5) ? possible : [random.pick(possible)],
+      skip: [],
+      isConfirmed: random.chance(0.5),
+      timeoutMs: Math.ceil(Math.min(20_000, leaseMs * random.pick([1, 4, 10]))),
+    };
+    const mayCancel = random.chance(0.1);
+    if (process === undefined) return;
+    const active = activeRotation(process.state);
+    // Only a rotation that this operator has requested is confirmed, because a scenario decides that by itself.
+    if (hasRequested && active !== undefined && awaitsConfirmation(process.state))
+      process.command("confirmRotation", { id: active.id });
+    if (world.faultsPaused || !cluster.isWarm || !world.injects("rotation")) return;
+    hasRequested = true;
+    if (active === undefined) requestRotation(process, wish);
+    else if (mayCancel) process.command("cancelOperation", { id: active.id });
+  };
+  world.after(random.exponential(leaseMs / 4), "rotation", act);
+}

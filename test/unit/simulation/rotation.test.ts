@@ -1,0 +1,12 @@
+// @tier release
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { failingScenario, failureReport } from "../../../simulation/runner/report.js";
+import { interruptedRotations } from "../../../simulation/scenarios/rotation.js";
+
+for (const [index, scenario] of interruptedRotations.entries()) {
+  test(`${scenario.name}: ${scenario.text}`, async () => {
+    const report = await failureReport(failingScenario(scenario, index + 1));
+    if (report !== undefined) assert.fail(report);
+  });
+}
