@@ -5,8 +5,9 @@ import { describeError } from "../../control/errors.js";
 import { PoolerRoles } from "../access/pooler-roles.js";
 import { roleOf } from "../access/session-settings.js";
 import type { RecoveredCopy } from "../backups/recovery.js";
-import { replicationRoleSql, scramVerifier } from "../bootstrap/replication-role.js";
+import { replicationRoleSql } from "../bootstrap/replication-role.js";
 import { databaseOf, findPassword } from "../client/conninfo.js";
+import { scramVerifier } from "../client/scram.js";
 import type { OwnRole } from "./types.js";
 
 export interface Fitting {
