@@ -219,6 +219,10 @@ test("a command for another node is forwarded with its input unparsed", async ()
     "planRestore",
     "archiveWal",
     "ownRoles",
+    "inspectArchiving",
+    "probeRepository",
+    "listBackups",
+    "archiveNow",
     "rotationStatus",
     "rotationStep",
   ];
