@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { warning } from "../../../src/control/api/findings.js";
+import type { BackupsView } from "../../../src/control/backups/view-types.js";
 import { noSlots } from "../../../src/control/retention/record.js";
 import { retentionView } from "../../../src/control/retention/view.js";
 import { type PageState, pageState } from "../../../src/http/page-model.js";
-import { activities, archiveSummary, poolerSummary, slotStatus } from "../../../src/page/summaries.js";
+import { activities, archiveSummary, backupSummary, poolerSummary, slotStatus } from "../../../src/page/summaries.js";
 import { fakeMember, primaryView } from "./fake-view.js";
 
 const stateOf = (changes: Parameters<typeof primaryView>[0] = {}) => pageState(primaryView(changes), false);
@@ -31,6 +32,34 @@ test("archiving shows the WAL that waits, and the node whose archiver has stalle
   assert.deepEqual(archiveSummary(stateOf({ ...archiving, members: [gone] }))?.lines, [
     "WAL is archived up to 0/2000000.",
   ]);
+});
+
+test("backups show the last backup, the last verification and the recoverable range", () => {
+  assert.equal(backupSummary(stateOf(), String), null);
+  const backups: BackupsView = {
+    location: "/backup",
+    stanza: "main",
+    lastBackup: { atMs: 5, kind: "incr", label: "last", bytes: 1 },
+    lastVerification: { atMs: 3, node: "b", label: "first", text: "" },
+    recoverable: { fromMs: 1, untilMs: 9 },
+    running: null,
+    failures: [],
+    overdue: [],
+    jobs: 2,
+    ended: [],
+  };
+  const summary = (changes: Partial<BackupsView>) =>
+    backupSummary(stateOf({ backups: { ...backups, ...changes } }), String);
+  assert.deepEqual(summary({}), {
+    status: { text: "good", tone: "good" },
+    lines: ["Last backup: 5", "Last verification: 3", "Recoverable from 1 to 9"],
+  });
+  assert.equal(summary({ overdue: ["verification"] })?.status.text, "overdue");
+  assert.equal(summary({ failures: [{ kind: "full", atMs: 7, message: "no space" }] })?.status.text, "failed");
+  assert.deepEqual(summary({ lastBackup: null, lastVerification: null, recoverable: null }), {
+    status: { text: "nothing to restore", tone: "bad" },
+    lines: ["Last backup: none", "Last verification: none"],
+  });
 });
 
 test("each slot says what a failover would do with it, and the view leaves out its snapshot", () => {
