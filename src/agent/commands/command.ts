@@ -29,6 +29,8 @@ type Declaration<A extends ArgsSchema, Result> = Access & {
   readonly result: v.GenericSchema<Result>;
   /** The version of the peer protocol that introduced the command. */
   readonly protocol: keyof typeof releases;
+  /** True if this input, which has not been parsed yet, needs "admin" instead of `permission`. */
+  readonly needsAdmin?: (input: Args) => boolean;
   /** Narrows `permission`. The input has not been parsed yet. @throws CommandError */
   readonly restrict?: (caller: Caller, input: Args) => void;
 };

@@ -30,8 +30,9 @@ export async function dispatch(agent: Receiver, caller: Caller, name: string, in
     throw new CommandError("unknown-command", `unknown command "${name.slice(0, 60)}"`, "", "22023");
   }
   entry.restrict?.(caller, input);
-  requirePermission(caller, name, entry.permission);
-  if (entry.permission === "admin") requireSuperuserCheck(agent);
+  const permission = entry.needsAdmin?.(input) ? "admin" : entry.permission;
+  requirePermission(caller, name, permission);
+  if (permission === "admin") requireSuperuserCheck(agent);
   if (entry.runsOn === "anyAgent") return entry.run(agent, parseArgs(entry, input));
   const components = requireJoined(agent);
   if (entry.permission === "operate" || entry.permission === "admin") await waitForStartup(components);

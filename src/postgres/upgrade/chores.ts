@@ -19,10 +19,7 @@ export async function analyzeRoughly(node: LiveNode, limitMs: number, signal?: A
     server.session(
       database,
       async (client) => {
-        // Nothing is lost with these commits, so they need not wait for a standby.
-        await client.query(
-          "SET default_statistics_target = 1; SET vacuum_cost_delay = 0; SET synchronous_commit = off",
-        );
+        await client.query("SET default_statistics_target = 1; SET vacuum_cost_delay = 0");
         for (const { name } of (await client.query<{ name: string }>(unanalyzedSql, [true])).rows) {
           if (leftMs() <= 0) return;
           await client.query(`SET statement_timeout = ${Math.max(1, leftMs())}; ANALYZE ${name}`);

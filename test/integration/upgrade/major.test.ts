@@ -34,7 +34,8 @@ import { runUnitLine } from "../../support/unit-file.js";
 
 const archive = temporaryDirectory();
 const { cluster: shared } = useCluster({
-  failoverTimeoutMs: 5000,
+  // Each check runs initdb on all three nodes at once, which can starve the agents of a busy machine.
+  failoverTimeoutMs: 10_000,
   replicationUser: "replicator",
   settings: {
     "pg_replica.synchronous": "quorum",

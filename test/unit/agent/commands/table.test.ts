@@ -290,3 +290,10 @@ test("a node that setup did not create says so before it checks the arguments", 
     await assert.rejects(runCommand(context, name, {}, node), { code: "not-provisioned" });
   }
 });
+
+test("only a caller with the admin permission may start a major upgrade", async () => {
+  const input = { plan: { kind: "majorUpgrade" } };
+  assert.equal(await codeOf(dispatch(agent, { kind: "socket" }, "startOperation", input)), "allowed");
+  assert.equal(await codeOf(dispatch(agent, { kind: "httpOperator" }, "startOperation", input)), "not-privileged");
+  assert.equal(await codeOf(dispatch(besideOldLibrary, { kind: "socket" }, "startOperation", input)), "old-member");
+});
