@@ -199,6 +199,7 @@ describe("the container image", withLocalPackage, () => {
           PG_REPLICA_SECRET_FILE: "/files/secret",
           PG_REPLICA_PASSFILE: "/files/passfile",
           PG_REPLICA_PWFILE: "/files/password",
+          PGPASSFILE: "/files/passfile",
           ...(name !== "a" && { PG_REPLICA_JOIN: "a:7400" }),
           // The last node keeps that release's default, the volume itself.
           ...(name !== "c" && { PGDATA: "/var/lib/postgresql/data/node" }),
