@@ -52,7 +52,7 @@ export async function describePlan(plan: Plan, credentials: string, service: Ser
     ...formatRows(describeChoices(plan.initdb)),
     "",
   ];
-  const isNewDatabase = plan.role === "first" && !plan.adopt;
+  const isNewDatabase = plan.role === "first" && !plan.adopt && !plan.restored;
   return [headlines[plan.role], "", ...formatRows(rows), "", ...(isNewDatabase ? choices : [])].join("\n");
 }
 
