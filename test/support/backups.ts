@@ -1,8 +1,11 @@
 // Managed backups in a test's cluster. Debian 12's pgBackRest supports PostgreSQL up to 15.
+
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import type { BackupsView } from "../../src/control/backups/view-types.js";
+import { titleOf } from "../../src/postgres/prepare/processes.js";
+import { childPids } from "../harness/server.js";
 import { pgReplica } from "./commands.js";
 
 /** Give a cluster these settings to spare `backup setup` its rolling restart. */
@@ -27,4 +30,11 @@ export async function backupsOf(cluster: DemoCluster, node: string): Promise<Bac
   const { backups } = await cluster.node(node).view();
   assert.ok(backups, `node ${node} knows of no repository`);
   return backups;
+}
+
+/** A backup waits for its WAL, so it cannot end while this process is stopped. PostgreSQL 13 lists it in no view. */
+export function archiverOf(node: DemoNode): number {
+  const pid = childPids(node.postmasterPid() ?? 0).find((child) => /: archiver\b/.test(titleOf(child)));
+  assert.ok(pid, `node ${node.name} has no archiver`);
+  return pid;
 }

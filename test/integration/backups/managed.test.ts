@@ -10,7 +10,7 @@ import { endAtOnce, serversIn } from "../../../src/postgres/prepare/processes.js
 import { own, runTool, tryTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
-import { backupsOf, setUpBackups, succeed } from "../../support/backups.js";
+import { archiverOf, backupsOf, setUpBackups, succeed } from "../../support/backups.js";
 import { command, pgReplica, psql } from "../../support/commands.js";
 
 const passphrase = "correct-horse-battery";
@@ -88,15 +88,13 @@ scenario("the passphrase is in no output, and doctor and the metrics show the ba
 scenario("a backup that a failover interrupts is taken once, by the new primary", async (cluster) => {
   const old = await cluster.waitForPrimary(names);
   const [other = "", third = ""] = names.filter((name) => name !== old.name);
-  // The backup waits for its WAL, so it cannot end before the host is killed.
-  const archiver = Number(await sql(cluster, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver'"));
-  process.kill(archiver, "SIGSTOP");
+  process.kill(archiverOf(old), "SIGSTOP");
   const log = await watchLog(cluster, old.name);
   const waiting = succeed(cluster, other, "backup", "now", "--type", "incr");
   await waitFor("the backup to start", async () => /starting the incremental backup/.test(await log()));
   // This commit makes the primary diverge.
-  for (const pid of (await sql(cluster, "SELECT pid FROM pg_stat_replication")).split("\n"))
-    process.kill(Number(pid), "SIGSTOP");
+  const senders = await sql(cluster, "SELECT pid FROM pg_stat_replication");
+  for (const pid of senders.match(/\d+/g) ?? []) process.kill(Number(pid), "SIGSTOP");
   await sql(cluster, "CREATE TABLE lost ()");
   await old.killHost();
   assert.match(await waiting, /took incremental backup/);

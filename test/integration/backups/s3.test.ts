@@ -11,7 +11,7 @@ import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
-import { backupsOf, readyToArchive, succeed } from "../../support/backups.js";
+import { archiverOf, backupsOf, readyToArchive, succeed } from "../../support/backups.js";
 import { command, pgReplica, psql } from "../../support/commands.js";
 
 const directory = temporaryDirectory();
@@ -97,12 +97,8 @@ scenario(
 );
 
 scenario("backup cancel ends a backup that waits for the archiver", async (cluster) => {
-  const { out } = await psql(
-    cluster,
-    cluster.connectionString(),
-    "SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver'",
-  );
-  process.kill(Number(out), "SIGSTOP");
+  const archiver = archiverOf(cluster.node("a"));
+  process.kill(archiver, "SIGSTOP");
   try {
     const sessions = async () =>
       (
@@ -117,6 +113,6 @@ scenario("backup cancel ends a backup that waits for the archiver", async (clust
     assert.equal(await succeed(cluster, "a", "backup", "cancel"), "canceled the full backup");
     await waitFor("pgBackRest to end", async () => (await sessions()) === "0", 30_000, 200);
   } finally {
-    process.kill(Number(out), "SIGCONT");
+    process.kill(archiver, "SIGCONT");
   }
 });
