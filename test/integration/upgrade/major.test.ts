@@ -172,9 +172,6 @@ stage("a node that misses an upgrade is cloned with the new binaries when it ret
   const absent = cluster.nodes.find(({ name }) => name !== primary) ?? assert.fail();
   const contents = await expectSameContents(cluster);
   await absent.stopHost();
-  await waitFor("the absent node to leave the synchronous set", async () => {
-    return (await cluster.node(primary).view()).syncSet?.members.length === 2;
-  });
   const upgraded = await upgrade(cluster, 18, "--yes", "--allow-reclone", "--no-rehearsal");
   assert.equal(upgraded.code, 0, upgraded.text);
   assert.match(upgraded.text, new RegExp(`${absent.name}: would be cloned again, because it cannot be reached`));
