@@ -7,8 +7,8 @@ const v8Major = Number.parseInt(process.versions.v8, 10);
 
 /** Call once, at the start of a process that is only an agent. */
 export function favorSmallSize(): void {
-  // The agent has no hot loops, so machine code would take memory and CPU time without repaying them.
-  for (const flag of ["--no-opt", "--no-maglev", "--no-sparkplug", "--optimize-for-size"]) setFlagsFromString(flag);
+  // The agent has no hot loops, so the interpreter is nearly as fast as machine code, which would take 1.5 MB.
+  for (const flag of ["--no-opt", "--no-maglev", "--no-sparkplug"]) setFlagsFromString(flag);
   // The allocator's settings in extension/supervisor/agent_process.c would slow down hooks and PostgreSQL's programs.
   if (process.env.PG_REPLICA_TUNED_MALLOC === undefined) return;
   delete process.env.PG_REPLICA_TUNED_MALLOC;
@@ -46,7 +46,7 @@ const firstAfterMs = 20_000;
 const shortestPauseMs = 60_000;
 const longestPauseMs = 5 * 60_000;
 const growthBytes = 512 * 1024;
-/** A collection stops the agent for 25 to 100 ms, which a shorter lease should not risk more often than necessary. */
+/** A collection stops the agent for about 50 ms, and much longer on a busy machine, which a shorter lease cannot spare. */
 const leastLeaseMs = 2000;
 
 /** Returns a job that collects garbage when it is due. By itself, V8 would first let the heap grow by several MB. */

@@ -48,6 +48,8 @@ export interface Directive {
 
 /** Parses a line of raw text, as far as it is valid. */
 export function directiveOfLine(raw: string): Directive | null {
+  // Most lines are comments, and an idle agent reads the files several times a minute.
+  if (/^[ \t]*(?:#|$)/.test(raw)) return null;
   const [, name, value = ""] = assignment.exec(Buffer.from(raw, "latin1").toString()) ?? [];
   return name === undefined ? null : { name: name.toLowerCase(), value: unquoteSetting(value) };
 }
