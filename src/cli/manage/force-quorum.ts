@@ -1,11 +1,14 @@
 /** `force-quorum`: turns a stopped node into a single-node cluster after the majority is permanently lost. */
+
 import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { decodeCommand, decodeState, encodeState } from "../../control/consensus/codec.js";
 import { applyCommand, emptyControlState } from "../../control/consensus/state.js";
+import { isOutdated } from "../../control/generation/rules.js";
 import { forceQuorum } from "../../control/membership/force-quorum.js";
 import type { ControlState } from "../../control/types.js";
+import { parseToken } from "../../control/values/token.js";
 import { lastConfigFile, readStateDirectory } from "../../postgres/config/settings.js";
 import { serversIn } from "../../postgres/prepare/processes.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
@@ -18,6 +21,7 @@ import {
   openRaftStorage,
   type RefoundStep,
   readMeta,
+  readNodeState,
   readSuperseded,
   refoundStateDir,
 } from "../../storage/index.js";
@@ -101,6 +105,11 @@ export async function runForceQuorum(
       "them could continue as the old cluster, with a second primary. Remove their state and join them again.",
     );
     for (const line of describeLosses(state, own, readControlFile(pgdata), survivors)) terminal.print(line);
+    if (await hasMissedGeneration(state, own.id, stateDir)) {
+      terminal.print(
+        `${own.name} has missed the last restore or upgrade, so its server stays down until pg_replica restore replaces its data.`,
+      );
+    }
     for (const line of describePoolerKeys(state, flags.revokePoolerKeys === true)) terminal.print(line);
     if (flags.dryRun === true) return;
     await confirm(
@@ -122,6 +131,12 @@ export async function runForceQuorum(
   terminal.print(
     `done; the former state is kept in ${join(stateDir, formerStateName)}. Start ${meta.nodeName}, and join the others.`,
   );
+}
+
+async function hasMissedGeneration({ generation }: ControlState, id: number, stateDir: string): Promise<boolean> {
+  if (generation === undefined || generation.holders.includes(id)) return false;
+  const { pointedAt, promotedUnder } = await readNodeState(stateDir);
+  return isOutdated(generation.token, { pointedAt: parseToken(pointedAt), promotedUnder: parseToken(promotedUnder) });
 }
 
 async function replaceState(
