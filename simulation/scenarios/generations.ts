@@ -1,7 +1,8 @@
 /** Restores and upgrades that are interrupted or missed. Each must end with all nodes in one generation. */
 
 import { isActive, nextOperationId } from "../../src/control/operations/progress.js";
-import type { Operation, Plan } from "../../src/control/operations/record.js";
+import type { Operation, Plan, StepId } from "../../src/control/operations/record.js";
+import type { CommandBody } from "../../src/control/types.js";
 import { planRestore, planUpgrade } from "../faults/cluster/generations.js";
 import type { AgentProcess } from "../world/agent/agent-process.js";
 import type { AgentHost } from "../world/agent/host.js";
@@ -161,17 +162,42 @@ export const lateCommit: Scenario = {
     await start(script, restore.plan(script, primary, target));
     const index = restore.actions.indexOf("commit");
     await script.until("the commit step", () => newest(script).reports.length === index);
-    const runner = await script.until("a leader", () => script.cluster.processes.find((one) => one?.machine.leads));
-    const lsns = { forkLsn: "0/1", endLsn: "0/1" };
+    const runner = await leader(script);
     // These share one commit, so the rollback has no turn between them.
     runner.propose({ type: "cancelOperation", id: 1, requestedBy: "the script" });
-    runner.propose({
-      ...{ type: "commitGeneration", step: { operation: 1, index }, opener: primary.id, holders: [primary.id] },
-      ...{ systemIdentifier: "1", serverMajor: 15, timeline: 9, keptSlots: [], text: "", ...lsns },
-    });
+    runner.propose(commitOn(primary));
     script.expect((await ended(script)).status === "canceled", "the restore to be canceled");
   },
 };
+
+export const earlyCommit: Scenario = {
+  name: "early-commit",
+  text: "A commit that arrives before the primary has stopped changes nothing.",
+  async run(script) {
+    const { primary, target } = await withHistory(script);
+    await start(script, restore.plan(script, primary, target));
+    await script.until("the stop step", () => newest(script).reports.length === restoreStep("stop").index);
+    const runner = await leader(script);
+    runner.propose({ type: "stopCluster", step: restoreStep("stop"), awaitsReplay: false, isForced: false });
+    for (const action of ["stop", "archive"])
+      runner.propose({ type: "completeStep", step: restoreStep(action), report: { messages: [], warnings: [] } });
+    runner.propose(commitOn(primary));
+    script.expect((await ended(script)).status === "succeeded", "the restore to succeed with its own commit");
+  },
+};
+
+function restoreStep(action: string): StepId {
+  return { operation: 1, index: restore.actions.indexOf(action) };
+}
+
+function commitOn({ id }: AgentHost): CommandBody {
+  const data = { systemIdentifier: "1", serverMajor: 15, timeline: 9, forkLsn: "0/1", endLsn: "0/1", keptSlots: [] };
+  return { type: "commitGeneration", step: restoreStep("commit"), opener: id, holders: [id], text: "", ...data };
+}
+
+function leader(script: Script): Promise<AgentProcess> {
+  return script.until("a leader", () => script.cluster.processes.find((one) => one?.machine.leads));
+}
 
 /** `target` lies before some acknowledged writes. */
 async function withHistory(script: Script): Promise<{ primary: AgentHost; target: WalPosition }> {

@@ -5,6 +5,7 @@ import { backupAfterFailover, backupOutlivesAgent } from "./backups.js";
 import { exitBeforePromotion } from "./exit-notice.js";
 import { noStreamingAnywhere, strandedPrimary, undialedLeader } from "./firewalls.js";
 import {
+  earlyCommit,
   lateCommit,
   missedRestores,
   missedUpgrade,
@@ -51,4 +52,5 @@ export const scenarios: readonly Scenario[] = [
   lateCommit,
   passwordTakenBack,
   repeatedCancellations,
+  earlyCommit,
 ];

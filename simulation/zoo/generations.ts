@@ -1,32 +1,16 @@
 /** Bugs in a change of generation. */
-import {
-  interruptedGeneration,
-  lateCommit,
-  missedRestores,
-  outdatedStandbyRuns,
-  restoreWithoutPrimary,
-} from "../scenarios/generations.js";
+import { earlyCommit, interruptedGeneration, missedRestores, outdatedStandbyRuns } from "../scenarios/generations.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 
 export const generations: readonly Mutant[] = [
   exposedBy(
-    restoreWithoutPrimary,
+    earlyCommit,
     bug(
       "generation-ignores-lease",
       "I49",
-      "A forced stop does not wait for the last primary's lease to run out.",
-      "src/control/generation/leader.js",
-      { "&& input.mayGrant.ok": "" },
-    ),
-  ),
-  exposedBy(
-    lateCommit,
-    bug(
-      "generation-after-cancellation",
-      "I49",
-      "A generation is committed although its operation was canceled.",
+      "A generation is committed while the last primary has its lease.",
       "src/control/generation/apply.js",
-      { 'active?.status !== "running"': "active === undefined" },
+      { "if (!hasStoppedWriting(state))": "if (false)" },
     ),
   ),
   exposedBy(

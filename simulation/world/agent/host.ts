@@ -86,15 +86,17 @@ export class AgentHost extends Server<HostCluster> {
     this.later(1 + this.cluster.delay(this.cluster.knobs.claimToStartMeanMs), "start", () => this.start());
   }
 
-  swapIn({ branch, end }: Copy): void {
+  swapIn({ branch, end, source }: Copy): void {
     const { segmentRecords } = this.cluster.knobs;
     const files = segmentRecords === 0 ? null : WalFiles.staged(segmentRecords, branch);
-    const data = { branch, written: end, flushed: end, newestTimeline: branch.timeline, files };
+    const data = { branch, written: end, flushed: source?.at ?? branch.forkAt, newestTimeline: branch.timeline, files };
     this.restore({ ...data, listOnDisk: this.listOnDisk, rejoin: null });
     this.shutdownAt = end;
     this.stoppedAsPrimary = branch.writer === this.id;
     this.slots.clear();
+    // The copy has the WAL since its timeline began, and has yet to archive it.
     this.retained.copyFrom(new Retained(this));
+    this.#truncate(end);
     Object.assign(this.staged, { swap: "done", isLinked: false });
   }
 

@@ -48,7 +48,7 @@ const majorUpgrade: Record<string, Task> = {
     host.staged.copy = { branch, end: branch.end, source: { branch: host.branch, at: host.flushed } };
     host.staged.isLinked = true;
     const { systemIdentifier } = database;
-    return { systemIdentifier, timeline, forkLsn: toLsn(0), endLsn: toLsn(branch.end), carriedSlots: [] };
+    return { systemIdentifier, timeline, forkLsn: toLsn(host.flushed), endLsn: toLsn(branch.end), carriedSlots: [] };
   },
   stage({ host, state }) {
     const primary = host.cluster.processes[state.lastGranted?.holder ?? 0]?.host as AgentHost | undefined;

@@ -104,11 +104,11 @@ scenario("a cluster without a primary is restored to the end of its archive", as
   // A dry run archives everything so far.
   await succeed(cluster, other, "restore", "--to", "latest", "--dry-run");
   await add(cluster, 9);
-  await succeed(cluster, other, "pause");
+  await succeed(cluster, other, "pause", "--yes");
   await lost.killHost();
   const said = await succeed(cluster, other, "restore", "--to", "latest", "--node", other, "--yes");
   assert.match(said, /may be missing from the archive/);
-  await succeed(cluster, other, "resume");
+  await succeed(cluster, other, "resume", "--yes");
   lost.startHost();
   // A backup may have archived row 9.
   assert.deepEqual((await rowsEverywhere(cluster)).slice(0, 6), [1, 2, 3, 5, 6, 8]);
