@@ -19,7 +19,9 @@ export function modelCredentialStore(cluster: Cluster, process: AgentProcess): C
   const reload = (withServer: boolean) =>
     change("reload credentials", () => {
       model.reload("agent", host);
-      if (withServer && process.hasPostmaster) model.reload("server", host);
+      if (!withServer || !host.alive) return;
+      if (!process.hasPostmaster) throw new ServerError("SERVER_PROCESS", "postmaster.pid names another process");
+      model.reload("server", host);
     });
   const randomHex = (bytes: number) =>
     secretMark + String(model.nextSerial()).padStart(2 * bytes - secretMark.length, "0");

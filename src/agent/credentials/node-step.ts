@@ -110,12 +110,14 @@ export class NodeStep {
     }
     if (password) return (await this.#usePasswords(password.roles)) ?? this.#whyNoLogin();
     if (!ca) throw lost(credential);
-    await this.#change(async () => {
+    await this.#write(async () => {
       if (ca.key !== null) await store.writeAuthorityKey(ca.key);
     });
     if (!(await store.isCertifiedBy(ca.certificate))) await store.renewCertificate();
     // A witness may have asked a node that was still signing with the old key.
     if (!(await store.isCertifiedBy(ca.certificate))) return "its certificate is still from the old CA";
+    // The renewal of an earlier request may have failed to reload the server.
+    await this.#change(async () => undefined);
     return this.#whyNoLogin();
   }
 
