@@ -54,7 +54,7 @@ export class ConfigChanges {
     }
   }
 
-  /** Call this once the cluster is healthy. It leaves the configuration empty for the next round. */
+  /** Call this once the cluster is healthy. It takes its changes back for the next round. */
   async expectConverged(deadlineMs: number): Promise<void> {
     const cluster = this.#cluster;
     const primary = await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name));
@@ -73,6 +73,9 @@ export class ConfigChanges {
     const parameters = await committed();
     const lost = this.acknowledged.filter((id) => !(`chaos.${id}` in parameters));
     assert.deepEqual(lost, [], `acknowledged configuration changes are gone: ${lost.join(", ")}`);
-    await agent.call("configChange", { document: {} });
+    const others = Object.entries(parameters).filter(([name]) => /^(archive_|restore_command$)/.test(name));
+    const { backup } = (await fetchConfig(agent)).document;
+    const document = backup === undefined ? {} : { backup, postgresql: { parameters: Object.fromEntries(others) } };
+    await agent.call("configChange", { document });
   }
 }

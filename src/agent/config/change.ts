@@ -1,5 +1,6 @@
 /** Changes the cluster configuration: validates on every affected node, commits, and waits for the nodes to reload. */
 
+import { endsArchiving } from "../../control/backups/commands.js";
 import { withAdmission } from "../../control/config/allow.js";
 import { rolledBack } from "../../control/config/credentials.js";
 import { type Difference, diffDocuments, summarize } from "../../control/config/diff.js";
@@ -50,6 +51,10 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
     const document = isRollback ? parseDocument(rolledBack(requested, config?.document ?? {})) : requested;
     const differences = diffDocuments(config?.document ?? {}, document);
     refuseImpossiblePolicy(context, document, differences);
+    if (state().backups?.repository && endsArchiving(config?.document ?? {}, document)) {
+      const hint = 'Keep archive_mode and archive_command as they are, or run "pg_replica backup disable".';
+      throw new ConfigError(["postgresql", "parameters"], "this would end the archiving that backups need", hint);
+    }
     const warnings = await validate(context, config?.document ?? {}, document, isRollback);
     for (const { path } of diffDocuments(requested, document)) {
       warnings.push(`${path} is not rolled back, because that could restore a revoked credential`);

@@ -147,15 +147,16 @@ async function needsRestart(agent: AgentClient, nodes: readonly string[]): Promi
 export async function runBackupDisable(flags: ChangeFlags, terminal: Terminal): Promise<void> {
   const agent = await agentOf(flags);
   const { backups } = await readView(agent);
-  if (backups === undefined) return terminal.print("backups are not set up");
-  const what = `stop taking backups and archiving WAL to ${backups.location}, which keeps its files`;
-  if (!(await isAgreed(terminal, what, changeOf(flags)))) return;
   const current = (await agent.call("configGet")).document.postgresql?.parameters ?? {};
+  if (backups === undefined && !isOwnCommand(current.archive_command ?? ""))
+    return terminal.print("backups are not set up");
+  const what = `stop taking backups and archiving WAL to ${backups?.location ?? "the repository"}, which keeps its files`;
+  if (!(await isAgreed(terminal, what, changeOf(flags)))) return;
   const parameters = {
     ...(isOwnCommand(current.archive_command ?? "") && { archive_mode: "off", archive_command: ":" }),
     ...(isOwnCommand(current.restore_command ?? "") && { restore_command: null }),
   };
-  await agent.call("configChange", { patch: { postgresql: { parameters } } });
   await agent.call("setRepository", { settings: null });
+  await agent.call("configChange", { patch: { postgresql: { parameters } } });
   terminal.print("backups are disabled");
 }

@@ -1,4 +1,6 @@
 /** The shell commands with which every node's server uses the repository. They run in its data directory. */
+import type { ConfigDocument } from "../config/document.js";
+import { parseBoolean } from "../config/parameters.js";
 
 /** In the data directory. A rewind or re-clone keeps it, and backups leave it out. */
 export const configFileName = "pg_replica/pgbackrest.conf";
@@ -18,4 +20,12 @@ export function restoreCommand(stanza: string): string {
 /** Also true if the operator has combined it with another command. */
 export function isOwnCommand(command: string): boolean {
   return command.includes(`pgbackrest ${configOption}`);
+}
+
+/** An older file given to `config apply`, or a rollback, would otherwise do this unnoticed. */
+export function endsArchiving(before: ConfigDocument, after: ConfigDocument): boolean {
+  const archives = ({ postgresql }: ConfigDocument) =>
+    isOwnCommand(postgresql?.parameters?.archive_command ?? "") &&
+    parseBoolean(postgresql?.parameters?.archive_mode ?? "") === true;
+  return archives(before) && !archives(after);
 }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
 import { type RepositoryFlags, readSettings } from "../../../../src/cli/backups/settings.js";
-import { archiveCommand } from "../../../../src/control/backups/commands.js";
+import { archiveCommand, endsArchiving } from "../../../../src/control/backups/commands.js";
 import { chooseCloneSources } from "../../../../src/control/failover/lineage/clone-source.js";
 
 test("an S3 location becomes pgBackRest's options", async () => {
@@ -66,4 +66,17 @@ test("a re-clone returns to the repository only to continue an interrupted copy"
   assert.deepEqual(kinds(true, true), ["repository", "primary"]);
   assert.deepEqual(kinds(true, false), ["primary"]);
   assert.deepEqual(kinds(false, false, false), ["primary"]);
+});
+
+test("a configuration ends the archiving if it drops the command or the mode, but not if it extends the command", () => {
+  const withCommand = (archive_command: string, archive_mode = "on") => ({
+    postgresql: { parameters: { archive_mode, archive_command } },
+  });
+  const own = archiveCommand("main");
+  const changes = [{}, withCommand("true"), withCommand(own, "off"), withCommand(`other && { ${own}; }`)];
+  assert.deepEqual(
+    changes.map((after) => endsArchiving(withCommand(own), after)),
+    [true, true, true, false],
+  );
+  assert.equal(endsArchiving({}, {}), false);
 });
