@@ -89,7 +89,9 @@ export async function underPgbench(pooler: TestPooler, rate: number, work: () =>
   const before = await count();
   const target = `host=127.0.0.1 port=${pooler.port} user=${cluster.user} dbname=postgres passfile=${cluster.passfile}`;
   const args = ["-n", "-c", clients, "-R", rate, "-T", 86_400, target].map(String);
-  const pgbench = spawn(join(cluster.bindir, "pgbench"), args, { cwd: "/", ...account });
+  // libpq gives up on TLS if it may not look for a client certificate in the home directory.
+  const env = { ...process.env, HOME: cluster.directory };
+  const pgbench = spawn(join(cluster.bindir, "pgbench"), args, { cwd: "/", env, ...account });
   let output = "";
   for (const stream of [pgbench.stdout, pgbench.stderr]) stream.on("data", (data) => (output += data));
   const ended = once(pgbench, "close");
