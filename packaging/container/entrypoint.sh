@@ -44,6 +44,13 @@ link_credentials() {
   ln -sfn "$PGDATA.credentials" /var/run/postgresql/credentials
 }
 
+# libpq would prefer PGPASSWORD to the replication role's password file, so only the init scripts get it.
+prepare_volume() {
+  script_password=${PGPASSWORD:-}
+  unset PGPASSWORD
+  PG_REPLICA_SCRIPT_PASSWORD=$script_password pg_replica container-node --script-runner /usr/local/bin/pg_replica-init-scripts -- "$@"
+}
+
 # An empty directory may be a lost volume, so the peers decide whether this node joins or creates the cluster.
 create_node_from_own_files() {
   set -- --node-id "${PG_REPLICA_NODE_ID:-$(hostname)}" --peers "$PG_REPLICA_PEERS" \
@@ -92,9 +99,7 @@ name_user
 [ "$1" = postgres ] || exec "$@"
 shift
 
-if [ -n "$own_files" ]; then use_own_files "$@"
-else pg_replica container-node --script-runner /usr/local/bin/pg_replica-init-scripts -- "$@"
-fi
+if [ -n "$own_files" ]; then use_own_files "$@"; else prepare_volume "$@"; fi
 unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET
 # Run supervise instead of postgres, so that the container survives a server crash and the agent can release its lease.
 exec pg_replica supervise -D "$PGDATA"

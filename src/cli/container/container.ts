@@ -32,9 +32,9 @@ export async function runContainerNode(args: readonly string[], scriptRunner: st
   // What init and join print is advice on starting the node.
   const terminal = { ...given, print: () => undefined };
   const container = readContainer(process.env, findBindir(undefined));
-  const { pgdata } = container.plan;
+  const { pgdata, port } = container.plan;
   requireOwnDirectory(pgdata);
-  writeArguments(formatArguments(args));
+  writeArguments(await formatArguments(args, port));
   discardUnfinished(pgdata, terminal);
   if (!existsSync(progressFile(pgdata)) && isNode(pgdata)) return keepCredentials(container, terminal);
   for (let pauseMs = 2000; ; pauseMs = Math.min(2 * pauseMs, longestRetryMs)) {

@@ -52,7 +52,7 @@ export function readContainer(environment: Environment, bindir: string): Contain
   const self = requireSelf(peers, nodeId, raftPort);
   const forcesNewCluster = read("PG_REPLICA_NEW_CLUSTER", "off", onOrOff);
   const superuser = environment.POSTGRES_USER || "postgres";
-  const locale = environment.LC_ALL || environment.LANG || databaseDefaults.locale;
+  const initdbArguments = read("POSTGRES_INITDB_ARGS", "", splitWords);
   return {
     plan: {
       ...{ role: "standby", nodeId, address: self.host, raftPort, bindir, superuser, adopt: false, isCreated: false },
@@ -73,9 +73,20 @@ export function readContainer(environment: Environment, bindir: string): Contain
       name: environment.POSTGRES_DB || superuser,
       password: environment.POSTGRES_PASSWORD ?? "",
       authMethod: read("POSTGRES_HOST_AUTH_METHOD", "", oneLine),
-      initdbArguments: [`--locale=${locale}`, ...read("POSTGRES_INITDB_ARGS", "", splitWords)],
+      initdbArguments: [...localeArguments(environment, initdbArguments), ...initdbArguments],
     },
   };
+}
+
+/** The locales that initdb would take from its environment, which it does not get. A given --locale replaces them all. */
+function localeArguments(environment: Environment, given: readonly string[]): string[] {
+  const locale = `--locale=${environment.LC_ALL || environment.LANG || databaseDefaults.locale}`;
+  if (environment.LC_ALL || given.some((argument) => /^--(locale(=|$)|no-locale$)/.test(argument))) return [locale];
+  const categories = ["collate", "ctype", "messages", "monetary", "numeric", "time"].flatMap((category) => {
+    const value = environment[`LC_${category.toUpperCase()}`];
+    return value ? [`--lc-${category}=${value}`] : [];
+  });
+  return [locale, ...categories];
 }
 
 function nodeName(text: string): string {

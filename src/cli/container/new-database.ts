@@ -80,7 +80,7 @@ function runScripts({ plan: { pgdata, bindir }, database }: Container, scriptRun
     ...process.env,
     PATH: `${bindir}:${process.env.PATH}`,
     PGDATA: pgdata,
-    PGPASSWORD: process.env.PGPASSWORD || database.password,
+    PGPASSWORD: process.env.PG_REPLICA_SCRIPT_PASSWORD || database.password,
     POSTGRES_USER: database.superuser,
     POSTGRES_DB: database.name,
     PG_REPLICA_DISABLE: "1",

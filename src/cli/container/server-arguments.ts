@@ -5,8 +5,16 @@
 import { existsSync } from "node:fs";
 import { isAbsolute, join } from "node:path";
 import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
-import { appendLines, changeSettings, editRawFile, quoteSetting } from "../../postgres/config/parser.js";
+import { parseBoolean, parseInteger } from "../../postgres/checks/settings.js";
+import {
+  appendLines,
+  changeSettings,
+  type Directive,
+  editRawFile,
+  quoteSetting,
+} from "../../postgres/config/parser.js";
 import { writeIncludedSettings } from "../../postgres/config/settings.js";
+import { readConfigTree } from "../../postgres/config/tree.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { CliError, describeError } from "../errors.js";
 import { setting } from "../node/node-options.js";
@@ -33,21 +41,26 @@ const hints: Readonly<Record<string, string>> = {
   hba_file: 'pg_replica adds the rules for its nodes to that file. Use "pg_replica config allow" or an init script.',
 };
 
-/** @returns the text of the file @throws CliError */
-export function formatArguments(args: readonly string[]): string {
+/** @param port the server's, which may be repeated @returns the text of the file @throws CliError */
+export async function formatArguments(args: readonly string[], port: number): Promise<string> {
   const { config_file: configFile, ...settings } = parseArguments(args);
   if (configFile !== undefined && !(isAbsolute(configFile) && existsSync(configFile))) {
     throw new CliError("bad-usage", `configuration file "${configFile}" does not exist`, "Give its absolute path.");
   }
-  const managed = Object.keys(settings).find(
-    (name) => name === "hba_file" || (isManagedSetting(name) && `${name}=${settings[name]}` !== "ssl=on"),
-  );
-  if (managed !== undefined) {
-    const hint = hints[managed] ?? "See docs/setup/containers.md.";
-    throw new CliError("bad-usage", `a server argument cannot set "${managed}", which pg_replica manages`, hint);
+  for (const [name, value] of Object.entries(settings)) refuseManaged("a server argument", { name, value }, port);
+  const { lines } = await readConfigTree(configFile === undefined ? [] : [configFile]);
+  for (const { file, number, directive } of lines) {
+    if (directive !== null) refuseManaged(`line ${number} of "${file}"`, directive, port);
   }
   const head = "# Written from the container's arguments at each start.\n";
   return changeSettings(configFile === undefined ? head : `${head}include ${quoteSetting(configFile)}\n`, settings);
+}
+
+function refuseManaged(place: string, { name, value }: Pick<Directive, "name" | "value">, port: number): void {
+  if (name !== "hba_file" && !isManagedSetting(name)) return;
+  if ((name === "ssl" && parseBoolean(value)) || (name === "port" && parseInteger(value) === port)) return;
+  const hint = hints[name] ?? "See docs/setup/containers.md.";
+  throw new CliError("bad-usage", `${place} cannot set "${name}", which pg_replica manages`, hint);
 }
 
 function parseArguments(args: readonly string[]): Record<string, string> {

@@ -1,4 +1,7 @@
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import { readContainer, splitWords } from "../../../../src/cli/container/environment.js";
 import { formatArguments } from "../../../../src/cli/container/server-arguments.js";
@@ -45,28 +48,51 @@ test("initdb's arguments are split at unquoted spaces, and nothing in them is ex
   assert.deepEqual(words, ["-E", "UTF8", "--icu-rules=&a < b", 'x "y"', "a b", "", "$(id)"]);
 });
 
-test("server arguments become settings in each of PostgreSQL's spellings", () => {
-  const args = ["-c", "work_mem=8MB", "-cfsync=off", "--log-line-prefix=it's %m ", "-N", "20", "-c", "ssl=on"];
-  const more = ["-c", "shared_preload_libraries=auto_explain", "-c", "config_file=/dev/null"];
-  assert.deepEqual(
-    formatArguments([...args, ...more])
-      .split("\n")
-      .slice(1, -1),
-    [
-      "include '/dev/null'",
-      "work_mem = '8MB'",
-      "fsync = 'off'",
-      "log_line_prefix = 'it''s %m '",
-      "max_connections = '20'",
-      "ssl = 'on'",
-      "shared_preload_libraries = 'auto_explain, pg_replica'",
-    ],
-  );
+test("the locale variables apply to a new database as they do in initdb", () => {
+  const variables = { LANG: "en_US.utf8", LC_COLLATE: "C", LC_TIME: "" };
+  const given = (more: Record<string, string>) => read({ ...variables, ...more }).database.initdbArguments.join(" ");
+  assert.equal(given({}), "--locale=en_US.utf8 --lc-collate=C");
+  assert.equal(given({ LC_ALL: "POSIX" }), "--locale=POSIX");
+  for (const args of ["--locale de_DE", "--locale=de_DE", "--no-locale"])
+    assert.equal(given({ POSTGRES_INITDB_ARGS: args }), `--locale=en_US.utf8 ${args}`);
+  assert.match(given({ POSTGRES_INITDB_ARGS: "--locale-provider=icu" }), /--lc-collate=C/);
 });
 
-test("server arguments that would take the node out of its cluster are refused", () => {
+test("server arguments become settings in each of PostgreSQL's spellings", async () => {
+  const args = ["-c", "work_mem=8MB", "-cfsync=off", "--log-line-prefix=it's %m ", "-N", "20", "-c", "ssl=on"];
+  const more = ["-c", "shared_preload_libraries=auto_explain", "-c", "config_file=/dev/null"];
+  assert.deepEqual((await formatArguments([...args, ...more], 5432)).split("\n").slice(1, -1), [
+    "include '/dev/null'",
+    "work_mem = '8MB'",
+    "fsync = 'off'",
+    "log_line_prefix = 'it''s %m '",
+    "max_connections = '20'",
+    "ssl = 'on'",
+    "shared_preload_libraries = 'auto_explain, pg_replica'",
+  ]);
+});
+
+test("server arguments that would take the node out of its cluster are refused", async () => {
   for (const args of ["-p 1", "-D /data", "-c ssl=off", "--hba-file=/etc/hba", "-c pg_replica.node_id=x"])
-    assert.throws(() => formatArguments(args.split(" ")), /which pg_replica manages/, args);
+    await assert.rejects(formatArguments(args.split(" "), 5432), /which pg_replica manages/, args);
   for (const args of ["-F", "single", "-c", "--single", "-c config_file=missing.conf"])
-    assert.throws(() => formatArguments(args.split(" ")), /not supported|invalid server argument|does not exist/, args);
+    await assert.rejects(
+      formatArguments(args.split(" "), 5432),
+      /not supported|invalid server argument|does not exist/,
+      args,
+    );
+});
+
+test("a file in the server arguments is held to the same rules, and so are the files that it includes", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "pgr-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const file = join(directory, "postgresql.conf");
+  writeFileSync(file, "port = 5432\nssl = true\n#hba_file = 'x'\ninclude 'more.conf'\n");
+  const format = (more: string) => {
+    writeFileSync(join(directory, "more.conf"), `\n${more}\n`);
+    return formatArguments(["-c", `config_file=${file}`], 5432);
+  };
+  assert.match(await format("work_mem = 8MB"), /^include '.*postgresql\.conf'$/m);
+  for (const line of ["port = 5433", "SSL = off", "hba_file = '/etc/hba'", "data_directory = '/data'"])
+    await assert.rejects(format(line), /line 2 of ".*more\.conf" cannot set .* which pg_replica manages/, line);
 });
