@@ -69,7 +69,7 @@ const refusalStart = "pg_replica runs this server.";
  */
 function addRefusal(file: string, { stopCommand }: Advice): void {
   if (!existsSync(file)) replaceFileDurably(file, "", 0o644);
-  const line = `${refusalStart} To stop it, run "${stopCommand}". To restart it, run "pg_replica restart".`;
+  const line = `${refusalStart} To stop it, run "${stopCommand}". Use "pg_replica restart" to restart it, and "pg_replica upgrade" for a major upgrade.`;
   editRawFile(file, (text) => (text?.includes(refusalStart) ? text : appendLines(text ?? "", [line])));
 }
 

@@ -3,7 +3,7 @@
  * read it. It must follow the data's version, because purging a version's package drops the clusters listed under that.
  */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmdirSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname, isAbsolute, join } from "node:path";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { type ConfigPaths, parseList, readStartSettings } from "../checks/settings.js";
 import { changeSettingsFile, parseSettings } from "./parser.js";
@@ -13,7 +13,8 @@ export const debianConfigRoot = "/etc/postgresql";
 export const listingName = "pg_replica";
 /** packaging/register.sh looks for this line too. */
 export const listingMarker = "# Written by pg_replica for pg_lsclusters. The server does not read this file.";
-export const listedSettings = ["data_directory", "port", "unix_socket_directories"] as const;
+export const listedSettings = ["data_directory", "port", "unix_socket_directories", "external_pid_file"] as const;
+const usualSockets = "/var/run/postgresql";
 
 export function listingDirectory(major: number | string, root = debianConfigRoot): string {
   return join(root, String(major), listingName);
@@ -35,9 +36,12 @@ export async function refreshListing(paths: ConfigPaths, major: number, root = d
     if (readdirSync(dirname(found)).length === 0) rmdirSync(dirname(found));
   }
   const { values } = await readStartSettings(paths);
+  const sockets = parseList(values.get("unix_socket_directories") ?? usualSockets).find(isAbsolute);
   changeSettingsFile(join(wanted, "postgresql.conf"), {
     port: values.get("port") ?? "5432",
-    unix_socket_directories: parseList(values.get("unix_socket_directories") ?? "")[0] ?? "/var/run/postgresql",
+    unix_socket_directories: sockets ?? usualSockets,
+    // pg_dropcluster deletes a server that it does not see running. A socket is better, because every user can probe it.
+    external_pid_file: sockets === undefined ? join(paths.pgdata, "postmaster.pid") : null,
   });
 }
 

@@ -128,7 +128,10 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     ] as const) {
       const pid = await mainPid(machine);
       for (const command of [`pg_ctlcluster ${cluster} stop`, `pg_dropcluster --stop ${cluster}`])
-        await assert.rejects(machine.run(command), /pg_replica runs this server.*systemctl stop pg_replica/);
+        await assert.rejects(
+          machine.run(command),
+          /pg_replica runs this server.*systemctl stop pg_replica.*pg_replica upgrade/,
+        );
       await machine.run(
         `pg_replica setup; pg_ctlcluster ${cluster} start; dpkg-reconfigure postgresql-${release.major}`,
       );

@@ -15,6 +15,7 @@ import {
   startSizing,
   stopSizing,
 } from "../../../../src/postgres/config/memory-sizing.js";
+import { parseSettings } from "../../../../src/postgres/config/parser.js";
 
 const gigabyte = 2 ** 30;
 
@@ -101,6 +102,22 @@ test("a node's entry for Debian follows its major version and port, and no other
   assert.deepEqual(await checkDebianFiles(paths, root), []);
   write(root, { "18/pg_replica/postgresql.conf": `${entry}work_mem = 1GB\n` });
   assert.match((await checkDebianFiles(paths, root))[0]?.problem ?? "", /sets work_mem, but the server does not read/);
+});
+
+test("Debian's entry names a socket that its tools can probe, or else the server's PID file", async (t) => {
+  const paths = pathsIn(tree(t, { PG_VERSION: "15\n" }));
+  const file = "15/pg_replica/postgresql.conf";
+  const root = tree(t, { [file]: `${listingMarker}\ndata_directory = '${paths.pgdata}'\n` });
+  const listed = async (sockets: string) => {
+    write(paths.pgdata, { "postgresql.conf": `unix_socket_directories = '${sockets}'\n` });
+    await refreshListing(paths, 15, root);
+    assert.deepEqual(await checkDebianFiles(paths, root), []);
+    const settings = parseSettings(readFileSync(join(root, file), "utf8"));
+    return [settings.get("unix_socket_directories"), settings.get("external_pid_file")];
+  };
+  for (const sockets of ["", "@abstract", "."])
+    assert.deepEqual(await listed(sockets), ["/var/run/postgresql", join(paths.pgdata, "postmaster.pid")], sockets);
+  assert.deepEqual(await listed("@abstract, /tmp"), ["/tmp", undefined]);
 });
 
 test("an adopted cluster that Debian lists under an older version causes a warning", async (t) => {
