@@ -32,6 +32,9 @@ const keepAliveMs = 5000;
 /** Frames up to this size are combined into one write. */
 const smallBytes = 16 * 1024;
 
+/** How long a peer has to read the last frame. That can be an answer of several megabytes, on a slow link. */
+const lingerMs = (bytes: number) => Math.min(1000 + Math.floor(bytes / 32), 30_000);
+
 export class Connection {
   readonly #socket: Socket;
   readonly #handlers: ConnectionHandlers;
@@ -103,8 +106,9 @@ export class Connection {
 
   #finish(ending: Ending, last: object | null): void {
     this.#flush();
-    if (last !== null && !this.#ended) this.#socket.end(encodeFrame(last));
-    this.#end(ending, last !== null);
+    const bytes = last === null || this.#ended ? null : encodeFrame(last);
+    if (bytes !== null) this.#socket.end(bytes);
+    this.#end(ending, bytes?.length);
   }
 
   #dropOldest(): void {
@@ -155,14 +159,14 @@ export class Connection {
     }
   }
 
-  #end(ending: Ending, flush = false): void {
+  #end(ending: Ending, lastBytes = 0): void {
     if (this.#ended) return;
     this.#ended = true;
     this.#waiting = [];
     this.#waitingBytes = 0;
-    if (flush) {
+    if (lastBytes > 0) {
       // The last frame has been written. If the peer does not read it in time, the socket is destroyed anyway.
-      const timer = setTimeout(() => this.#socket.destroy(), 1000);
+      const timer = setTimeout(() => this.#socket.destroy(), lingerMs(lastBytes));
       this.#socket.once("close", () => clearTimeout(timer));
       this.#socket.resume();
     } else this.#socket.destroy();
