@@ -75,12 +75,18 @@ async function stop(context: RunContext, plan: UpgradePlan): Promise<StepReport>
   throw new OperationError("no-primary", `node "${plan.primary}" did not shut down cleanly`, "See its log.");
 }
 
+class PauseTooLong extends OperationError {
+  constructor({ pauseLimitMs }: UpgradePlan) {
+    const message = `the pause has reached its limit of ${pauseLimitMs / 1000} s`;
+    super("timeout", message, "Allow a longer one with --max-pause.");
+  }
+}
+
 /** Fails when the pause has reached its limit. The task ends with the step. */
 async function inTime<T>(context: RunContext, plan: UpgradePlan, pausedMs: number, work: Promise<T>): Promise<T> {
   const timer = new AbortController();
   const late = sleep(context.clock, Math.max(0, plan.pauseLimitMs - pausedMs), timer.signal).then(() => {
-    const message = `the pause has reached its limit of ${plan.pauseLimitMs / 1000} s`;
-    throw new OperationError("timeout", message, "Allow a longer one with --max-pause.");
+    throw new PauseTooLong(plan);
   });
   return Promise.race([work, late]).finally(() => timer.abort());
 }
@@ -110,11 +116,12 @@ function convertFacts({ operation }: RunContext): ConvertFacts {
   return facts;
 }
 
-/** A standby that fails or is late is left out. */
+/** A standby that fails or is late is left out. A lack of time must not leave the primary with the only copy, though. */
 async function distribute(context: RunContext, plan: UpgradePlan): Promise<StepReport> {
   const { systemIdentifier, pausedMs } = convertFacts(context);
   const { members } = leaderOf(context).state();
   const input = { systemIdentifier, address: members.findLast(({ name }) => name === plan.primary)?.address };
+  let isLate = false;
   const stage = async (node: string) => {
     try {
       if (!(await inTime(context, plan, pausedMs, awaitHeld(context, node, silenceMs)))) return "it has not stopped";
@@ -122,11 +129,13 @@ async function distribute(context: RunContext, plan: UpgradePlan): Promise<StepR
       return null;
     } catch (error) {
       if (error instanceof Obsolete) throw error;
+      isLate ||= error instanceof PauseTooLong;
       return describeError(error).replace(`node "${node}": `, "");
     }
   };
   const problems = await Promise.all(plan.standbys.map(stage));
   const facts: DistributeFacts = { staged: plan.standbys.filter((_, at) => problems[at] === null) };
+  if (isLate && facts.staged.length === 0) throw new PauseTooLong(plan);
   const warnings = plan.standbys.flatMap((node, at) =>
     problems[at] === null ? [] : [`node "${node}" will be cloned again: ${problems[at]}`],
   );
