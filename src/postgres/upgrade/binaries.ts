@@ -3,7 +3,7 @@
  * belongs to root and outlasts an upgrade, so `prepare` notes any other choice in a file that the launchers read.
  */
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdirSync } from "node:fs";
+import { existsSync, lstatSync, mkdirSync } from "node:fs";
 import { delimiter, dirname, isAbsolute, join } from "node:path";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { UpgradeError } from "./errors.js";
@@ -20,6 +20,11 @@ function readPath(file: string): string[] {
   // An unusable state directory is reported later, with its cause.
   const path = existsSync(file) ? readFileIfThere(file)?.split("\n")[0] : undefined;
   return path && isAbsolute(path) ? [path] : [];
+}
+
+/** The programs in the named directory get run, so root must not take it from a file of the server's user. */
+function readOwnPath(file: string): string[] {
+  return existsSync(file) && lstatSync(file).uid === process.geteuid?.() ? readPath(file) : [];
 }
 
 function writePath(file: string, path: string | null): void {
@@ -59,10 +64,14 @@ export function findBinaries(major: number, known: readonly string[]): string | 
  * @param major the version to assume if the directory has been emptied
  */
 export function binariesFor(pgdata: string, configured: string | null, major: number | null = null): string | null {
-  const chosen = readPath(choiceFile(pgdata));
+  const chosen = readOwnPath(choiceFile(pgdata));
   const wanted = dataMajor(pgdata) ?? (chosen.length === 0 ? major : null);
   if (wanted === null) return chosen.find((path) => existsSync(join(path, "postgres"))) ?? null;
-  return findBinaries(wanted, [...(configured === null ? [] : [configured]), ...readPath(nextFile(pgdata)), ...chosen]);
+  return findBinaries(wanted, [
+    ...(configured === null ? [] : [configured]),
+    ...readOwnPath(nextFile(pgdata)),
+    ...chosen,
+  ]);
 }
 
 /** Tells the launchers which server to start. */
@@ -80,7 +89,7 @@ export function expectBinaries(pgdata: string, bindir: string): void {
  * @throws UpgradeError if they, or pg_replica for them, are not installed
  */
 export function switchBinaries(pgdata: string, major: number, known: readonly string[]): string {
-  const bindir = findBinaries(major, [...readPath(nextFile(pgdata)), ...readPath(choiceFile(pgdata)), ...known]);
+  const bindir = findBinaries(major, [...readOwnPath(nextFile(pgdata)), ...readOwnPath(choiceFile(pgdata)), ...known]);
   if (bindir === null || !existsSync(join(bindir, "pg_replica_libpq"))) throw notInstalled(major, bindir);
   writePath(choiceFile(pgdata), bindir);
   return bindir;

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -51,6 +51,18 @@ test("a directory that an upgrade has named is used only once the data has its v
   assert.equal(binariesFor(pgdata, old), old);
   setData(11);
   assert.equal(binariesFor(pgdata, old), next);
+});
+
+test("a directory that another user has recorded is not used", (t) => {
+  const { pgdata, install, setData, choice } = machine(t);
+  const [old, next] = [install("old", "10.2"), install("new", "11.1")];
+  setData(11);
+  expectBinaries(pgdata, next);
+  recordBinaries(pgdata, next, old);
+  assert.equal(binariesFor(pgdata, old), next);
+  const other = statSync(choice).uid + 1;
+  t.mock.method(process as { geteuid(): number }, "geteuid", () => other);
+  assert.equal(binariesFor(pgdata, old), null);
 });
 
 test("without data, the last choice wins over the version that the node had saved", (t) => {
