@@ -46,7 +46,9 @@ async function copySchema(site: Worksite, server: LiveServer, copy: Cluster & { 
     await dump("pg_dumpall", null, ["--roles-only", "--no-role-passwords", "--no-sync"]);
     await work(site, copy.bindir, "psql", [...connection, "-Xq", "-v", "ON_ERROR_STOP=1", "-f", file, "template1"]);
     for (const database of await server.databases()) {
-      await dump("pg_dump", database, ["--schema-only", "--format=custom", "--no-subscriptions", "--no-sync"]);
+      // Only pg_dump can leave out a database's own tablespace, and only pg_restore those of its relations.
+      const omissions = ["--no-subscriptions", "--no-tablespaces"];
+      await dump("pg_dump", database, ["--schema-only", "--format=custom", "--no-sync", ...omissions]);
       await work(site, copy.bindir, "pg_restore", [
         ...[...connection, "--create", "--exit-on-error", "--no-tablespaces"],
         ...(["template1", "postgres"].includes(database) ? ["--clean"] : []),
