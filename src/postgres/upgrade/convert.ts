@@ -54,7 +54,7 @@ export async function convertPrimary(job: Conversion): Promise<Converted> {
   const brief = space.readBrief();
   if (existsSync(space.journal)) throw new UpgradeError("pg-upgrade", "pg_upgrade was interrupted");
   // pg_upgrade starts the old server, which moves its checkpoint past the standbys'. It therefore runs only once.
-  const { state, systemIdentifier, timeline, checkpointLsn } = readControlFile(pgdata);
+  const { state, systemIdentifier, timeline, checkpointLsn, dataChecksums } = readControlFile(pgdata);
   if (state !== "shut down") throw new UpgradeError("pg-upgrade", `the primary's data is "${state}", not shut down`);
   requireConsent(pgdata, brief, job.droppedSlots);
   await finishArchiving(pgdata, brief);
@@ -76,7 +76,7 @@ export async function convertPrimary(job: Conversion): Promise<Converted> {
   const { manifest, created } = await describeUpgrade(
     { pgdata, major: brief.from },
     { pgdata: space.data, major: brief.to },
-    { systemIdentifier, timeline, checkpointLsn },
+    { systemIdentifier, timeline, checkpointLsn, dataChecksums },
   );
   const unsynced = [...created, "."].map((path) => join(space.data, path));
   await Promise.all([

@@ -16,7 +16,12 @@ const relativePath = v.pipe(
 
 export const manifestSchema = v.object({
   /** The shutdown checkpoint that pg_upgrade started from. */
-  source: v.object({ systemIdentifier: v.string(), timeline: v.number(), checkpointLsn: v.string() }),
+  source: v.object({
+    systemIdentifier: v.string(),
+    timeline: v.number(),
+    checkpointLsn: v.string(),
+    dataChecksums: v.boolean(),
+  }),
   /** OIDs. */
   tablespaces: v.array(v.pipe(v.string(), v.regex(/^\d+$/))),
   directories: v.array(relativePath),

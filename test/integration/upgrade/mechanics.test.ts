@@ -1,7 +1,7 @@
 // @postgres 17
 // The work of a major upgrade on plain servers: the checks, the undoing, logical slots, and the proof that a standby is identical.
 import assert from "node:assert/strict";
-import { existsSync, readFileSync, renameSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
@@ -45,10 +45,9 @@ before(async () => {
   const { directory } = primary;
   standby = new Server(await findPlace({ name: "standby", directory }));
   early = new Server(await findPlace({ name: "early", directory }));
-  await (await primary.init({ wal_level: "logical", wal_keep_size: "1GB" })).start();
+  await (await primary.initdb(["--data-checksums"], { wal_level: "logical", wal_keep_size: "1GB" })).start();
   await primary.query(`CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 1000);
     CREATE UNLOGGED TABLE u AS SELECT 1 AS id; CREATE EXTENSION amcheck`);
-  for (const server of [standby, early]) await (await server.initFromBackup(primary, ["-R"])).start();
 });
 
 after(async () => {
@@ -72,15 +71,21 @@ test("the check names an unsuitable service, a closed database and the slots tha
 });
 
 test("the rehearsal finds what fails only when the schema is restored, and leaves nothing behind", async () => {
+  // The copy has no tablespaces. Standbys would share this directory, so they are created later.
+  const location = join(primary.directory, "space");
+  mkdirSync(location);
+  await primary.query(`CREATE TABLESPACE space LOCATION '${location}'`);
+  await primary.query("CREATE DATABASE elsewhere TABLESPACE space");
   await primary.query("CREATE VIEW v AS SELECT wal_write_time FROM pg_stat_wal");
   const { problems, rehearsalMs } = await check(true);
   assert.match(problems[0]?.problem ?? "", /pg_upgrade failed: .*column "wal_write_time" does not exist/);
   assert.equal(rehearsalMs, null);
   assert.equal(existsSync(new Workspace(primary.pgdata, "upgrade.check").root), false);
-  await primary.query("DROP VIEW v");
+  for (const object of ["VIEW v", "DATABASE elsewhere", "TABLESPACE space"]) await primary.query(`DROP ${object}`);
 });
 
 test("an undone upgrade keeps unlogged rows, and the pending changes of a slot that it would have dropped", async () => {
+  for (const server of [standby, early]) await (await server.initFromBackup(primary, ["-R"])).start();
   await primary.query("INSERT INTO t VALUES (1001)");
   await prepare(primary);
   await primary.stop();
@@ -114,6 +119,11 @@ test("a connected slot is carried over, and only the standby with the last check
   const stage = (server: Server, fetch = async (number: number) => part(number)) =>
     stageStandby({ pgdata: server.pgdata, staging: stagingOf(server), systemIdentifier, fetch });
   await assert.rejects(stage(early), /cannot be proven identical to the primary: its last checkpoint is at/);
+  const controlFile = join(standby.pgdata, "global", "pg_control");
+  const control = readFileSync(controlFile);
+  await runTool("pg_checksums", ["--disable", "--no-sync", "-D", standby.pgdata]);
+  await assert.rejects(stage(standby), /it lacks the primary's data checksums/);
+  writeFileSync(controlFile, control);
   const damaging = async (number: number) => (number === 3 ? part(number).subarray(1) : part(number));
   await assert.rejects(stage(standby, damaging), /damaged in transit/);
   await stage(standby);
