@@ -18,19 +18,20 @@ export function favorSmallSize(): void {
 export interface Heap {
   /** The size of the old generation, where garbage stays until a full collection. */
   oldBytes(): number;
-  /** Runs a full collection, and returns the free pages to the operating system. */
-  collect(): void;
+  /** Runs a full collection. With `shrink` it takes longer, and returns the free pages to the operating system. */
+  collect(shrink: boolean): void;
 }
 
 export function v8Heap(): Heap {
   return {
     oldBytes: () => getHeapSpaceStatistics().find((space) => space.space_name === "old_space")?.space_size ?? 0,
-    collect() {
+    collect(shrink) {
       setFlagsFromString("--expose-gc");
       // The current context was created before the flag was set, so it has no `gc`.
       const gc: unknown = globalThis.gc ?? runInNewContext("gc");
       if (typeof gc !== "function") throw new Error("V8's garbage collector is not accessible");
       globalThis.gc = gc as NonNullable<typeof globalThis.gc>;
+      if (!shrink) return void gc();
       // From Node.js 22 on, an ordinary collection keeps the pages that it frees. Earlier versions lack this flavor.
       if (v8Major >= 12) return void gc({ type: "major", execution: "sync", flavor: "last-resort" });
       setFlagsFromString("--compact-on-every-full-gc");
@@ -46,7 +47,7 @@ const firstAfterMs = 20_000;
 const shortestPauseMs = 60_000;
 const longestPauseMs = 5 * 60_000;
 const growthBytes = 512 * 1024;
-/** A collection stops the agent for about 50 ms, and much longer on a busy machine, which a shorter lease cannot spare. */
+/** Shrinking stops the agent for about 50 ms, and much longer on a busy machine, which a shorter lease cannot spare. */
 const leastLeaseMs = 2000;
 
 /** Returns a job that collects garbage when it is due. By itself, V8 would first let the heap grow by several MB. */
@@ -64,7 +65,7 @@ export function garbageCollector(
       sinceMs >= (last.oldBytes === 0 ? firstAfterMs : shortestPauseMs) &&
       heap.oldBytes() - last.oldBytes >= growthBytes;
     if (sinceMs < longestPauseMs && !(isCalm && isWorthIt())) return;
-    heap.collect();
+    heap.collect(isCalm);
     last = { atMs: now(), oldBytes: heap.oldBytes() };
   };
 }

@@ -4,25 +4,28 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { garbageCollector, lookAtHeapEveryMs, v8Heap } from "../../../../src/agent/process/gc.js";
 import type { ControlState } from "../../../../src/control/types.js";
 
-test("a collection frees unreferenced objects", async () => {
-  const { collect } = v8Heap();
-  const gone = new WeakRef({ held: "by nobody" });
-  const kept = { held: "by this test" };
-  const reference = new WeakRef(kept);
-  // Made in this turn, they live to its end.
-  await nextTurn();
-  collect();
-  assert.equal(gone.deref(), undefined);
-  assert.equal(reference.deref(), kept);
-});
+for (const shrink of [false, true]) {
+  test(`a collection ${shrink ? "with" : "without"} shrinking frees unreferenced objects`, async () => {
+    const { collect } = v8Heap();
+    const gone = new WeakRef({ held: "by nobody" });
+    const kept = { held: "by this test" };
+    const reference = new WeakRef(kept);
+    // Made in this turn, they live to its end.
+    await nextTurn();
+    collect(shrink);
+    assert.equal(gone.deref(), undefined);
+    assert.equal(reference.deref(), kept);
+  });
+}
 
 /** Returns the seconds at which a heap that grows by `bytesPerLook` is collected, in the first 400. */
-function collections(bytesPerLook: number, changes: object = {}): number[] {
+function collections(bytesPerLook: number, changes: object = {}, shrinks = true): number[] {
   const state = { phase: { kind: "steady" }, handover: null, leaseMs: 3000, ...changes } as ControlState;
   const seconds: number[] = [];
   let nowMs = 0;
   let garbage = 0;
-  const collect = () => {
+  const collect = (shrink: boolean) => {
+    assert.equal(shrink, shrinks);
     seconds.push(nowMs / 1000);
     garbage = 0;
   };
@@ -45,8 +48,8 @@ test("garbage is collected after the start, then as it accumulates, but at most 
   assert.deepEqual(collections(1e6), [20, 80, 140, 200, 260, 320, 380]);
 });
 
-test("during a failover or switchover, or with a short lease, garbage is collected only every five minutes", () => {
+test("during a failover or switchover, or with a short lease, only the shorter collection runs, every five minutes", () => {
   for (const changes of [{ phase: { kind: "recruit" } }, { handover: {} }, { leaseMs: 1000 }]) {
-    assert.deepEqual(collections(1e6, changes), [300]);
+    assert.deepEqual(collections(1e6, changes, false), [300]);
   }
 });
