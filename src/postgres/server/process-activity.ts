@@ -50,6 +50,11 @@ export function storageWaitsOf(processes: readonly ProcessEntry[]): number | nul
   return waitsOf(processes.filter(({ state }) => state === "D"));
 }
 
+/** The number of pages that the kernel has written back to storage, or null if it does not say. */
+export function writtenPages(): string | null {
+  return /^nr_written (\d+)$/m.exec(unlessHidden(() => readTextSync("/proc/vmstat")) ?? "")?.[1] ?? null;
+}
+
 function bytesIn(path: string): number | null {
   const match = /^rchar: (\d+)\nwchar: (\d+)/.exec(unlessHidden(() => readTextSync(path)) ?? "");
   return match === null ? null : Number(match[1]) + Number(match[2]);

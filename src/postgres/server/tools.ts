@@ -15,6 +15,7 @@ import {
 import { emptyDirectory } from "../prepare/entries.js";
 import { endAtOnce } from "../prepare/processes.js";
 import { volumesForSyncfs } from "../volumes/file-systems.js";
+import { writtenPages } from "./process-activity.js";
 import { StallGuard, type StallOptions, stallLimitOf, stallVariable } from "./stall-guard.js";
 
 export class ToolError extends Error {
@@ -245,7 +246,9 @@ export async function syncDataDirectory({ bindir }: ToolOptions, directory: stri
   const volumes = volumesForSyncfs(directory);
   // The lock is not passed on, because neither program changes a file.
   if (volumes !== null && existsSync("/bin/sync")) {
-    await runTool({ bindir: "/bin", tool: "sync", args: ["-f", "--", ...volumes] });
+    // The process sleeps while the kernel's threads write, so its own counters show no progress.
+    const remoteProgress = async () => writtenPages();
+    await runTool({ bindir: "/bin", tool: "sync", args: ["-f", "--", ...volumes], remoteProgress });
   } else await runTool({ bindir, tool: "initdb", args: ["--sync-only", "-D", directory] });
 }
 

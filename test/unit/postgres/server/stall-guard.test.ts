@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { startTimeOf } from "../../../../src/postgres/prepare/processes.js";
+import { writtenPages } from "../../../../src/postgres/server/process-activity.js";
 import { type StallOptions, stallLimitOf, stallVariable } from "../../../../src/postgres/server/stall-guard.js";
 import { runTool, ToolError } from "../../../../src/postgres/server/tools.js";
 
@@ -43,6 +45,12 @@ test("an unchanged remote position and the work of ignored children are not prog
       /without progress/,
     ),
   ]);
+});
+
+test("the progress of a file system's flush is the kernel's count of written pages", () => {
+  const count = () => Number(readFileSync("/proc/vmstat", "utf8").split("\nnr_written ")[1]?.split("\n")[0]);
+  const [before, pages, after] = [count(), Number(writtenPages()), count()];
+  assert.ok(before <= pages && pages <= after, `${before}, ${pages}, ${after}`);
 });
 
 test("the environment changes or removes the limit, and an invalid value is rejected", (t) => {
