@@ -4,7 +4,7 @@
  * The copy is made in `PGDATA/pg_replica/staging` and moved into place when complete. `PG_VERSION` moves last, because
  * PostgreSQL does not start without it. `pg_replica/clone.phase` marks the directory as ours and records progress.
  */
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { existsSync, lstatSync, mkdirSync, readdirSync, realpathSync, renameSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { clearPrimaryConninfo, readNodeSettings } from "../config/settings.js";
@@ -114,10 +114,18 @@ async function requireRoom({ sourceDsn, command, log }: CloneOptions, pgdata: st
   if (sourceDsn === "") return;
   const warn = (text: string) => log?.(`warning: ${text}`);
   const room = await Room.measure(sourceDsn, { pgdata }, warn);
-  const shortage = room.findShortage([join(stagingPlace(pgdata), "staging")]);
+  const staging = join(stagingPlace(pgdata), "staging");
+  const shortage = room.findShortage([staging, ...linkedTablespaces(staging)]);
   if (shortage === null) return;
   if (shortage.isCertain && command === undefined) throw new NoRoomError(shortage.message);
   warn(shortage.message);
+}
+
+/** What an interrupted copy has written to other volumes. */
+function linkedTablespaces(staging: string): string[] {
+  const links = join(staging, "pg_tblspc");
+  const paths = (existsSync(links) ? readdirSync(links) : []).map((oid) => join(links, oid));
+  return paths.filter((path) => lstatSync(path).isSymbolicLink() && existsSync(path)).map((path) => realpathSync(path));
 }
 
 const phasePath = (pgdata: string) => join(pgdata, "pg_replica", "clone.phase");

@@ -23,7 +23,7 @@ export interface Destination {
 export interface Shortage {
   /** Names each volume that is too small, and says what to do. */
   readonly message: string;
-  /** False if the copy may fit after all, because the file system may compress it. */
+  /** False if the copy may fit after all, because the file system may compress it or its size was overestimated. */
   readonly isCertain: boolean;
 }
 
@@ -64,6 +64,8 @@ export class Room {
     private readonly needs: readonly Need[],
     /** True if the copy fits with plenty to spare even if nothing is deleted. */
     readonly isAmple: boolean,
+    /** True if the needs include files that would not be copied. */
+    private readonly isRough = false,
   ) {}
 
   /** A source that cannot be measured only causes a warning, because a base backup needs fewer privileges. */
@@ -75,9 +77,9 @@ export class Room {
         const rough = await read(roughSizesSql).catch(() => null);
         const isAmple = (needs: readonly Need[]) =>
           volumesOf(needs).every(({ bytes, freeBytes }) => freeBytes >= bytes * growthFactor + reserveBytes);
-        if (rough !== null && isAmple(rough)) return new Room(rough, true);
+        if (rough !== null && isAmple(rough)) return new Room(rough, true, true);
         const needs = await read(copiedSizesSql).catch((error: unknown) => rough ?? Promise.reject(error));
-        return new Room(needs, isAmple(needs));
+        return new Room(needs, isAmple(needs), needs === rough);
       });
     } catch (error) {
       warn(`could not check that the copy will fit: ${describeError(error)}`);
@@ -102,7 +104,7 @@ export class Room {
     );
     return {
       message: `the copy needs ${details.join(", and ")}; enlarge the volume or free space on it`,
-      isCertain: volumes.some(({ type }) => storesFullSize(type)),
+      isCertain: !this.isRough && volumes.some(({ type }) => storesFullSize(type)),
     };
   }
 }

@@ -1,10 +1,20 @@
 // Creating a data directory with initdb or by cloning, including interrupted clones.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
+import { clone } from "../../../src/postgres/bootstrap/clone.js";
 import { Room } from "../../../src/postgres/prepare/room.js";
 import { account, bindir, own, temporaryDirectory } from "../../harness/installation.js";
 import { caughtUp, RejoinServer, segmentsToArchiveAgain } from "./servers.js";
@@ -90,7 +100,11 @@ describe("clone", () => {
     await a.query(`DROP TABLE ballast; CREATE UNLOGGED TABLE scratch AS ${ballast}`);
     const second = await runDriver(input);
     assert.equal(second.status, 0, second.text);
-    await a.query("DROP TABLE scratch");
+    // This role can read only sizes that include the unlogged table.
+    await a.query("CREATE ROLE monitor LOGIN IN ROLE pg_read_all_stats");
+    const room = await Room.measure(`${a.dsn} user=monitor`, { pgdata: disk.path }, assert.fail);
+    assert.equal(room.findShortage([input.pgdata])?.isCertain, false);
+    await a.query("DROP TABLE scratch; DROP ROLE monitor");
   });
 
   it("measures a tablespace and the WAL against their own volumes", async (t) => {
@@ -109,6 +123,27 @@ describe("clone", () => {
     assert.doesNotMatch(room.findShortage([])?.message ?? "", /missing/);
     wal.resize(32);
     assert.equal(room.findShortage([]), null);
+    await a.query("DROP TABLE spaced");
+    await a.query("DROP TABLESPACE space");
+  });
+
+  it("counts what an interrupted copy has written to a tablespace as available", async (t) => {
+    const space = smallDisk(join(directory, "resumed-space"), 60);
+    t.after(() => space.remove());
+    await a.query(`CREATE TABLESPACE space LOCATION '${space.path}'`);
+    await a.query(`CREATE TABLE spaced TABLESPACE space AS ${ballast}`);
+    space.shrinkToContent();
+    const pgdata = join(directory, "resumed");
+    const fill = () => Promise.reject(new Error("the copy has begun"));
+    const resume = () => clone({ pgdata, bindir, sourceDsn: a.dsn, fill });
+    await assert.rejects(resume(), { code: "CLONE_NO_ROOM" });
+    // On one machine, the source's own files stand in for those of the interrupted copy.
+    const links = join(pgdata, "pg_replica", "staging", "pg_tblspc");
+    mkdirSync(links, { recursive: true });
+    symlinkSync(space.path, join(links, "16384"));
+    writeFileSync(join(pgdata, "pg_replica", "clone.phase"), "copy\n");
+    await assert.rejects(resume(), /the copy has begun/);
+    space.resize(60);
     await a.query("DROP TABLE spaced");
     await a.query("DROP TABLESPACE space");
   });
