@@ -13,8 +13,8 @@ export const startOperation = command({
   args: v.object({ id: operationId, plan: checkedByHandler<Plan>(), user: userArg }),
   result: noResult,
   permission: "operate",
-  // Its plan can name programs for every node to run.
-  needsAdmin: ({ plan }) => v.is(v.object({ kind: v.literal("majorUpgrade") }), plan),
+  // The other kinds discard data, replace credentials, or name programs for every node to run.
+  needsAdmin: ({ plan }) => v.is(v.object({ kind: v.pipe(v.string(), v.notValue("rollingRestart")) }), plan),
   runsOn: "receiver",
   protocol: 3,
   async run(context, { id, plan: input, user }, { network }: { readonly network: Pick<Network, "isAuthenticated"> }) {

@@ -291,9 +291,13 @@ test("a node that setup did not create says so before it checks the arguments", 
   }
 });
 
-test("only a caller with the admin permission may start a major upgrade", async () => {
-  const input = { plan: { kind: "majorUpgrade" } };
-  assert.equal(await codeOf(dispatch(agent, { kind: "socket" }, "startOperation", input)), "allowed");
-  assert.equal(await codeOf(dispatch(agent, { kind: "httpOperator" }, "startOperation", input)), "not-privileged");
-  assert.equal(await codeOf(dispatch(besideOldLibrary, { kind: "socket" }, "startOperation", input)), "old-member");
+test("every operation but a rolling restart needs the admin permission", async () => {
+  for (const kind of ["majorUpgrade", "restore", "rotation"]) {
+    const input = { plan: { kind } };
+    assert.equal(await codeOf(dispatch(agent, { kind: "socket" }, "startOperation", input)), "allowed");
+    assert.equal(await codeOf(dispatch(agent, { kind: "httpOperator" }, "startOperation", input)), "not-privileged");
+    assert.equal(await codeOf(dispatch(besideOldLibrary, { kind: "socket" }, "startOperation", input)), "old-member");
+  }
+  const restart = { plan: { kind: "rollingRestart" } };
+  assert.equal(await codeOf(dispatch(agent, { kind: "httpOperator" }, "startOperation", restart)), "allowed");
 });
