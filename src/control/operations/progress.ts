@@ -110,7 +110,10 @@ export function describeStatus(operation: Operation): string {
   if (status === "succeeded") return "succeeded";
   const step = describeStep(operation);
   if (status === "failed") return `failed at ${step}: ${failure?.message}`;
-  if (status === "canceled") return `was canceled at ${step} by ${canceledBy}`;
+  if (status === "canceled") {
+    const kept = isPastReturn(operation) ? ", too late to undo its earlier steps" : "";
+    return `was canceled at ${step} by ${canceledBy}${kept}`;
+  }
   if (failure !== undefined)
     return `${status === "running" ? "retries" : "is being rolled back from"} ${step}, which failed: ${failure.message}`;
   return status === "running" ? `is at ${step}` : `is being canceled at ${step}`;

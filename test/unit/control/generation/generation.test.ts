@@ -81,6 +81,15 @@ test("the first of a commit, a cancellation and a failure wins", () => {
   assert.equal(cluster.state.generation?.number, 2);
 });
 
+test("the history tells a cancellation after the commit from one before it", () => {
+  const canceledAt = (action: string, ...before: CommandBody[]) => {
+    const end: CommandBody = { type: "abortOperation", step: at(action), failure: null };
+    return stopped(stop, leaseEnded, ...before, cancel, end).state.history.at(-1)?.text ?? "";
+  };
+  assert.match(canceledAt("commit"), /was canceled at step 5 .* by bob\.$/);
+  assert.match(canceledAt("open", commit), /by bob, too late to undo its earlier steps\.$/);
+});
+
 test("the commit makes the opener the primary of a generation that a snapshot keeps", () => {
   const { state } = stopped(stop, leaseEnded, commit);
   assert.deepEqual([currentHolder(state), state.generation?.number, state.stop], [2, 2, undefined]);
