@@ -10,6 +10,7 @@ export class BackupError extends Error {
       | "ambiguous-target"
       | "unreachable-target"
       | "bad-repository"
+      | "no-directory"
       | "no-pgbackrest"
       | "no-space"
       | "backup-failed",

@@ -15,6 +15,7 @@ import { currentLayout, relink } from "../generation/swap.js";
 import { cleanShutdownLsn } from "../server/primary-start.js";
 import { type Bytes, syncDataDirectory } from "../server/tools.js";
 import { type Fitting, fitToCluster } from "./roles.js";
+import { moreRoomHint, whileRoomLasts } from "./room.js";
 import type { Restored } from "./types.js";
 
 export interface Place {
@@ -38,13 +39,25 @@ const spaceFactor = 1.2;
 
 /** Resumes an earlier attempt. @throws BackupError */
 export async function stageBackup(repository: Repository, plan: RestorePlan, options: StageOptions): Promise<Restored> {
+  const volumes = Object.entries(await volumesOf(repository, plan, options));
+  const places = Object.fromEntries(volumes.map(([oid, volume]) => [oid, stagedSpace(volume)]));
+  for (const path of Object.values(places)) mkdirSync(path, { recursive: true, mode: 0o700 });
+  return whileRoomLasts([options.pgdata, ...volumes.map(([, volume]) => volume)], (isFull) =>
+    stageInto(places, repository, plan, { ...options, signal: AbortSignal.any([options.signal, isFull]) }),
+  );
+}
+
+/** @param places the directories of the backup's tablespaces, by OID */
+async function stageInto(
+  places: Readonly<Record<string, string>>,
+  repository: Repository,
+  plan: RestorePlan,
+  options: StageOptions,
+): Promise<Restored> {
   const { pgdata, bindir, signal, libraries, progress } = options;
   const directory = stagingDirectory(pgdata);
   const showing = (what: string) => (bytes: Bytes) =>
     progress(`${what}: ${Math.floor((100 * bytes.doneBytes) / Math.max(1, bytes.totalBytes))}%`);
-  const volumes = Object.entries(await volumesOf(repository, plan, options));
-  const places = Object.fromEntries(volumes.map(([oid, volume]) => [oid, stagedSpace(volume)]));
-  for (const path of Object.values(places)) mkdirSync(path, { recursive: true, mode: 0o700 });
   await restoreFiles(repository, plan, {
     directory,
     tablespaces: null,
@@ -84,7 +97,7 @@ export async function requireRoomToStage(repository: Repository, plan: RestorePl
   const [needed, available] = [plan.backup.bytes * spaceFactor, [...free.values()].reduce((a, b) => a + b)];
   if (available >= needed) return;
   const message = `the restore needs ${megabytes(needed)} MB beside the present data, but ${megabytes(available)} MB are free`;
-  throw new BackupError("no-space", message, "Free some space, or choose another node with --node.");
+  throw new BackupError("no-space", message, moreRoomHint);
 }
 
 const backupSchema = v.pipe(
@@ -110,14 +123,21 @@ async function volumesOf(repository: Repository, plan: RestorePlan, place: Place
   return volumes;
 }
 
-/** A tablespace that has been dropped gets its former directory, unless that is gone or another server uses it. */
+/**
+ * A tablespace that has been dropped gets its former directory, unless another server uses that. A missing one must be
+ * created, because pgBackRest refuses to back up a tablespace inside the data directory.
+ * @throws BackupError
+ */
 async function volumeOf(oid: string, original: string, major: number, { pgdata, stateDir }: Place): Promise<string> {
   const { tablespaces: own } = currentLayout(pgdata, stateDir);
   if (own[oid] !== undefined) return own[oid];
   if (Object.values(own).includes(original)) return original;
-  const isUsable = (await pathProblem(original, "writable", "directory")) === null;
-  const isFree = isUsable && !readdirSync(original).some((name) => name.startsWith(`PG_${major}_`));
-  return isFree ? original : join(pgdata, "pg_replica.spaces", oid);
+  if ((await pathProblem(original, "writable", "directory")) !== null) {
+    const message = `the restored database needs directory "${original}" for tablespace ${oid}`;
+    throw new BackupError("no-directory", message, "Create it, and let the server's user write to it.");
+  }
+  const isTaken = readdirSync(original).some((name) => name.startsWith(`PG_${major}_`));
+  return isTaken ? join(pgdata, "pg_replica.spaces", oid) : original;
 }
 
 /** Moves the tablespaces that replay has created to their volumes. */

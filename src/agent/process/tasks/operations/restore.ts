@@ -1,4 +1,6 @@
 /** The tasks of a restore of the whole cluster (src/agent/operations/restore). */
+import { mkdirSync } from "node:fs";
+import { dirname } from "node:path";
 import { BackupError } from "../../../../control/backups/errors.js";
 import type { RestorePlan } from "../../../../control/backups/plan.js";
 import type { AgentConfig } from "../../../../control/types.js";
@@ -24,6 +26,8 @@ export const restore: StepTasks = {
     const { pgdata } = config.server;
     requireSwappable(pgdata);
     await requireRoomToStage(repositoryOf(pgdata), sourceOf(context), { pgdata, stateDir: config.stateDir, signal });
+    // The state directory may be elsewhere.
+    mkdirSync(dirname(stagingNotes(pgdata)), { recursive: true, mode: 0o700 });
     replaceFileDurably(stagingNotes(pgdata), JSON.stringify(input.roles));
     return {};
   },
