@@ -9,6 +9,7 @@ import { promotionOf } from "../../control/membership/members.js";
 import { definitionOf } from "../../control/operations/kinds.js";
 import { activeOperation, isPastReturn } from "../../control/operations/progress.js";
 import type { Operation, Plan } from "../../control/operations/record.js";
+import { Queue } from "../../storage/queue.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
 import { CommandError } from "../errors.js";
@@ -49,6 +50,8 @@ type Work = v.InferOutput<typeof workSchema>;
 export class Staging {
   readonly #options: StagingOptions;
   readonly #problems: Problems;
+  /** A late deletion or undo would hit the next operation's data. */
+  readonly #queue = new Queue();
   #work: Work | null = null;
   #retryAtMs = 0;
   /** The system identifier for which `expectNewData` has succeeded. */
@@ -73,6 +76,8 @@ export class Staging {
   /** @throws CommandError while the remains of an earlier operation are in the way */
   requireRoomFor({ id, plan }: Operation): void {
     if (!definitionOf(plan).stagesData || this.#work === null || this.#work.operation === id) return;
+    // Nothing else removes them on a node whose server cannot start.
+    this.poll();
     throw new CommandError("in-progress", `the data of operation ${this.#work.operation} is still being removed`);
   }
 
@@ -109,7 +114,11 @@ export class Staging {
   }
 
   /** Swaps or undoes the work, if its outcome is known. */
-  async settle(): Promise<void> {
+  settle(): Promise<void> {
+    return this.#queue.run(() => this.#settle());
+  }
+
+  async #settle(): Promise<void> {
     const { tasks } = this.#options;
     const work = this.#work;
     if (work === null || !this.isDecided) return;
@@ -126,7 +135,11 @@ export class Staging {
   }
 
   /** The replaced data is kept until the operation has ended. */
-  async cleanUp(): Promise<void> {
+  cleanUp(): Promise<void> {
+    return this.#queue.run(() => this.#cleanUp());
+  }
+
+  async #cleanUp(): Promise<void> {
     const work = this.#work;
     if (work?.stage !== "settled" || activeOperation(this.#options.state())?.id === work.operation) return;
     await this.#options.dataDirectory?.cleanUp();
