@@ -138,6 +138,47 @@ export const missedRestores: Scenario = {
   },
 };
 
+export const lostOnlyCopy: Scenario = {
+  name: "lost-only-copy",
+  text: "After the loss of the only restored copy, the former primary restores again, although its server cannot start.",
+  async run(script) {
+    const { primary, target } = await withHistory(script);
+    const opener = standbyOf(script, primary);
+    const { nodeId } = primary.config;
+    await start(
+      script,
+      planRestore(script.cluster, { node: opener.config.nodeId, primary: nodeId, target, timeoutMs }),
+    );
+    await script.until("the commit", () => script.state.generation);
+    script.crashMachine(opener.id, never);
+    await script.until("the restore to be stuck", () => newest(script).failure, 3 * timeoutMs);
+    (await leader(script)).command("cancelOperation", { id: 1 });
+    script.expect((await ended(script)).status === "canceled", "the restore to be canceled");
+    await succeed(script, planRestore(script.cluster, { node: nodeId, primary: null, target, timeoutMs }));
+  },
+};
+
+export const staleRestorePlan: Scenario = {
+  name: "stale-restore-plan",
+  text: "A restore that was to keep every commit succeeds, but fails if there has been a failover since it was planned.",
+  async run(script) {
+    const planOn = ({ config: { nodeId: node }, branch, flushed: at }: AgentHost): Plan => ({
+      ...planRestore(script.cluster, { node, primary: node, target: { branch, at }, isLatest: true, timeoutMs }),
+      keepsAllCommits: true,
+    });
+    const { primary } = await withHistory(script);
+    const stale = planOn(primary);
+    script.crashMachine(primary.id, never);
+    await script.until("a new primary", () => script.cluster.writable && script.cluster.writable !== primary);
+    script.switchOn(primary.id);
+    await script.until("the former primary to follow", () => primary.upstream !== null);
+    await start(script, stale);
+    const { failure } = await ended(script);
+    script.expect(failure?.code === "would-discard", `a refusal to discard commits, not ${failure?.message}`);
+    await succeed(script, planOn((await withHistory(script)).primary));
+  },
+};
+
 export const outdatedStandbyRuns: Scenario = {
   name: "outdated-standby-runs",
   text: "A standby that was cut off during a restore fails its health checks and reports no position when it learns of it.",

@@ -7,10 +7,12 @@ import { noStreamingAnywhere, strandedPrimary, undialedLeader } from "./firewall
 import {
   earlyCommit,
   lateCommit,
+  lostOnlyCopy,
   missedRestores,
   missedUpgrade,
   outdatedStandbyRuns,
   restoreWithoutPrimary,
+  staleRestorePlan,
 } from "./generations.js";
 import { lateStepRequests, operationAfterCancellation } from "./operations.js";
 import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
@@ -46,6 +48,8 @@ export const scenarios: readonly Scenario[] = [
   lateStepRequests,
   operationAfterCancellation,
   restoreWithoutPrimary,
+  lostOnlyCopy,
+  staleRestorePlan,
   missedRestores,
   missedUpgrade,
   outdatedStandbyRuns,

@@ -7,7 +7,7 @@ import type { RestorePlan } from "../../control/backups/plan.js";
 import { describeTarget, parseTarget, type RestoreTarget } from "../../control/backups/target.js";
 import { describeError } from "../../control/errors.js";
 import { conflictOf } from "../../control/operations/conflict.js";
-import { planClusterRestore } from "../../control/operations/kinds/restore.js";
+import { type ClusterRestorePlan, planClusterRestore } from "../../control/operations/kinds/restore.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -47,10 +47,11 @@ export async function runClusterRestore(
       "Use --into, or build a new cluster with pg_replica setup --restore.",
     );
   }
-  const plan = planClusterRestore({ node, primary, source, timeoutMs: options.timeoutMs });
+  const keepsAllCommits =
+    target.kind === "latest" && unarchived === null && source.timeline === healthyPrimary(view)?.timeline;
+  const plan = planClusterRestore({ node, primary, source, keepsAllCommits, timeoutMs: options.timeoutMs });
   const steps = plan.steps.map(({ text }, at) => `  ${at + 1}. ${text}`);
-  for (const line of [...steps, ...consequences(view, node, source, target, unarchived)])
-    terminal.print(printable(line));
+  for (const line of [...steps, ...consequences(view, plan, target, unarchived)]) terminal.print(printable(line));
   if (!(await isAgreed(terminal, `restore the whole cluster to ${describeTarget(target)}`, options))) return;
   await runOperation(agent, plan, terminal);
 }
@@ -140,25 +141,23 @@ async function findSource(
 /** @param unarchived why the newest WAL may be missing from the archive */
 function consequences(
   view: NodeView,
-  node: string,
-  { archivedToLsn, timeline }: RestorePlan,
+  { node, source: { archivedToLsn }, keepsAllCommits }: ClusterRestorePlan,
   target: RestoreTarget,
   unarchived: string | null,
 ): string[] {
   const primary = healthyPrimary(view);
   const now = primary?.lsn ? ` The primary is at ${primary.lsn} on timeline ${primary.timeline}.` : "";
-  const isEverything = target.kind === "latest" && unarchived === null && timeline === primary?.timeline;
   const others = view.members.filter(({ name, role }) => name !== node && role !== "witness");
   const absent = others.filter((member) => !isAgentAlive(member, view));
   const namesOf = (members: readonly MemberView[]) => members.map(({ name }) => name).join(", ");
   return [
-    isEverything
-      ? "No commit will be discarded if archiving keeps working."
+    keepsAllCommits
+      ? "No commit will be discarded."
       : `Every commit after ${describeTarget(target)} will be discarded.${now}`,
     unarchived === null
       ? "Discarded commits stay in the archive, so a restore to a later target brings them back."
       : `Commits after ${archivedToLsn} may be missing from the archive (${unarchived}), and would be lost for good.`,
-    "Unlogged tables will be empty, and logical replication slots will be lost.",
+    "Unlogged tables will be empty, and replication slots will be lost.",
     ...(others.length === 0 ? [] : [`These nodes will be rewound or cloned again: ${namesOf(others)}.`]),
     ...(absent.length === 0 ? [] : [`These are unreachable, and will catch up when they return: ${namesOf(absent)}.`]),
   ];

@@ -98,6 +98,13 @@ scenario("a wrong target is undone, and a node that has missed both restores cat
   await expectPooledRows([1, 2, 3, 5, 6, 8]);
 });
 
+scenario("a restore to the end of the archive keeps every commit", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const said = await succeed(cluster, primary, "restore", "--to", "latest", "--yes");
+  assert.match(said, /No commit will be discarded/);
+  assert.deepEqual(await rowsEverywhere(cluster), [1, 2, 3, 5, 6, 8]);
+});
+
 scenario("a cluster without a primary is restored to the end of its archive", async (cluster) => {
   const lost = await cluster.waitForPrimary(names(cluster));
   const other = names(cluster).find((name) => name !== lost.name) ?? "";

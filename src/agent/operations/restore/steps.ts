@@ -24,7 +24,7 @@ export const restore: Kind<ClusterRestorePlan> = {
         return quiet;
       },
     },
-    archive: { observe: archive },
+    archive: { observe: (context, _, plan) => archive(context, plan) },
     commit: { observe: (context, _, plan) => commit(context, plan) },
     open: {
       async observe(context) {
@@ -47,8 +47,9 @@ async function check(context: RunContext, { node, source }: ClusterRestorePlan):
   if (!isElectable(member)) throw refuse("not-electable", `node "${node}" ${whyNotElectable(member)}`);
   const roles = await readOwnRoles(context);
   await onNode(context, { node, name: "check", input: { roles } });
-  if (roles !== null || state.poolerKeys === undefined) return quiet;
-  const warning = "no server is running, so a pooler that was set up after the target needs pg_replica pgbouncer again";
+  if (roles !== null) return quiet;
+  const poolers = state.poolerKeys ? ", and a pooler that was set up after it needs pg_replica pgbouncer again" : "";
+  const warning = `no server is running, so the superuser gets the password that it had at the target${poolers}`;
   return { messages: [], warnings: [warning] };
 }
 
@@ -78,29 +79,40 @@ async function stage(context: RunContext, { node, timeoutMs }: ClusterRestorePla
 }
 
 /** A later restore can return only to what is in the archive. A restore is needed most when that is not everything. */
-async function archive(context: RunContext): Promise<StepReport> {
+async function archive(context: RunContext, { source, keepsAllCommits }: ClusterRestorePlan): Promise<StepReport> {
   const state = leaderOf(context).state();
   const node = memberById(state, state.lastGranted?.holder ?? 0)?.name;
   if (node === undefined) return quiet;
-  const lacks = (why: string) => ({
-    messages: [],
-    warnings: [`the archive may lack the last commits of "${node}": ${why}`],
-  });
-  const isClean = finalLsn(state) !== null;
-  if (!isClean && gossipOf(context, node) === undefined) return lacks("that node is unreachable");
+  const discards = (why: string) => {
+    const hint = "The old database stays. Run the restore again to see what it would discard now.";
+    return new OperationError("would-discard", `the restore would discard commits after all, because ${why}`, hint);
+  };
+  // The plan is older than the operator's confirmation, and recovery follows only its timeline.
+  const timeline = state.promotions.findLast(({ hasOpened }) => hasOpened)?.timeline ?? source.timeline;
+  if (keepsAllCommits && timeline !== source.timeline)
+    throw discards(`the cluster has moved on from timeline ${source.timeline} to ${timeline}`);
+  const problem = await archiveOn(context, node, finalLsn(state) !== null);
+  if (problem === null) return quiet;
+  const warning = `the archive may lack the last commits of "${node}": ${problem}`;
+  if (keepsAllCommits) throw discards(warning);
+  return { messages: [], warnings: [warning] };
+}
+
+/** Returns why the archive may lack some WAL of the last primary, or null. */
+async function archiveOn(context: RunContext, node: string, isClean: boolean): Promise<string | null> {
+  if (!isClean && gossipOf(context, node) === undefined) return "that node is unreachable";
   try {
-    if (!(await awaitHeld(context, node, archiveWaitMs))) return lacks("that node has not stopped");
+    if (!(await awaitHeld(context, node, archiveWaitMs))) return "that node has not stopped";
     const { problem } = await onNode<{ problem: string | null }>(context, {
       node,
       name: "archive",
       silenceMs: archiveWaitMs,
     });
-    if (problem !== null) return lacks(problem);
+    return problem ?? (isClean ? null : "it did not shut down cleanly as the primary");
   } catch (error) {
     if (error instanceof Obsolete) throw error;
-    return lacks(describeError(error));
+    return describeError(error);
   }
-  return isClean ? quiet : lacks("it did not shut down cleanly as the primary");
 }
 
 async function commit(context: RunContext, { node, source, timeoutMs }: ClusterRestorePlan): Promise<never> {

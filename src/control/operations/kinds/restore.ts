@@ -14,6 +14,8 @@ export interface ClusterRestorePlan extends BasePlan<RestoreStep> {
   /** Null if the cluster had none. */
   readonly primary: string | null;
   readonly source: RestorePlan;
+  /** The operator was told that no commit will be discarded. */
+  readonly keepsAllCommits?: boolean;
 }
 
 export const restore: Definition<ClusterRestorePlan> = {
@@ -23,6 +25,7 @@ export const restore: Definition<ClusterRestorePlan> = {
     node: phrase,
     primary: c.nullable(phrase),
     source: checkRestorePlan,
+    keepsAllCommits: c.optional(c.boolean),
   }),
   rollsBack: true,
   pointOfNoReturn: "commit",
