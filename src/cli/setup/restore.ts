@@ -135,7 +135,7 @@ export function restoreDatabase(
 /** The old cluster's marker would outrank the new cluster's tokens. Dropping the extension would lose what depends on it. */
 async function forgetOldCluster(copy: RecoveredCopy): Promise<void> {
   for (const { name } of await copy.query<{ name: string }>(
-    "SELECT datname AS name FROM pg_database WHERE datallowconn",
+    "SELECT datname AS name FROM pg_database WHERE datallowconn AND datconnlimit <> -2",
   )) {
     const installed = await copy.query("SELECT FROM pg_extension WHERE extname = 'pg_replica'", [], name);
     if (installed.length > 0) await copy.query("COMMENT ON FUNCTION pg_replica._mark(text) IS NULL", [], name);

@@ -14,6 +14,7 @@ import { readControlFile } from "../server/control-file.js";
 import { stallLimitOf, stallVariable } from "../server/stall-guard.js";
 import type { Bytes } from "../server/tools.js";
 import type { Repository } from "./config-file.js";
+import { requireNoPartialDrop } from "./dropped-database.js";
 import { fetchingPrefix, heldPrefix, installFetchScript, workDirectory } from "./fetch-script.js";
 import { type RunOptions, withoutSecrets } from "./pgbackrest.js";
 import { PrivateServer, recordedSettings, type Settings } from "./private-server.js";
@@ -77,7 +78,10 @@ export class Replay {
         signal?.throwIfAborted();
         const needed = withHigherLimits(await recordedSettings(directory, bindir), recorded);
         const isChanged = JSON.stringify(needed) !== JSON.stringify(recorded);
-        if (reached !== null && !isChanged) return { server, reached: this.#requireEnd(reached) };
+        if (reached !== null && !isChanged) {
+          await requireNoPartialDrop(server, this.#plan, { directory, bindir, lsn: reached.lsn });
+          return { server, reached: this.#requireEnd(reached) };
+        }
         await server.stop("fast");
         if (!(await this.#removeObstacle(server)) && !isChanged) throw this.#failure(server);
         recorded = needed;

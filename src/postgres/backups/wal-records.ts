@@ -12,12 +12,22 @@ export interface DumpedRecord {
   readonly description: string;
 }
 
-/** Lists the records of one resource manager. @param range pg_waldump's arguments that select the WAL */
-export async function dumpRecords(bindir: string, manager: string, range: readonly string[]): Promise<DumpedRecord[]> {
+/**
+ * Lists the records of one resource manager.
+ * @param range pg_waldump's arguments that select the WAL
+ * @param wanted selects records by their description
+ */
+export async function dumpRecords(
+  bindir: string,
+  manager: string,
+  range: readonly string[],
+  wanted = /^/,
+): Promise<DumpedRecord[]> {
   const records: DumpedRecord[] = [];
   const onOutput = (line: string) => {
     const [, bytes, lsn, description = ""] = /\/\s*(\d+), tx:.*? lsn: (\w+\/\w+),.*? desc: (.*)/.exec(line) ?? [];
-    if (lsn !== undefined) records.push({ lsn: parseLsn(lsn), bytes: Number(bytes), description });
+    if (lsn !== undefined && wanted.test(description))
+      records.push({ lsn: parseLsn(lsn), bytes: Number(bytes), description });
   };
   await runTool({ bindir, tool: "pg_waldump", args: ["-r", manager, ...range], onOutput }).catch((error: unknown) => {
     // It also fails at the end of the valid WAL.

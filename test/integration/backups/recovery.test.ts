@@ -152,6 +152,18 @@ test("after a restore, targets on the abandoned and on the new timeline are both
   assert.deepEqual(again, [[1, 2], 5]);
 });
 
+test("a time just before DROP DATABASE is refused, with a position that keeps the database", async () => {
+  await server.query("CREATE DATABASE shop");
+  await insert(5);
+  await server.query("DROP DATABASE shop");
+  await archiveNow(server.dsn);
+  const refusal = await restore(marks["time 5"], rowsOf).catch((error) => `${error.message} ${error.hint}`);
+  const [, position] = /"shop" would be lost .* --to (\S+) --timeline 4\./.exec(String(refusal)) ?? [];
+  assert.ok(position, String(refusal));
+  const read = async (copy: RecoveredCopy) => [await rowsOf(copy), await copy.query("SELECT 1 AS id", [], "shop")];
+  assert.deepEqual(await restore(position, read, 4), [[1, 4, 5], [{ id: 1 }]]);
+});
+
 test("a repository that fails during replay is not taken for the end of the archive", async () => {
   const planned = await plan("latest");
   await restoreFiles(repository, planned, { directory, tablespaces });
