@@ -35,6 +35,7 @@ export const probeRepository = command({
   runsOn: "namedNode",
   protocol: 3,
   async run(_context, probe, node: BackupNode) {
+    requireAuthenticated(node);
     requireValid(probe.settings);
     await ask(node, (queries) => queries.probe(probe));
     return null;
@@ -47,11 +48,8 @@ export const setRepository = command({
   permission: "admin",
   runsOn: "receiver",
   protocol: 3,
-  async run(context, { settings: repository }, { network }: BackupNode) {
-    if (!network.isAuthenticated()) {
-      const hint = "Set pg_replica.secret_file on every node first.";
-      throw new CommandError("not-authenticated", "backups require a cluster secret or certificates", hint);
-    }
+  async run(context, { settings: repository }, node: BackupNode) {
+    requireAuthenticated(node);
     if (repository !== null) requireValid(repository);
     accepted(context, await context.submit({ type: "setRepository", repository }));
     await context.confirmState?.();
@@ -138,6 +136,12 @@ function requireRepository({ state }: CommandContext): RepositorySettings {
   const repository = state().backups?.repository;
   if (repository) return repository;
   throw new CommandError("no-repository", "backups are not set up", 'Run "pg_replica backup setup".');
+}
+
+function requireAuthenticated({ network }: BackupNode): void {
+  if (network.isAuthenticated()) return;
+  const hint = "Set pg_replica.secret_file on every node first.";
+  throw new CommandError("not-authenticated", "backups require a cluster secret or certificates", hint);
 }
 
 function requireValid(given: RepositorySettings): void {
