@@ -7,6 +7,7 @@ import { readContents } from "../../postgres/backups/contents.js";
 import { formatBytes, formatted, parseFormat, prettyTable, printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 import { agentOf, type TargetFlags } from "../program/options.js";
+import { becomeServerUser } from "../setup/host.js";
 import { backupView } from "./jobs.js";
 import { type RepositoryFlags, readSettings } from "./settings.js";
 
@@ -24,6 +25,8 @@ const columns = [
 export async function runList(flags: TargetFlags & RepositoryFlags, terminal: Terminal): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
   const settings = await readSettings(flags);
+  // pgBackRest refuses root from 2.59 on, and NFS usually does too.
+  if (settings !== null) becomeServerUser();
   const { listing, location, status } =
     settings === null
       ? await askCluster(flags)
