@@ -2,7 +2,13 @@
 import { randomUUID } from "node:crypto";
 import type { ArchiveSettings } from "../../agent/backups/access.js";
 import { isAgentAlive } from "../../control/api/outlook.js";
-import { archiveCommand, isOwnCommand, restoreCommand } from "../../control/backups/commands.js";
+import {
+  archiveCommand,
+  isOwnCommand,
+  restoreCommand,
+  withOwnCommand,
+  withoutOwnCommand,
+} from "../../control/backups/commands.js";
 import { defaultPolicy } from "../../control/backups/policy.js";
 import type { RepositorySettings } from "../../control/backups/repository.js";
 import type { NodeView } from "../../control/types.js";
@@ -21,6 +27,7 @@ export interface BackupSetupFlags extends ChangeFlags, RepositoryFlags {
 }
 
 type Found = ReadonlyMap<string, ArchiveSettings>;
+type Parameters = Readonly<Record<string, string>>;
 
 const restartLimitMs = 300_000;
 
@@ -34,8 +41,9 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
   for (const node of nodes) found.set(node, await agent.call("inspectArchiving", { node }));
   const replaced = requireReplaceable(found, flags);
   const major = (await agent.call("nodeView", { node: nodes[0] })).self.serverVersionNum ?? 0;
-  const parameters = chooseParameters(settings, found, Math.floor(major / 10_000));
   const { document } = await agent.call("configGet");
+  const present = document.postgresql?.parameters ?? {};
+  const parameters = chooseParameters(settings, found, present, Math.floor(major / 10_000));
   const patch = { postgresql: { parameters }, backup: { ...defaultPolicy, ...document.backup } };
   const overriding = Object.entries(document.nodes ?? {}).find(([, own]) =>
     Object.keys(own.parameters ?? {}).some((name) => /^archive_(mode|command|library)$/.test(name)),
@@ -109,15 +117,23 @@ function requireReplaceable(found: Found, { replaceArchiveCommand }: BackupSetup
 }
 
 /** The operator's restore_command and archive_timeout stay. */
-function chooseParameters({ stanza }: RepositorySettings, found: Found, major: number): Record<string, string> {
+function chooseParameters(
+  { stanza }: RepositorySettings,
+  found: Found,
+  present: Parameters,
+  major: number,
+): Parameters {
   const some = (name: keyof ArchiveSettings) => [...found.values()].some((one) => one[name].state === "other");
   return {
     archive_mode: "on",
-    archive_command: archiveCommand(stanza),
+    archive_command: withOwnCommand(present.archive_command ?? "", archiveCommand, stanza),
     ...(some("archive_library") && { archive_library: "" }),
     ...(!some("archive_timeout") && { archive_timeout: "60s" }),
     // On PostgreSQL 13, a clone that starts with this command needs a restart before it can be promoted.
-    ...(major >= 14 && !some("restore_command") && { restore_command: restoreCommand(stanza) }),
+    ...(major >= 14 &&
+      !some("restore_command") && {
+        restore_command: withOwnCommand(present.restore_command ?? "", restoreCommand, stanza),
+      }),
   };
 }
 
@@ -148,13 +164,15 @@ export async function runBackupDisable(flags: ChangeFlags, terminal: Terminal): 
   const agent = await agentOf(flags);
   const { backups } = await readView(agent);
   const current = (await agent.call("configGet")).document.postgresql?.parameters ?? {};
-  if (backups === undefined && !isOwnCommand(current.archive_command ?? ""))
-    return terminal.print("backups are not set up");
+  const { archive_command: archiving = "", restore_command: restoring = "" } = current;
+  if (backups === undefined && !isOwnCommand(archiving)) return terminal.print("backups are not set up");
   const what = `stop taking backups and archiving WAL to ${backups?.location ?? "the repository"}, which keeps its files`;
-  if (!(await isAgreed(terminal, what, changeOf(flags)))) return;
+  const rest = withoutOwnCommand(archiving, archiveCommand, ":");
+  const effect = rest === null ? "turn archive_mode off" : "keep the rest of archive_command";
+  if (!(await isAgreed(terminal, isOwnCommand(archiving) ? `${what}; ${effect}` : what, changeOf(flags)))) return;
   const parameters = {
-    ...(isOwnCommand(current.archive_command ?? "") && { archive_mode: "off", archive_command: ":" }),
-    ...(isOwnCommand(current.restore_command ?? "") && { restore_command: null }),
+    ...(isOwnCommand(archiving) && { archive_command: rest ?? ":", ...(rest === null && { archive_mode: "off" }) }),
+    ...(isOwnCommand(restoring) && { restore_command: withoutOwnCommand(restoring, restoreCommand, "false") }),
   };
   await agent.call("setRepository", { settings: null });
   await agent.call("configChange", { patch: { postgresql: { parameters } } });

@@ -10,7 +10,7 @@ export interface RepositorySettings {
   readonly options: Readonly<Record<string, string>>;
 }
 
-/** pg_replica sets these, or they would break its guarantees. */
+/** pg_replica sets these, or they would break its guarantees. pgBackRest still accepts their former names. */
 const reservedOptions: ReadonlyArray<readonly [RegExp, string]> = [
   [
     /^(pg\d*-|db\d*-(host|path|port|socket)|stanza$|config|(lock|spool)-path$|log-level-|log-timestamp$)/,
@@ -21,10 +21,10 @@ const reservedOptions: ReadonlyArray<readonly [RegExp, string]> = [
     "is set by pg_replica",
   ],
   [/^(archive-(mode|check)|db-(in|ex)clude|expire-auto|resume|dry-run)$/, "is set by pg_replica"],
-  [/^repo1-retention-full/, 'is replaced by "backup.keep" in the cluster configuration'],
+  [/^(repo1-)?retention-full/, 'is replaced by "backup.keep" in the cluster configuration'],
   [/^repo(?!1-)/, 'must begin with "repo1-", because there is one repository'],
-  [/^(repo1-host|backup-standby)/, "is not supported, because backups run on the primary"],
-  [/^archive-push-queue-max$/, "would discard WAL, and leave a gap in the archive"],
+  [/^(repo1-host|backup-(standby|host))/, "is not supported, because backups run on the primary"],
+  [/^archive-(push-)?queue-max$/, "would discard WAL, and leave a gap in the archive"],
 ];
 
 export function isSecretOption(name: string): boolean {

@@ -2,7 +2,13 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
 import { type RepositoryFlags, readSettings } from "../../../../src/cli/backups/settings.js";
-import { archiveCommand, endsArchiving } from "../../../../src/control/backups/commands.js";
+import {
+  archiveCommand,
+  endsArchiving,
+  restoreCommand,
+  withOwnCommand,
+  withoutOwnCommand,
+} from "../../../../src/control/backups/commands.js";
 import { chooseCloneSources } from "../../../../src/control/failover/lineage/clone-source.js";
 
 test("an S3 location becomes pgBackRest's options", async () => {
@@ -36,6 +42,8 @@ test("unusable options are refused without quoting a value", async () => {
     [{ repo: "/b", option: ["sesame"] }, /not of the form NAME=VALUE/],
     [{ repo: "/b", option: ["process-max=2\nsesame=1"] }, /must be one line/],
     [{ repo: "/b", option: ["archive-push-queue-max=1GB"] }, /would discard WAL/],
+    [{ repo: "/b", option: ["archive-queue-max=1GB"] }, /would discard WAL/],
+    [{ repo: "/b", option: ["retention-full=1"] }, /backup\.keep/],
     [{ repo: "/b", option: ["repo1-path=/c"] }, /conflicts with --repo/],
     [{ repo: "/b", stanza: "a b" }, /a stanza name/],
     [{ stanza: "a" }, /require --repo/],
@@ -54,6 +62,26 @@ test("the archive command overlooks only a duplicate partial segment", () => {
   assert.deepEqual(
     [succeeds("1", 0), succeeds("1", 45), succeeds("1.partial", 45), succeeds("1.partial", 103)],
     [true, false, true, false],
+  );
+});
+
+test("without pgBackRest, the restore command reports a missing file, and nothing that stops the server", () => {
+  const script = `timeout() { return 127; }; ${restoreCommand("main")}`;
+  assert.equal(spawnSync("sh", ["-c", script]).status, 1);
+});
+
+test("a second archive in the command outlasts another setup, and the end of backups", () => {
+  const both = (own: string) => `other %p && { ${own}; }`;
+  const [main, next] = [archiveCommand("main"), archiveCommand("next")];
+  assert.deepEqual(
+    ["", "other %p", main, both(main)].map((present) => withOwnCommand(present, archiveCommand, "next")),
+    [next, next, next, both(next)],
+  );
+  assert.deepEqual(
+    [main, both(main), main.replace("archive-push", "--process-max=2 archive-push")].map((present) =>
+      withoutOwnCommand(present, archiveCommand, ":"),
+    ),
+    [null, both(":"), null],
   );
 });
 
@@ -79,4 +107,16 @@ test("a configuration ends the archiving if it drops the command or the mode, bu
     [true, true, true, false],
   );
   assert.equal(endsArchiving({}, {}), false);
+  const overrides = [
+    { archive_command: ":" },
+    { archive_mode: "off" },
+    { archive_library: "other" },
+    { work_mem: "8MB" },
+  ];
+  assert.deepEqual(
+    overrides.map((parameters) =>
+      endsArchiving(withCommand(own), { ...withCommand(own), nodes: { b: { parameters } } }),
+    ),
+    [true, true, true, false],
+  );
 });
