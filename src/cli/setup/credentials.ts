@@ -132,9 +132,10 @@ async function install(ca: string, grant: Grant): Promise<void> {
       "Check this machine's clock. With your own CA, the chain must reach a root in --tls-ca-file and allow both server and client use.";
     throw new CliError("bad-certificate", `cannot use this node's certificate: ${describeError(error)}`, hint);
   });
-  store(files.ca, ca);
-  for (const name of ["caKey", "cert", "passwords", "secret"] as const) store(files[name], grant[name]);
   for (const file of Object.values(rotationFiles)) store(file, null);
+  // After an interruption, `needsNewCredentials` sees only whether the secret and the CA are old, so those come last.
+  for (const name of ["caKey", "cert", "passwords", "secret"] as const) store(files[name], grant[name]);
+  store(files.ca, ca);
   store(files.cluster, `${JSON.stringify(grant.cluster)}\n`);
 }
 
