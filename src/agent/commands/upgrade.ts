@@ -4,7 +4,7 @@ import { activeOperation } from "../../control/operations/progress.js";
 import type { NodeCheck } from "../../postgres/upgrade/types.js";
 import { CommandError } from "../errors.js";
 import { command } from "./command.js";
-import { requireNoConflict } from "./context.js";
+import { requireNoOperation } from "./context.js";
 import type { Host, UpgradeAccess } from "./host.js";
 import { nodeArg, outline } from "./schemas.js";
 
@@ -33,7 +33,7 @@ export const checkUpgrade = command({
   runsOn: "namedNode",
   protocol: 3,
   run(context, { id, major, bindir, rehearses }, node: NodeWithHost) {
-    requireNoConflict(context);
+    requireNoOperation(context);
     const isPrimary = context.view().self.role === "primary";
     return accessOf(node).check(id, { target: { major, bindir }, isPrimary, rehearses });
   },

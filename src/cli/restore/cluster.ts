@@ -6,7 +6,7 @@ import { healthyPrimary, whyNotPromoted } from "../../control/api/progress.js";
 import type { RestorePlan } from "../../control/backups/plan.js";
 import { describeTarget, parseTarget, type RestoreTarget } from "../../control/backups/target.js";
 import { describeError } from "../../control/errors.js";
-import { conflictOf } from "../../control/operations/conflict.js";
+import { exclusionOf } from "../../control/operations/conflict.js";
 import { type ClusterRestorePlan, planClusterRestore } from "../../control/operations/kinds/restore.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
@@ -77,7 +77,7 @@ function requireRestorable(view: NodeView): void {
       "Start the missing nodes. If they are lost, see pg_replica force-quorum and pg_replica setup --restore.";
     throw new CliError("no-leader", "a restore needs a majority of the members", hint, exitCodes.failed);
   }
-  const conflict = conflictOf(view);
+  const conflict = exclusionOf(view);
   if (conflict === null) return;
   const hint = "Wait for it with pg_replica operation show --wait, or cancel it.";
   throw new CliError(conflict.code, conflict.message, hint, exitCodes.failed);

@@ -1,6 +1,6 @@
 /** `upgrade`: checks the cluster, and starts a major upgrade. */
 import { upgradePlan } from "../../agent/operations/major-upgrade/plan.js";
-import { conflictOf } from "../../control/operations/conflict.js";
+import { exclusionOf } from "../../control/operations/conflict.js";
 import { isActive, isPastReturn } from "../../control/operations/progress.js";
 import type { DrainOptions, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
@@ -29,7 +29,7 @@ const inSeconds = (ms: number) => `${Math.ceil(ms / 1000)} s`;
 
 export async function runUpgrade(agent: AgentClient, options: UpgradeOptions, terminal: Terminal): Promise<void> {
   const view = await readView(agent);
-  const conflict = conflictOf(view);
+  const conflict = exclusionOf(view);
   if (conflict !== null) throw new CliError(conflict.code, conflict.message, "See pg_replica operation show.");
   terminal.note(`checking the nodes${options.rehearsal ? ", and rehearsing on a copy of the schema" : ""}`);
   const report = await checkCluster(agent, view, options);
