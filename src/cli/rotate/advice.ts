@@ -14,11 +14,15 @@ export function describeClients(clients: RotationStatus["clients"]): string {
   return printable([...new Set(clients.map(one))].join(", "));
 }
 
+const superuserStays =
+  "The superuser keeps its password. If a removed machine has it, as a container has POSTGRES_PASSWORD, change it first: it can read the new credentials.";
+
 export function describePlan({ steps, nodes, skipped, roles }: RotationPlan): string {
   return [
     `Nodes: ${nodes.map(({ name }) => name).join(", ")}`,
     ...(skipped.length > 0 ? [`Skipped, and cut off until they enroll again: ${skipped.join(", ")}`] : []),
     ...(roles.length > 0 ? [`Roles that get a new password: ${roles.join(", ")}`] : []),
+    ...(roles.length === 1 ? [superuserStays] : []),
     ...steps.map(({ text }, at) => `${String(at + 1).padStart(3)}  ${text}`),
     "All join tokens will be revoked.",
   ]
