@@ -47,6 +47,7 @@ export function rotationProgress(state: ControlState, command: CommandOf<"rotati
       freshFrom: removed.some(({ holds }) => holds.includes("secret")) ? active.id : freshFrom,
       removed: removed.map((node) => ({ ...node, holds: withinReach(node) })),
       unfinished: credentials.filter((one) => unfinished.includes(one) || plan.credentials.includes(one)),
+      ...(plan.roles.length > 0 && { rotatedRoles: plan.roles }),
     }));
     const joinTokens = state.joinTokens?.map((token) => ({ ...token, revoked: true }));
     return accept({ ...begun, ...(joinTokens && { joinTokens }) });

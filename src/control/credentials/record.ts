@@ -1,5 +1,6 @@
 /** Which of the cluster's credentials are due for a rotation. Unauthenticated readers see this record. */
 import type { NodeId } from "../../raft/types.js";
+import { phrase } from "../operations/definition.js";
 import type { StepId } from "../operations/record.js";
 import * as c from "../values/check.js";
 import { type Credential, credentials } from "./names.js";
@@ -20,6 +21,8 @@ export interface CredentialRecord {
   readonly leftOut: readonly string[];
   /** A removed node may have what an operation with a lower ID has staged. */
   readonly freshFrom: number;
+  /** The roles of the last rotation of the passwords. Backups and lagging servers can have their former passwords. */
+  readonly rotatedRoles?: readonly string[];
 }
 
 export type CredentialCommand =
@@ -35,6 +38,7 @@ export const checkCredentialRecord = c.object<CredentialRecord>({
   unfinished: c.list(checkCredential),
   leftOut: c.list(c.name),
   freshFrom: c.integer(0),
+  rotatedRoles: c.optional(c.list(phrase)),
 });
 
 /** With the secret and the CA, a machine can create a join token, and so obtain whatever it lacks. */

@@ -6,9 +6,11 @@ import { PoolerRoles } from "../access/pooler-roles.js";
 import { roleOf } from "../access/session-settings.js";
 import type { RecoveredCopy } from "../backups/recovery.js";
 import { replicationRoleSql } from "../bootstrap/replication-role.js";
-import { databaseOf, findPassword } from "../client/conninfo.js";
+import { databaseOf, findPassword, withParameters } from "../client/conninfo.js";
 import { scramVerifier } from "../client/scram.js";
 import type { OwnRole } from "./types.js";
+
+type Copy = Pick<RecoveredCopy, "query">;
 
 export interface Fitting {
   /** How the other nodes connect to this one. */
@@ -16,6 +18,8 @@ export interface Fitting {
   readonly major: number;
   /** Null if no server could be asked. */
   readonly roles: readonly OwnRole[] | null;
+  /** Without `roles`, these get the passwords in the password file, as the nodes' own role does. */
+  readonly rotatedRoles: readonly string[];
 }
 
 /** The backup may be from a former cluster, whose tokens would keep this one's from being written. */
@@ -25,7 +29,7 @@ const unmarkSql = `DO $$ BEGIN
 END $$`;
 
 /** Call after the promotion. Returns warnings. */
-export async function fitToCluster(copy: RecoveredCopy, { dsn, major, roles }: Fitting): Promise<string[]> {
+export async function fitToCluster(copy: Copy, { dsn, major, roles, rotatedRoles }: Fitting): Promise<string[]> {
   const has = async (sql: string, name: string) => (await copy.query(sql, [name])).length > 0;
   const hasDatabase = await has("SELECT FROM pg_database WHERE datname = $1 AND datallowconn", databaseOf(dsn));
   const name = roleOf(dsn);
@@ -35,7 +39,7 @@ export async function fitToCluster(copy: RecoveredCopy, { dsn, major, roles }: F
   const warnings = hasDatabase
     ? []
     : [`the restored data lacks database "${databaseOf(dsn)}", which the nodes need: create it`];
-  for (const role of roles ?? fromPasswordFile(dsn)) {
+  for (const role of roles ?? fromPasswordFile(dsn, rotatedRoles)) {
     await restoreRole(copy, role).catch((error: unknown) => {
       warnings.push(`could not give role "${role.name}" its present settings: ${describeError(error)}`);
     });
@@ -43,17 +47,15 @@ export async function fitToCluster(copy: RecoveredCopy, { dsn, major, roles }: F
   return warnings;
 }
 
-function fromPasswordFile(dsn: string): OwnRole[] {
-  const password = findPassword(dsn);
-  return password
-    ? [{ name: roleOf(dsn), secret: scramVerifier(password), validUntil: "infinity", poolerRoles: null, clusterId: "" }]
-    : [];
+function fromPasswordFile(dsn: string, others: readonly string[]): OwnRole[] {
+  return [...new Set([roleOf(dsn), ...others])].flatMap((name) => {
+    const password = findPassword(withParameters(dsn, { user: name }));
+    if (!password) return [];
+    return [{ name, secret: scramVerifier(password), validUntil: "infinity", poolerRoles: null, clusterId: "" }];
+  });
 }
 
-async function restoreRole(
-  copy: RecoveredCopy,
-  { name, secret, validUntil, poolerRoles, clusterId }: OwnRole,
-): Promise<void> {
+async function restoreRole(copy: Copy, { name, secret, validUntil, poolerRoles, clusterId }: OwnRole): Promise<void> {
   if (poolerRoles === null) {
     const password = `PASSWORD ${pg.escapeLiteral(secret)} VALID UNTIL ${pg.escapeLiteral(validUntil)}`;
     await copy.query(`ALTER ROLE ${pg.escapeIdentifier(name)} ${password}`);

@@ -109,7 +109,10 @@ export const ownRoles = command({
   runsOn: "namedNode",
   protocol: 3,
   run(context, _args, { server, config }: WithServer) {
-    const { members, poolerKeys = [], clusterId } = context.state();
+    const { members, poolerKeys = [], clusterId, credentials } = context.state();
+    const { name, replayDelayMs } = context.view().self;
+    if (credentials?.rotatedRoles && (replayDelayMs || credentials.leftOut.includes(name)))
+      throw new CommandError("not-ready", "this server may have the passwords from before a rotation");
     const users = [config().advertiseDsn, ...members.map(({ dsn }) => dsn)].map((dsn) =>
       parseConninfo(dsn).get("user"),
     );

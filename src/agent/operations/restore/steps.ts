@@ -49,7 +49,9 @@ async function check(context: RunContext, { node, source }: ClusterRestorePlan):
   await onNode(context, { node, name: "check", input: { roles } });
   if (roles !== null) return quiet;
   const poolers = state.poolerKeys ? ", and a pooler that was set up after it needs pg_replica pgbouncer again" : "";
-  const warning = `no server is running, so the superuser gets the password that it had at the target${poolers}`;
+  const [, rotatedSuperuser] = state.credentials?.rotatedRoles ?? [];
+  const password = rotatedSuperuser === undefined ? "that it had at the target" : "in the nodes' password file";
+  const warning = `no server could be asked for the roles, so the superuser gets the password ${password}${poolers}`;
   return { messages: [], warnings: [warning] };
 }
 
@@ -67,9 +69,13 @@ async function readOwnRoles(context: RunContext): Promise<OwnRole[] | null> {
 }
 
 async function stage(context: RunContext, { node, timeoutMs }: ClusterRestorePlan): Promise<StepReport> {
-  const { stop, members } = leaderOf(context).state();
+  const { stop, members, credentials } = leaderOf(context).state();
   if (stop !== undefined) await requireHeld(context, node, timeoutMs);
-  const input = { aboveTimeline: nextTimeline(context) - 1, dsn: members.findLast(({ name }) => name === node)?.dsn };
+  const input = {
+    aboveTimeline: nextTimeline(context) - 1,
+    dsn: members.findLast(({ name }) => name === node)?.dsn,
+    rotatedRoles: credentials?.rotatedRoles ?? [],
+  };
   const facts = await onNode<Restored>(context, { node, name: "stage", input }).catch((error: unknown) => {
     if (!(error instanceof OperationError) || error.code !== "unreachable-target") throw error;
     throw new OperationError(error.code, error.message, error.hint, true);

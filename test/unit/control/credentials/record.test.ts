@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { RotationStatus } from "../../../../src/agent/commands/rotation.js";
 import { chooseNodes, planRotation, type RotationWish } from "../../../../src/agent/operations/rotation/plan.js";
+import { describePlan } from "../../../../src/cli/rotate/advice.js";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { credentialFindings } from "../../../../src/control/credentials/findings.js";
 import { type Credential, credentials } from "../../../../src/control/credentials/names.js";
@@ -142,4 +143,42 @@ test("a node that setup has not created refuses to take part", async () => {
   const { context } = fakeContext(steadyCluster());
   const node = { selfName: "a", host: { credentials: () => null } };
   await assert.rejects(runCommand(context, "rotationStatus", { node: "a" }, node), { code: "not-provisioned" });
+});
+
+test("the plan says so if the superuser keeps its password", () => {
+  const textFor = (roles: string[]) => describePlan(planOf(steadyCluster(), wishFor(credentials), {}, { roles }));
+  assert.match(textFor(["replicator"]), /superuser keeps its password.*change it first/);
+  assert.doesNotMatch(textFor(["replicator", "postgres"]), /keeps its password/);
+});
+
+test("an upgrade is not rehearsed during a rotation", async () => {
+  const cluster = steadyCluster();
+  rotate(cluster, wishFor(["ca"]), { until: "confirm" });
+  const args = { node: "a", id: "x", major: 18, rehearses: true };
+  await assert.rejects(runCommand(fakeContext(cluster).context, "checkUpgrade", args), { code: "in-progress" });
+});
+
+test("the rotated roles are remembered until the passwords are rotated again", () => {
+  const cluster = afterRemoval();
+  rotate(cluster, wishFor(["password"]));
+  rotate(cluster, wishFor(["secret"]));
+  cluster.apply({ type: "dismissRotation", requestedBy: "me" });
+  assert.deepEqual(cluster.state.credentials?.rotatedRoles, ["replicator"]);
+});
+
+test("a restore does not take the passwords from a server that may have missed their rotation", async () => {
+  const cluster = steadyCluster();
+  const node = { server: { inspect: async () => [] }, config: () => ({ advertiseDsn: "user=postgres" }) };
+  const ask = (name: string, own = {}) => {
+    const selfId = cluster.state.members.find((member) => member.name === name)?.id ?? 0;
+    const view = viewOf(cluster, { selfId });
+    const { context } = fakeContext(cluster, { selfId, view: () => ({ ...view, self: { ...view.self, ...own } }) });
+    return runCommand(context, "ownRoles", { node: name }, node);
+  };
+  const delayed = { replayDelayMs: 3_600_000 };
+  assert.deepEqual(await ask("b", delayed), []);
+  rotate(cluster, wishFor(["password"], ["c"]), { facts: { members: { c: down } } });
+  assert.deepEqual(await ask("b"), []);
+  await assert.rejects(ask("b", delayed), /from before a rotation/);
+  await assert.rejects(ask("c"), /from before a rotation/);
 });

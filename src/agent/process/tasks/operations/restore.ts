@@ -39,6 +39,7 @@ export const restore: StepTasks = {
     return stageBackup(repositoryOf(pgdata), sourceOf(context), {
       ...{ pgdata, bindir, stateDir: config.stateDir, signal, progress, libraries },
       roles: JSON.parse(readFileIfThere(stagingNotes(pgdata)) ?? "null"),
+      rotatedRoles: Array.isArray(input.rotatedRoles) ? input.rotatedRoles.map(String) : [],
       dsn: String(input.dsn),
       aboveTimeline: Number(input.aboveTimeline),
     });
