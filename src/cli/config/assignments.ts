@@ -1,4 +1,5 @@
 /** Turns the arguments of `config set` and `config unset` into a merge patch. */
+import { backupPolicyKeys } from "../../control/backups/policy.js";
 import { isMapping, sectionNames } from "../../control/config/input.js";
 import { CliError } from "../errors.js";
 
@@ -55,7 +56,9 @@ export function pathOf(written: string, node?: string): string[] {
   if (hint !== undefined) throw new CliError("bad-usage", `"${name}" is a Patroni setting`, hint);
   const [section = "", ...rest] = name.split(".");
   const server = node === undefined ? ["postgresql"] : ["nodes", node];
-  if (!sectionNames.includes(section)) return [...server, ...serverPath(name)];
+  // In 0.3.0, which had no such section, this prefix named a custom parameter.
+  const isCustom = section === "backup" && rest.length > 0 && !backupPolicyKeys.includes(rest.join("."));
+  if (isCustom || !sectionNames.includes(section)) return [...server, ...serverPath(name)];
   if (section === "postgresql") return [...server, ...serverPath(rest.join("."))];
   if (node !== undefined) throw new CliError("bad-usage", `"${name}" cannot be combined with --node`);
   if (section !== "nodes" || rest.length === 0) return [section, ...rest];

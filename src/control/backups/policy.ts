@@ -25,14 +25,16 @@ export const defaultPolicy = {
 } as const;
 
 const setting = c.optional(c.text);
-export const checkBackupPolicy = c.object<BackupPolicy>({
+const policyFields = {
   full_every: setting,
   incremental_every: setting,
   verify_every: setting,
   at: setting,
   keep: setting,
   scratch_directory: setting,
-});
+};
+export const checkBackupPolicy = c.object<BackupPolicy>(policyFields);
+export const backupPolicyKeys: readonly string[] = Object.keys(policyFields);
 
 /** Returns infinity for "off", and null for invalid text. A number needs a unit. */
 export function parseInterval(text: string): Millis | null {

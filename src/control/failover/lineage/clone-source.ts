@@ -32,11 +32,12 @@ export type CloneSource<T> =
 const keywords: readonly string[] = ["primary", "standby", "command", "repository"];
 
 /** False if the choice does not depend on the standbys, which then need not be contacted. */
-export function considersStandbys({ requested, prefersStandby, primary, nearby = [] }: CloneRequest): boolean {
+export function considersStandbys(request: CloneRequest): boolean {
+  const { requested, prefersStandby, primary, nearby = [], repository } = request;
   const isPrimaryRemote = nearby.length > 0 && !nearby.includes(primary);
   return requested === undefined
     ? prefersStandby || isPrimaryRemote
-    : !["primary", "command", "repository", primary].includes(requested);
+    : !["primary", "command", primary].includes(requested) && !(repository && requested === "repository");
 }
 
 /**
@@ -77,7 +78,9 @@ export function whyNotCloneSource(
 ): string | null {
   const old = members.find(({ name, version }) => [node, self.name].includes(name) && version?.startsWith("0.1."));
   if (old !== undefined) return `node "${old.name}" runs pg_replica ${old.version}, which can only copy the primary`;
-  if (requested === "repository" && backups === undefined) return "backups are not set up";
+  // Without backups, "repository" is an ordinary name, as it was in 0.3.0.
+  const isName = requested === "repository" && backups === undefined;
+  if (isName && !members.some(({ name }) => name === requested)) return "backups are not set up";
   const standbys = members.filter(
     ({ name, role, state }) => name !== node && role === "standby" && state === "streaming",
   );
@@ -85,8 +88,8 @@ export function whyNotCloneSource(
   const meant = standbys.filter(({ name }) => requested === "standby" || requested === name);
   if (meant[0] !== undefined && meant.every(({ findings }) => lacksVolume(findings)))
     return describeIncompleteSource(meant[0].name);
-  if (keywords.includes(requested) || requested === primary || standbys.some(({ name }) => name === requested))
-    return null;
+  const isKeyword = keywords.includes(requested) && !isName;
+  if (isKeyword || requested === primary || standbys.some(({ name }) => name === requested)) return null;
   if (requested === node) return `node "${node}" cannot be copied from itself`;
   const isMember = members.some(({ name }) => name === requested);
   return isMember ? `node "${requested}" is not a streaming standby` : `node "${requested}" does not exist`;

@@ -15,6 +15,11 @@ test("the usual spellings of an assignment are equivalent", () => {
   assert.throws(() => unsetPatch([""]), /invalid name/);
 });
 
+test("a name with the prefix backup is a custom parameter unless the section has it", () => {
+  assert.deepEqual(pathOf("backup.keep"), ["backup", "keep"]);
+  assert.deepEqual(pathOf("backup.owner"), ["postgresql", "parameters", "backup.owner"]);
+});
+
 test("what show prints, apply reads back unchanged", () => {
   const random = new Random(1, 0);
   const pieces = [

@@ -58,6 +58,12 @@ test("the standbys are contacted only if one of them might be copied", () => {
   );
 });
 
+test("without backups, a standby named repository can be copied", () => {
+  const standby = { node: "repository", replayLsn: "0/100" };
+  const sources = chooseCloneSources({ ...defaults, requested: "repository" }, [standby]);
+  assert.deepEqual(sources, [{ kind: "standby", standby }]);
+});
+
 /** Asks the primary a whether c can be cloned from `requested`. `changes` apply to the members that they name. */
 function whyNot(requested: string, changes: Record<string, Partial<MemberView>> = {}): string | null {
   const members = ["a", "b", "c"].map((name, at) => fakeMember(at + 1, name, { version: "0.4.0", ...changes[name] }));
