@@ -1,7 +1,7 @@
 /** CRC-32C (Castagnoli, reflected polynomial 0x82F63B78), as PostgreSQL uses for WAL. */
 const table = makeTable();
 
-/** Signed, because the agent runs in V8's interpreter, which would allocate every number of 2 ** 31 or more. */
+/** Signed, because the agent runs without V8's optimizer, and would allocate every number of 2 ** 31 or more. */
 function makeTable(): Int32Array {
   const result = new Int32Array(256);
   for (let byte = 0; byte < 256; byte++) {

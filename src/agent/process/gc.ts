@@ -7,8 +7,8 @@ const v8Major = Number.parseInt(process.versions.v8, 10);
 
 /** Call once, at the start of a process that is only an agent. */
 export function favorSmallSize(): void {
-  // The agent has no hot loops, so the interpreter is nearly as fast as machine code, which would take 1.5 MB.
-  for (const flag of ["--no-opt", "--no-maglev", "--no-sparkplug"]) setFlagsFromString(flag);
+  // The agent has no hot loops to optimize. The baseline compiler stays: it takes 1.5 MB, but saves CPU time in every renewal.
+  for (const flag of ["--no-opt", "--no-maglev"]) setFlagsFromString(flag);
   // The allocator's settings in extension/supervisor/agent_process.c would slow down hooks and PostgreSQL's programs.
   if (process.env.PG_REPLICA_TUNED_MALLOC === undefined) return;
   delete process.env.PG_REPLICA_TUNED_MALLOC;
