@@ -334,7 +334,7 @@ export const failover: readonly Mutant[] = [
     "2",
     "The leader waits indefinitely for a promoted node to open.",
     "src/control/failover/leader.js",
-    { "> openTimeoutMs(input) && !hasDeclined(input) && !isB": "> Infinity && !isB" },
+    { "overdueMs <= 0 || hasDeclined(input)": "true" },
     {
       ...failovers,
       hangingPromoteChance: 1,

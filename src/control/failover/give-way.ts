@@ -3,7 +3,7 @@
  * passes the leadership on to a voter that may.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
-import { majorityOf, nodeName } from "../membership/members.js";
+import { majorityOf, nodeName, unopenedPromotions } from "../membership/members.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { longStall, whyCommitsWait } from "./durability/set-change.js";
 import { heardWithin, isActive } from "./positions.js";
@@ -25,6 +25,17 @@ export function giveWay(input: LeaderInput): Transfer | null {
   const steadySinceMs = Math.max(stuckSinceMs, raft.electedAtMs);
   const sinceMs = state.phase.kind === "steady" ? steadySinceMs : input.phaseSinceMs;
   return now - sinceMs > giveWayAfterMs(state.leaseMs) ? toBetterConnected(input) : null;
+}
+
+/**
+ * Promotions that keep failing never leave the cluster in one phase for long. Each leader makes one attempt of its own, and
+ * offers the leadership only for a lease, so that a transfer that fails does not prevent the next attempt.
+ * @param overdueMs how long ago the promoted node should have opened
+ */
+export function giveWayAfterAttempts(input: LeaderInput, overdueMs: Millis): Transfer | null {
+  const { state, raft } = input;
+  const hasTried = state.current?.term === raft.term && unopenedPromotions(state).length >= 2;
+  return hasTried && overdueMs <= state.leaseMs ? toBetterConnected(input) : null;
 }
 
 /** Whether the gossip of either node says that it does not hear the other. */

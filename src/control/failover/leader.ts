@@ -22,7 +22,7 @@ import type { FailoverReason, Phase } from "../types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { setChange, whyCommitsWait } from "./durability/set-change.js";
 import { elect, plannedLimitMs } from "./election.js";
-import { giveWay, isWorseConnected } from "./give-way.js";
+import { giveWay, giveWayAfterAttempts, isWorseConnected } from "./give-way.js";
 import {
   hasAlternative,
   hasDeclined,
@@ -200,14 +200,12 @@ export const failoverTable: readonly FailoverRow[] = [
     name: "not open in time",
     phases: ["promoted", "granted"],
     when: "not open within max(4 D, 10 s) of the grant or of its last reported wait, doubled for each attempt, and it does not wait for a copy of itself",
-    act: (input) =>
-      input.now - openTimeoutStartMs(input) > openTimeoutMs(input) && !hasDeclined(input) && !isBeingCopied(input)
-        ? automatic(
-            input,
-            "open-timeout",
-            `Node ${holderName(input)} was promoted but did not become writable in time; choosing again.`,
-          )
-        : null,
+    act: (input) => {
+      const overdueMs = input.now - openTimeoutStartMs(input) - openTimeoutMs(input);
+      if (overdueMs <= 0 || hasDeclined(input) || isBeingCopied(input)) return null;
+      const text = `Node ${holderName(input)} was promoted but did not become writable in time; choosing again.`;
+      return giveWayAfterAttempts(input, overdueMs) ?? automatic(input, "open-timeout", text);
+    },
   },
   {
     name: "grant",
