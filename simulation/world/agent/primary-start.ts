@@ -3,7 +3,7 @@
 import type { Agent } from "../../../src/agent/agent.js";
 import type { Token } from "../../../src/control/types.js";
 import { tokensEqual } from "../../../src/control/values/token.js";
-import { adoptionFile, restartNoteFile } from "../../../src/postgres/types.js";
+import { adoptionFile, holdFile, restartNoteFile } from "../../../src/postgres/types.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { Server, ServerCluster, ServerData } from "../postgres/server.js";
@@ -61,6 +61,16 @@ export class PrimaryStart {
   async claim(agent: Agent): Promise<void> {
     const { host } = this;
     const { cluster, life } = host;
+    // An earlier agent has learned of a restore or upgrade and exited, so `prepare` starts over.
+    if (host.stateFiles.has(holdFile)) {
+      host.later(0, "start over", () => {
+        if (!this.isClaiming) return;
+        this.#claimsIn = -1;
+        host.phase = "down";
+        host.start();
+      });
+      return;
+    }
     const isClaimed = await agent.components?.inPlace.claim(toLsn(host.shutdownAt ?? 0), String(cluster.random.next()));
     if (host.life !== life) return;
     this.#hasTicket = isClaimed === true;
