@@ -50,7 +50,8 @@ async function reinitNode(context: CommandContext, args: ReinitArgs): Promise<st
   if (source !== undefined) await requireCloneSource(context, member.name, source);
   if (source === undefined || source === "primary" || source === context.view().primary) await requireCopyable(context);
   context.rebuildServer(source);
-  return `node "${member.name}" is stopping and will be cloned from ${describeCloneSource(source)}`;
+  const from = describeCloneSource(source, context.view().backups !== undefined);
+  return `node "${member.name}" is stopping and will be cloned from ${from}`;
 }
 
 /** The standby leader copies the upstream's primary, and any other node copies the leader. */

@@ -51,7 +51,7 @@ export async function runReinit(
   const why = source === undefined ? null : whyNotCloneSource(view, node, source);
   if (why !== null) throw new CliError("not-copyable", why, cloneSourceHint);
   if (options.dryRun) await dryRun(agent, "reinit", source === undefined ? { node } : { node, source }, terminal);
-  const what = `discard the data of ${node} and clone it from ${describeCloneSource(source)}`;
+  const what = `discard the data of ${node} and clone it from ${describeCloneSource(source, view.backups !== undefined)}`;
   if (!(await isAgreed(terminal, what, options))) return;
   const before = await startTime(agent, node);
   terminal.print(await agent.call("reinit", source === undefined ? { node } : { node, source }));

@@ -94,7 +94,8 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     }
     if (!rejoin.isIntact()) throw error;
     notePostponed(rejoin.stateDir, intent.token, "copy-failed");
-    const what = intent.cloneSource === undefined ? source.node : `from ${describeCloneSource(intent.cloneSource)}`;
+    const from = describeCloneSource(intent.cloneSource, nodeRepository(rejoin.pgdata) !== null);
+    const what = intent.cloneSource === undefined ? source.node : `from ${from}`;
     const message = `could not copy ${what}, so this node keeps its data: ${describeError(error)}`;
     throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause: error });
   }

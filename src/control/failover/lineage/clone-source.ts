@@ -95,9 +95,9 @@ export function whyNotCloneSource(
   return isMember ? `node "${requested}" is not a streaming standby` : `node "${requested}" does not exist`;
 }
 
-export function describeCloneSource(requested: string | undefined): string {
+export function describeCloneSource(requested: string | undefined, hasBackups: boolean): string {
   if (requested === undefined) return "its configured source (by default the primary)";
   if (!keywords.includes(requested)) return `node "${requested}"`;
-  if (requested === "repository") return "the backup repository";
+  if (requested === "repository") return hasBackups ? "the backup repository" : `node "${requested}"`;
   return requested === "command" ? "pg_replica.clone_command" : requested === "standby" ? "a standby" : "the primary";
 }

@@ -95,13 +95,18 @@ test("a source cannot be chosen if the node to clone or the node that is asked r
 });
 
 test("each kind of source has its own description", () => {
-  assert.deepEqual([undefined, "primary", "standby", "command", "b"].map(describeCloneSource), [
-    "its configured source (by default the primary)",
-    "the primary",
-    "a standby",
-    "pg_replica.clone_command",
-    'node "b"',
-  ]);
+  assert.deepEqual(
+    [undefined, "primary", "standby", "command", "repository", "b"].map((one) => describeCloneSource(one, true)),
+    [
+      "its configured source (by default the primary)",
+      "the primary",
+      "a standby",
+      "pg_replica.clone_command",
+      "the backup repository",
+      'node "b"',
+    ],
+  );
+  assert.equal(describeCloneSource("repository", false), 'node "repository"');
 });
 
 test("a standby that lacks a volume cannot be requested as the source", () => {
