@@ -719,7 +719,12 @@ test("a switchover is canceled 10 s after its request or after the primary last 
 
 test("the time allowed for opening doubles after each timeout, until a primary opens", async () => {
   const cluster = steadyCluster();
-  const { driver, tickAfter } = leaderOf(cluster);
+  const { driver, clock, heard, tickAfter: tickInSilence } = leaderOf(cluster);
+  // A leader that heard no gossip would pass the leadership on instead.
+  const tickAfter = (ms: number) => {
+    for (const id of heard.keys()) heard.set(id, { receivedAtMs: clock.nowMs + ms, gossip: gossip(id) });
+    return tickInSilence(ms);
+  };
   const grantToB = async () => {
     await tickAfter(0);
     cluster.promote(2, cluster.first);
