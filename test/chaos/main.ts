@@ -115,7 +115,7 @@ async function disturb(
     if (fault === "fullDisk") totals.crashes.expect("fullDisk", [node]);
   }
   console.error(`round ${round}: ${describePlan(plans)}`);
-  await (stage.rotations?.during(() => inflict(stage, plans)) ?? inflict(stage, plans));
+  await ((stage.rotations ?? stage.generations)?.during(() => inflict(stage, plans)) ?? inflict(stage, plans));
   const inflicted = plans.map(({ fault }) => fault);
   return { overMs: performance.now(), modeChanged: inflicted.includes("modeChanges"), inflicted };
 }
@@ -192,7 +192,7 @@ async function main(): Promise<number> {
     console.error(`the servers' folder is ${stage.directory}`);
     await stage.keep().catch((error: unknown) => console.error(`could not save all files: ${describeError(error)}`));
   }
-  report(options, totals, failure);
+  report(options, totals, stage, failure);
   return failure === null ? 0 : 1;
 }
 
@@ -221,6 +221,7 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
 function report(
   { seed, names: nodes, mode, leaseMs, streams, doctor, json }: ChaosOptions,
   totals: Totals,
+  { generations }: Stage,
   failure: string | null,
 ): void {
   const run = { seed, nodes: nodes.length, mode, leaseMs, namespaces: isInLab(), failure };
@@ -234,6 +235,7 @@ function report(
     ...totals.result,
     ...(streams && totals.streams.result),
     ...(totals.backupJobs > 0 && { backupJobs: totals.backupJobs }),
+    ...(generations && { operations: generations.result }),
     ...run,
   };
   if (json) console.log(JSON.stringify(result));

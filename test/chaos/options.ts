@@ -1,12 +1,15 @@
 import { parseArgs } from "node:util";
 import { type AccidentName, accidentNames } from "./accident-plan.js";
 import { type LastingName, lastingNames } from "./doctor/plan.js";
+import type { GenerationKind } from "./generations.js";
 import type { ModeName } from "./mode.js";
 import { type FaultName, faultNames, needsLab } from "./plan.js";
 import { notWithStreams, type StreamFaultName, streamFaultNames } from "./streams/plan.js";
 
-/** An operation and a removal are refused during a rotation. */
+/** Another operation and a removal are refused during an operation. */
 const notWithRotation: readonly string[] = ["rollingRestart", "memberLeaves"];
+/** A stopped cluster also refuses a change of its mode, and a wiped disk may have the only restored copy. */
+const notWithGenerations: readonly string[] = [...notWithRotation, "modeChanges", "diskWiped"];
 
 export const usage = `usage: npm run chaos -- [options]
   --rounds N      rounds of faults (default 20; with --minutes: as many as fit)
@@ -24,6 +27,9 @@ export const usage = `usage: npm run chaos -- [options]
   --sites         put a and b, c and d, and the other nodes in three sites; adds siteDies and siteCut
   --rotate        use the credentials of setup, and rotate all of them during each round; needs namespaces, and leaves out
                   accidents and ${notWithRotation.join(", ")}
+  --restores      with --backups: restore the cluster to its latest commit during each round; leaves out accidents and
+                  ${notWithGenerations.join(", ")}
+  --upgrades      upgrade to the next major version during each round, up to the newest; leaves out the same
   --mode MODE     quorum or async (default quorum)
   --network NET   namespaces: each node on a host of its own, needed for ${[...faultNames, ...accidentNames].filter(needsLab).join(", ")};
                   loopback: without them (default: namespaces where this user can make them)
@@ -65,6 +71,7 @@ export interface ChaosOptions {
   readonly streamFaults: readonly StreamFaultName[];
   readonly sites: boolean;
   readonly rotates: boolean;
+  readonly generations: GenerationKind | null;
   readonly mode: ModeName;
   /** Null: whatever works here. */
   readonly network: "namespaces" | "loopback" | null;
@@ -92,6 +99,8 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       backups: { type: "boolean", default: false },
       sites: { type: "boolean", default: false },
       rotate: { type: "boolean", default: false },
+      restores: { type: "boolean", default: false },
+      upgrades: { type: "boolean", default: false },
       mode: { type: "string", default: "quorum" },
       network: { type: "string" },
       lease: { type: "string" },
@@ -119,14 +128,18 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
   const { rotate } = values;
   if (rotate && (doctor || streams || values.network === "loopback"))
     throw new Error("--rotate cannot be used with --doctor, --streams or --network loopback");
+  const [operation, second] = (["rotate", "restores", "upgrades"] as const).filter((name) => values[name]);
+  if (second !== undefined) throw new Error(`--${operation} cannot be used with --${second}`);
+  if (operation !== undefined && (doctor || streams))
+    throw new Error(`--${operation} cannot be used with --doctor or --streams`);
+  if (values.restores && !values.backups) throw new Error("--restores needs --backups");
+  const excluded = [...(rotate ? notWithRotation : notWithGenerations), ...accidentNames, "accidents"];
   const known = [...faultNames, ...accidentNames, ...streamFaultNames, "failures", "accidents", "streams"] as const;
-  const listed = values.only ?? (rotate ? "failures" : `failures,accidents${streams ? ",streams" : ""}`);
+  const listed = values.only ?? (operation ? "failures" : `failures,accidents${streams ? ",streams" : ""}`);
   const selected = doctor ? [] : listed.split(",").map((name) => oneOf("only", name, known));
-  const fits = (name: string) =>
-    !(streams && notWithStreams.includes(name)) &&
-    !(rotate && [...notWithRotation, ...accidentNames, "accidents"].includes(name));
+  const fits = (name: string) => !(streams && notWithStreams.includes(name)) && !(operation && excluded.includes(name));
   const unfit = selected.find((name) => !fits(name));
-  if (unfit !== undefined) throw new Error(`--only ${unfit} cannot be used with ${rotate ? "--rotate" : "--streams"}`);
+  if (unfit !== undefined) throw new Error(`--only ${unfit} cannot be used with --${operation ?? "streams"}`);
   const streamFaults = streamFaultNames.filter((name) => selected.includes(name) || selected.includes("streams"));
   if (streamFaults.length > 0 && !streams) throw new Error(`--only ${streamFaults.join(",")} needs --streams`);
   return {
@@ -147,6 +160,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
     backups: values.backups,
     sites: values.sites || selected.some((name) => name.startsWith("site")),
     rotates: rotate,
+    generations: values.restores ? "restore" : values.upgrades ? "upgrade" : null,
     accidents: accidentNames.filter((name) => selected.includes(name) || selected.includes("accidents")).filter(fits),
     mode: oneOf("mode", values.mode, ["quorum", "async"] as const),
     network:

@@ -6,16 +6,13 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { credentialsDirectory, credentialFiles as files } from "../../src/agent/process/provisioning/files.js";
 import type { DemoCluster, DemoHost } from "../../src/cli/demo/demo-cluster.js";
-import { activeOperation, nextOperationId } from "../../src/control/operations/progress.js";
 import { createAuthority, createRequest, generateKey, issueCertificate } from "../../src/transport/pki.js";
 import { account } from "../harness/installation.js";
-import { waitFor } from "../harness/wait.js";
-import { pgReplica } from "../support/commands.js";
+import { duringOperation, type Target } from "./operation.js";
 
 const role = "replicator";
-const rotationMs = 180_000;
 
-export class Rotations {
+export class Rotations implements Target {
   readonly #directory: string;
   #cluster!: DemoCluster;
 
@@ -82,19 +79,8 @@ export class Rotations {
     const [first] = cluster.nodes;
     assert(first !== undefined);
     const before = this.#contents(first.name);
-    const id = nextOperationId(await first.view());
-    const command = pgReplica(cluster, first.name, "rotate", "all", "--confirm", "--yes", "--timeout", "120");
-    let said = "";
-    void command.then((result) => {
-      said = JSON.stringify(result);
-    });
-    await waitFor("the rotation to start", async () => nextOperationId(await first.view()) > id || said);
-    await faults();
-    const views = () => Promise.all(cluster.nodes.map((node) => node.view()));
-    const hasEnded = async () => (await views()).every((view) => nextOperationId(view) > id && !activeOperation(view));
-    await waitFor("the rotation to end", hasEnded, rotationMs);
-    await command;
-    const { status, failure } = (await first.view()).operations?.find((one) => one.id === id) ?? {};
+    const args = ["rotate", "all", "--confirm", "--yes", "--timeout", "120"];
+    const { status, failure } = await duringOperation(cluster, args, faults);
     assert.equal(status, "succeeded", `the rotation failed: ${failure?.message}`);
     const after = this.#contents(first.name);
     assert(

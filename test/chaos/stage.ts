@@ -16,6 +16,7 @@ import { SlowDisk } from "../lab/slow-disk.js";
 import { Volume } from "../lab/volume.js";
 import { readyToArchive } from "../support/backups.js";
 import { archiveSettings } from "./doctor/server-faults.js";
+import { Generations } from "./generations.js";
 import { Mode } from "./mode.js";
 import type { ChaosOptions } from "./options.js";
 import { Rotations } from "./rotation.js";
@@ -40,6 +41,8 @@ export interface Stage {
   readonly streams: Streams | null;
   /** Null without --rotate. */
   readonly rotations: Rotations | null;
+  /** Null without --restores or --upgrades. */
+  readonly generations: Generations | null;
   readonly directory: string;
   /** Removes everything. */
   readonly destroy: () => Promise<void>;
@@ -84,6 +87,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
     lab,
     streams,
     rotations,
+    generations: options.generations && new Generations(cluster, options.generations, options),
     directory,
     destroy: async () => {
       await streams?.stop();
