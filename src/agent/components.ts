@@ -604,6 +604,7 @@ export class Components implements NodeContext {
       this.lastCommit.gossip(),
       this.reachability.gossip(),
       this.volumes.gossip(),
+      this.successors.gossip(),
     );
     this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }));
   }

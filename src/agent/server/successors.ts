@@ -2,6 +2,7 @@
 
 import type { Finding } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
+import { ownHandicapOf } from "../../control/failover/handicap.js";
 import { currentHolder } from "../../control/membership/members.js";
 import {
   checkStreams,
@@ -10,6 +11,7 @@ import {
   type SuccessorInput,
   successorsOf,
 } from "../../control/server/successors.js";
+import type { Gossip } from "../../control/types.js";
 import type { ServerObservation } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
@@ -32,6 +34,8 @@ export class SuccessorKeeper {
   readonly #options: SuccessorKeeperOptions;
   #pursuits = new Map<NodeId, Pursuit>();
   #findings: readonly Finding[] = [];
+  /** Kept when the tenure ends, because the election that follows reads it. */
+  #hasStreams: boolean | null = null;
 
   constructor(options: SuccessorKeeperOptions) {
     this.#options = options;
@@ -39,6 +43,10 @@ export class SuccessorKeeper {
 
   get findings(): readonly Finding[] {
     return this.#findings;
+  }
+
+  gossip(): Pick<Gossip, "hasStreams"> {
+    return this.#hasStreams === null ? {} : { hasStreams: this.#hasStreams };
   }
 
   /** Call about once a second. */
@@ -56,7 +64,9 @@ export class SuccessorKeeper {
     this.#pursuits = pursue(input, this.#pursuits);
     const successors = successorsOf(input, this.#pursuits);
     try {
-      this.#findings = checkStreams(input, successors, await link.setSuccessors(successors));
+      const streams = await link.setSuccessors(successors);
+      this.#hasStreams = streams.isUsed;
+      this.#findings = checkStreams(input, successors, streams);
     } catch (error) {
       log.debug(`could not name the standbys that logical replication waits for: ${describeError(error)}`);
     }
@@ -77,6 +87,7 @@ export class SuccessorKeeper {
       flushLsn,
       said: (id) => (peerStatus.isAlive(id) ? gossip.get(id)?.gossip : undefined),
       isCascaded: (id) => slots.isCascaded(id),
+      hasHandicap: (member) => ownHandicapOf({ state, gossip }, member) > 0,
     };
   }
 }

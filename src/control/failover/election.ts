@@ -21,7 +21,7 @@ import { tokensEqual } from "../values/token.js";
 import { judgeCrash, lastCommitOf } from "./crash-wait.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability/rules.js";
-import { handicapOf } from "./handicap.js";
+import { handicapOf, handicapWorthLossOf } from "./handicap.js";
 import { estimateLoss, nothingLost } from "./lineage/loss.js";
 import {
   type Candidate,
@@ -258,7 +258,7 @@ function fitterThan(
   const fitter = eligible.filter(
     (one) =>
       byFitness(input, one, first) < 0 &&
-      handicapOf(input, one.member) < handicapOf(input, first.member) &&
+      handicapWorthLossOf(input, one.member) < handicapWorthLossOf(input, first.member) &&
       tokensEqual(one.report.token, first.report.token) &&
       isWithinLag(input, recruit, first, one),
   );

@@ -15,12 +15,21 @@ export function handicapOf(input: Input, member: Member): number {
 }
 
 /** The part of the handicap that does not depend on which nodes can connect to this one. */
-export function ownHandicapOf(input: Input, member: Member): number {
+export function ownHandicapOf(input: Omit<Input, "now">, member: Member): number {
   const said = input.gossip.get(member.id)?.gossip;
   if (blockerOf(said?.readiness?.findings, "promotion") !== undefined) return 2;
   const own = said?.collations ?? {};
   const primary = input.gossip.get(input.state.lastGranted?.holder ?? 0)?.gossip.collations ?? {};
   return Number(differingLibraries(own, primary).length > 0);
+}
+
+/**
+ * The part of the handicap for which an election may discard WAL that only this node has. Logical replication does not rely
+ * on a node with a handicap of its own, but it may have relied on one that cannot be reached.
+ */
+export function handicapWorthLossOf(input: Input, member: Member): number {
+  const primary = input.gossip.get(input.state.lastGranted?.holder ?? 0)?.gossip;
+  return primary?.hasStreams === false ? handicapOf(input, member) : ownHandicapOf(input, member);
 }
 
 /**

@@ -6,7 +6,7 @@
 import type { Millis, NodeId } from "../../raft/types.js";
 import { type Finding, warning } from "../api/findings.js";
 import { isElectable, majorityOf } from "../membership/members.js";
-import type { ControlState, Gossip, Lsn } from "../types.js";
+import type { ControlState, Gossip, Lsn, Member } from "../types.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 
@@ -43,6 +43,8 @@ export interface SuccessorInput {
   /** A member's latest gossip, or undefined if it is silent. */
   readonly said: (id: NodeId) => Gossip | undefined;
   readonly isCascaded: (id: NodeId) => boolean;
+  /** True if an election would pass over this member for one with less WAL. */
+  readonly hasHandicap: (member: Member) => boolean;
 }
 
 export const maxSuccessors = 32;
@@ -80,26 +82,29 @@ export function pursue(input: SuccessorInput, before: ReadonlyMap<NodeId, Pursui
   return pursuits;
 }
 
-/** The number of electable standbys that includes one of any set of reports that `tooFew` accepts without the primary's. */
-function electionQuorum(input: SuccessorInput): number {
+/** The number of `electable` standbys that includes one of any set of reports that `tooFew` accepts without the primary's. */
+function electionQuorum(input: SuccessorInput, electable: number): number {
   const others = otherDataVoters(input);
-  const electable = others.filter(isElectable).length;
   const witnesses = input.voters.length - others.length - 1;
   const electableReports = Math.max(1, majorityOf(input.voters.length) - witnesses - (others.length - electable));
   return Math.max(1, electable - electableReports + 1);
 }
 
 export function successorsOf(input: SuccessorInput, pursuits: ReadonlyMap<NodeId, Pursuit>): Successors {
-  const members = [...pursuits]
+  const keepingUp = [...pursuits]
     .filter(
       ([id, { isLate, sinceMs }]) =>
         !isLate || (isStandby(input.said(id)) && input.now - sinceMs < publisherPatienceMs),
     )
-    .map(([id]) => id)
-    .slice(0, maxSuccessors);
+    .map(([id]) => id);
+  const electable = otherDataVoters(input).filter(isElectable);
+  const fit = electable.filter((member) => !input.hasHandicap(member));
+  const candidates = fit.some(({ id }) => keepingUp.includes(id)) ? fit : electable;
+  const members = keepingUp.filter((id) => candidates.some((member) => member.id === id)).slice(0, maxSuccessors);
+  const quorum = electionQuorum(input, candidates.length);
   // The primary learns a cascaded standby's position only every few seconds, and its upstream has all that it has.
   const required = (ids: readonly NodeId[]) =>
-    Math.min(electionQuorum(input), ids.filter((id) => !input.isCascaded(id)).length || ids.length);
+    Math.min(quorum, ids.filter((id) => !input.isCascaded(id)).length || ids.length);
   return {
     members,
     forConsumers: required(members.filter((id) => pursuits.get(id)?.isLate === false)),

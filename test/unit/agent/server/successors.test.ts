@@ -53,6 +53,15 @@ test("the primary tells its server which standbys logical replication waits for"
   assert.deepEqual(node.keeper.findings, []);
 });
 
+test("the primary gossips that it has streams, and still does after its server has stopped", async () => {
+  const node = new Primary();
+  assert.deepEqual(node.keeper.gossip(), {});
+  await node.tickAfter(1000, [2, 3]);
+  node.seen = null;
+  await node.tickAfter(1000, [2, 3]);
+  assert.deepEqual(node.keeper.gossip(), { hasStreams: true });
+});
+
 test("the server keeps its last list unless it is the primary and its agent is up to date", async () => {
   const cases: Record<string, (node: Primary) => unknown> = {
     "the server has not been observed": (node) => Object.assign(node, { seen: null }),

@@ -127,7 +127,8 @@ describe("an asynchronous election", () => {
     const cluster = steadyCluster();
     cluster.begin();
     const at = (lsn: string) => position({ token: cluster.first, lsn });
-    return elect(cluster, { 2: at("0/300"), 3: at(lsnOfC) }, { gossip: heard({ 1: {}, ...said }), ...change });
+    const gossip = heard({ ...said, 1: { hasStreams: false, ...said[1] } });
+    return elect(cluster, { 2: at("0/300"), 3: at(lsnOfC) }, { gossip, ...change });
   }
   const libc = (version: string) => ({ collations: { libc: version } });
 
@@ -143,6 +144,14 @@ describe("an asynchronous election", () => {
     const primary = (...findings: Finding[]) => ({ role: "stopped", unheard: [], ...reporting(...findings) }) as const;
     assert.equal(winner({ 1: primary(), 2: {}, 3: reporting(closed(2)) }), "promote 2");
     assert.equal(winner({ 1: primary(closed(2)), 2: {}, 3: reporting(closed(2)) }), "promote 3");
+  });
+
+  test("keeps the WAL of a node that cannot be reached, if logical replication may have relied on it", () => {
+    const unreachable = { 1: { role: "stopped", hasStreams: true }, 2: {}, 3: reporting(closed(2)) } as const;
+    assert.equal(winner(unreachable), "promote 2");
+    assert.equal(winner(unreachable, {}, "0/300"), "promote 3");
+    assert.equal(winner({}, { gossip: heard({ 2: {}, 3: reporting(closed(2)) }) }), "promote 2");
+    assert.equal(winner({ ...unreachable, 2: unfit }), "promote 3");
   });
 
   test("does so only within the lag limit", () => {
@@ -186,6 +195,19 @@ describe("Raft leadership", () => {
   test("stays if no voter is known to hear the missing nodes", () => {
     assert.match(stuck({ 2: { unheard: [1, 5] }, 4: { unheard: [1, 5] } }), /^no new primary yet/);
     assert.match(stuck({ 2: {}, 4: {} }), /^no new primary yet/);
+  });
+
+  test("goes to a voter that hears more after two promotions that did not open", () => {
+    const cluster = quorumCluster(five, 2);
+    const overdue = () => {
+      cluster.begin();
+      cluster.promote(2, cluster.first);
+      const raft = { ...responding(2, 4), term: cluster.state.current?.term ?? 0 };
+      const phaseSinceMs = now - 10_001;
+      return decide(cluster, { selfId: 3, gossip: heard({ 2: {}, 4: { unheard: [1] } }), phaseSinceMs, raft });
+    };
+    assert.match(overdue(), /^begin open-timeout/);
+    assert.equal(overdue(), "transfer to 4");
   });
 
   test("goes to a voter that answers Raft but whose gossip does not arrive", () => {

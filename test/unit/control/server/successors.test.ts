@@ -32,6 +32,7 @@ function primaryOf(nodes: number, members: Record<number, Partial<Member>> = {},
         : gossip(id, { token: cluster.first, receiveLsn: lsnAt(seconds), ...change });
     },
     isCascaded: (id) => cascaded.includes(id),
+    hasHandicap: () => false,
   });
   return {
     lsnAgo: (ago: number) => lsnAt(seconds - ago),
@@ -136,12 +137,30 @@ test("a standby without a receive position keeps up by its replay position", () 
 /** Node 1 is the primary, and every standby keeps up. */
 function inputOf({ state }: ReturnType<typeof steadyCluster>, voters: number[]): SuccessorInput {
   const said = (id: number) => gossip(id, { token: state.current });
-  return { state, selfId: 1, voters, now: 0, flushLsn: "0/200", said, isCascaded: () => false };
+  return {
+    state,
+    selfId: 1,
+    voters,
+    now: 0,
+    flushLsn: "0/200",
+    said,
+    isCascaded: () => false,
+    hasHandicap: () => false,
+  };
 }
 
 test("a learner does not count, because no election reads its position", () => {
   const input = inputOf(steadyCluster(), [1, 2]);
   assert.deepEqual(successorsOf(input, pursue(input, new Map())), waitsFor([2], 1));
+});
+
+test("a standby that an election would pass over counts only if no other keeps up", () => {
+  const successors = (...handicapped: number[]) => {
+    const input = { ...inputOf(steadyCluster(), [1, 2, 3]), hasHandicap: ({ id }: Member) => handicapped.includes(id) };
+    return successorsOf(input, pursue(input, new Map()));
+  };
+  assert.deepEqual(successors(2), waitsFor([3], 1));
+  assert.deepEqual(successors(2, 3), waitsFor([2, 3], 1));
 });
 
 test("doctor does not warn about lagging standbys while the quorum guarantee is in force", () => {
