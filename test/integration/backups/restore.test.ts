@@ -115,6 +115,11 @@ scenario("a cluster without a primary is restored to the end of its archive", as
   await lost.killHost();
   const said = await succeed(cluster, other, "restore", "--to", "latest", "--node", other, "--yes");
   assert.match(said, /may be missing from the archive/);
+  // The third node does not vote between the stages of its rejoin, and no majority is left then.
+  await cluster.waitForHealthy(
+    90_000,
+    names(cluster).filter((name) => name !== lost.name),
+  );
   await succeed(cluster, other, "resume", "--yes");
   lost.startHost();
   // A backup may have archived row 9.

@@ -55,7 +55,7 @@ for (const [what, inflict] of Object.entries(accidents)) {
     await inflict(scene, cluster);
     const { primary } = await nextPrimary(cluster, scene.before);
     await ask(cluster, primary, "SELECT pg_replica.resume()");
-    assert.equal(primary, scene.old.name);
+    // A standby may be chosen if it has streamed the commit from the recovered server.
     assert.deepEqual(await ask(cluster, primary, `TABLE ${scene.table}`), [{ id: 1 }]);
   });
 }
