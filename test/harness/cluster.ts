@@ -2,13 +2,14 @@
 import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
 import { bindir, temporaryDirectory } from "./installation.js";
 import { trackLog } from "./logs.js";
+import { backOff } from "./wait.js";
 
 export type ClusterOptions = Partial<DemoOptions>;
 
 /** Nothing runs until `start()`. By default the cluster has three nodes, in a directory that `destroy()` deletes. */
 export async function createCluster(options: ClusterOptions = {}): Promise<DemoCluster> {
   const directory = options.directory ?? temporaryDirectory();
-  const cluster = await createDemoCluster({ ...options, directory, bindir: options.bindir ?? bindir });
+  const cluster = await createDemoCluster({ pause: backOff, ...options, directory, bindir: options.bindir ?? bindir });
   const saveLogs = cluster.nodes.map((node) => trackLog(node.logFile));
   const destroy = cluster.destroy.bind(cluster);
   cluster.destroy = () => {

@@ -1,8 +1,15 @@
 // The only polling loop of the tests, the chaos runs and the benchmarks.
-import { missingAfter } from "../../src/cli/client/wait-until.js";
+import { missingAfter, type Pause } from "../../src/cli/client/wait-until.js";
 
 /** What a probe returns while its condition does not hold. A string describes what it found instead. */
 type NotYet = false | null | undefined | string;
+
+/**
+ * Probes take much of the CPU time of a test, so a long wait slows down. Undefined outside the test runner, because a
+ * benchmark measures how long it has waited.
+ */
+export const backOff: Pause | undefined =
+  process.env.PG_REPLICA_TEST_BACKS_OFF === undefined ? undefined : (waitedMs) => Math.min(40 + waitedMs / 6, 300);
 
 /** A probe throws this when its condition can no longer come true. */
 export class Hopeless extends Error {}
@@ -16,10 +23,10 @@ export async function waitFor<T>(
   what: string,
   probe: () => T | Promise<T>,
   timeoutMs = 60_000,
-  pollMs = 25,
+  pause: Pause = backOff ?? 25,
 ): Promise<Exclude<T, NotYet>> {
   let found: T | Hopeless | undefined;
-  const missing = await missingAfter(timeoutMs, pollMs, async () => {
+  const missing = await missingAfter(timeoutMs, pause, async () => {
     try {
       found = await probe();
     } catch (error) {

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { closeSync, mkdirSync, openSync, readFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { type Result, resultPrefix } from "./reporter.js";
+import { withSourceLines } from "./source-lines.js";
 
 /** Several times the slowest file. It turns a hang into a failure that has a name. */
 const limitMs = 15 * 60_000;
@@ -21,6 +22,7 @@ export async function runFile(program: string, logFile: string, pgConfig?: strin
   const startedMs = performance.now();
   // The first variable would make each of thousands of Node.js processes load all root certificates.
   const { NODE_EXTRA_CA_CERTS, NODE_TEST_CONTEXT, ...env } = process.env;
+  env.PG_REPLICA_TEST_BACKS_OFF = "1";
   if (pgConfig !== undefined) {
     env.PG_CONFIG = pgConfig;
     env.PATH = [dirname(pgConfig), env.PATH, "/usr/sbin"].join(delimiter);
@@ -28,7 +30,7 @@ export async function runFile(program: string, logFile: string, pgConfig?: strin
   mkdirSync(join(logFile, ".."), { recursive: true });
   // A file, because a process that the test leaves behind would keep a pipe open.
   const log = openSync(logFile, "w");
-  const child = spawn(process.execPath, ["--enable-source-maps", `--test-reporter=${reporter}`, program], {
+  const child = spawn(process.execPath, [`--test-reporter=${reporter}`, program], {
     env,
     stdio: ["ignore", log, log],
     timeout: limitMs,
@@ -39,7 +41,10 @@ export async function runFile(program: string, logFile: string, pgConfig?: strin
   const seconds = (performance.now() - startedMs) / 1000;
   const lines = readFileSync(logFile, "utf8").split("\n");
   const isResult = (line: string) => line.startsWith(resultPrefix);
-  const results = lines.filter(isResult).map((line) => JSON.parse(line.slice(resultPrefix.length)) as Result);
+  const results = lines
+    .filter(isResult)
+    .map((line) => JSON.parse(line.slice(resultPrefix.length)) as Result)
+    .map((result) => (result.status === "failed" ? { ...result, detail: withSourceLines(result.detail) } : result));
   const fail = (detail: string) => results.push({ test: "the file", status: "failed", seconds, detail });
   if (child.killed) fail(`it did not end within ${limitMs / 60_000} minutes`);
   else if (code !== 0 && results.every(({ status }) => status !== "failed")) fail(`it exited with ${code ?? signal}`);

@@ -6,15 +6,19 @@ import { describeError } from "../../control/errors.js";
 /** Returns true if the condition holds. Otherwise returns false, or returns or throws the reason. */
 export type Predicate = () => boolean | string | Promise<boolean | string>;
 
+/** The time between two attempts, which may depend on how long the wait has lasted. */
+export type Pause = number | ((waitedMs: number) => number);
+
 /** Returns null if the condition held in time, otherwise the last reason ("" if there was none). */
-export async function missingAfter(deadlineMs: number, pollMs: number, predicate: Predicate): Promise<string | null> {
-  const untilMs = performance.now() + deadlineMs;
+export async function missingAfter(deadlineMs: number, pause: Pause, predicate: Predicate): Promise<string | null> {
+  const startedMs = performance.now();
   for (;;) {
     const outcome = await Promise.resolve()
       .then(predicate)
       .catch((error: unknown) => describeError(error));
     if (outcome === true) return null;
-    if (performance.now() >= untilMs) return outcome === false ? "" : outcome;
-    await sleep(pollMs);
+    const waitedMs = performance.now() - startedMs;
+    if (waitedMs >= deadlineMs) return outcome === false ? "" : outcome;
+    await sleep(typeof pause === "number" ? pause : pause(waitedMs));
   }
 }

@@ -15,7 +15,7 @@ import { privateRuntime } from "../../postgres/server/runtime.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { maxLargeFileBytes, readBytes, readTextSync } from "../../storage/limited-read.js";
 import { findAgent, readView } from "../client/agent-client.js";
-import { missingAfter, type Predicate } from "../client/wait-until.js";
+import { missingAfter, type Pause, type Predicate } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { findBindir } from "../node/bindir.js";
 import { ownProgram, standalone } from "../run.js";
@@ -39,6 +39,8 @@ export interface DemoOptions {
   /** Empty or new; short, since it holds Unix sockets. */
   readonly directory: string;
   readonly bindir?: string | undefined;
+  /** How often a wait checks its condition. */
+  readonly pause?: Pause | undefined;
   /** Defaults to a, b, c. The first node bootstraps the cluster. */
   readonly names?: readonly string[];
   /** The number of nodes that `start()` creates (all by default). The rest can `join()` later. */
@@ -367,7 +369,7 @@ export class DemoCluster {
 
   /** Waits until `predicate` returns true. @throws Error with the description and the last unmet condition */
   async waitFor(description: string, predicate: Predicate, deadlineMs: number): Promise<void> {
-    const missing = await missingAfter(deadlineMs, pollMs, predicate);
+    const missing = await missingAfter(deadlineMs, this.#options.pause ?? pollMs, predicate);
     if (missing === null) return;
     throw new CliError(
       "timeout",
