@@ -29,7 +29,7 @@ describe("supervisor: the protocol on fd 3", () => {
     const begun = await server.message("started");
     assert.equal(begun.cwd, server.pgdata);
     const [bundle, command] = begun.argv as string[];
-    assert.match(bundle ?? "", /\/pg_replica\/pg_replica\.mjs$/);
+    assert.match(bundle ?? "", /\/pg_replica\/agent\/agent\.cjs$/);
     assert.equal(command, "agent");
     const { markerKey, server: facts, ...settings } = config;
     assert.match(markerKey as string, /^[0-9a-f]{64}$/);
