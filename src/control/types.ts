@@ -661,8 +661,8 @@ export interface Gossip {
   readonly crashWaitMs?: Millis;
   /** From the last primary while it has no lease: no commit that it acknowledged under `token` ends after `lsn`. */
   readonly lastCommit?: { readonly token: Token; readonly lsn: Lsn };
-  /** From a primary: whether it has a logical slot or a running subscription. Absent if unknown. */
-  readonly hasStreams?: boolean;
+  /** From the last primary: the standbys that alone may have a change that it has streamed. Absent if unknown. */
+  readonly reliedOn?: readonly NodeId[];
   /** True if this primary has logical slots that its standbys should synchronize (PostgreSQL 17). */
   readonly failoverSlots?: boolean;
   readonly foreignSlots?: readonly ForeignSlot[];

@@ -117,7 +117,7 @@ const gossip: Schema<Gossip> = v.object({
   endOf: v.exactOptional(v.nullable(token)),
   crashWaitMs: v.exactOptional(integer),
   lastCommit: v.exactOptional(v.object({ token, lsn })),
-  hasStreams: v.exactOptional(v.boolean()),
+  reliedOn: v.exactOptional(v.array(integer)),
   failoverSlots: v.exactOptional(v.boolean()),
   foreignSlots: v.exactOptional(
     v.array(v.object({ name: text, kind: v.picklist(["physical", "logical"]), isIdle: v.boolean() })),

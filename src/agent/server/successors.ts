@@ -2,10 +2,11 @@
 
 import type { Finding } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { ownHandicapOf } from "../../control/failover/handicap.js";
+import { expectedHandicapOf } from "../../control/failover/handicap.js";
 import { currentHolder } from "../../control/membership/members.js";
 import {
   checkStreams,
+  consumerPatienceMs,
   type Pursuit,
   pursue,
   type SuccessorInput,
@@ -13,7 +14,7 @@ import {
 } from "../../control/server/successors.js";
 import type { Gossip } from "../../control/types.js";
 import type { ServerObservation } from "../../postgres/types.js";
-import type { NodeId } from "../../raft/types.js";
+import type { Millis, NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { GossipTable } from "../peers/gossip.js";
@@ -34,8 +35,8 @@ export class SuccessorKeeper {
   readonly #options: SuccessorKeeperOptions;
   #pursuits = new Map<NodeId, Pursuit>();
   #findings: readonly Finding[] = [];
-  /** Kept when the tenure ends, because the election that follows reads it. */
-  #hasStreams: boolean | null = null;
+  /** When each standby last counted while there were streams. The election that ends this tenure still needs it. */
+  #reliedOnAtMs: Map<NodeId, Millis> | null = null;
 
   constructor(options: SuccessorKeeperOptions) {
     this.#options = options;
@@ -45,8 +46,8 @@ export class SuccessorKeeper {
     return this.#findings;
   }
 
-  gossip(): Pick<Gossip, "hasStreams"> {
-    return this.#hasStreams === null ? {} : { hasStreams: this.#hasStreams };
+  gossip(): Pick<Gossip, "reliedOn"> {
+    return this.#reliedOnAtMs === null ? {} : { reliedOn: [...this.#reliedOnAtMs.keys()] };
   }
 
   /** Call about once a second. */
@@ -55,7 +56,8 @@ export class SuccessorKeeper {
   }
 
   readonly #update = singleFlight(async () => {
-    const { link, log } = this.#options;
+    const { link, log, state, selfId } = this.#options;
+    if (state().lastGranted?.holder !== selfId) this.#reliedOnAtMs = null;
     const input = this.#input();
     if (input === null) {
       this.#findings = [];
@@ -65,12 +67,20 @@ export class SuccessorKeeper {
     const successors = successorsOf(input, this.#pursuits);
     try {
       const streams = await link.setSuccessors(successors);
-      this.#hasStreams = streams.isUsed;
+      this.#noteReliance(input, streams.isUsed ? successors.members : []);
       this.#findings = checkStreams(input, successors, streams);
     } catch (error) {
       log.debug(`could not name the standbys that logical replication waits for: ${describeError(error)}`);
     }
   });
+
+  /** A standby that no longer counts stays listed for as long as those that do count may lag. */
+  #noteReliance({ state, now }: SuccessorInput, members: readonly NodeId[]): void {
+    const recent = [...(this.#reliedOnAtMs ?? [])].filter(
+      ([, atMs]) => now - atMs <= consumerPatienceMs(state.leaseMs),
+    );
+    this.#reliedOnAtMs = new Map([...recent, ...members.map((id) => [id, now] as const)]);
+  }
 
   /** Null unless this node is the primary. A new agent first hears from its peers, and the server keeps its last list meanwhile. */
   #input(): SuccessorInput | null {
@@ -87,7 +97,7 @@ export class SuccessorKeeper {
       flushLsn,
       said: (id) => (peerStatus.isAlive(id) ? gossip.get(id)?.gossip : undefined),
       isCascaded: (id) => slots.isCascaded(id),
-      hasHandicap: (member) => ownHandicapOf({ state, gossip }, member) > 0,
+      handicapOf: (member) => expectedHandicapOf({ state, gossip }, member),
     };
   }
 }

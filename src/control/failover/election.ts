@@ -170,9 +170,14 @@ function bySuitability(input: LeaderInput, recruit: Recruit, a: Candidate, b: Ca
 }
 
 /** Nodes take turns: the one whose last failed promotion is oldest goes first. */
-function byFitness(input: LeaderInput, { member: a }: Candidate, { member: b }: Candidate): number {
+function byFitness(
+  input: LeaderInput,
+  { member: a }: Candidate,
+  { member: b }: Candidate,
+  handicap = handicapOf,
+): number {
   const failed = unopenedPromotions(input.state).map(({ holder }) => holder);
-  return failed.lastIndexOf(a.id) - failed.lastIndexOf(b.id) || handicapOf(input, a) - handicapOf(input, b);
+  return failed.lastIndexOf(a.id) - failed.lastIndexOf(b.id) || handicap(input, a) - handicap(input, b);
 }
 
 function byRank(input: LeaderInput, a: Candidate, b: Candidate): number {
@@ -257,12 +262,12 @@ function fitterThan(
   if (first.member.id === recruit.target || eligible.some((one) => hasAllKnown(input, one))) return null;
   const fitter = eligible.filter(
     (one) =>
-      byFitness(input, one, first) < 0 &&
+      byFitness(input, one, first, handicapWorthLossOf) < 0 &&
       handicapWorthLossOf(input, one.member) < handicapWorthLossOf(input, first.member) &&
       tokensEqual(one.report.token, first.report.token) &&
       isWithinLag(input, recruit, first, one),
   );
-  return fitter.sort((a, b) => byFitness(input, a, b) || byRank(input, a, b))[0] ?? null;
+  return fitter.sort((a, b) => byFitness(input, a, b, handicapWorthLossOf) || byRank(input, a, b))[0] ?? null;
 }
 
 function isWithinLag(input: LeaderInput, recruit: Recruit, first: Candidate, next: Candidate): boolean {

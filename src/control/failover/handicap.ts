@@ -19,17 +19,27 @@ export function ownHandicapOf(input: Omit<Input, "now">, member: Member): number
   const said = input.gossip.get(member.id)?.gossip;
   if (blockerOf(said?.readiness?.findings, "promotion") !== undefined) return 2;
   const own = said?.collations ?? {};
-  const primary = input.gossip.get(input.state.lastGranted?.holder ?? 0)?.gossip.collations ?? {};
+  const primary = lastPrimaryOf(input)?.collations ?? {};
   return Number(differingLibraries(own, primary).length > 0);
 }
 
+/** What the primary must expect. The standbys may confirm that a port is closed only after the primary is lost. */
+export function expectedHandicapOf(input: Omit<Input, "now">, member: Member): number {
+  const isClosed = blockerOf(lastPrimaryOf(input)?.readiness?.findings, "connection", member.id) !== undefined;
+  return isClosed ? 2 : ownHandicapOf(input, member);
+}
+
 /**
- * The part of the handicap for which an election may discard WAL that only this node has. Logical replication does not rely
- * on a node with a handicap of its own, but it may have relied on one that cannot be reached.
+ * The part of the handicap for which an election may discard WAL that only this node has. If logical replication has
+ * relied on the node, that WAL may have left the cluster.
  */
 export function handicapWorthLossOf(input: Input, member: Member): number {
-  const primary = input.gossip.get(input.state.lastGranted?.holder ?? 0)?.gossip;
-  return primary?.hasStreams === false ? handicapOf(input, member) : ownHandicapOf(input, member);
+  const isReliedOn = lastPrimaryOf(input)?.reliedOn?.includes(member.id) ?? true;
+  return isReliedOn && ownHandicapOf(input, member) < 2 ? 0 : handicapOf(input, member);
+}
+
+function lastPrimaryOf({ state, gossip }: Omit<Input, "now">): Gossip | undefined {
+  return gossip.get(state.lastGranted?.holder ?? 0)?.gossip;
 }
 
 /**
@@ -37,7 +47,7 @@ export function handicapWorthLossOf(input: Input, member: Member): number {
  * it has to follow its successor.
  */
 export function needsConsent(input: Input, member: Member): boolean {
-  const primary = input.gossip.get(input.state.lastGranted?.holder ?? 0)?.gossip;
+  const primary = lastPrimaryOf(input);
   const isCutOff = blockerOf(primary?.readiness?.findings, "replication", member.id) !== undefined;
   return isCutOff || handicapOf(input, member) > 0;
 }
@@ -45,7 +55,7 @@ export function needsConsent(input: Input, member: Member): boolean {
 /** True if no other server reaches this node's port, or too few could replicate from it to confirm its commits. */
 function isOutOfReach(input: Input, { id }: Member): boolean {
   const { state, gossip } = input;
-  const primary = gossip.get(state.lastGranted?.holder ?? 0)?.gossip;
+  const primary = lastPrimaryOf(input);
   // The last primary's port was closed while it was down, and the others may not have tested it since.
   if (!hasSet(state.durability) && primary?.id === id) return false;
   // The fault may be the other standby's own, and passing over this node would lose commits.

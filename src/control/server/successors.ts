@@ -43,8 +43,8 @@ export interface SuccessorInput {
   /** A member's latest gossip, or undefined if it is silent. */
   readonly said: (id: NodeId) => Gossip | undefined;
   readonly isCascaded: (id: NodeId) => boolean;
-  /** True if an election would pass over this member for one with less WAL. */
-  readonly hasHandicap: (member: Member) => boolean;
+  /** An election prefers a member with a smaller handicap, unless logical replication has relied on the other. */
+  readonly handicapOf: (member: Member) => number;
 }
 
 export const maxSuccessors = 32;
@@ -98,8 +98,9 @@ export function successorsOf(input: SuccessorInput, pursuits: ReadonlyMap<NodeId
     )
     .map(([id]) => id);
   const electable = otherDataVoters(input).filter(isElectable);
-  const fit = electable.filter((member) => !input.hasHandicap(member));
-  const candidates = fit.some(({ id }) => keepingUp.includes(id)) ? fit : electable;
+  const current = electable.filter(({ id }) => pursuits.get(id)?.isLate === false);
+  const tolerated = Math.min(...current.map(input.handicapOf));
+  const candidates = electable.filter((member) => input.handicapOf(member) <= tolerated);
   const members = keepingUp.filter((id) => candidates.some((member) => member.id === id)).slice(0, maxSuccessors);
   const quorum = electionQuorum(input, candidates.length);
   // The primary learns a cascaded standby's position only every few seconds, and its upstream has all that it has.

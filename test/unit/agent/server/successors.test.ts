@@ -6,6 +6,7 @@ import type { Successors } from "../../../../src/control/server/successors.js";
 import type { ServerObservation } from "../../../../src/postgres/types.js";
 import type { Status } from "../../../../src/raft/types.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
+import { retag } from "../../control/leader-fixtures.js";
 import { configOf, live, nodeContext, votersOf } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";
 
@@ -53,13 +54,20 @@ test("the primary tells its server which standbys logical replication waits for"
   assert.deepEqual(node.keeper.findings, []);
 });
 
-test("the primary gossips that it has streams, and still does after its server has stopped", async () => {
+test("the primary gossips the standbys that it has relied on lately, until another node is granted", async () => {
   const node = new Primary();
   assert.deepEqual(node.keeper.gossip(), {});
   await node.tickAfter(1000, [2, 3]);
+  retag(node.cluster, 2, { nofailover: true });
+  await node.tickAfter(10_000, [2, 3]);
+  assert.deepEqual(node.keeper.gossip(), { reliedOn: [2, 3] });
+  await node.tickAfter(1, [2, 3]);
   node.seen = null;
+  await node.tickAfter(60_000, [2, 3]);
+  assert.deepEqual(node.keeper.gossip(), { reliedOn: [3] });
+  node.cluster.failover(3, node.cluster.first, 3, "0/200");
   await node.tickAfter(1000, [2, 3]);
-  assert.deepEqual(node.keeper.gossip(), { hasStreams: true });
+  assert.deepEqual(node.keeper.gossip(), {});
 });
 
 test("the server keeps its last list unless it is the primary and its agent is up to date", async () => {

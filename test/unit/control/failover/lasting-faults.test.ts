@@ -127,7 +127,7 @@ describe("an asynchronous election", () => {
     const cluster = steadyCluster();
     cluster.begin();
     const at = (lsn: string) => position({ token: cluster.first, lsn });
-    const gossip = heard({ ...said, 1: { hasStreams: false, ...said[1] } });
+    const gossip = heard({ ...said, 1: { reliedOn: [], ...said[1] } });
     return elect(cluster, { 2: at("0/300"), 3: at(lsnOfC) }, { gossip, ...change });
   }
   const libc = (version: string) => ({ collations: { libc: version } });
@@ -146,12 +146,14 @@ describe("an asynchronous election", () => {
     assert.equal(winner({ 1: primary(closed(2)), 2: {}, 3: reporting(closed(2)) }), "promote 3");
   });
 
-  test("keeps the WAL of a node that cannot be reached, if logical replication may have relied on it", () => {
-    const unreachable = { 1: { role: "stopped", hasStreams: true }, 2: {}, 3: reporting(closed(2)) } as const;
+  test("keeps the WAL of a node with a handicap, if logical replication may have relied on it", () => {
+    const unreachable = { 1: { role: "stopped", reliedOn: [2, 3] }, 2: {}, 3: reporting(closed(2)) } as const;
     assert.equal(winner(unreachable), "promote 2");
     assert.equal(winner(unreachable, {}, "0/300"), "promote 3");
     assert.equal(winner({}, { gossip: heard({ 2: {}, 3: reporting(closed(2)) }) }), "promote 2");
     assert.equal(winner({ ...unreachable, 2: unfit }), "promote 3");
+    assert.equal(winner({ ...unreachable, 1: { role: "stopped", reliedOn: [3] } }), "promote 3");
+    assert.equal(winner({ 1: { ...libc("2.36"), reliedOn: [2] }, 2: libc("2.41"), 3: libc("2.36") }), "promote 2");
   });
 
   test("does so only within the lag limit", () => {

@@ -32,7 +32,7 @@ function primaryOf(nodes: number, members: Record<number, Partial<Member>> = {},
         : gossip(id, { token: cluster.first, receiveLsn: lsnAt(seconds), ...change });
     },
     isCascaded: (id) => cascaded.includes(id),
-    hasHandicap: () => false,
+    handicapOf: () => 0,
   });
   return {
     lsnAgo: (ago: number) => lsnAt(seconds - ago),
@@ -145,7 +145,7 @@ function inputOf({ state }: ReturnType<typeof steadyCluster>, voters: number[]):
     flushLsn: "0/200",
     said,
     isCascaded: () => false,
-    hasHandicap: () => false,
+    handicapOf: () => 0,
   };
 }
 
@@ -154,13 +154,16 @@ test("a learner does not count, because no election reads its position", () => {
   assert.deepEqual(successorsOf(input, pursue(input, new Map())), waitsFor([2], 1));
 });
 
-test("a standby that an election would pass over counts only if no other keeps up", () => {
-  const successors = (...handicapped: number[]) => {
-    const input = { ...inputOf(steadyCluster(), [1, 2, 3]), hasHandicap: ({ id }: Member) => handicapped.includes(id) };
-    return successorsOf(input, pursue(input, new Map()));
+test("a standby with a handicap counts only if no fitter one keeps up", () => {
+  const successors = (handicaps: Record<number, number>, late?: number) => {
+    const input = { ...inputOf(steadyCluster(), [1, 2, 3]), handicapOf: ({ id }: Member) => handicaps[id] ?? 0 };
+    const pursuits = [...pursue(input, new Map())].map(([id, one]) => [id, { ...one, isLate: id === late }] as const);
+    return successorsOf(input, new Map(pursuits));
   };
-  assert.deepEqual(successors(2), waitsFor([3], 1));
-  assert.deepEqual(successors(2, 3), waitsFor([2, 3], 1));
+  assert.deepEqual(successors({ 2: 1 }), waitsFor([3], 1));
+  assert.deepEqual(successors({ 2: 1, 3: 2 }), waitsFor([2], 1));
+  assert.deepEqual(successors({ 2: 2, 3: 2 }), waitsFor([2, 3], 1));
+  assert.deepEqual(successors({ 2: 1 }, 3), waitsFor([2, 3], 1));
 });
 
 test("doctor does not warn about lagging standbys while the quorum guarantee is in force", () => {
