@@ -127,7 +127,8 @@ scenario("the page shows poolers, slots and archiving as they appear", async (cl
     const [{ end } = assert.fail()] = await ask<{ end: string }>(
       cluster,
       primary,
-      "SELECT lsn - (pg_walfile_name_offset(lsn)).file_offset AS end FROM pg_current_wal_insert_lsn() lsn",
+      `SELECT ('0/' || to_hex((lsn - '0/0')::bigint - (pg_walfile_name_offset(lsn)).file_offset))::pg_lsn AS end
+         FROM pg_current_wal_insert_lsn() lsn`,
     );
     await sees(page, "#archive", `WAL is archived up to ${end};`);
     await sees(page, "tr[data-slot=cdc]", /carried over.*B.*logical \(pgoutput\)/);
