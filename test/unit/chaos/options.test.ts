@@ -18,6 +18,16 @@ test("a bad option is refused with what it may be", () => {
   assert.throws(() => readOptions(["--network", "wifi"]), /--network knows namespaces, loopback, not "wifi"/);
 });
 
+test("restores and upgrades leave out the faults that a stopped cluster refuses", () => {
+  const options = readOptions(["--upgrades"]);
+  assert.deepEqual(
+    [options?.generations, options?.accidents, options?.only.includes("modeChanges")],
+    ["upgrade", [], false],
+  );
+  assert.throws(() => readOptions(["--restores"]), /--restores needs --backups/);
+  assert.throws(() => readOptions(["--upgrades", "--rotate"]), /--rotate cannot be used with --upgrades/);
+});
+
 test("--help starts no run", () => {
   assert.equal(readOptions(["--help"]), null);
 });
