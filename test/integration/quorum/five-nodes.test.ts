@@ -113,6 +113,7 @@ async function waitForMarker(
       return (row?.standby === false && row.token !== old?.token) || `${promoted}: ${JSON.stringify(row)}`;
     },
     deadlineMs,
+    25,
   );
   return promoted;
 }

@@ -42,6 +42,7 @@ async function loseTwoPrimaries(cluster: DemoCluster): Promise<string> {
     "the old primary to be asked to rejoin",
     () => existsSync(join(first.pgdata, "pg_replica", "rejoin.json")),
     deadlineMs,
+    25,
   );
   await second.killHost();
 
