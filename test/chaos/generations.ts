@@ -6,15 +6,15 @@ import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { dataMajor } from "../../src/postgres/upgrade/binaries.js";
 import { majors } from "../runner/plan.js";
 import { bindirOf } from "../support/major-upgrade.js";
-import { duringOperation, type Target } from "./operation.js";
+import { duringOperation } from "./operation.js";
 import type { ChaosOptions } from "./options.js";
 
 export type GenerationKind = "restore" | "upgrade";
 
-/** About as long as either operation takes on a small database, so that every step can be hit. */
+/** Spreads the faults over the steps of an operation on a small database. */
 const latestFaultMs = 8000;
 
-export class Generations implements Target {
+export class Generations {
   readonly #cluster: DemoCluster;
   readonly #kind: GenerationKind;
   readonly #options: Pick<ChaosOptions, "healMs">;

@@ -8,11 +8,6 @@ import { pgReplica } from "../support/commands.js";
 
 const operationMs = 180_000;
 
-/** What the faults of each round hit. */
-export interface Target {
-  during(faults: () => Promise<void>): Promise<void>;
-}
-
 /** Starts `faults` once the command has begun its operation. That must end without help, on every node. */
 export async function duringOperation(
   cluster: DemoCluster,

@@ -8,11 +8,11 @@ import { credentialsDirectory, credentialFiles as files } from "../../src/agent/
 import type { DemoCluster, DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { createAuthority, createRequest, generateKey, issueCertificate } from "../../src/transport/pki.js";
 import { account } from "../harness/installation.js";
-import { duringOperation, type Target } from "./operation.js";
+import { duringOperation } from "./operation.js";
 
 const role = "replicator";
 
-export class Rotations implements Target {
+export class Rotations {
   readonly #directory: string;
   #cluster!: DemoCluster;
 
