@@ -35,6 +35,8 @@ install: install-extension install-fault-injection-id
 else
 all: extension agent
 install: install-extension install-agent $(if $(NODE_RUNTIME),install-runtime)
+# Commands only start more slowly without this cache, which belongs to the Node.js that runs them.
+	$(if $(DESTDIR),,"$(BINDIR)/pg_replica" --write-code-cache >/dev/null 2>&1 || true)
 endif
 
 extension:
@@ -59,6 +61,7 @@ install-agent:
 # A running agent has these files open. "install" replaces a file instead of writing to it.
 	install -m 644 $(AGENT_FILES) "$(DESTDIR)$(AGENT_DIR)/agent"
 	install -m 644 $(BUNDLE) "$(DESTDIR)$(AGENT_DIR)/pg_replica.mjs"
+	install -m 644 dist/launcher.cjs "$(DESTDIR)$(AGENT_DIR)"
 	$(BUILD_ID) > "$(DESTDIR)$(AGENT_DIR)/build-id"
 	chmod 644 "$(DESTDIR)$(AGENT_DIR)/build-id"
 # If npm shares this directory with PostgreSQL, its link is already the command. Writing to it would destroy the package.
@@ -93,6 +96,7 @@ install-standalone: install-extension
 uninstall:
 	$(EXTENSION_MAKE) uninstall DESTDIR="$(DESTDIR)"
 	rm -f "$(DESTDIR)$(AGENT_DIR)/pg_replica.mjs" "$(DESTDIR)$(AGENT_DIR)/build-id" "$(DESTDIR)$(BINDIR)/pg_replica"
+	rm -f "$(DESTDIR)$(AGENT_DIR)/launcher.cjs" "$(DESTDIR)$(AGENT_DIR)/launcher.cache"
 	rm -rf "$(DESTDIR)$(AGENT_DIR)/agent" "$(DESTDIR)$(RUNTIME_DIR)" "$(DESTDIR)$(BINDIR)/pg_replica_node"
 	-rmdir "$(DESTDIR)$(AGENT_DIR)"
 

@@ -20,6 +20,6 @@ export PATH="$PATH:$PG_REPLICA_BINDIR"
 case " $* " in
   " supervise "* | *" --supervise "*)
     loop=$PG_REPLICA_BINDIR/pg_replica_supervise
-    [ ! -x "$loop" ] || exec "$loop" "$node" "@AGENT_DIR@/pg_replica.mjs" "$@" ;;
+    [ ! -x "$loop" ] || exec "$loop" "$node" "@AGENT_DIR@/launcher.cjs" "$@" ;;
 esac
-exec "$node" "@AGENT_DIR@/pg_replica.mjs" "$@"
+exec "$node" "@AGENT_DIR@/launcher.cjs" "$@"

@@ -23,6 +23,8 @@ add() {
     --slave /usr/share/bash-completion/completions/pg_replica pg_replica.bash "$share/completion.bash" \
     --slave "@ZSH_DIR@/_pg_replica" pg_replica.zsh "$share/completion.zsh" \
     --slave /usr/share/fish/vendor_completions.d/pg_replica.fish pg_replica.fish "$share/completion.fish"
+  # Commands only start more slowly without this cache.
+  "$bindir/pg_replica" --write-code-cache || true
   # The units are copies, because "systemctl enable" would resolve a link and bind the service to this package.
   for unit in $units; do
     if [ -e "$unit_dir/$unit" ] && ! provides_unit "$unit"; then continue; fi
@@ -50,6 +52,7 @@ unlist_node() {
 
 remove() {
   unlist_node
+  rm -f "$share/launcher.cache"
   update-alternatives --remove pg_replica "$bindir/pg_replica"
   for unit in $units; do
     if has_systemd; then stop_if_ours "$unit"; fi

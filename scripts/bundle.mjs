@@ -1,5 +1,6 @@
 // Bundles pg_replica into dist/. With --standalone FILE, writes only the input for standalone.sh.
 //   pg_replica.mjs    the complete program, which needs no other file
+//   launcher.cjs      starts that program faster, from a code cache
 //   agent/agent.cjs   only what a running agent needs; the server prefers it, because it takes less memory
 //   agent/tasks.cjs   that agent's rare work
 //   agent/page.*      that agent's status page
@@ -40,15 +41,17 @@ const completeProgram = (define) =>
 if (process.argv[2] === "--standalone") {
   writeFileSync(process.argv[3], (await completeProgram({ "globalThis.PG_REPLICA_STANDALONE": "true" })).text);
 } else {
-  const [program, agent, tasks] = await Promise.all([
+  const [program, launcher, agent, tasks] = await Promise.all([
     completeProgram(),
+    bundle("src/cli/launcher.ts"),
     bundle(agentEntry),
     bundle("src/agent/process/tasks/main.ts"),
   ]);
   // V8 keeps the source in memory. Top-level functions, classes and public methods keep their names for stack traces.
   agent.text = (await transform(agent.text, { minify: true, lineLimit: 160, target: "node20" })).code;
   // The server runs agent.cjs only if it begins like pg_replica.mjs; see extension/supervisor/agent_process.c.
-  const digest = createHash("sha256").update(program.text).update(agent.text).update(tasks.text).digest("hex");
+  const texts = [program, launcher, agent, tasks].map(({ text }) => text);
+  const digest = createHash("sha256").update(texts.join("")).digest("hex");
   const head = `#!/usr/bin/env node\n// build ${digest}\n`;
   const requireInModule =
     'import { createRequire as pgReplicaCreateRequire } from "node:module";\nconst require = pgReplicaCreateRequire(import.meta.url);\n';
@@ -56,5 +59,6 @@ if (process.argv[2] === "--standalone") {
   for (const path of ["dist/agent", "dist/pg_replica.mjs"]) rmSync(file(path), { recursive: true, force: true });
   mkdirSync(file("dist/agent"), { recursive: true });
   for (const [name, text] of Object.entries(files)) writeFileSync(file(`dist/agent/${name}`), text);
+  writeFileSync(file("dist/launcher.cjs"), head + launcher.text);
   writeFileSync(file("dist/pg_replica.mjs"), head + requireInModule + program.text, { mode: 0o755 });
 }

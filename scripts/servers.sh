@@ -33,7 +33,7 @@ install_build() {
   local tree=build/servers/$1 pg_config
   pg_config=$(prefix_of "$1")/bin/pg_config
   mkdir -p "$tree"
-  cp -Rpu --parents Makefile dist/{pg_replica.mjs,agent} extension/{Makefile,*.[ch],*/*.[ch],pg_replica.control,pg_replica.sh,regress,sql} "$tree"
+  cp -Rpu --parents Makefile dist/{pg_replica.mjs,launcher.cjs,agent} extension/{Makefile,*.[ch],*/*.[ch],pg_replica.control,pg_replica.sh,regress,sql} "$tree"
   local make=(make -s -j"$(nproc)" -C "$tree" PG_CONFIG="$pg_config" CC="${CC:-gcc}")
   [ "$("${make[@]}" build-id)" != "$("${make[@]}" FAULT_INJECTION=1 installed-build-id)" ] || return 0
   say "installing pg_replica for PostgreSQL $1"

@@ -41,9 +41,8 @@ export async function bundle(entry, define = {}) {
     legalComments: "none",
   });
   const { text } = outputFiles[0];
-  // esbuild escapes such characters in strings, but not in regular expressions.
-  const wide = /[\u0100-\uffff].*/.exec(text);
-  if (wide !== null)
-    throw new Error(`write this character as an escape, or the agent's source doubles in memory: ${wide[0]}`);
+  // The launcher reads the program as ASCII. esbuild escapes other characters in strings, but not in regular expressions.
+  const wide = /[\u0080-\uffff].*/.exec(text);
+  if (wide !== null) throw new Error(`write this character as an escape: ${wide[0]}`);
   return { text, metafile };
 }

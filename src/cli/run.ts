@@ -10,8 +10,17 @@ export const standalone = (globalThis as { PG_REPLICA_STANDALONE?: boolean }).PG
 
 /** Returns the executable and the leading arguments that start another pg_replica process. */
 export function ownProgram(): string[] {
+  return programOf((globalThis as { PG_REPLICA_LAUNCHER?: string }).PG_REPLICA_LAUNCHER ?? process.argv[1]);
+}
+
+/** Like `ownProgram`, for a command line that is written to a file: it names a script that every release has. */
+export function lastingProgram(): string[] {
+  return programOf(process.argv[1]);
+}
+
+function programOf(script = ""): string[] {
   // In the self-contained program, argv[1] is the command name, not a script.
-  return standalone ? [process.execPath] : [process.execPath, ...process.execArgv, process.argv[1] ?? ""];
+  return standalone ? [process.execPath] : [process.execPath, ...process.execArgv, script];
 }
 
 export async function runProgram(program: Command, argv: readonly string[]): Promise<number> {

@@ -19,6 +19,7 @@ export interface InstallFlags {
 const sources = [
   "Makefile",
   "dist/pg_replica.mjs",
+  "dist/launcher.cjs",
   "dist/agent",
   "extension",
   "packaging/systemd",

@@ -11,7 +11,7 @@ import { readTextSync } from "../../../storage/limited-read.js";
 import { type AgentClient, readView } from "../../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../../errors.js";
 import type { Terminal } from "../../output/terminal.js";
-import { ownProgram } from "../../run.js";
+import { lastingProgram } from "../../run.js";
 import { obtainCredentials } from "./credentials.js";
 import {
   checkLayout,
@@ -73,7 +73,7 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
     port,
     user: userInfo().username,
     pgbouncer: findPgbouncer(),
-    pgReplica: ownProgram(),
+    pgReplica: lastingProgram(),
   });
   for (const [name, text] of Object.entries(units)) replaceFileDurably(join(directory, name), text, 0o644);
 
