@@ -182,7 +182,8 @@ run_agent(const SpawnPlan *plan)
 	close_from(5, plan->max_fd);
 	sigemptyset(&none);
 	(void) sigprocmask(SIG_SETMASK, &none, NULL);
-	(void) setenv("NODE_OPTIONS", node_options, 0);
+	if (getenv("NODE_OPTIONS") == NULL && setenv("NODE_OPTIONS", node_options, 0) == 0)
+		(void) setenv("PG_REPLICA_TUNED_NODE", "1", 1);
 	if (getenv("GLIBC_TUNABLES") == NULL && setenv("GLIBC_TUNABLES", malloc_tunables, 0) == 0)
 		(void) setenv("PG_REPLICA_TUNED_MALLOC", "1", 1);
 	/* Each recurring check can leave one thread blocked on a stalled volume; the Raft log needs another. */

@@ -9,10 +9,13 @@ const v8Major = Number.parseInt(process.versions.v8, 10);
 export function favorSmallSize(): void {
   // The agent has no hot loops to optimize. The baseline compiler stays: it takes 1.5 MB, but saves CPU time in every renewal.
   for (const flag of ["--no-opt", "--no-maglev"]) setFlagsFromString(flag);
-  // The allocator's settings in extension/supervisor/agent_process.c would slow down hooks and PostgreSQL's programs.
-  if (process.env.PG_REPLICA_TUNED_MALLOC === undefined) return;
-  delete process.env.PG_REPLICA_TUNED_MALLOC;
-  delete process.env.GLIBC_TUNABLES;
+  // The settings from extension/supervisor/agent_process.c would slow down tasks, hooks and PostgreSQL's programs.
+  const tuned = { PG_REPLICA_TUNED_MALLOC: "GLIBC_TUNABLES", PG_REPLICA_TUNED_NODE: "NODE_OPTIONS" };
+  for (const [marker, variable] of Object.entries(tuned)) {
+    if (process.env[marker] === undefined) continue;
+    delete process.env[marker];
+    delete process.env[variable];
+  }
 }
 
 export interface Heap {
