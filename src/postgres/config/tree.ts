@@ -36,8 +36,7 @@ export async function readConfigTree(roots: readonly string[], omit: Omissions =
   const lines: ConfigLine[] = [];
   const cycles: ConfigLine[] = [];
 
-  async function targetsOf({ file, directive }: ConfigLine): Promise<string[]> {
-    if (directive === null || !isInclude(directive.name)) return [];
+  async function targetsOf(file: string, directive: Directive): Promise<string[]> {
     const path = resolve(dirname(file), directive.value);
     if (omit.paths?.has(path)) return [];
     return directive.name === "include_dir" ? filesInDirectory(path).catch(() => []) : [path];
@@ -53,7 +52,8 @@ export async function readConfigTree(roots: readonly string[], omit: Omissions =
       const line = { file, number: index + 1, text, directive: directiveOfLine(text) };
       if (file === omit.line?.file && line.number === omit.line.number) continue;
       lines.push(line);
-      for (const target of await targetsOf(line)) {
+      if (line.directive === null || !isInclude(line.directive.name)) continue;
+      for (const target of await targetsOf(file, line.directive)) {
         if (open.includes(target)) cycles.push(line);
         else await read(target, open);
       }

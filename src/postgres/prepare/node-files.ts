@@ -1,6 +1,6 @@
 /** Copies and restores the files in a data directory that belong to the node and that a clone would not replace. */
 import { existsSync, mkdirSync, symlinkSync } from "node:fs";
-import { lstat, readlink } from "node:fs/promises";
+import { lstat, readdir, readlink } from "node:fs/promises";
 import { dirname, join, relative, resolve } from "node:path";
 import * as v from "valibot";
 import { replaceFileDurably } from "../../storage/durable-file.js";
@@ -35,11 +35,12 @@ export async function readNodeFiles(pgdata: string, configFile: string): Promise
   const rules = await readConfigTree(
     ["pg_hba.conf", "pg_ident.conf", ...ruleFiles].map((file) => resolve(pgdata, file)),
   );
-  const named = [...defaultFiles, ...pathsIn(settings), ...pathsIn(rules)];
+  const named = new Set([...defaultFiles, ...pathsIn(settings), ...pathsIn(rules)]);
+  const present = new Set(await readdir(pgdata));
   const files = new Map<string, NodeFile>();
-  for (const path of new Set(named.map((name) => relative(pgdata, resolve(pgdata, name))))) {
+  for (const path of new Set([...named].map((name) => relative(pgdata, resolve(pgdata, name))))) {
     const [first = ""] = path.split("/");
-    if (["", "..", "pg_replica", ...ownEntries].includes(first)) continue;
+    if (!present.has(first) || ["pg_replica", ...ownEntries].includes(first)) continue;
     const file = await readNodeFile(pgdata, path);
     if (file !== null) files.set(file.path, file);
   }
@@ -49,6 +50,7 @@ export async function readNodeFiles(pgdata: string, configFile: string): Promise
 /** Any word can be a path, as in a command, a connection string, or an "@" entry of pg_hba.conf. */
 function pathsIn({ files, lines }: ConfigTree): string[] {
   const words = lines.flatMap(({ text, directive }) => {
+    if (/^\s*(#|$)/.test(text)) return [];
     const line = Buffer.from(text, "latin1").toString().replace(/#.*/, "");
     return [directive?.value ?? "", ...line.split(/[\s='"@,;]+/)];
   });
