@@ -5,6 +5,7 @@ import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { integer, runProgram, UsageError } from "../../simulation/runner/arguments.js";
 import { major as installed, pgConfigPath, temporaryDirectory } from "../harness/installation.js";
+import { runAdmitted } from "./admission.js";
 import { describeJob, type Job, jobsOf, majors, tiers } from "./plan.js";
 import type { Result } from "./reporter.js";
 import { runFile } from "./run-file.js";
@@ -14,7 +15,7 @@ import { testFiles } from "./test-files.js";
 const usage = `usage: npm run tests -- [options] [FILE or FOLDER]...
   --tier NAME     only this tier: ${tiers.join(" or ")}
   --postgres N    run each integration test once, on this major version
-  --jobs N        files at a time (default: one per core, and one more for integration tests)
+  --jobs N        files at a time (default: one per core, and one more integration test while there is time for it)
   --no-skips      fail if a test is skipped that test/runner/skips.ts does not list
   --list          print what would run`;
 
@@ -43,13 +44,11 @@ async function runAll(jobs: readonly Job[], concurrency: number | undefined): Pr
   const versions = new Set(jobs.flatMap(({ major }) => major ?? []));
   const pgConfigs = new Map<number | null, string>([...versions].map((major) => [major, pgConfigOf(major)]));
   const outcomes: Outcome[] = [];
-  const drain = (queue: Job[], width: number) => {
+  const drain = (queue: Job[], least: number, most = least) => {
     queue.sort((a, b) => Number(b.long) - Number(a.long));
-    const work = async () => {
-      for (let job = queue.shift(); job; job = queue.shift())
-        outcomes.push(...(await run(job, pgConfigs.get(job.major))));
-    };
-    return Promise.all(Array.from({ length: width }, work));
+    return runAdmitted(queue, { least, most }, async (job) => {
+      outcomes.push(...(await run(job, pgConfigs.get(job.major))));
+    });
   };
   const cores = availableParallelism();
   const sharing = (isUnit: boolean) => jobs.filter(({ major, alone }) => !alone && (major === null) === isUnit);
@@ -58,8 +57,7 @@ async function runAll(jobs: readonly Job[], concurrency: number | undefined): Pr
     jobs.filter(({ alone }) => alone),
     1,
   );
-  // Integration tests spend much of their time waiting for elections and leases.
-  await drain(sharing(false), concurrency ?? cores + 1);
+  await drain(sharing(false), concurrency ?? cores, concurrency ?? cores + 1);
   return outcomes;
 }
 

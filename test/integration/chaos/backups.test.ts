@@ -1,5 +1,6 @@
 // A short chaos run with scheduled backups.
 // @postgres 15
+// @alone
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { chaos } from "./run.js";

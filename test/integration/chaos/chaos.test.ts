@@ -1,5 +1,5 @@
 // A short chaos run of failures and operator accidents, with a fixed seed.
-// @long
+// @alone
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { chaos } from "./run.js";

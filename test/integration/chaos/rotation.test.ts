@@ -1,5 +1,5 @@
 // A short chaos run in which all credentials are rotated during each round's faults.
-// @long
+// @alone
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { needsNamespaces } from "../../lab/in-lab.js";

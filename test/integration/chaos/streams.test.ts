@@ -1,6 +1,6 @@
 // A short chaos run with logical consumers, subscriptions, a WAL archive and a pooler, with a fixed seed.
 // @postgres 17
-// @long
+// @alone
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { streamFaultNames } from "../../chaos/streams/plan.js";
