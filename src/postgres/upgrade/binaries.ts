@@ -3,7 +3,7 @@
  * belongs to root and outlasts an upgrade, so `prepare` notes any other choice in a file that the launchers read.
  */
 import { spawnSync } from "node:child_process";
-import { existsSync, lstatSync, mkdirSync } from "node:fs";
+import { existsSync, lstatSync, mkdirSync, statSync } from "node:fs";
 import { delimiter, dirname, isAbsolute, join } from "node:path";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { UpgradeError } from "./errors.js";
@@ -40,11 +40,19 @@ export function dataMajor(pgdata: string): number | null {
   return (existsSync(file) && Number.parseInt(readFileIfThere(file) ?? "", 10)) || null;
 }
 
+/** One `prepare` asks several times, while clients may be waiting. The key changes when the program is replaced. */
+const knownVersions = new Map<string, string>();
+
 /** Returns a version such as "17.5", or null if the directory has no server that runs. */
 export function serverVersion(bindir: string): string | null {
-  if (!existsSync(join(bindir, "postgres"))) return null;
-  const { stdout } = spawnSync(join(bindir, "postgres"), ["--version"], { encoding: "utf8", timeout: 60_000 });
-  return /\(PostgreSQL\) (\d\S*)/.exec(stdout ?? "")?.[1] ?? null;
+  const program = join(bindir, "postgres");
+  if (!existsSync(program)) return null;
+  const { ino, ctimeMs } = statSync(program);
+  const key = `${program}:${ino}:${ctimeMs}`;
+  const ask = () => spawnSync(program, ["--version"], { encoding: "utf8", timeout: 60_000 }).stdout ?? "";
+  const version = knownVersions.get(key) ?? /\(PostgreSQL\) (\d\S*)/.exec(ask())?.[1] ?? null;
+  if (version !== null) knownVersions.set(key, version);
+  return version;
 }
 
 /** Tries the `known` directories, their namesakes for that version, Debian's and PGDG's places, and PATH. */
