@@ -3,7 +3,7 @@
  * half of the time of a short command, and every start of a server runs one. Without a usable cache, the program is parsed.
  */
 import { createHash } from "node:crypto";
-import { chmodSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import Module from "node:module";
 import { dirname, join } from "node:path";
 import { Script } from "node:vm";
@@ -15,8 +15,12 @@ const cacheFile = join(dirname(launcher), "launcher.cache");
 /** The first lines of a bundle, of which the second names its build; see scripts/bundle.mjs. */
 const headOf = (text: string) => /^#!.*\n\/\/ build .*\n/.exec(text)?.[0];
 
-/** V8 checks its own version and options. It would run damaged code, or that of another source of the same length. */
-const sealOf = (head: string, code: Buffer) => createHash("sha256").update(head).update(code).digest();
+/** V8 would run damaged code, that of another source of the same length, or that of another patch release of Node.js 20. */
+function sealOf(head: string, code: Buffer): Buffer {
+  const { size, mtimeMs } = statSync(process.execPath);
+  const runtime = [process.version, process.versions.v8, size, Math.floor(mtimeMs / 1000)].join();
+  return createHash("sha256").update(head).update(runtime).update(code).digest();
+}
 const sealBytes = 32;
 
 function readCache(head: string): Buffer | undefined {

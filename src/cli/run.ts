@@ -8,19 +8,23 @@ export const version: string = (globalThis as { PG_REPLICA_VERSION?: string }).P
 /** Whether this is the self-contained program (scripts/standalone.sh): Node.js and the script are one file. */
 export const standalone = (globalThis as { PG_REPLICA_STANDALONE?: boolean }).PG_REPLICA_STANDALONE === true;
 
-/** Returns the executable and the leading arguments that start another pg_replica process. */
+/** Set by launcher.ts, which is the faster way to start. */
+const { PG_REPLICA_LAUNCHER: launcher } = globalThis as { PG_REPLICA_LAUNCHER?: string };
+
+/**
+ * Returns the executable and the leading arguments that start another pg_replica process. They keep working after a downgrade
+ * has removed the launcher.
+ */
 export function ownProgram(): string[] {
-  return programOf((globalThis as { PG_REPLICA_LAUNCHER?: string }).PG_REPLICA_LAUNCHER ?? process.argv[1]);
+  if (launcher === undefined) return lastingProgram();
+  const choose = 'script=$1; [ -f "$script" ] || script=$2; shift 2; exec "$0" "$script" "$@"';
+  return ["/bin/sh", "-c", choose, process.execPath, launcher, process.argv[1] ?? ""];
 }
 
-/** Like `ownProgram`, for a command line that is written to a file: it names a script that every release has. */
+/** Like `ownProgram`, for a command line that is written to a file. */
 export function lastingProgram(): string[] {
-  return programOf(process.argv[1]);
-}
-
-function programOf(script = ""): string[] {
   // In the self-contained program, argv[1] is the command name, not a script.
-  return standalone ? [process.execPath] : [process.execPath, ...process.execArgv, script];
+  return standalone ? [process.execPath] : [process.execPath, ...process.execArgv, process.argv[1] ?? ""];
 }
 
 export async function runProgram(program: Command, argv: readonly string[]): Promise<number> {

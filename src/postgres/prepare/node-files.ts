@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, symlinkSync } from "node:fs";
 import { lstat, readdir, readlink } from "node:fs/promises";
 import { dirname, join, relative, resolve } from "node:path";
 import * as v from "valibot";
-import { replaceFileDurably } from "../../storage/durable-file.js";
+import { isMissing, replaceFileDurably } from "../../storage/durable-file.js";
 import { readBytes } from "../../storage/limited-read.js";
 import { changeSettings, isAutoConf } from "../config/parser.js";
 import { type ConfigTree, readConfigTree } from "../config/tree.js";
@@ -36,7 +36,7 @@ export async function readNodeFiles(pgdata: string, configFile: string): Promise
     ["pg_hba.conf", "pg_ident.conf", ...ruleFiles].map((file) => resolve(pgdata, file)),
   );
   const named = new Set([...defaultFiles, ...pathsIn(settings), ...pathsIn(rules)]);
-  const present = new Set(await readdir(pgdata));
+  const present = new Set(await readdir(pgdata).catch((error) => (isMissing(error) ? [] : Promise.reject(error))));
   const files = new Map<string, NodeFile>();
   for (const path of new Set([...named].map((name) => relative(pgdata, resolve(pgdata, name))))) {
     const [first = ""] = path.split("/");

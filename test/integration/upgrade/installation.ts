@@ -46,7 +46,7 @@ async function extract(commit: string, directory: string): Promise<void> {
 }
 
 const agentDirectory = join(sharedir, "pg_replica", "agent");
-const isOurs = (name: string) => name.startsWith("pg_replica");
+const isOurs = (name: string) => /^(pg_replica|launcher\.)/.test(name);
 
 /** PostgreSQL finds its libraries and shared files relative to its executable, so a copy works in any directory. */
 export class Installation {

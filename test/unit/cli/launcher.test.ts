@@ -9,17 +9,17 @@ const { version } = JSON.parse(readFileSync("package.json", "utf8"));
 /** As long as the real version, so that V8 cannot tell the two programs apart. */
 const otherVersion = version.replace(/\d/g, "9");
 
+function node(...args: string[]) {
+  const { status, stdout, stderr } = spawnSync(process.execPath, args, { encoding: "utf8" });
+  return { status, stdout: stdout.trim(), stderr };
+}
+
 function install(context: TestContext) {
   const directory = mkdtempSync(join(tmpdir(), "pgr-launcher-"));
   context.after(() => rmSync(directory, { recursive: true }));
   const path = (name: string) => join(directory, name);
   for (const name of ["launcher.cjs", "pg_replica.mjs"]) copyFileSync(join("dist", name), path(name));
-  const run = (...args: string[]) => {
-    const { status, stdout, stderr } = spawnSync(process.execPath, [path("launcher.cjs"), ...args], {
-      encoding: "utf8",
-    });
-    return { status, stdout: stdout.trim(), stderr };
-  };
+  const run = (...args: string[]) => node(path("launcher.cjs"), ...args);
   const edit = (name: string, change: (text: string) => string) =>
     writeFileSync(path(name), change(readFileSync(path(name), "latin1")), "latin1");
   assert.deepEqual(run("--write-code-cache"), { status: 0, stdout: "", stderr: "" });
@@ -41,6 +41,12 @@ test("the launcher ignores the cache of another build", (context) => {
   const { run, edit } = install(context);
   for (const name of ["launcher.cjs", "pg_replica.mjs"]) edit(name, asOtherBuild);
   assert.deepEqual(run("--version"), printed(otherVersion));
+});
+
+test("the launcher ignores the cache of another release of Node.js", (context) => {
+  const { path } = install(context);
+  writeFileSync(path("patched.cjs"), 'Object.defineProperty(process, "version", { value: "v20.0.1" });');
+  assert.deepEqual(node("--require", path("patched.cjs"), path("launcher.cjs"), "--version"), printed(otherVersion));
 });
 
 test("the launcher runs a program of another build as a module", (context) => {
