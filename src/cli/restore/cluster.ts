@@ -9,6 +9,7 @@ import { describeError } from "../../control/errors.js";
 import { exclusionOf } from "../../control/operations/conflict.js";
 import { type ClusterRestorePlan, planClusterRestore } from "../../control/operations/kinds/restore.js";
 import type { MemberView, NodeView } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { runOperation } from "../operations/run.js";
@@ -37,7 +38,7 @@ export async function runClusterRestore(
   requireRestorable(view);
   const { name: node } = chooseNode(view, options.node);
   const primary = healthyPrimary(view)?.name ?? null;
-  const unarchived = primary === null ? "the cluster has no primary" : await archiveNow(agent, primary);
+  const unsent = primary === null ? "the cluster has no primary" : await archiveNow(agent, primary);
   const source = await findSource(agent, node, target, options.timeline);
   if (source.systemIdentifier !== view.systemIdentifier) {
     const message = `cannot restore to ${describeTarget(target)}: the database was on PostgreSQL ${source.major} then`;
@@ -47,6 +48,7 @@ export async function runClusterRestore(
       "Use --into, or build a new cluster with pg_replica setup --restore.",
     );
   }
+  const unarchived = unsent ?? (await whyNotInRepository(agent, node, view, source));
   const keepsAllCommits =
     target.kind === "latest" && unarchived === null && source.timeline === healthyPrimary(view)?.timeline;
   const plan = planClusterRestore({ node, primary, source, keepsAllCommits, timeoutMs: options.timeoutMs });
@@ -113,6 +115,24 @@ async function archiveNow(agent: AgentClient, node: string): Promise<string | nu
     return null;
   } catch (error) {
     if (error instanceof CliError && error.code === "unknown-command") throw error;
+    return describeError(error);
+  }
+}
+
+/**
+ * An archiver also reports success if its command has been replaced, for example with "true".
+ * @param view from before `archiveNow`
+ */
+async function whyNotInRepository(agent: AgentClient, node: string, view: NodeView, source: RestorePlan) {
+  const { name, lsn, timeline } = healthyPrimary(view) ?? {};
+  if (!lsn || !timeline) return "the primary's position is unknown";
+  try {
+    const reaches = (plan: RestorePlan) => plan.timeline === timeline && compareLsn(plan.archivedToLsn, lsn) >= 0;
+    // An earlier backup's WAL may have a gap that does not matter for the newest commits.
+    const newest = reaches(source) ? source : await findSource(agent, node, { kind: "latest" }, timeline);
+    if (reaches(newest)) return null;
+    return `the repository lacks WAL after ${newest.archivedToLsn} that ${name} has archived; check its archive_command`;
+  } catch (error) {
     return describeError(error);
   }
 }

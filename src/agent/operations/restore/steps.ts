@@ -5,6 +5,7 @@ import { isElectable, memberById, whyNotElectable } from "../../../control/membe
 import type { ClusterRestorePlan } from "../../../control/operations/kinds/restore.js";
 import { factsOf } from "../../../control/operations/progress.js";
 import type { StepReport } from "../../../control/operations/record.js";
+import { parseLsn } from "../../../control/values/lsn.js";
 import type { OwnRole, Restored } from "../../../postgres/restore/types.js";
 import { awaitHeld, awaitOpen, commitGeneration, gossipOf, nextTimeline, stopCluster } from "../../generation/steps.js";
 import { onNode } from "../on-node.js";
@@ -13,6 +14,8 @@ import { type Kind, leaderOf, Obsolete, OperationError, type RunContext } from "
 const quiet: StepReport = { messages: [], warnings: [] };
 /** How long the last primary may take to stop, or be silent, before the restore goes on without its last WAL. */
 const archiveWaitMs = 15_000;
+/** A server that archives begins a new segment for its shutdown checkpoint, and only that one is not archived. */
+const leastSegmentBytes = 1n << 20n;
 
 export const restore: Kind<ClusterRestorePlan> = {
   steps: {
@@ -84,15 +87,16 @@ async function stage(context: RunContext, { node, timeoutMs }: ClusterRestorePla
   return { messages: [`recovery ended at ${facts.forkLsn}${last}`], warnings: facts.warnings, facts };
 }
 
+function discards(why: string): OperationError {
+  const hint = "The old database stays. Run the restore again to see what it would discard now.";
+  return new OperationError("would-discard", `the restore would discard commits after all, because ${why}`, hint);
+}
+
 /** A later restore can return only to what is in the archive. A restore is needed most when that is not everything. */
 async function archive(context: RunContext, { source, keepsAllCommits }: ClusterRestorePlan): Promise<StepReport> {
   const state = leaderOf(context).state();
   const node = memberById(state, state.lastGranted?.holder ?? 0)?.name;
   if (node === undefined) return quiet;
-  const discards = (why: string) => {
-    const hint = "The old database stays. Run the restore again to see what it would discard now.";
-    return new OperationError("would-discard", `the restore would discard commits after all, because ${why}`, hint);
-  };
   // The plan is older than the operator's confirmation, and recovery follows only its timeline.
   const timeline = state.promotions.findLast(({ hasOpened }) => hasOpened)?.timeline ?? source.timeline;
   if (keepsAllCommits && timeline !== source.timeline)
@@ -121,10 +125,14 @@ async function archiveOn(context: RunContext, node: string, isClean: boolean): P
   }
 }
 
-async function commit(context: RunContext, { node, source, timeoutMs }: ClusterRestorePlan): Promise<never> {
+async function commit(context: RunContext, plan: ClusterRestorePlan): Promise<never> {
+  const { node, source, timeoutMs } = plan;
   const restored = factsOf<Restored>(context.operation, "stage");
   if (restored === undefined) throw new Error("the plan has no step that restores the backup");
   const { timeline, forkLsn, endLsn } = restored;
+  const last = finalLsn(leaderOf(context).state()) ?? forkLsn;
+  if (plan.keepsAllCommits && parseLsn(last) - parseLsn(forkLsn) >= leastSegmentBytes)
+    throw discards(`the archive ends at ${forkLsn}, and the primary's WAL at ${last}`);
   await requireHeld(context, node, timeoutMs);
   await onNode(context, { node, name: "verify", input: { endLsn } });
   return commitGeneration(context, {
