@@ -164,6 +164,32 @@ test("a time just before DROP DATABASE is refused, with a position that keeps th
   assert.deepEqual(await restore(position, read, 4), [[1, 4, 5], [{ id: 1 }]]);
 });
 
+test("a CREATE TABLESPACE record that spans two segments is not replayed into the live directory", async () => {
+  const position = async () => Number(await server.value("SELECT pg_current_wal_insert_lsn() - '0/0'"));
+  const create = async (name: string) => {
+    // The long path makes the record easy to hit.
+    const location = join(root, name, ...Array(3).fill("d".repeat(200)));
+    mkdirSync(location, { recursive: true });
+    const before = await position();
+    await server.query(`CREATE TABLESPACE ${name} LOCATION '${location}'`);
+    return (await position()) - before;
+  };
+  await create("warm");
+  const bytes = await create("trial");
+  const left = async () => 2 ** 20 - ((await position()) % 2 ** 20);
+  const fill = (length: number) => server.query(`SELECT pg_logical_emit_message(false, 'f', repeat('x', ${length}))`);
+  await server.query("SELECT pg_switch_wal()");
+  while ((await left()) > 8000) await fill(Math.ceil(((await left()) - 4000) * 0.9));
+  await fill((await left()) - bytes + 350);
+  await create("split");
+  await archiveNow(server.dsn);
+  await assert.rejects(restore("latest", rowsOf), /cannot safely replay the CREATE TABLESPACE at/);
+  await pgbackrest(repository, ["backup", "--type=full"]);
+  await insert(6);
+  await archiveNow(server.dsn);
+  assert.deepEqual(await restore("latest", rowsOf), [1, 4, 5, 6]);
+});
+
 test("a repository that fails during replay is not taken for the end of the archive", async () => {
   const planned = await plan("latest");
   await restoreFiles(repository, planned, { directory, tablespaces });
