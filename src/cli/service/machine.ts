@@ -1,9 +1,10 @@
-/** The parts of `prepare` that fit a node to its machine. Neither may prevent a start, for example on a full disk. */
+/** The parts of `prepare` that fit a node to its machine and its version. None may prevent a start, for example on a full disk. */
 import { join } from "node:path";
 import { refreshListing } from "../../postgres/config/debian-listing.js";
 import { resize } from "../../postgres/config/memory-sizing.js";
 import { majorVersionOf } from "../../postgres/prepare/index.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
+import { keepOriginLimit } from "../../postgres/upgrade/origins.js";
 import { describeError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 
@@ -26,5 +27,15 @@ export async function fitListing(pgdata: string, configFile: string | undefined,
     if (major !== null) await refreshListing(pathsOf(pgdata, configFile), major);
   } catch (error) {
     terminal.note(`warning: could not update this node's entry in /etc/postgresql: ${describeError(error)}`);
+  }
+}
+
+/** Call when the data directory has the version that will start. */
+export async function fitOrigins(pgdata: string, configFile: string | undefined, terminal: Terminal): Promise<void> {
+  try {
+    for (const added of await keepOriginLimit(pathsOf(pgdata, configFile)))
+      terminal.note(`set ${added} for the replication origins from before the upgrade`);
+  } catch (error) {
+    terminal.note(`warning: could not check the limit on replication origins: ${describeError(error)}`);
   }
 }

@@ -38,7 +38,17 @@ const obstacles: readonly Check[] = [
   },
 ];
 
-/** From PostgreSQL 17 on, pg_upgrade keeps the state of subscriptions. */
+/** From this version on, pg_upgrade keeps the state of subscriptions. */
+const subscriptionsKeptSince = 17;
+
+/** Each database has its own list. */
+const unfinishedTables: Check = {
+  sql: `SELECT format('%s of subscription "%s"', srrelid::regclass, subname) AS name
+          FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid WHERE srsubstate NOT IN ('i', 'r')`,
+  problem: (name) => `table ${name} is being synchronized, which pg_upgrade refuses`,
+  fix: "Wait until the initial copy has finished.",
+};
+
 const forgottenSubscriptions: Check = {
   sql: "SELECT subname AS name FROM pg_subscription",
   problem: (name) => `subscription "${name}" will be disabled, and will forget its tables and its position`,
@@ -52,9 +62,9 @@ const foreignStandbys: Check = {
   fix: "Rebuild it after the upgrade.",
 };
 
-async function run(server: LiveServer, checks: readonly Check[]): Promise<Problem[]> {
+async function run(server: LiveServer, checks: readonly Check[], database: string | null = null): Promise<Problem[]> {
   const problems: Problem[] = [];
-  await server.session(null, async (client) => {
+  await server.session(database, async (client) => {
     for (const { sql, problem, fix } of checks) {
       for (const { name } of (await client.query<{ name: string }>(sql)).rows)
         problems.push({ problem: problem(name), fix });
@@ -63,10 +73,15 @@ async function run(server: LiveServer, checks: readonly Check[]): Promise<Proble
   return problems;
 }
 
-export function checkDatabases(server: LiveServer): Promise<Problem[]> {
-  return run(server, obstacles);
+export async function checkDatabases(server: LiveServer, from: number): Promise<Problem[]> {
+  const problems = await run(server, obstacles);
+  if (from < subscriptionsKeptSince) return problems;
+  const sql = "SELECT DISTINCT datname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datallowconn";
+  for (const { datname } of await server.rows<{ datname: string }>(null, sql))
+    problems.push(...(await run(server, [unfinishedTables], datname)));
+  return problems;
 }
 
 export function databaseWarnings(server: LiveServer, from: number): Promise<Problem[]> {
-  return run(server, [foreignStandbys, ...(from < 17 ? [forgottenSubscriptions] : [])]);
+  return run(server, [foreignStandbys, ...(from < subscriptionsKeptSince ? [forgottenSubscriptions] : [])]);
 }

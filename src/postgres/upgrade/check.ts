@@ -41,7 +41,7 @@ export async function checkUpgrade(request: CheckRequest, signal?: AbortSignal):
     problems.push(...(await checkBackupTool(node, target.major)));
     const server = await LiveServer.open(node, signal);
     if (isPrimary) {
-      problems.push(...(await checkDatabases(server)));
+      problems.push(...(await checkDatabases(server, from)));
       warnings.push(...(await databaseWarnings(server, from)));
       lostSlots = (await sortSlots(server, from)).lost;
     }

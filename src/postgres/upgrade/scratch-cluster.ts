@@ -10,6 +10,7 @@ import { changeSettings } from "../config/parser.js";
 import { readControlFile } from "../server/control-file.js";
 import { ToolError } from "../server/tools.js";
 import type { LiveServer } from "./live-server.js";
+import { originSettings } from "./origins.js";
 import type { NodeFiles } from "./types.js";
 import { endWorkers, type Worksite, work } from "./workers.js";
 
@@ -59,6 +60,7 @@ export async function createCluster(
     keptSettings.includes(name) || (name.includes(".") && !name.startsWith("pg_replica."));
   const settings = {
     ...Object.fromEntries([...values].filter(([name]) => isKept(name))),
+    ...originSettings(major, values),
     // A standby takes its least values from the pg_control that this server writes.
     ...Object.fromEntries(Object.entries(control.limits).map(([name, value]) => [name, String(value)])),
     listen_addresses: "",

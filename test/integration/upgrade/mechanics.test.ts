@@ -1,7 +1,7 @@
 // @postgres 17
 // The work of a major upgrade on plain servers: the checks, the undoing, logical slots, and the proof that a standby is identical.
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
@@ -9,6 +9,7 @@ import { launcherVariable } from "../../../src/postgres/upgrade/binaries.js";
 import { checkUpgrade } from "../../../src/postgres/upgrade/check.js";
 import { convertPrimary } from "../../../src/postgres/upgrade/convert.js";
 import { undoUpgrade } from "../../../src/postgres/upgrade/journal.js";
+import { keepOriginLimit } from "../../../src/postgres/upgrade/origins.js";
 import { prepareUpgrade } from "../../../src/postgres/upgrade/preparation.js";
 import { stageStandby } from "../../../src/postgres/upgrade/standby.js";
 import { Workspace } from "../../../src/postgres/upgrade/workspace.js";
@@ -45,7 +46,13 @@ before(async () => {
   const { directory } = primary;
   standby = new Server(await findPlace({ name: "standby", directory }));
   early = new Server(await findPlace({ name: "early", directory }));
-  await (await primary.initdb(["--data-checksums"], { wal_level: "logical", wal_keep_size: "1GB" })).start();
+  await (
+    await primary.initdb(["--data-checksums"], {
+      wal_level: "logical",
+      wal_keep_size: "1GB",
+      max_replication_slots: "12",
+    })
+  ).start();
   await primary.query(`CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 1000);
     CREATE UNLOGGED TABLE u AS SELECT 1 AS id; CREATE EXTENSION amcheck`);
 });
@@ -68,6 +75,34 @@ test("the check names an unsuitable service, a closed database and the slots tha
   assert.deepEqual(lostSlots, [{ name: "idle", reason: "its consumer is not connected, and would miss changes" }]);
   await primary.query("DROP DATABASE closed");
   process.env[launcherVariable] = "1";
+});
+
+test("the check names a subscribed table whose initial copy has not finished", async () => {
+  await primary.query("CREATE DATABASE subscriber");
+  const client = await primary.connect({ database: "subscriber" });
+  await client.query("CREATE TABLE copied (id int)");
+  await client.query("CREATE SUBSCRIPTION s CONNECTION '' PUBLICATION p WITH (connect = false, slot_name = NONE)");
+  await client.query("INSERT INTO pg_subscription_rel SELECT oid, 'copied'::regclass, 'd' FROM pg_subscription");
+  const { problems } = await check(false);
+  await client.query("DROP SUBSCRIPTION s");
+  await client.end();
+  await primary.query("DROP DATABASE subscriber");
+  assert.deepEqual(
+    problems.map(({ problem }) => problem),
+    ['table public.copied of subscription "s" is being synchronized, which pg_upgrade refuses'],
+  );
+});
+
+test("the check names a missing extension and a lack of space", async () => {
+  const firstProblem = async () => (await check(false)).problems[0]?.problem;
+  await primary.query("UPDATE pg_extension SET extname = 'gone' WHERE extname = 'amcheck'");
+  assert.equal(await firstProblem(), 'extension "gone" is not available for PostgreSQL 18');
+  await primary.query("UPDATE pg_extension SET extname = 'amcheck' WHERE extname = 'gone'");
+  const sparse = join(primary.pgdata, "pg_xact", "0FFF");
+  writeFileSync(sparse, "");
+  truncateSync(sparse, 2 ** 42);
+  assert.match((await firstProblem()) ?? "", /has \d+ MB free, and the upgrade needs \d+ MB/);
+  rmSync(sparse);
 });
 
 test("the rehearsal finds what fails only when the schema is restored, and leaves nothing behind", async () => {
@@ -100,7 +135,10 @@ test("an undone upgrade keeps unlogged rows, and the pending changes of a slot t
   assert.deepEqual(await changesOf("idle"), ["table public.t: INSERT: id[integer]:1001"]);
 });
 
-test("a connected slot is carried over, and only the standby with the last checkpoint is upgraded", async () => {
+test("a connected slot and 11 subscriptions are carried over, and only the standby with the last checkpoint is upgraded", async () => {
+  for (let at = 0; at < 11; at++)
+    await primary.query(`CREATE SUBSCRIPTION s${at} CONNECTION '' PUBLICATION p WITH (connect = false)`);
+  await primary.query("SELECT pg_replication_origin_advance(roname, '1/1') FROM pg_replication_origin");
   const receive = ["-d", primary.dsn, "-S", "idle", "--start", "--no-loop", "-f", "/dev/null"];
   const consumer = runTool("pg_recvlogical", receive).catch(() => undefined);
   await primary.waitForTrue("active FROM pg_replication_slots");
@@ -135,6 +173,7 @@ test("a connected slot is carried over, and only the standby with the last check
     for (const name of ["postgresql.conf", "postgresql.auto.conf", "pg_hba.conf", "pg_ident.conf"])
       renameSync(join(old, name), join(server.pgdata, name));
     if (server === standby) server.write("standby.signal", "");
+    assert.deepEqual(await keepOriginLimit(nodeOf(server)), ["max_active_replication_origins = 12"]);
     server.program = join(target.bindir, "postgres");
     await server.start();
   }
