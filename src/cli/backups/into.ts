@@ -12,9 +12,10 @@ import { useLibpqOf } from "../../postgres/client/libpq.js";
 import { changeSettings } from "../../postgres/config/parser.js";
 import { lastConfigFile } from "../../postgres/config/settings.js";
 import { runTool } from "../../postgres/server/tools.js";
+import { findBinaries } from "../../postgres/upgrade/binaries.js";
 import { findAgent, readView } from "../client/agent-client.js";
 import { CliError, describeError } from "../errors.js";
-import { findBindir, findNodeBindir } from "../node/bindir.js";
+import { configuredBindir, findBindir, findNodeBindir } from "../node/bindir.js";
 import { ProgressBar } from "../output/progress.js";
 import { shellCommand } from "../output/shell.js";
 import type { Terminal } from "../output/terminal.js";
@@ -51,8 +52,9 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
   if (process.geteuid?.() === 0 && flags.dryRun !== true) createServerDirectory(home, 0o700, serverAccount());
   becomeServerUser();
   useLibpqOf(bindir);
+  const otherBindirs = flags.bindir === undefined ? [] : [configuredBindir(flags.bindir) ?? ""];
   const restore = (repository: Repository) =>
-    restoreInto(repository, { wish, home, bindir, pgdata, isDryRun: flags.dryRun === true }, terminal);
+    restoreInto(repository, { wish, home, bindir, otherBindirs, pgdata, isDryRun: flags.dryRun === true }, terminal);
   if (settings !== null) return withRepository(settings, home, restore);
   if (flags.dryRun !== true) await archivePresent(flags, terminal);
   if (own !== null) await restore(own);
@@ -80,13 +82,16 @@ interface Request {
   readonly wish: Wish;
   readonly home: string;
   readonly bindir: string;
+  readonly otherBindirs: readonly string[];
   readonly pgdata: string | null;
   readonly isDryRun: boolean;
 }
 
 async function restoreInto(repository: Repository, request: Request, terminal: Terminal): Promise<void> {
-  const { wish, home, bindir, pgdata } = request;
-  const rough = await planRoughly(repository, wish, pgdata, bindir);
+  const { wish, home, pgdata } = request;
+  const rough = await planRoughly(repository, wish, pgdata, request.bindir);
+  // The target may be from before a major upgrade.
+  const bindir = findBinaries(rough.major, [...request.otherBindirs, request.bindir]) ?? request.bindir;
   await requireBinaries(bindir, rough);
   const directory = join(home, "data");
   if (!existsSync(directory)) requireRoom(home, rough, "Choose a directory on another volume.");

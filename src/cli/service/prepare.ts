@@ -23,7 +23,7 @@ import type { Terminal } from "../output/terminal.js";
 import type { PrepareFlags } from "../program/options.js";
 import { requestCopyIfEmptied } from "./emptied.js";
 import { waitWhileHeld } from "./hold.js";
-import { fitListing, fitMemory } from "./machine.js";
+import { fitListing, fitMemory, fitOrigins } from "./machine.js";
 import { preparePrimaryStart } from "./primary-start.js";
 import { noteTablespaces, requireWalVolume } from "./volumes.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
@@ -66,11 +66,20 @@ async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boo
   const usualStateDir = flags.stateDir ?? join(pgdata, "pg_replica");
   try {
     const saved = readSavedNode(pgdata);
-    const bindir = findNodeBindir(pgdata, flags.bindir, saved?.layout.major);
+    const knownStateDir = flags.stateDir ?? saved?.stateDir ?? usualStateDir;
+    let bindir: string;
+    try {
+      bindir = findNodeBindir(pgdata, flags.bindir, saved?.layout.major);
+    } catch (error) {
+      // The cluster may have been upgraded while this node was down, and the old version uninstalled.
+      if (!isHeld(knownStateDir)) await vote({ stateDir: knownStateDir, warn }, 0);
+      if (await waitWhileHeld(pgdata, knownStateDir, warn)) return "released";
+      throw error;
+    }
     const isEmptied = saved !== null && (await requestCopyIfEmptied(saved, terminal));
     const awaitRelease = async (stateDir: string) => !isEmptied && waitWhileHeld(pgdata, stateDir, warn);
     // This comes before anything reads the data, which may be half converted or half swapped.
-    if (await awaitRelease(flags.stateDir ?? saved?.stateDir ?? usualStateDir)) return "released";
+    if (await awaitRelease(knownStateDir)) return "released";
     const configFile = flags.configFile ?? startConfigFile(pgdata);
     await restoreBeforeStart(pgdata, configFile, warn);
     await chooseStartSettings(pgdata, configFile, warn);
@@ -114,6 +123,7 @@ async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boo
     await forgetCommittedUpgrade(pgdata);
     recordBinaries(pgdata, findNodeBindir(pgdata, flags.bindir), configuredBindir(flags.bindir));
     await fitListing(pgdata, configFile, terminal);
+    await fitOrigins(pgdata, configFile, terminal);
     if (libraries !== null && keepOutWithoutLibrary(pgdata, stateDir, libraries)) {
       terminal.note(
         "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby without replication, because it could otherwise be a second primary. Add pg_replica to the setting and restart the server",

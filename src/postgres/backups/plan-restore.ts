@@ -44,7 +44,10 @@ export async function planRestore(
   }
   const hint =
     'Check the name that was given to pg_create_restore_point(). A time needs the form "2030-01-31 14:05+01".';
-  throw unreachable(target, "it is not in the WAL that was archived since the oldest backup", hint);
+  if (contents.branches.every(({ database }) => database.systemIdentifier === systemIdentifier))
+    throw unreachable(target, "it is not in the WAL that was archived since the oldest backup", hint);
+  const earlier = "For a point before a major upgrade, give restore --into a time instead.";
+  throw unreachable(target, "it is not in the WAL of this major version", `${hint} ${earlier}`);
 }
 
 /**

@@ -68,18 +68,16 @@ export function findBinaries(major: number, known: readonly string[]): string | 
 }
 
 /**
- * Returns the binaries for the data, or null if there are none. `configured` wins whenever it has the right version.
+ * Returns the binaries for the data, or null if there are none. `configured` wins whenever it has the right version. Without
+ * that version, the recorded choice stands, with which a node that has missed an upgrade is cloned.
  * @param major the version to assume if the directory has been emptied
  */
 export function binariesFor(pgdata: string, configured: string | null, major: number | null = null): string | null {
   const chosen = readOwnPath(choiceFile(pgdata));
   const wanted = dataMajor(pgdata) ?? (chosen.length === 0 ? major : null);
-  if (wanted === null) return chosen.find((path) => existsSync(join(path, "postgres"))) ?? null;
-  return findBinaries(wanted, [
-    ...(configured === null ? [] : [configured]),
-    ...readOwnPath(nextFile(pgdata)),
-    ...chosen,
-  ]);
+  const known = [...(configured === null ? [] : [configured]), ...readOwnPath(nextFile(pgdata)), ...chosen];
+  const matching = wanted === null ? null : findBinaries(wanted, known);
+  return matching ?? chosen.find((path) => existsSync(join(path, "postgres"))) ?? null;
 }
 
 /** Tells the launchers which server to start. */
