@@ -1,5 +1,6 @@
 /** Restores and upgrades that are interrupted or missed. Each must end with all nodes in one generation. */
 
+import { upgradePlan } from "../../src/agent/operations/major-upgrade/plan.js";
 import { isActive, nextOperationId } from "../../src/control/operations/progress.js";
 import type { Operation, Plan, StepId } from "../../src/control/operations/record.js";
 import type { CommandBody } from "../../src/control/types.js";
@@ -101,6 +102,43 @@ export const missedUpgrade: Scenario = {
     script.crashMachine(primary.id, never);
     await script.acknowledged();
     script.expect(absent.isHeld && absent.branch === branch, "the node without binaries to be held with its data");
+  },
+};
+
+export const leftOutOfUpgrade: Scenario = {
+  name: "left-out-of-upgrade",
+  text: "In quorum mode, an upgraded standby takes over although the other standby was lost during the upgrade.",
+  knobs: { quorum: true },
+  async run(script) {
+    const { primary } = await withHistory(script);
+    const absent = standbyOf(script, primary);
+    await start(script, upgrade.plan(script, primary, { branch: primary.branch, at: primary.flushed }));
+    await script.until("the stop", () => newest(script).reports.length >= upgrade.actions.indexOf("convert"));
+    absent.staged.lacksBinaries = true;
+    script.crashMachine(absent.id, never);
+    script.expect((await ended(script)).status === "succeeded", "the upgrade to succeed");
+    script.crashMachine(primary.id, never);
+    script.switchOn(absent.id);
+    await script.until("the upgraded standby to be promoted", () => script.state.lastGranted?.holder !== primary.id);
+    absent.staged.lacksBinaries = false;
+    await script.acknowledged();
+  },
+};
+
+export const lostUpgradedCopy: Scenario = {
+  name: "lost-upgraded-copy",
+  text: "An upgrade whose only copy is lost after the commit can be canceled, but only once it has failed to open.",
+  knobs: { quorum: false },
+  async run(script) {
+    const { primary } = await withHistory(script);
+    const { steps: _, ...choices } = planUpgrade(script.state, primary.config.nodeId, timeoutMs);
+    await start(script, upgradePlan({ ...choices, standbys: [] }));
+    await script.until("the commit", () => script.state.generation);
+    script.crashMachine(primary.id, never);
+    (await leader(script)).command("cancelOperation", { id: 1 });
+    await script.until("the upgrade to be stuck", () => newest(script).failure, 3 * timeoutMs);
+    (await leader(script)).command("cancelOperation", { id: 1 });
+    script.expect((await ended(script)).status === "canceled", "the upgrade to be canceled");
   },
 };
 

@@ -7,7 +7,9 @@ import { noStreamingAnywhere, strandedPrimary, undialedLeader } from "./firewall
 import {
   earlyCommit,
   lateCommit,
+  leftOutOfUpgrade,
   lostOnlyCopy,
+  lostUpgradedCopy,
   missedRestores,
   missedUpgrade,
   outdatedStandbyRuns,
@@ -52,6 +54,8 @@ export const scenarios: readonly Scenario[] = [
   staleRestorePlan,
   missedRestores,
   missedUpgrade,
+  leftOutOfUpgrade,
+  lostUpgradedCopy,
   outdatedStandbyRuns,
   lateCommit,
   passwordTakenBack,

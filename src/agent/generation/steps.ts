@@ -59,10 +59,11 @@ function isStopping(context: RunContext): boolean {
   return said !== undefined && said.held === undefined && (said.lease !== null || said.restartWaitMs !== undefined);
 }
 
-/** Returns true once the node's server is down and its held agent runs, or false after `ms`. */
+/** Returns true once the node's server is down and its held agent runs, or false after `ms` without progress in its replay. */
 export async function awaitHeld(context: RunContext, node: string, ms: number): Promise<boolean> {
   const look = async () => (gossipOf(context, node)?.held === undefined ? "" : {});
-  return typeof (await poll(context, { ms, everyMs }, look)) !== "string";
+  const progress = () => gossipOf(context, node)?.replayLsn ?? null;
+  return typeof (await poll(context, { ms, everyMs, progress }, look)) !== "string";
 }
 
 /** A timeline above all that the log records or a member has reported. */

@@ -35,7 +35,7 @@ export interface UpgradeReport {
 }
 
 /** Stopping the servers, upgrading the standbys and starting again. */
-const overheadMs = 3000;
+const overheadMs = 6000;
 
 function requirePrimary(view: NodeView): MemberView {
   if (view.standbyCluster !== undefined) {

@@ -1,4 +1,5 @@
 /** The log entries that stop the cluster and commit a new generation. */
+import type { NodeId } from "../../raft/types.js";
 import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseTarget } from "../consensus/outcome.js";
 import { promotedIn } from "../failover/durability/rules.js";
 import { isElectable, memberById, nodeName, promotionsKept } from "../membership/members.js";
@@ -8,7 +9,7 @@ import { definitionOf } from "../operations/kinds.js";
 import { activeOperation, currentStep, isAtStep, isPastReturn, operationName } from "../operations/progress.js";
 import type { Operation, StepId } from "../operations/record.js";
 import type { SlotRecord } from "../retention/record.js";
-import type { Command, ControlState } from "../types.js";
+import type { Command, ControlState, Durability } from "../types.js";
 import { tokenAt } from "../values/token.js";
 import { hasStoppedWriting } from "./rules.js";
 
@@ -81,7 +82,10 @@ export function commitGeneration(state: ControlState, command: CommandOf<"commit
     leaseCeilingMs: state.leaseMs,
     restartPermit: { token, shutdownLsn: endLsn, claim: null },
     // The guarantee is suspended only if the opener has to enter the set.
-    durability: promotedIn(durability, opener, !durability.members.includes(opener)) ?? durability,
+    durability: onlyHolders(
+      promotedIn(durability, opener, !durability.members.includes(opener)) ?? durability,
+      holders,
+    ),
     leaving: state.leaving.filter((id) => id !== opener),
     // The lower timelines are in the archive already, and this data has only placeholders for some of their histories.
     ...(archive && {
@@ -92,6 +96,17 @@ export function commitGeneration(state: ControlState, command: CommandOf<"commit
   const noted = note(next, command, place, token, nodeName(state, opener), text);
   const { atMs, by } = command;
   return recordStep(noted, { type: "completeStep", step, report: { messages: [], warnings: [] }, atMs, by }, place);
+}
+
+/**
+ * A member without the new data reports no position, so an election could not do without the opener. Nothing has been
+ * acknowledged in the new generation, so the set may shrink at once if the holders can supply the acknowledgements.
+ */
+function onlyHolders(durability: Durability, holders: readonly NodeId[]): Durability {
+  const { members, acks, target, version } = durability;
+  const kept = members.filter((id) => holders.includes(id));
+  if (target !== null || kept.length <= acks || kept.length === members.length) return durability;
+  return { ...durability, version: version + 1, members: kept };
 }
 
 /** Recorded positions mean nothing in the new data. Its primary records the slots that it has. */

@@ -11,6 +11,7 @@ import {
   describeStatus,
   isActive,
   isPastReturn,
+  isRetrying,
   leftovers,
   newOperation,
   nextOperationId,
@@ -56,8 +57,9 @@ export function cancelOperation(state: ControlState, command: CommandOf<"cancelO
   if (operation.canceledBy !== undefined) return accept(state);
   if (!isActive(operation)) return accept(withOperation(state, { ...operation, canceledBy }));
   if (operation.status === "canceling") return accept(withOperation(state, { ...operation, canceledBy }));
-  const isDispensable = definitionOf(operation.plan).dispensable?.includes(currentStep(operation)?.action ?? "");
-  if (isPastReturn(operation) && !isDispensable) {
+  const { dispensable = [], dispensableOnFailure = [] } = definitionOf(operation.plan);
+  const skippable = [...dispensable, ...(isRetrying(operation) ? dispensableOnFailure : [])];
+  if (isPastReturn(operation) && !skippable.includes(currentStep(operation)?.action ?? "")) {
     return refuse(state, "no-return", `${operationName(operation)} has passed its point of no return`);
   }
   const { failure: _, ...rest } = operation;

@@ -29,6 +29,8 @@ export interface Definition<P extends BasePlan = BasePlan, Action = P["steps"][n
   readonly pointOfNoReturn?: Action;
   /** The steps past that point at which a cancellation is accepted after all. It skips the remaining steps. */
   readonly dispensable?: readonly Action[];
+  /** The same, but only while the step is being retried. */
+  readonly dispensableOnFailure?: readonly Action[];
   /** Steps whose duration has no bound, so that `doctor` does not take them for stuck. */
   readonly lengthy?: readonly Action[];
   /** Steps whose warnings describe work left to the operator. `doctor` repeats them until they are dismissed. */

@@ -51,7 +51,7 @@ test("--check and --dry-run start nothing", async (t) => {
   for (const options of [{ check: true }, { dryRun: true }]) {
     const { plan, text } = await upgrade(t, {}, options);
     assert.equal(plan, undefined);
-    assert.match(text, /estimated pause: 5 s/);
+    assert.match(text, /estimated pause: 8 s/);
   }
 });
 

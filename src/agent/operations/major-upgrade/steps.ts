@@ -116,7 +116,7 @@ function convertFacts({ operation }: RunContext): ConvertFacts {
   return facts;
 }
 
-/** A standby that fails or is late is left out. A lack of time must not leave the primary with the only copy, though. */
+/** A standby that fails or is late is left out, unless the primary would then have the only copy. */
 async function distribute(context: RunContext, plan: UpgradePlan): Promise<StepReport> {
   const { systemIdentifier, pausedMs } = convertFacts(context);
   const { members } = leaderOf(context).state();
@@ -136,6 +136,11 @@ async function distribute(context: RunContext, plan: UpgradePlan): Promise<StepR
   const problems = await Promise.all(plan.standbys.map(stage));
   const facts: DistributeFacts = { staged: plan.standbys.filter((_, at) => problems[at] === null) };
   if (isLate && facts.staged.length === 0) throw new PauseTooLong(plan);
+  if (facts.staged.length === 0) {
+    const causes = plan.standbys.map((node, at) => `node "${node}": ${problems[at]}`).join("; ");
+    const hint = "Correct that. To go on with a single copy, stop the standbys and add --allow-reclone.";
+    throw new OperationError("not-ready", `no standby could be upgraded: ${causes}`, hint);
+  }
   const warnings = plan.standbys.flatMap((node, at) =>
     problems[at] === null ? [] : [`node "${node}" will be cloned again: ${problems[at]}`],
   );

@@ -52,6 +52,8 @@ export const majorUpgrade: Definition<UpgradePlan> = {
   pointOfNoReturn: "commit",
   stagesData: true,
   dispensable: ["sample", ...choreActions],
+  // If no node can open, the operator must be able to repair the cluster.
+  dispensableOnFailure: ["open"],
   leavesWork: choreActions,
   lengthy: ["prepare", "convert", "distribute", ...choreActions],
 };
