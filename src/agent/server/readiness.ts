@@ -41,6 +41,8 @@ const localEveryMs = 30_000;
 /** Covers what is not compared for changes: locales, binaries, and files included by pg_hba.conf. */
 const reparseEveryMs = 3_600_000;
 const copyEveryMs = 600_000;
+/** This check walks the whole data directory, which can wait until a server that has just started has warmed up. */
+const firstCopyMs = 20_000;
 /** Each login may be written to the peer's log. */
 const loginEveryMs = 300_000;
 /** The first retry after a finding comes early, because the cause is often temporary. */
@@ -122,6 +124,7 @@ export class ReadinessMonitor {
     this.#steadyAtMs = options.now();
     this.#local = new Task("restart", localEveryMs, options.now, () => this.#checkLocal());
     this.#copy = new Task("copy", copyEveryMs, options.now, async () => options.probes?.copy() ?? []);
+    this.#copy.dueMs = options.now() + firstCopyMs;
   }
 
   /** The most severe findings, for gossip. Undefined until the first check has finished. */
@@ -224,7 +227,8 @@ export class ReadinessMonitor {
         const known = this.#logins.get(member.id);
         const task =
           known?.dsn === member.dsn ? known.task : new Task("login", loginEveryMs, now, () => probes.login(member));
-        if (known?.hbaRevision !== hbaRevision) task.dueMs = 0;
+        // A peer that has just started is about to announce its first revision, which would repeat the logins.
+        if (known?.hbaRevision !== hbaRevision) task.dueMs = hbaRevision === 0 ? now() + firstRetryMs : 0;
         return [member.id, { task, dsn: member.dsn, hbaRevision }];
       }),
     );

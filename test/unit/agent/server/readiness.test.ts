@@ -41,7 +41,8 @@ async function start() {
     }
     return calls.splice(0);
   };
-  assert.deepEqual(await advance(6), ["reparse", "copy", "login"]);
+  assert.deepEqual(await advance(6), ["reparse", "login"]);
+  assert.deepEqual(await advance(30), ["copy", "files"]);
   return { world, monitor, advance, warnings };
 }
 
@@ -52,6 +53,16 @@ test("an idle node only reads files, and checks again after its own or a peer's 
   assert.deepEqual(await advance(1), ["reparse"]);
   world.hbaRevision += 1;
   assert.deepEqual(await advance(1), ["login"]);
+});
+
+test("the logins to a restarted peer wait for its first revision, but not for long", async () => {
+  const { world, advance } = await start();
+  world.hbaRevision = 0;
+  assert.deepEqual(await advance(4), []);
+  world.hbaRevision = 1;
+  assert.deepEqual(await advance(1), ["login"]);
+  world.hbaRevision = 0;
+  assert.deepEqual(await advance(12), ["login"]);
 });
 
 test("no check runs during a failover unless it is stuck", async () => {
