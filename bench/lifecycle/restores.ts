@@ -62,10 +62,15 @@ async function measureRestore(pooler: TestPooler, time: string, next: number, ex
   return { firstWriteMs, stockMs, clientErrors, lost, unexpected, held };
 }
 
-function measureSeries(sizeMb: number, keep: boolean): Promise<Measured[]> {
+export type RestoreRun = Awaited<ReturnType<typeof measureRestore>> & {
+  readonly sizeMb: number;
+  readonly round: number;
+};
+
+function measureSeries(sizeMb: number, keep: boolean): Promise<RestoreRun[]> {
   return withBackedUpCluster(sizeMb, keep, async (cluster) => {
     const pooler = await TestPooler.start(cluster);
-    const results: Measured[] = [];
+    const results: RestoreRun[] = [];
     const kept: number[] = [];
     try {
       for (const round of [1, 2, 3]) {
@@ -76,7 +81,7 @@ function measureSeries(sizeMb: number, keep: boolean): Promise<Measured[]> {
         const time = await addRow(cluster, last);
         await addRow(cluster, discarded);
         kept.push(last, next);
-        results.push({ ...{ sizeMb, round }, ...(await measureRestore(pooler, time, next, kept)) });
+        results.push({ sizeMb, round, ...(await measureRestore(pooler, time, next, kept)) });
       }
     } finally {
       await pooler.stop();

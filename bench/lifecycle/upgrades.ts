@@ -40,6 +40,8 @@ function stockUpgradeMs({ from, to }: Pair, sizeMb: number): Promise<number> {
   });
 }
 
+export type UpgradeRun = Awaited<ReturnType<typeof measureUpgrade>>;
+
 async function measureUpgrade(pair: Pair, sizeMb: number, keep: boolean) {
   note(`upgrading ${sizeMb} MB from ${pair.from} to ${pair.to}`);
   const stockMs = await stockUpgradeMs(pair, sizeMb);

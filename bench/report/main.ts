@@ -22,6 +22,8 @@ const commands: Readonly<Record<keyof Results, string>> = {
   sizes: "bench/failover.sh --sizes --rounds 61 --json",
   patroni: "bench/failover.sh --with-patroni --json",
   scale: "bench/scale.sh --json",
+  upgrades: "bench/lifecycle.sh --only upgrades --json",
+  restores: "bench/lifecycle.sh --only restores --json",
   clients: "bench/clients.sh --json",
   sites: "bench/sites.sh --json",
   saturated: "bench/saturated.sh --json",

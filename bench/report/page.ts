@@ -15,6 +15,7 @@ import {
   patroniSection,
   sizesSection,
 } from "./failover.js";
+import { type LifecycleResult, restoresSection, upgradesSection } from "./lifecycle.js";
 import { saturatedSection, soakSection } from "./long.js";
 import { describeMachine, type Kept, megabytes, table } from "./parts.js";
 import { barPlot } from "./plot.js";
@@ -41,6 +42,8 @@ export interface Results {
   readonly quorum?: Kept<QuorumResult>;
   readonly patroni?: Kept<Comparison>;
   readonly scale?: Kept<ScaleResult>;
+  readonly upgrades?: Kept<LifecycleResult>;
+  readonly restores?: Kept<LifecycleResult>;
   readonly clients?: Kept<ClientsResult>;
   readonly sites?: Kept<SitesResult>;
   readonly saturated?: Kept<SaturatedResult>;
@@ -59,6 +62,8 @@ export const resultNames = [
   "sizes",
   "patroni",
   "scale",
+  "upgrades",
+  "restores",
   "clients",
   "sites",
   "saturated",
@@ -66,7 +71,15 @@ export const resultNames = [
 ] as const satisfies ReadonlyArray<keyof Results>;
 
 /** Those that take too long, or need too much, to be measured without being named. */
-export const namedOnly: ReadonlySet<keyof Results> = new Set(["sizes", "patroni", "scale", "saturated", "soak"]);
+export const namedOnly: ReadonlySet<keyof Results> = new Set([
+  "sizes",
+  "patroni",
+  "scale",
+  "upgrades",
+  "restores",
+  "saturated",
+  "soak",
+]);
 
 export interface Report {
   readonly page: string;
@@ -89,6 +102,8 @@ export function report(results: Results): Report {
     ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
     ...(results.patroni === undefined ? [] : [patroniSection(results.patroni, plots)]),
     ...(results.scale === undefined ? [] : [scaleSection(results.scale)]),
+    ...(results.upgrades === undefined ? [] : [upgradesSection(results.upgrades)]),
+    ...(results.restores === undefined ? [] : [restoresSection(results.restores)]),
     ...(results.clients === undefined ? [] : [clientsSection(results.clients)]),
     ...(results.sites === undefined ? [] : [sitesSection(results.sites)]),
     ...(results.saturated === undefined ? [] : [saturatedSection(results.saturated)]),
@@ -116,7 +131,7 @@ function releases(results: Results): string[] {
 const again = `## Repeating the measurements
 
 \`bench/report.sh --measure\` runs the benchmarks and regenerates this page, which takes about an hour on an idle machine. Add a
-name to run only that benchmark. \`patroni\`, \`sizes\`, \`scale\`, \`saturated\` and \`soak\` run only when named.`;
+name to run only that benchmark. \`patroni\`, \`sizes\`, \`scale\`, \`upgrades\`, \`restores\`, \`saturated\` and \`soak\` run only when named.`;
 
 function residentPart(result: FootprintResult): string {
   const rows = comparison(result);

@@ -1,0 +1,47 @@
+/** The sections of docs/reference/performance.md about major upgrades and restores. */
+import type { Machine } from "../lib/machine.js";
+import type { RestoreRun } from "../lifecycle/restores.js";
+import type { UpgradeRun } from "../lifecycle/upgrades.js";
+import { describeMachine, type Kept, table } from "./parts.js";
+
+export interface LifecycleResult {
+  readonly upgrades: readonly UpgradeRun[];
+  readonly restores: readonly RestoreRun[];
+  readonly machine: Machine;
+  readonly loadBefore: readonly number[];
+}
+
+const seconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`;
+const gigabytes = (sizeMb: number) => `${sizeMb / 1000} GB`;
+const source = ({ command, measuredOn, result }: Kept<LifecycleResult>) =>
+  `\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+
+export function upgradesSection(kept: Kept<LifecycleResult>): string {
+  const rows = kept.result.upgrades.map(({ from, to, sizeMb, pauseMs, stockMs, clientErrors, lost }) => [
+    ...[`${from} to ${to}`, gigabytes(sizeMb), seconds(pauseMs), seconds(stockMs)],
+    ...[String(clientErrors), String(lost)],
+  ]);
+  return `## Major upgrades
+
+Three nodes in quorum mode, under pgbench through PgBouncer. The target is a pause within 3 s of \`pg_upgrade --link\` on a single server.
+The rest of the pause goes to upgrading the standbys, and to starting the agents and electing a Raft leader twice: once without the
+servers, and once with them.
+
+${table([["Versions", "Size", "Pause", "`pg_upgrade` alone", "Client errors", "Rows lost"], ...rows])}
+
+${source(kept)}`;
+}
+
+export function restoresSection(kept: Kept<LifecycleResult>): string {
+  const rows = kept.result.restores.map(({ sizeMb, round, firstWriteMs, stockMs, lost, unexpected }) => [
+    ...[gigabytes(sizeMb), String(round), seconds(firstWriteMs), seconds(stockMs), String(lost + unexpected)],
+  ]);
+  return `## Restores
+
+Three restores of three nodes in a row, with a failover between them. The target for the first write is 1.2 times pgBackRest's own
+restore and recovery, plus 5 s.
+
+${table([["Size", "Restore", "First write", "pgBackRest alone", "Wrong rows"], ...rows])}
+
+${source(kept)}`;
+}
