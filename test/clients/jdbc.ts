@@ -10,3 +10,6 @@ export function javaWriter(): [program: string, ...args: string[]] {
   const source = fileURLToPath(new URL("../../../test/clients/Writer.java", import.meta.url));
   return ["java", "-XX:TieredStopAtLevel=1", "-cp", jar, source];
 }
+
+/** The least that the driver accepts. */
+export const scramIterations = 4096;

@@ -6,10 +6,13 @@ import { backOff } from "./wait.js";
 
 export type ClusterOptions = Partial<DemoOptions>;
 
+/** Under the test runner, passwords are cheap to check. A benchmark keeps the product's defaults. */
+const defaults: ClusterOptions = backOff === undefined ? {} : { pause: backOff, scramIterations: 16 };
+
 /** Nothing runs until `start()`. By default the cluster has three nodes, in a directory that `destroy()` deletes. */
 export async function createCluster(options: ClusterOptions = {}): Promise<DemoCluster> {
   const directory = options.directory ?? temporaryDirectory();
-  const cluster = await createDemoCluster({ pause: backOff, ...options, directory, bindir: options.bindir ?? bindir });
+  const cluster = await createDemoCluster({ ...defaults, ...options, directory, bindir: options.bindir ?? bindir });
   const saveLogs = cluster.nodes.map((node) => trackLog(node.logFile));
   const destroy = cluster.destroy.bind(cluster);
   cluster.destroy = () => {

@@ -8,14 +8,14 @@ export interface Width {
   readonly most: number;
 }
 
-/** Resolves after a while, with the number of cores that were idle on average meanwhile. */
+/** Resolves after a while, with the number of cores that were idle, or ran background work, on average meanwhile. */
 export type WatchIdleCores = () => Promise<number>;
 
 const watchMs = 2500;
 const neededCores = 0.6;
 
 export const watchIdleCores: WatchIdleCores = async () => {
-  const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+  const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle + times.nice, 0);
   const [before, startedMs] = [idleMs(), performance.now()];
   await sleep(watchMs);
   return (idleMs() - before) / (performance.now() - startedMs);

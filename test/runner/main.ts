@@ -28,10 +28,10 @@ function pgConfigOf(major: number): string {
   return path;
 }
 
-async function run(job: Job, pgConfig: string | undefined): Promise<Outcome[]> {
+async function run(job: Job, pgConfig: string | undefined, isBackground: boolean): Promise<Outcome[]> {
   const name = job.file.replace(/\.test\.ts$/, "");
   const logFile = `build/logs/${name}${job.major === null ? "" : `-${job.major}`}.log`;
-  const { results, output, seconds } = await runFile(`build/${name}.test.js`, logFile, pgConfig);
+  const { results, output, seconds } = await runFile(`build/${name}.test.js`, logFile, pgConfig, isBackground);
   const failures = results.filter(({ status }) => status === "failed");
   const verdict = failures.length === 0 ? "ok    " : "FAILED";
   console.log(`${verdict} ${seconds.toFixed().padStart(4)} s  ${describeJob(job)} (${results.length})`);
@@ -44,20 +44,25 @@ async function runAll(jobs: readonly Job[], concurrency: number | undefined): Pr
   const versions = new Set(jobs.flatMap(({ major }) => major ?? []));
   const pgConfigs = new Map<number | null, string>([...versions].map((major) => [major, pgConfigOf(major)]));
   const outcomes: Outcome[] = [];
+  // The long simulations have no deadlines, so they can use the time in which the integration tests wait.
+  const isBackground = ({ major, tier }: Job) => major === null && tier === "release" && versions.size > 0;
   const drain = (queue: Job[], least: number, most = least) => {
     queue.sort((a, b) => Number(b.long) - Number(a.long));
     return runAdmitted(queue, { least, most }, async (job) => {
-      outcomes.push(...(await run(job, pgConfigs.get(job.major))));
+      outcomes.push(...(await run(job, pgConfigs.get(job.major), isBackground(job))));
     });
   };
   const cores = availableParallelism();
-  const sharing = (isUnit: boolean) => jobs.filter(({ major, alone }) => !alone && (major === null) === isUnit);
+  const foreground = jobs.filter((job) => !isBackground(job));
+  const sharing = (isUnit: boolean) => foreground.filter(({ major, alone }) => !alone && (major === null) === isUnit);
   await drain(sharing(true), concurrency ?? cores);
+  const background = drain(jobs.filter(isBackground), concurrency ?? cores);
   await drain(
-    jobs.filter(({ alone }) => alone),
+    foreground.filter(({ alone }) => alone),
     1,
   );
   await drain(sharing(false), concurrency ?? cores, concurrency ?? cores + 1);
+  await background;
   return outcomes;
 }
 

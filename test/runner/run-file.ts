@@ -1,13 +1,13 @@
 // Runs one test file in a process of its own, and reads its results.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, mkdirSync, openSync, readFileSync } from "node:fs";
+import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { type Result, resultPrefix } from "./reporter.js";
 import { withSourceLines } from "./source-lines.js";
 
 /** Several times the slowest file. It turns a hang into a failure that has a name. */
-const limitMs = 15 * 60_000;
+const limitsMs = { foreground: 15 * 60_000, background: 80 * 60_000 };
 const reporter = new URL("./reporter.js", import.meta.url).href;
 
 export interface FileRun {
@@ -17,8 +17,26 @@ export interface FileRun {
   readonly seconds: number;
 }
 
-/** @param pgConfig selects the server; the file inherits the environment's if undefined */
-export async function runFile(program: string, logFile: string, pgConfig?: string): Promise<FileRun> {
+/** Linux shares the processors between sessions first, so a lower priority counts only in a session that has it too. */
+function lowerSessionPriority(pid: number | undefined): void {
+  try {
+    writeFileSync(`/proc/${pid}/autogroup`, "19");
+  } catch {
+    // The kernel does not group by session.
+  }
+}
+
+/**
+ * @param pgConfig selects the server; the file inherits the environment's if undefined
+ * @param isBackground use only the processor time that nothing else wants
+ */
+export async function runFile(
+  program: string,
+  logFile: string,
+  pgConfig?: string,
+  isBackground = false,
+): Promise<FileRun> {
+  const limitMs = limitsMs[isBackground ? "background" : "foreground"];
   const startedMs = performance.now();
   // The first variable would make each of thousands of Node.js processes load all root certificates.
   const { NODE_EXTRA_CA_CERTS, NODE_TEST_CONTEXT, ...env } = process.env;
@@ -30,12 +48,16 @@ export async function runFile(program: string, logFile: string, pgConfig?: strin
   mkdirSync(join(logFile, ".."), { recursive: true });
   // A file, because a process that the test leaves behind would keep a pipe open.
   const log = openSync(logFile, "w");
-  const child = spawn(process.execPath, [`--test-reporter=${reporter}`, program], {
+  const lowered = isBackground ? ["setpriv", "--pdeathsig", "KILL", "nice", "-n", "19"] : [];
+  const [command = "", ...args] = [...lowered, process.execPath, `--test-reporter=${reporter}`, program];
+  const child = spawn(command, args, {
     env,
+    detached: isBackground,
     stdio: ["ignore", log, log],
     timeout: limitMs,
     killSignal: "SIGKILL",
   });
+  if (isBackground) lowerSessionPriority(child.pid);
   closeSync(log);
   const [code, signal] = await once(child, "exit");
   const seconds = (performance.now() - startedMs) / 1000;

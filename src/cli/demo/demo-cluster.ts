@@ -10,6 +10,7 @@ import { appendFile, chown, mkdir, realpath, rm, writeFile } from "node:fs/promi
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import type { MemberView, NodeView } from "../../control/types.js";
+import { scramVerifier } from "../../postgres/client/scram.js";
 import { endAtOnce, runningPids } from "../../postgres/prepare/processes.js";
 import { privateRuntime } from "../../postgres/server/runtime.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
@@ -52,6 +53,8 @@ export interface DemoOptions {
   readonly settings?: Readonly<Record<string, string>>;
   /** The superuser's password; default: random. */
   readonly password?: string;
+  /** The SCRAM iteration count of that password; default: PostgreSQL's. */
+  readonly scramIterations?: number | undefined;
   /** A dedicated replication role. It is passed only to `init`. */
   readonly replicationUser?: string;
   /** Additional arguments for `init` and `join`, by node name. */
@@ -429,11 +432,12 @@ export class DemoCluster {
     await this.#own(this.directory);
     await mkdir(this.socketDirectory, { mode: 0o700 });
     await this.#own(this.socketDirectory);
-    const { replicationUser } = this.#options;
+    const { replicationUser, scramIterations } = this.#options;
     const roles = [[this.user, this.password]];
     if (replicationUser !== undefined) roles.push([replicationUser, randomBytes(18).toString("base64url")]);
     await this.#makeSecret(this.passfile, roles.map((role) => `*:*:*:${role.join(":")}\n`).join(""));
-    await this.#makeSecret(join(this.directory, "password"), `${this.password}\n`);
+    const stored = scramIterations ? scramVerifier(this.password, undefined, scramIterations) : this.password;
+    await this.#makeSecret(join(this.directory, "password"), `${stored}\n`);
     await this.#makeSecret(this.secretFile, `${randomBytes(32).toString("hex")}\n`);
   }
 

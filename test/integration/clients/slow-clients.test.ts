@@ -5,7 +5,7 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
-import { javaWriter } from "../../clients/jdbc.js";
+import { javaWriter, scramIterations } from "../../clients/jdbc.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
@@ -13,7 +13,7 @@ import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { startHaproxy } from "../../support/haproxy.js";
 
-const { scenario } = useCluster({ names: ["a"], failoverTimeoutMs: 5000 });
+const { scenario } = useCluster({ names: ["a"], failoverTimeoutMs: 5000, scramIterations });
 
 /** Longer than the lease, which limits nothing here. The transfers are larger than the sockets' buffers. */
 const slow = 9;
