@@ -1,13 +1,16 @@
 // The only way to create a pg_replica cluster in the tests, the chaos runs and the benchmarks.
 import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
-import { bindir, temporaryDirectory } from "./installation.js";
+import { bindir, major, temporaryDirectory } from "./installation.js";
 import { trackLog } from "./logs.js";
 import { backOff } from "./wait.js";
 
 export type ClusterOptions = Partial<DemoOptions>;
 
-/** Under the test runner, passwords are cheap to check. A benchmark keeps the product's defaults. */
-const defaults: ClusterOptions = backOff === undefined ? {} : { pause: backOff, scramIterations: 16 };
+/**
+ * Under the test runner, passwords are cheap to check. A benchmark keeps the product's defaults. PostgreSQL 13's initdb would
+ * truncate a verifier.
+ */
+const defaults: ClusterOptions = { pause: backOff, scramIterations: backOff && major > 13 ? 16 : undefined };
 
 /** Nothing runs until `start()`. By default the cluster has three nodes, in a directory that `destroy()` deletes. */
 export async function createCluster(options: ClusterOptions = {}): Promise<DemoCluster> {
