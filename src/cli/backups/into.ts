@@ -113,14 +113,14 @@ async function restoreInto(repository: Repository, request: Request, terminal: T
     willArchive: false,
     onProgress: (step, progress) => bar.update(step, progress),
   }).finally(() => bar.end());
-  await startReadOnly(request, libraries ?? (await librariesIn(directory)));
+  await startReadOnly(home, bindir, libraries ?? (await librariesIn(directory)));
   rmSync(join(home, unfinishedFile));
   terminal.print(`restored to ${lsn}${lastCommitAt === null ? "" : `; the last commit was at ${lastCommitAt}`}`);
-  terminal.print(instructions(request, plan));
+  terminal.print(instructions(home, bindir, plan));
 }
 
 /** A standby without an upstream cannot be written to, and runs no subscriptions or job schedulers. */
-async function startReadOnly({ home, bindir }: Request, libraries: string): Promise<void> {
+async function startReadOnly(home: string, bindir: string, libraries: string): Promise<void> {
   const directory = join(home, "data");
   const settings = {
     ...(await recordedSettings(directory, bindir)),
@@ -144,7 +144,7 @@ async function startReadOnly({ home, bindir }: Request, libraries: string): Prom
   await runTool({ bindir, tool: "pg_ctl", args: ["-D", directory, "-l", join(home, "server.log"), "-w", "start"] });
 }
 
-function instructions({ home, bindir }: Request, { superuser }: RestorePlan): string {
+function instructions(home: string, bindir: string, { superuser }: RestorePlan): string {
   const login = ["-h", home, "-p", "5432", "-U", superuser];
   return [
     "A read-only copy is running. As the server's operating system user, fetch a table with",
