@@ -37,8 +37,16 @@ export async function standing(
   return { primary: primary.name, ...row };
 }
 
-export function ask<T extends pg.QueryResultRow>(cluster: DemoCluster, node: string, text: string): Promise<T[]> {
-  return withClient(serverConfig(cluster, cluster.node(node)), async (client) => (await client.query<T>(text)).rows);
+export function ask<T extends pg.QueryResultRow>(
+  cluster: DemoCluster,
+  node: string,
+  text: string,
+  config: pg.ClientConfig = {},
+): Promise<T[]> {
+  return withClient(
+    { ...serverConfig(cluster, cluster.node(node)), ...config },
+    async (client) => (await client.query<T>(text)).rows,
+  );
 }
 
 /** Asserts exactly one promotion, of another node. */
@@ -143,11 +151,16 @@ export async function expectIdentical(cluster: DemoCluster, table: string): Prom
 }
 
 /** All nodes answer the query alike, once each has replayed what the primary has. @returns that answer */
-export async function expectSameAnswer<T extends pg.QueryResultRow>(cluster: DemoCluster, query: string): Promise<T[]> {
+export async function expectSameAnswer<T extends pg.QueryResultRow>(
+  cluster: DemoCluster,
+  query: string,
+  config: pg.ClientConfig = {},
+): Promise<T[]> {
   const answers = await waitFor(
     "every standby to replay the primary's WAL and answer the query",
     async () =>
-      (await standbysBehind(cluster)) || Promise.all(names(cluster).map((name) => ask<T>(cluster, name, query))),
+      (await standbysBehind(cluster)) ||
+      Promise.all(names(cluster).map((name) => ask<T>(cluster, name, query, config))),
     settleMs,
   );
   const [first = []] = answers;

@@ -126,7 +126,7 @@ export async function underPgbench(pooler: TestPooler, rate: number, work: () =>
 
 const tables = ["pgbench_accounts", "pgbench_branches", "pgbench_tellers", "pgbench_history", "pg_largeobject"];
 const digestOf = (table: string) =>
-  `(SELECT count(*) || ' ' || coalesce(sum(('x' || left(md5(t::text), 15))::bit(60)::bigint), 0) FROM ${table} t) AS ${table}`;
+  `(SELECT count(*) || ' ' || coalesce(sum(hashtextextended(t::text, 0)), 0) FROM ${table} t) AS ${table}`;
 
 /** Every node has the same rows, and the balances agree with the history. @returns digests of the tables */
 export async function expectSameContents(cluster: DemoCluster): Promise<unknown> {
@@ -134,6 +134,8 @@ export async function expectSameContents(cluster: DemoCluster): Promise<unknown>
     cluster,
     `SELECT ${tables.map(digestOf).join(", ")},
             (SELECT sum(abalance) FROM pgbench_accounts) = (SELECT coalesce(sum(delta), 0) FROM pgbench_history) AS balanced`,
+    // This reads the whole database.
+    { query_timeout: 3_600_000 },
   );
   assert.equal(contents?.balanced, true);
   return contents;
