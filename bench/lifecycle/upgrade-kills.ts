@@ -5,7 +5,7 @@ import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { currentStep, isActive } from "../../src/control/operations/progress.js";
 import type { Operation } from "../../src/control/operations/record.js";
 import { dataMajor } from "../../src/postgres/upgrade/binaries.js";
-import { waitFor } from "../../test/harness/wait.js";
+import { Hopeless, waitFor } from "../../test/harness/wait.js";
 import { expectStreaming } from "../../test/support/checks.js";
 import { pgReplica } from "../../test/support/commands.js";
 import { expectSameContents } from "../../test/support/major-upgrade.js";
@@ -29,7 +29,9 @@ export async function killAtStep(cluster: DemoCluster, pair: Pair, index: number
   const command = pgReplica(cluster, "c", ...upgradeArguments(pair), "--no-rehearsal");
   const hasReached = async () => {
     const operation = await newestOperation(cluster);
-    return operation?.id !== before && operation !== undefined && operation.reports.length >= index && operation;
+    if (operation === undefined || operation.id === before) return false;
+    if (operation.status === "failed") throw new Hopeless(`it has failed: ${operation.failure?.message}`);
+    return operation.reports.length >= index && operation;
   };
   const seen = await waitFor(`step ${index + 1} of the upgrade`, hasReached, limitMs, 10);
   await Promise.all(victims.map((name) => cluster.node(name).killHost()));

@@ -23,7 +23,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   patroni: "bench/failover.sh --with-patroni --json",
   scale: "bench/scale.sh --json",
   upgrades: "bench/lifecycle.sh --only upgrades --json",
-  restores: "bench/lifecycle.sh --only restores --json",
+  restores: "bench/lifecycle.sh --only restores --sizes 1000 --json",
   clients: "bench/clients.sh --json",
   sites: "bench/sites.sh --json",
   saturated: "bench/saturated.sh --json",
