@@ -3,10 +3,11 @@
  * half of the time of a short command, and every start of a server runs one. Without a usable cache, the program is parsed.
  */
 import { createHash } from "node:crypto";
-import { chmodSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { chmodSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import Module from "node:module";
 import { dirname, join } from "node:path";
 import { Script } from "node:vm";
+import { readBytesSync, readTextSync } from "../storage/limited-read.js";
 
 const launcher = process.argv[1] ?? "";
 const programFile = join(dirname(launcher), "pg_replica.mjs");
@@ -25,7 +26,7 @@ const sealBytes = 32;
 
 function readCache(head: string): Buffer | undefined {
   try {
-    const cache = readFileSync(cacheFile);
+    const cache = readBytesSync(cacheFile);
     const code = cache.subarray(sealBytes);
     return sealOf(head, code).equals(cache.subarray(0, sealBytes)) ? code : undefined;
   } catch {
@@ -54,10 +55,10 @@ function warmUpAndSave(script: Script, head: string): void {
   });
 }
 
-const source = readFileSync(programFile, "latin1");
+const source = readTextSync(programFile, "latin1");
 const head = headOf(source);
 process.argv[1] = programFile;
-if (head === undefined || head !== headOf(readFileSync(launcher, "latin1"))) {
+if (head === undefined || head !== headOf(readTextSync(launcher, "latin1"))) {
   // An installation is under way, or an older release has been installed.
   Module.runMain();
 } else {
