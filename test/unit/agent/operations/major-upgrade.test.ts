@@ -40,7 +40,11 @@ test("an upgrade is rolled back if the pause reaches its limit before any standb
   await assert.rejects(distribute({ b: "fails", c: "late" }), /the pause has reached its limit/);
 });
 
-test("a standby is left out if it fails, or if it is late while another is ready", async () => {
+test("an upgrade is rolled back if every standby fails", async () => {
+  await assert.rejects(distribute({ b: "fails" }), /no standby could be upgraded: node "b": no/);
+});
+
+test("a standby that fails or is late is left out if another is ready", async () => {
   assert.deepEqual(await distribute({ b: "staged", c: "late" }), { staged: ["b"] });
-  assert.deepEqual(await distribute({ b: "fails" }), { staged: [] });
+  assert.deepEqual(await distribute({ b: "fails", c: "staged" }), { staged: ["c"] });
 });
