@@ -88,6 +88,6 @@ test("the limit of the pause follows a long estimate, with a warning about PgBou
   assert.equal(short.plan?.pauseLimitMs, 45_000);
   assert.doesNotMatch(short.text, /warning/);
   const long = await upgrade(t, { check: { rehearsalMs: 27_000 } });
-  assert.equal(long.plan?.pauseLimitMs, 90_000);
+  assert.equal(long.plan?.pauseLimitMs, 99_000);
   assert.match(long.text, /client_login_timeout/);
 });
