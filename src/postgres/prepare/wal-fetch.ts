@@ -3,14 +3,19 @@
  * position when pg_rewind finished. pg_rewind does not see the source's WAL (rewind-relay.ts). The server starts
  * without an upstream and rejects connections until it is consistent, so the WAL must be fetched first.
  */
+import { createHash } from "node:crypto";
 import { closeSync, existsSync, fsync, openSync, renameSync, rmSync, writeSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { realDisk } from "../../storage/disk.js";
-import { readSourceSegment, type Source } from "./source.js";
+import { oneRow } from "../client/connection.js";
+import { connected, readSourceSegment, type Source } from "./source.js";
 import { chainSegments, type WalChain } from "./wal-chain.js";
 
 const smallestSegmentBytes = 1 << 20;
+/** Limits the memory that a comparison takes on both sides, since a segment can have 1 GB. */
+const comparedBytes = 4 << 20;
 
 export interface WalWish {
   readonly source: Source;
@@ -35,9 +40,39 @@ export async function fetchWal({ source, directory, chain, toLsn }: WalWish): Pr
       if (names.some((candidate) => existsSync(join(directory, candidate)))) continue;
       return names[0] ?? "";
     }
+    if (await keepIfSame(source, directory, name, chain.segmentBytes)) continue;
     if ((await fetchSegment(source, directory, name, chain.segmentBytes, needed)) < needed) return name;
   }
   return null;
+}
+
+/**
+ * Returns true if the node has the same segment as the source, and makes it durable. A busy server has written most of the
+ * WAL since the last common checkpoint itself, and comparing is much faster than fetching.
+ */
+async function keepIfSame(source: Source, directory: string, name: string, segmentBytes: number): Promise<boolean> {
+  if (!existsSync(join(directory, name))) return false;
+  const file = await open(join(directory, name));
+  try {
+    if ((await file.stat()).size !== segmentBytes) return false;
+    const piece = Buffer.alloc(Math.min(segmentBytes, comparedBytes));
+    const ownHash = async (offset: number): Promise<string> => {
+      const { bytesRead } = await file.read(piece, 0, piece.length, offset);
+      return createHash("sha256").update(piece.subarray(0, bytesRead)).digest("hex");
+    };
+    const sql = "SELECT encode(sha256(pg_read_binary_file($1, $2, $3, true)), 'hex') AS hash";
+    return await connected(source, async (client) => {
+      for (let offset = 0; offset < segmentBytes; offset += piece.length) {
+        const asked = oneRow<{ hash: string | null }>(client, sql, [`pg_wal/${name}`, offset, piece.length]);
+        const [{ hash }, own] = await Promise.all([asked, ownHash(offset)]);
+        if (hash !== own) return false;
+      }
+      await file.sync();
+      return true;
+    });
+  } finally {
+    await file.close();
+  }
 }
 
 /**

@@ -1,0 +1,83 @@
+// The node's own WAL in a rewind: what it must replay, and what the source retains for slots and the archive.
+// @tier quick
+// @postgres 13 14 installed 16 17 18
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { walGuard } from "../../../src/control/retention/slot-rules.js";
+import { isSegmentName } from "../../../src/postgres/prepare/wal-chain.js";
+import { temporaryDirectory } from "../../harness/installation.js";
+import { caughtUp, diverge, makeStandby, RejoinServer, segmentsToArchiveAgain, startsAndStreams } from "./servers.js";
+
+const settings = "wal_keep_size = '128MB'\nmax_wal_size = '1GB'\n";
+const path = (server: RejoinServer, name = "") => join(server.pgdata, "pg_wal", name);
+
+async function startPair(t: TestContext) {
+  const directory = temporaryDirectory();
+  const a = await RejoinServer.create("a", directory, { checksums: true });
+  const b = await RejoinServer.create("b", directory, { checksums: true });
+  t.after(async () => {
+    for (const server of [a, b]) await server.destroy();
+    rmSync(directory, { recursive: true, force: true });
+  });
+  await a.initialise(undefined, settings);
+  await a.start();
+  await a.query("CREATE TABLE spaced (n int); CREATE TABLE mark (t text)");
+  await a.mark(2, 5);
+  await makeStandby(b, a, settings);
+  return { a, b };
+}
+
+async function writeSegments(server: RejoinServer, count: number) {
+  const segments: string[] = [];
+  while (segments.length < count) {
+    await server.query("INSERT INTO mark VALUES ('older')");
+    segments.push(String(await server.value("SELECT pg_walfile_name(pg_switch_wal())")));
+  }
+  return segments;
+}
+
+test("a rewind fetches a segment from before the divergence only if the node's copy differs", async (t) => {
+  const { a, b } = await startPair(t);
+  await a.query("CHECKPOINT");
+  const segments = await writeSegments(a, 3);
+  await diverge(a, b, "compared");
+  // Neither recovery nor pg_rewind reads the padding after a switch.
+  const damaged = readFileSync(path(a, segments[1]));
+  damaged[damaged.length - 1] = 1;
+  writeFileSync(path(a, segments[1]), damaged);
+  const inodes = () => segments.map((name) => statSync(path(a, name)).ino);
+  const before = inodes();
+
+  await a.ask(b);
+  const result = await a.prepare();
+  assert.equal(result.action, "rewound", result.text);
+  assert.deepEqual(
+    inodes().map((inode, index) => inode === before[index]),
+    [true, false, true],
+  );
+  for (const name of segments) assert(readFileSync(path(a, name)).equals(readFileSync(path(b, name))), name);
+  assert.deepEqual(segmentsToArchiveAgain(a.pgdata), []);
+  await startsAndStreams(a, b);
+});
+
+test("a rewound node keeps its own guarded segments, back to the first gap", async (t) => {
+  const { a, b } = await startPair(t);
+  await b.query(`SELECT pg_create_physical_replication_slot('${walGuard}', true)`);
+  const segments = await writeSegments(a, 4);
+  await a.query("CHECKPOINT");
+  await diverge(a, b, "guarded");
+  rmSync(path(a, segments[1]));
+
+  await a.ask(b);
+  const result = await a.prepare();
+  assert.equal(result.action, "rewound", result.text);
+  const older = readdirSync(path(a)).filter((name) => isSegmentName(name) && name <= (segments[3] ?? ""));
+  assert.deepEqual(older.sort(), segments.slice(2));
+  assert.deepEqual(segmentsToArchiveAgain(a.pgdata), []);
+  a.follow(b);
+  await a.start();
+  await caughtUp(b, a);
+  for (const name of older) assert(readFileSync(path(a, name)).equals(readFileSync(path(b, name))), name);
+});
