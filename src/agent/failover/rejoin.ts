@@ -41,6 +41,8 @@ const countMs = 10_000;
 const retryRejoinMs = 10_000;
 /** Interval between checks of the source, which logs each rejected login. */
 const askAgainMs = 1000;
+/** An agent that has just started has yet to hear about the source's volumes, which is no reason for a warning. */
+const firstReportsMs = 3000;
 
 export class Rejoiner {
   /** True from an operator's `reinit` until the server is stopped for it or the request is canceled. */
@@ -68,7 +70,10 @@ export class Rejoiner {
       return;
     }
     const obstacle = this.rebuildAsked ? null : this.#options.volumes?.whyNoRejoin();
-    if (obstacle) return this.#problems.tell(`cannot rejoin from node "${action.primary.name}": ${obstacle}`);
+    if (obstacle) {
+      const text = `cannot rejoin from node "${action.primary.name}": ${obstacle}`;
+      return clock.now() - this.#startedAtMs < firstReportsMs ? log.debug(text) : this.#problems.tell(text);
+    }
     // In a standby cluster, the source has just been inspected and need not be a primary.
     if (!action.otherSources && !(await this.#canRejoinFrom(action.primary, network.whyNoPrimary))) return;
     // After a failed copy, keep serving readers until its cause is gone.

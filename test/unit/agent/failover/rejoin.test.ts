@@ -23,6 +23,7 @@ class FormerPrimary extends ScriptedNode {
   intent: RejoinIntent | null = null;
   whyNoPrimary: string | null = null;
   whyNotCopyable: string | null = null;
+  whyNoRejoin: string | null = null;
   lostCommits = 3;
   /** True if the reconciler has a more urgent action, so that it waits for nothing. */
   isUrgent = false;
@@ -50,6 +51,7 @@ class FormerPrimary extends ScriptedNode {
       {
         ...this.context,
         rejoinGivenUp: wasGivenUp ? formatToken(this.token) : "",
+        volumes: { whyNoRejoin: () => this.whyNoRejoin },
         network: { whyNoPrimary: async () => this.whyNoPrimary, whyNotCopyable: async () => this.whyNotCopyable },
         server: {
           countCommits: () => this.step("count").then(() => this.lostCommits),
@@ -108,6 +110,18 @@ test("a standby that lacks a volume is not offered as the source of a copy", asy
       expected,
     );
   }
+});
+
+test("a rejoin waits for the source's report of its volumes, and warns only if that is late", async () => {
+  const node = new FormerPrimary();
+  const warnings = () => node.log.lines.filter((line) => line.startsWith("warning"));
+  node.whyNoRejoin = "that node has not reported its volumes yet";
+  await node.rejoin();
+  assert.deepEqual([node.steps, warnings()], [[], []]);
+  node.clock.nowMs = 3000;
+  await node.rejoin();
+  assert.deepEqual(node.steps, []);
+  assert.match(warnings().join("\n"), /cannot rejoin from node "b": that node has not reported/);
 });
 
 test("in a standby cluster, the source need not be a primary", async () => {
