@@ -135,8 +135,8 @@ async function distribute(context: RunContext, plan: UpgradePlan): Promise<StepR
   };
   const problems = await Promise.all(plan.standbys.map(stage));
   const facts: DistributeFacts = { staged: plan.standbys.filter((_, at) => problems[at] === null) };
-  if (isLate && facts.staged.length === 0) throw new PauseTooLong(plan);
   if (facts.staged.length === 0) {
+    if (isLate) throw new PauseTooLong(plan);
     const causes = plan.standbys.map((node, at) => `node "${node}": ${problems[at]}`).join("; ");
     const hint = "Correct that. To go on with a single copy, stop the standbys and add --allow-reclone.";
     throw new OperationError("not-ready", `no standby could be upgraded: ${causes}`, hint);
