@@ -40,7 +40,8 @@ export async function fetchWal({ source, directory, chain, toLsn }: WalWish): Pr
       if (names.some((candidate) => existsSync(join(directory, candidate)))) continue;
       return names[0] ?? "";
     }
-    if (await keepIfSame(source, directory, name, chain.segmentBytes)) continue;
+    // A segment that is missing or unreadable here is fetched. If the source has failed, the fetch reports that.
+    if (await keepIfSame(source, directory, name, chain.segmentBytes).catch(() => false)) continue;
     if ((await fetchSegment(source, directory, name, chain.segmentBytes, needed)) < needed) return name;
   }
   return null;
@@ -51,7 +52,6 @@ export async function fetchWal({ source, directory, chain, toLsn }: WalWish): Pr
  * WAL since the last common checkpoint itself, and comparing is much faster than fetching.
  */
 async function keepIfSame(source: Source, directory: string, name: string, segmentBytes: number): Promise<boolean> {
-  if (!existsSync(join(directory, name))) return false;
   const file = await open(join(directory, name));
   try {
     if ((await file.stat()).size !== segmentBytes) return false;
