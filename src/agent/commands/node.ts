@@ -85,7 +85,7 @@ async function requireCopyable(context: CommandContext): Promise<void> {
   const primary = state.members.find(({ id }) => id === primaryId(state));
   const why = primary === undefined ? "the cluster has no primary" : await context.whyNotCopyable(primary);
   if (why === null) return;
-  const hint = "Nothing was changed. Fix this on the primary and try again.";
+  const hint = "Nothing was changed. Correct this and try again.";
   throw new CommandError("not-copyable", `cannot copy the primary: ${why}`, hint);
 }
 

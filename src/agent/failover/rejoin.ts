@@ -41,6 +41,8 @@ const countMs = 10_000;
 const retryRejoinMs = 10_000;
 /** Interval between checks of the source, which logs each rejected login. */
 const askAgainMs = 1000;
+/** The check before a repeated copy also reads the directories of both nodes. */
+const checkCopyAgainMs = 5000;
 /** An agent that has just started has yet to hear about the source's volumes, which is no reason for a warning. */
 const firstReportsMs = 3000;
 
@@ -72,13 +74,14 @@ export class Rejoiner {
     const obstacle = this.rebuildAsked ? null : this.#options.volumes?.whyNoRejoin();
     if (obstacle) {
       const text = `cannot rejoin from node "${action.primary.name}": ${obstacle}`;
-      return clock.now() - this.#startedAtMs < firstReportsMs ? log.debug(text) : this.#problems.tell(text);
+      const isEarly = clock.now() - this.#startedAtMs < Math.max(firstReportsMs, state().leaseMs);
+      return isEarly ? log.debug(text) : this.#problems.tell(text);
     }
     // In a standby cluster, the source has just been inspected and need not be a primary.
-    if (!action.otherSources && !(await this.#canRejoinFrom(action.primary, network.whyNoPrimary))) return;
+    if (!action.otherSources && !(await this.#canRejoinFrom(action.primary, network.whyNoPrimary, askAgainMs))) return;
     // After a failed copy, keep serving readers until its cause is gone.
     const hasCopyFailed = action.method === "rebuild" && isRetry;
-    if (hasCopyFailed && !(await this.#canRejoinFrom(action.primary, network.whyNotCopyable))) return;
+    if (hasCopyFailed && !(await this.#canRejoinFrom(action.primary, network.whyNotCopyable, checkCopyAgainMs))) return;
     const unfinished = record.rejoinUnder(watch.last?.markerToken ?? null);
     // Count while the lost WAL still exists, but yield to a failover that needs this node's position.
     await reconciler.unlessUrgent(this.reportLoss(action.loss ?? null, action.token));
@@ -122,12 +125,13 @@ export class Rejoiner {
   async #canRejoinFrom(
     { name, dsn }: Pick<Member, "name" | "dsn">,
     whyNot: (dsn: string) => Promise<string | null>,
+    againInMs: number,
   ): Promise<boolean> {
     const { reconciler } = this.#components;
     const why = await reconciler.unlessUrgent(whyNot(dsn));
     if (typeof why === "string") {
       this.#problems.tell(`cannot rejoin from node "${name}" yet: ${why}`);
-      reconciler.postponePoll(askAgainMs);
+      reconciler.postponePoll(againInMs);
     }
     return why === null;
   }

@@ -210,7 +210,10 @@ function sockets(
     addressesOf: async (host) => (isIP(host) === 0 ? addressesOf(host) : []),
     whyNoConnection,
     whyNoPrimary,
-    whyNotCopyable: (dsn) => runTask("whyNotCopyable", dsn).catch(describeError),
+    whyNotCopyable: (dsn) => {
+      const { server, stateDir } = config();
+      return runTask("whyNotCopyable", { dsn, pgdata: server.pgdata, stateDir }).catch(describeError);
+    },
     isAuthenticated: () => files.credentials.secrets.length > 0 || files.credentials.tls !== null,
     certificateEndMs: () => files.certificateEndMs,
   };

@@ -1,10 +1,10 @@
 /** `join --from-repository`. */
 import { join } from "node:path";
 import { configFileName } from "../../control/backups/commands.js";
-import { cloneFromRepository } from "../../postgres/backups/clone.js";
+import { cloneFromRepository, walSinceBackup } from "../../postgres/backups/clone.js";
 import { renderNodeConfig } from "../../postgres/backups/config-file.js";
 import { requireSupported } from "../../postgres/backups/pgbackrest.js";
-import type { CloneOptions } from "../../postgres/bootstrap/clone.js";
+import { type CloneOptions, requireRoomToClone } from "../../postgres/bootstrap/clone.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { findAgent, type TargetOptions } from "../client/agent-client.js";
 
@@ -19,6 +19,8 @@ export async function repositoryFiller(
     const configFile = join(node.pgdata, configFileName);
     replaceFileDurably(configFile, renderNodeConfig(settings, { pgdata: node.pgdata }));
     const { systemIdentifier } = cluster;
+    const walBytes = await walSinceBackup({ configFile }, { sourceDsn, systemIdentifier });
+    await requireRoomToClone({ pgdata: node.pgdata, sourceDsn, walBytes, log });
     await cloneFromRepository(
       { configFile },
       { directory, bindir, lockFd, onProgress, log, sourceDsn, systemIdentifier },

@@ -103,7 +103,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   const bindir = findBindir(asked.bindir);
   refuseRoot();
   requireReachable(asked);
-  const { clone, isHalfClone } = await import("../../postgres/bootstrap/clone.js");
+  const { clone, isHalfClone, requireRoomToClone } = await import("../../postgres/bootstrap/clone.js");
   // An interrupted clone is resumed.
   const isAdoption = !isHalfClone(asked.pgdata) && holdsServer(asked.pgdata);
   if (!isHalfClone(asked.pgdata) && !isAdoption) await requireEmpty(asked);
@@ -143,6 +143,8 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   const how = fill ? " from the backup repository" : flags.cloneCommand === undefined ? "" : " with the clone command";
   if (flags.dryRun === true) {
     if (flags.cloneCommand === undefined) await requireReplicationLogin(primary);
+    const log = (message: string) => terminal.note(message);
+    await requireRoomToClone({ pgdata: flags.pgdata, sourceDsn: source.dsn, command: flags.cloneCommand, log });
     terminal.print(`would do: clone ${source.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
     return;
   }

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { survey } from "../../agent/standby/compare.js";
 import { type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
 import type { Upstream } from "../../control/types.js";
-import { clone, isHalfClone } from "../../postgres/bootstrap/clone.js";
+import { clone, isHalfClone, requireRoomToClone } from "../../postgres/bootstrap/clone.js";
 import { changeSettingsFile } from "../../postgres/config/parser.js";
 import { upstreamArchivePrefix } from "../../postgres/config/restore-command.js";
 import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/settings.js";
@@ -49,6 +49,9 @@ export async function initStandbyCluster(
   await requireValidSettings(flags, { bindir, settings }, terminal);
   const rules = await hbaLines(flags);
   const source = upstream.dsn === null ? null : await findPrimary(upstream.dsn, major);
+  // The copy checks again, and gives the warnings then.
+  const log = (message: string) => (flags.dryRun === true ? terminal.note(message) : undefined);
+  await requireRoomToClone({ pgdata, sourceDsn: source?.dsn ?? "", command: cloneCommand, log });
   const what = cloneCommand === undefined ? `copy ${source?.name}` : "run the clone command";
   if (flags.dryRun === true) {
     terminal.print(`would do: ${what} to create ${pgdata} as node ${flags.nodeId} of a new standby cluster`);

@@ -34,9 +34,7 @@ const copyHint = "Take a new backup, or copy the primary.";
 export async function cloneFromRepository(repository: Repository, options: RepositoryClone): Promise<bigint> {
   const { directory, spaces, log } = options;
   const { history, newestTimeline } = await survey(repository, options);
-  const backup = backupsOn(history).at(-1);
-  if (backup === undefined)
-    throw new BackupError("unreachable-target", "no backup is on the primary's history", copyHint);
+  const backup = newestBackup(history);
   const plan = planFrom(history, backup, { stop: { kind: "latest" }, archivedToLsn: backup.stopLsn, newestTimeline });
   log(`restoring backup ${backup.label}`);
   const oids = spaces === undefined ? [] : await tablespacesOf(repository, plan);
@@ -48,7 +46,21 @@ export async function cloneFromRepository(repository: Repository, options: Repos
   return parseLsn(backup.startLsn);
 }
 
-async function survey(repository: Repository, { sourceDsn, systemIdentifier }: RepositoryClone) {
+type Primary = Pick<RepositoryClone, "sourceDsn" | "systemIdentifier">;
+
+/** The bytes of WAL that such a copy would hold. @throws BackupError */
+export async function walSinceBackup(repository: Repository, primary: Primary): Promise<number> {
+  const { history, wal } = await survey(repository, primary);
+  return Number(wal.currentLsn - parseLsn(newestBackup(history).startLsn));
+}
+
+function newestBackup(history: History): RestorePlan["backup"] {
+  const backup = backupsOn(history).at(-1);
+  if (backup !== undefined) return backup;
+  throw new BackupError("unreachable-target", "no backup is on the primary's history", copyHint);
+}
+
+async function survey(repository: Repository, { sourceDsn, systemIdentifier }: Primary) {
   const { databases, newestTimeline } = await readContents(repository);
   const database = databases.findLast((one) => one.systemIdentifier === systemIdentifier);
   if (database === undefined)

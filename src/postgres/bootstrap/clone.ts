@@ -11,7 +11,7 @@ import { clearPrimaryConninfo, readNodeSettings } from "../config/settings.js";
 import { emptyDirectory, isThere, moveIn, ownEntries } from "../prepare/entries.js";
 import { acquireToolLock, type ToolLock } from "../prepare/lock.js";
 import { stagingPlace } from "../prepare/mounts.js";
-import { NoRoomError, Room } from "../prepare/room.js";
+import { type Destination, NoRoomError, Room } from "../prepare/room.js";
 import { copyWalGuard } from "../prepare/wal-guard.js";
 import { type ControlFileDetails, readControlFile } from "../server/control-file.js";
 import { type Bytes, runBaseBackup } from "../server/tools.js";
@@ -74,7 +74,7 @@ const left: ReadonlySet<string> = new Set([
 export async function clone(options: CloneOptions): Promise<ControlFileDetails> {
   const pgdata = resolve(options.pgdata);
   checkDirectory(pgdata);
-  if (readClonePhase(pgdata) !== "move-in") await requireRoom(options, pgdata);
+  if (readClonePhase(pgdata) !== "move-in") await requireRoomToClone(options);
   const state = join(pgdata, "pg_replica");
   mkdirSync(state, { recursive: true, mode: 0o700 });
   const lock = await acquireToolLock(state, options.log ?? (() => {}));
@@ -109,11 +109,18 @@ function checkDirectory(pgdata: string): void {
   throw new CloneError("CLONE_DIRECTORY_NOT_EMPTY", message);
 }
 
-/** A command may share blocks with a snapshot, or put tablespaces elsewhere, so it only gets a warning. */
-async function requireRoom({ sourceDsn, command, log }: CloneOptions, pgdata: string): Promise<void> {
+interface PlannedClone extends Pick<CloneOptions, "pgdata" | "sourceDsn" | "log">, Pick<Destination, "walBytes"> {
+  /** A command may share blocks with a snapshot, or put tablespaces elsewhere, so it only gets a warning. */
+  readonly command?: CloneCommand | string | undefined;
+}
+
+/** Writes nothing. A source that cannot be measured only causes a warning, because there is no data to lose. @throws NoRoomError */
+export async function requireRoomToClone(planned: PlannedClone): Promise<void> {
+  const { sourceDsn, command, walBytes, log } = planned;
   if (sourceDsn === "") return;
+  const pgdata = resolve(planned.pgdata);
   const warn = (text: string) => log?.(`warning: ${text}`);
-  const room = await Room.measure(sourceDsn, { pgdata }, warn);
+  const room = await Room.measure(sourceDsn, { pgdata, walBytes }).catch((error: unknown) => Room.unknown(error, warn));
   const staging = join(stagingPlace(pgdata), "staging");
   const shortage = room.findShortage([staging, ...linkedTablespaces(staging)]);
   if (shortage === null) return;
@@ -173,6 +180,7 @@ async function restored(
     if (!(error instanceof RestoredCopyError) || fallback !== true) throw error;
     log(`${error.message}; copying the primary with pg_basebackup instead`);
     rmSync(staging, { recursive: true, force: true });
+    await requireRoomToClone({ ...options, command: undefined });
     return false;
   }
 }

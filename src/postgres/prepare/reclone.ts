@@ -16,8 +16,8 @@ import {
   considersStandbys,
   describeCloneSource,
 } from "../../control/failover/lineage/clone-source.js";
-import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
 import { errorCode } from "../../storage/errors.js";
+import { walSinceBackup } from "../backups/clone.js";
 import { nodeRepository } from "../backups/config-file.js";
 import { runBaseBackup, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
@@ -28,10 +28,11 @@ import { PrepareError } from "./errors.js";
 import { restoreFromRepository } from "./from-repository.js";
 import { keepDivergedWal } from "./keep-wal.js";
 import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
+import { replacedByCopy } from "./reclone-room.js";
 import type { Rejoin } from "./rejoin.js";
-import { NoRoomError, Room } from "./room.js";
+import { isDenied, NoRoomError, Room } from "./room.js";
 import type { Source } from "./source.js";
-import { dataDirectoriesOf, emptySpaces, incoming, settleSpaces, settleVolume, spaceMapping } from "./spaces.js";
+import { emptySpaces, incoming, settleSpaces, settleVolume, spaceMapping } from "./spaces.js";
 import { type Layout, notePostponed, readLayout, surveyLayout, wasPostponed, writeLayout } from "./state.js";
 import { removeDataIn } from "./strays.js";
 import type { PrepareOutcome } from "./types.js";
@@ -49,6 +50,8 @@ interface Method {
   readonly maySaveSpace?: boolean;
   /** True if it continues in `Rejoin.resumable`. */
   readonly isResumable?: boolean;
+  /** See `Destination.walBytes`. */
+  readonly walBytes?: () => Promise<number>;
   readonly run: () => Promise<void>;
 }
 
@@ -127,7 +130,9 @@ function methodOf(
   if (repository !== null) {
     const run = () => restoreFromRepository(rejoin, intent, { primary, layout, repository });
     const isInPlace = Object.keys(layout.tablespaces).length > 0;
-    return { name: "the backup repository", server: primary, isInPlace, isResumable: true, run };
+    const { systemIdentifier } = intent;
+    const walBytes = () => walSinceBackup(repository, { sourceDsn: primary.dsn, systemIdentifier });
+    return { name: "the backup repository", server: primary, isInPlace, isResumable: true, walBytes, run };
   }
   const server = choice.kind === "standby" ? choice.standby : primary;
   const run = async () => {
@@ -168,8 +173,7 @@ async function planLayout(rejoin: Rejoin, source: Source): Promise<Layout> {
 async function copy(rejoin: Rejoin, method: Method, layout: Layout): Promise<void> {
   const source = method.server;
   if (!method.isResumable) rejoin.removeResumable();
-  const warn = (text: string) => rejoin.options.log("warning", text);
-  const room = await Room.measure(source.dsn, { ...layout, pgdata: rejoin.pgdata }, warn);
+  const room = await measureRoom(rejoin, method, layout);
   const fitsBeside = rejoin.isRecoverable() && !method.isInPlace && room.isAmple;
   if (fitsBeside && (await copyBesideOldData(rejoin, method))) return deleteOldData(rejoin, layout);
   await requireRoom(rejoin, method, layout, room);
@@ -180,6 +184,15 @@ async function copy(rejoin: Rejoin, method: Method, layout: Layout): Promise<voi
   }
   deleteOldData(rejoin, layout);
   await method.run();
+}
+
+/** Usable data is not put at risk for a failure that the next attempt may not have. */
+async function measureRoom(rejoin: Rejoin, method: Method, layout: Layout): Promise<Room> {
+  const destination = { ...layout, pgdata: rejoin.pgdata, walBytes: await method.walBytes?.() };
+  return Room.measure(method.server.dsn, destination).catch((error: unknown) => {
+    if (rejoin.isRecoverable() && !isDenied(error)) throw error;
+    return Room.unknown(error, (text) => rejoin.options.log("warning", text));
+  });
 }
 
 /** Returns false if there is not enough space. */
@@ -196,14 +209,8 @@ async function copyBesideOldData(rejoin: Rejoin, method: Method): Promise<boolea
 
 /** A node that cannot start anyway waits for space, because its vote-only agent runs only as long as `prepare` does. */
 async function requireRoom(rejoin: Rejoin, method: Method, layout: Layout, room: Room): Promise<void> {
-  const replaced = [
-    ...[rejoin.pgdata, rejoin.staging].flatMap((directory) => ownEntries.map((name) => join(directory, name))),
-    ...(layout.walDirectory === null ? [] : [layout.walDirectory]),
-    ...dataDirectoriesOf(layout),
-    rejoin.resumable,
-    // It is given up if the copy runs out of space.
-    join(rejoin.stateDir, divergedWalDirectory),
-  ];
+  const staged = [...ownEntries.map((name) => join(rejoin.staging, name)), rejoin.resumable];
+  const replaced = [...replacedByCopy(rejoin, layout), ...staged];
   const deadline = performance.now() + (rejoin.isIntact() ? 0 : (rejoin.options.sourceDeadlineMs ?? 60_000));
   for (let isFirst = true; ; isFirst = false) {
     const shortage = room.findShortage(replaced);

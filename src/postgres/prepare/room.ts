@@ -3,7 +3,9 @@ import { existsSync, lstatSync, readdirSync, statfsSync, statSync } from "node:f
 import { dirname, join } from "node:path";
 import type pg from "pg";
 import { describeError } from "../../control/errors.js";
+import { errorCode } from "../../storage/errors.js";
 import { oneRow, withConnection } from "../client/connection.js";
+import type { Deadline } from "../deadline.js";
 import { storesFullSize } from "../volumes/file-systems.js";
 import { versionDirectorySql } from "./source-files.js";
 import { isStray } from "./strays.js";
@@ -18,6 +20,10 @@ export interface Destination {
   readonly walDirectory?: string | null;
   /** Directories by OID. Any other tablespace gets the path that it has on the source. */
   readonly tablespaces?: Readonly<Record<string, string>>;
+  /** Leaves out those other tablespaces, whose place has not been chosen yet. */
+  readonly skipsOtherTablespaces?: boolean;
+  /** The WAL that the copy needs because it starts from an older backup. */
+  readonly walBytes?: number | undefined;
 }
 
 export interface Shortage {
@@ -37,6 +43,11 @@ const reserveBytes = 2 ** 30;
 const growthFactor = 1.2;
 /** A base backup has at least one segment, and streaming begins the next. */
 const leastSegments = 2;
+/** The source looks at every file, and there can be millions. */
+const measureTimeoutMs = 600_000;
+
+/** A base backup needs fewer privileges than the measurement. */
+export const isDenied = (error: unknown): boolean => errorCode(error) === "42501";
 
 /** Fast, but includes unlogged and temporary relations, which a base backup leaves out. */
 const roughSizesSql = "SELECT oid::text AS oid, pg_tablespace_size(oid)::text AS bytes FROM pg_tablespace";
@@ -68,31 +79,41 @@ export class Room {
     private readonly isRough = false,
   ) {}
 
-  /** A source that cannot be measured only causes a warning, because a base backup needs fewer privileges. */
-  static async measure(sourceDsn: string, destination: Destination, warn: (text: string) => void): Promise<Room> {
-    const options = { application_name: "pg_replica prepare", query_timeout: 60_000, connectionTimeoutMillis: 10_000 };
-    try {
-      return await withConnection(sourceDsn, options, async (client) => {
-        const read = (sql: string) => readNeeds(client, sql, destination);
-        const rough = await read(roughSizesSql).catch(() => null);
-        const isAmple = (needs: readonly Need[]) =>
-          volumesOf(needs).every(({ bytes, freeBytes }) => freeBytes >= bytes * growthFactor + reserveBytes);
-        if (rough !== null && isAmple(rough)) return new Room(rough, true, true);
-        const needs = await read(copiedSizesSql).catch((error: unknown) => rough ?? Promise.reject(error));
-        return new Room(needs, isAmple(needs), needs === rough);
-      });
-    } catch (error) {
-      warn(`could not check that the copy will fit: ${describeError(error)}`);
-      return new Room([], false);
-    }
+  /** @throws the error of the connection or the query */
+  static measure(sourceDsn: string, destination: Destination, timeoutMs = measureTimeoutMs): Promise<Room> {
+    const options = {
+      application_name: "pg_replica prepare",
+      query_timeout: timeoutMs,
+      connectionTimeoutMillis: Math.min(timeoutMs, 10_000),
+    };
+    return withConnection(sourceDsn, options, async (client) => {
+      const read = (sql: string) => readNeeds(client, sql, destination);
+      const rough = await read(roughSizesSql).catch((error: unknown) =>
+        isDenied(error) ? null : Promise.reject(error),
+      );
+      const isAmple = (needs: readonly Need[]) =>
+        volumesOf(needs).every(({ bytes, freeBytes }) => freeBytes >= bytes * growthFactor + reserveBytes);
+      if (rough !== null && isAmple(rough)) return new Room(rough, true, true);
+      const needs = await read(copiedSizesSql).catch((error: unknown) => rough ?? Promise.reject(error));
+      return new Room(needs, isAmple(needs), needs === rough);
+    });
   }
 
-  /** @param replaced directories that are deleted before the copy is made */
-  findShortage(replaced: readonly string[]): Shortage | null {
+  /** Stands in for a source that could not be measured, and never finds a shortage. */
+  static unknown(cause: unknown, warn: (text: string) => void): Room {
+    warn(`could not check that the copy will fit: ${describeError(cause)}`);
+    return new Room([], false);
+  }
+
+  /**
+   * @param replaced directories that are deleted before the copy is made
+   * @throws Error if they have not been read by the deadline
+   */
+  findShortage(replaced: readonly string[], deadline?: Deadline): Shortage | null {
     let volumes = volumesOf(this.needs).filter(({ bytes, freeBytes }) => bytes > freeBytes);
     if (volumes.length === 0) return null;
     const released = new Map<number, number>();
-    for (const path of new Set(replaced)) addSizes(path, released);
+    for (const path of new Set(replaced)) addSizes(path, released, deadline);
     volumes = volumes
       .map((volume) => ({ ...volume, freeBytes: volume.freeBytes + (released.get(volume.device) ?? 0) }))
       .filter(({ bytes, freeBytes }) => bytes > freeBytes);
@@ -110,7 +131,7 @@ export class Room {
 }
 
 async function readNeeds(client: pg.Client, sizesSql: string, destination: Destination): Promise<Need[]> {
-  const { pgdata, walDirectory, tablespaces = {} } = destination;
+  const { pgdata, walDirectory, tablespaces = {}, skipsOtherTablespaces, walBytes = 0 } = destination;
   const sql = `SELECT oid, bytes, pg_tablespace_location(oid::oid) AS location FROM (${sizesSql}) AS sizes`;
   const { rows } = await client.query<{ oid: string; bytes: string | null; location: string }>(sql);
   const segment = await oneRow<{ bytes: string }>(
@@ -119,11 +140,11 @@ async function readNeeds(client: pg.Client, sizesSql: string, destination: Desti
   );
   return [
     // The locations of the built-in and in-place tablespaces are empty or relative.
-    ...rows.map(({ oid, bytes, location }) => ({
-      path: tablespaces[oid] ?? (location.startsWith("/") ? location : pgdata),
-      bytes: Number(bytes),
-    })),
-    { path: walDirectory ?? pgdata, bytes: leastSegments * Number(segment.bytes) },
+    ...rows.flatMap(({ oid, bytes, location }) => {
+      const path = tablespaces[oid] ?? (location.startsWith("/") ? null : pgdata);
+      return path === null && skipsOtherTablespaces ? [] : [{ path: path ?? location, bytes: Number(bytes) }];
+    }),
+    { path: walDirectory ?? pgdata, bytes: walBytes + leastSegments * Number(segment.bytes) },
   ];
 }
 
@@ -147,14 +168,15 @@ function volumesOf(needs: readonly Need[]): Volume[] {
 }
 
 /** Counts apparent sizes, so that a compressed old copy is credited with what a new one is charged. Follows no link. */
-function addSizes(directory: string, bytesByDevice: Map<number, number>): void {
+function addSizes(directory: string, bytesByDevice: Map<number, number>, deadline: Deadline | undefined): void {
   const stat = lstatSync(directory, { throwIfNoEntry: false });
   if (stat?.isDirectory() !== true) return;
   for (const name of readdirSync(directory)) {
+    if (deadline?.passed === true) throw new Error(`timed out while reading "${directory}"`);
     const path = join(directory, name);
     const entry = lstatSync(path, { throwIfNoEntry: false });
     if (entry === undefined || isStray(name, entry)) continue;
-    if (entry.isDirectory()) addSizes(path, bytesByDevice);
+    if (entry.isDirectory()) addSizes(path, bytesByDevice, deadline);
     else bytesByDevice.set(stat.dev, (bytesByDevice.get(stat.dev) ?? 0) + entry.size);
   }
 }

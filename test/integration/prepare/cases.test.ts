@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { parseLsn } from "../../../src/control/values/lsn.js";
 import { isMountPoint } from "../../../src/postgres/prepare/mounts.js";
+import { whyNoRoom } from "../../../src/postgres/prepare/reclone-room.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { forkOf, segmentName, startOfBackupLabel } from "../../../src/postgres/prepare/wal-chain.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
@@ -245,7 +246,20 @@ describe("prepare", () => {
     assert.ok(existsSync(join(d.pgdata, "PG_VERSION")));
     rmSync(stray);
 
+    await source.query("ALTER FUNCTION pg_tablespace_size(oid) RENAME TO unmeasurable");
+    await d.ask(source, { method: "rebuild" });
+    const unmeasured = await d.prepare();
+    assert.match(unmeasured.text, /keeps its data: function pg_tablespace_size\(oid\) does not exist/);
+    assert.deepEqual(unmeasured.steps, ["given-up"]);
+    await source.query("ALTER FUNCTION unmeasurable(oid) RENAME TO pg_tablespace_size");
+
+    // The agent asks this before it stops the server.
+    assert.equal(await whyNoRoom(source.dsn, d), null);
     await source.query("CREATE TABLE ballast AS SELECT repeat(md5(n::text), 30) AS t FROM generate_series(1, 50000) n");
+    assert.match(
+      (await whyNoRoom(source.dsn, d)) ?? "",
+      /the copy needs at least \d+ MB on the volume of ".*d-disk\/d"/,
+    );
     await d.ask(source, { method: "rebuild" });
     const refused = await d.prepare();
     assert.match(refused.text, /keeps its data: the copy needs at least \d+ MB on the volume of ".*d-disk\/d"/);

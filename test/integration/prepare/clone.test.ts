@@ -97,12 +97,16 @@ describe("clone", () => {
     assert.equal(status, 1);
     assert.match(text, /CLONE_NO_ROOM the copy needs at least \d+ MB on the volume of ".*small\/data", .* 70 MB/);
     assert.deepEqual(readdirSync(input.pgdata), []);
+    const identity = { node: "b", clusterId: "", systemIdentifier: "", major: 0 };
+    const command = { text: "false", source: { node: "a", dsn: a.dsn }, ...identity };
+    const fallback = { pgdata: join(disk.path, "fallback"), bindir, sourceDsn: a.dsn, command, fallback: true };
+    await assert.rejects(clone(fallback), { code: "CLONE_NO_ROOM" });
     await a.query(`DROP TABLE ballast; CREATE UNLOGGED TABLE scratch AS ${ballast}`);
     const second = await runDriver(input);
     assert.equal(second.status, 0, second.text);
     // This role can read only sizes that include the unlogged table.
     await a.query("CREATE ROLE monitor LOGIN IN ROLE pg_read_all_stats");
-    const room = await Room.measure(`${a.dsn} user=monitor`, { pgdata: disk.path }, assert.fail);
+    const room = await Room.measure(`${a.dsn} user=monitor`, { pgdata: disk.path });
     assert.equal(room.findShortage([input.pgdata])?.isCertain, false);
     await a.query("DROP TABLE scratch; DROP ROLE monitor");
   });
@@ -117,12 +121,15 @@ describe("clone", () => {
     await a.query(`CREATE TABLE spaced TABLESPACE space AS ${ballast}`);
     const oid = String(await a.value("SELECT oid FROM pg_tablespace WHERE spcname = 'space'"));
     const tablespaces = { [oid]: join(space.path, "missing") };
-    const room = await Room.measure(a.dsn, { pgdata: directory, walDirectory: wal.path, tablespaces }, assert.fail);
+    const destination = { pgdata: directory, walDirectory: wal.path, tablespaces };
+    const room = await Room.measure(a.dsn, destination);
     assert.match(room.findShortage([])?.message ?? "", /missing", which has room for 10 MB, and at least 32 MB .*wal"/);
     space.resize(30);
     assert.doesNotMatch(room.findShortage([])?.message ?? "", /missing/);
     wal.resize(32);
     assert.equal(room.findShortage([]), null);
+    const fromBackup = await Room.measure(a.dsn, { ...destination, walBytes: 16 * 2 ** 20 });
+    assert.match(fromBackup.findShortage([])?.message ?? "", /needs at least 48 MB .*wal"/);
     await a.query("DROP TABLE spaced");
     await a.query("DROP TABLESPACE space");
   });

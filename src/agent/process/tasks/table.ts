@@ -5,6 +5,7 @@
 
 import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-server.js";
 import { whyNotCopyable } from "../../../postgres/prepare/copy-check.js";
+import { type NodeDirectories, whyNoRoom } from "../../../postgres/prepare/reclone-room.js";
 import { checkUpgrade } from "../../../postgres/upgrade/check.js";
 import type { CheckRequest } from "../../../postgres/upgrade/types.js";
 import { backupTasks } from "./backups.js";
@@ -36,5 +37,6 @@ export const tasks = {
   operationTask,
   planClusterRestore,
   ...generationTasks,
-  whyNotCopyable: (dsn: string) => whyNotCopyable(dsn, { isStopped: false, files: true }),
+  whyNotCopyable: async ({ dsn, ...node }: NodeDirectories & { dsn: string }) =>
+    (await whyNotCopyable(dsn, { isStopped: false, files: true })) ?? whyNoRoom(dsn, node),
 } satisfies Record<string, Task>;

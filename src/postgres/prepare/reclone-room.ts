@@ -1,0 +1,45 @@
+/** The space that a full copy gains by replacing a node's data. */
+import { join } from "node:path";
+import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
+import { Deadline } from "../deadline.js";
+import { ownEntries } from "./entries.js";
+import { majorVersionOf } from "./rejoin.js";
+import { Room } from "./room.js";
+import { dataDirectoriesOf } from "./spaces.js";
+import { type Layout, surveyLayout } from "./state.js";
+
+export interface NodeDirectories {
+  readonly pgdata: string;
+  readonly stateDir: string;
+}
+
+/** An operator's command may be waiting for the answer. */
+const askTimeoutMs = 3000;
+
+export function replacedByCopy({ pgdata, stateDir }: NodeDirectories, layout: Layout): string[] {
+  return [
+    ...ownEntries.map((name) => join(pgdata, name)),
+    ...(layout.walDirectory === null ? [] : [layout.walDirectory]),
+    ...dataDirectoriesOf(layout),
+    // It is given up if the copy runs out of space.
+    join(stateDir, divergedWalDirectory),
+  ];
+}
+
+/**
+ * Returns the shortage for which `prepare` would refuse a copy, so that the server is not stopped in vain. Returns null
+ * in case of doubt, because `prepare` checks again.
+ */
+export async function whyNoRoom(sourceDsn: string, node: NodeDirectories): Promise<string | null> {
+  const deadline = new Deadline(askTimeoutMs);
+  try {
+    const major = majorVersionOf(node.pgdata);
+    if (major === null) return null;
+    const layout = surveyLayout(node.pgdata, major);
+    const destination = { ...layout, pgdata: node.pgdata, skipsOtherTablespaces: true };
+    const room = await Room.measure(sourceDsn, destination, askTimeoutMs);
+    return room.findShortage(replacedByCopy(node, layout), deadline)?.message ?? null;
+  } catch {
+    return null;
+  }
+}
