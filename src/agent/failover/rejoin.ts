@@ -41,7 +41,7 @@ const countMs = 10_000;
 const retryRejoinMs = 10_000;
 /** Interval between checks of the source, which logs each rejected login. */
 const askAgainMs = 1000;
-/** The check before a repeated copy also reads the directories of both nodes. */
+/** Interval between checks before a repeated copy, which read the directories of both nodes. */
 const checkCopyAgainMs = 5000;
 /** An agent that has just started has yet to hear about the source's volumes, which is no reason for a warning. */
 const firstReportsMs = 3000;
@@ -55,6 +55,7 @@ export class Rejoiner {
   readonly #components: RejoinerComponents;
   readonly #problems: Problems;
   readonly #startedAtMs: number;
+  #checkCopyAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: RejoinerOptions, components: RejoinerComponents) {
     this.#options = options;
@@ -78,10 +79,10 @@ export class Rejoiner {
       return isEarly ? log.debug(text) : this.#problems.tell(text);
     }
     // In a standby cluster, the source has just been inspected and need not be a primary.
-    if (!action.otherSources && !(await this.#canRejoinFrom(action.primary, network.whyNoPrimary, askAgainMs))) return;
+    if (!action.otherSources && !(await this.#canRejoinFrom(action.primary, network.whyNoPrimary))) return;
     // After a failed copy, keep serving readers until its cause is gone.
     const hasCopyFailed = action.method === "rebuild" && isRetry;
-    if (hasCopyFailed && !(await this.#canRejoinFrom(action.primary, network.whyNotCopyable, checkCopyAgainMs))) return;
+    if (hasCopyFailed && !(await this.#canCopyAgain(action.primary))) return;
     const unfinished = record.rejoinUnder(watch.last?.markerToken ?? null);
     // Count while the lost WAL still exists, but yield to a failover that needs this node's position.
     await reconciler.unlessUrgent(this.reportLoss(action.loss ?? null, action.token));
@@ -121,17 +122,25 @@ export class Rejoiner {
     await this.#components.reconciler.propose({ type: "loss", token, lost, node, fromLsn, endLsn, transactions });
   }
 
+  async #canCopyAgain(source: Pick<Member, "name" | "dsn">): Promise<boolean> {
+    const { clock, network } = this.#options;
+    if (clock.now() < this.#checkCopyAtMs) return false;
+    const canCopy = await this.#canRejoinFrom(source, network.whyNotCopyable);
+    if (!canCopy) this.#checkCopyAtMs = clock.now() + checkCopyAgainMs;
+    return canCopy;
+  }
+
   /** Without a source, stopping the server would only disconnect its readers. */
   async #canRejoinFrom(
     { name, dsn }: Pick<Member, "name" | "dsn">,
     whyNot: (dsn: string) => Promise<string | null>,
-    againInMs: number,
   ): Promise<boolean> {
     const { reconciler } = this.#components;
     const why = await reconciler.unlessUrgent(whyNot(dsn));
     if (typeof why === "string") {
-      this.#problems.tell(`cannot rejoin from node "${name}" yet: ${why}`);
-      reconciler.postponePoll(againInMs);
+      const text = `cannot rejoin from node "${name}" yet: ${why}`;
+      this.#problems.tell(text, text.replace(/\d+ MB/g, ""));
+      reconciler.postponePoll(askAgainMs);
     }
     return why === null;
   }

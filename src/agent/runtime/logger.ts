@@ -41,7 +41,7 @@ const missedRetries = 4;
 export class Problems {
   readonly #log: Pick<Logger, "warning">;
   readonly #now: () => number;
-  /** By message. `intervalMs` is the longest gap between two reports; null after the first. */
+  /** By problem. `intervalMs` is the longest gap between two reports; null after the first. */
   readonly #episodes = new Map<string, { readonly atMs: number; readonly intervalMs: number | null }>();
 
   constructor(log: Pick<Logger, "warning">, now: () => number) {
@@ -49,15 +49,16 @@ export class Problems {
     this.#now = now;
   }
 
-  tell(text: string): void {
+  /** @param problem identifies the problem if the text has figures that change */
+  tell(text: string, problem = text): void {
     const nowMs = this.#now();
     for (const [key, { atMs, intervalMs }] of this.#episodes) {
       const quietMs = Math.max(shortestQuietMs, missedRetries * (intervalMs ?? longestQuietMs));
       if (nowMs - atMs > Math.min(quietMs, longestQuietMs)) this.#episodes.delete(key);
     }
-    const last = this.#episodes.get(text);
+    const last = this.#episodes.get(problem);
     const intervalMs = last === undefined ? null : Math.max(last.intervalMs ?? 0, nowMs - last.atMs);
-    this.#episodes.set(text, { atMs: nowMs, intervalMs });
+    this.#episodes.set(problem, { atMs: nowMs, intervalMs });
     if (last === undefined) this.#log.warning(text);
   }
 

@@ -74,7 +74,7 @@ const left: ReadonlySet<string> = new Set([
 export async function clone(options: CloneOptions): Promise<ControlFileDetails> {
   const pgdata = resolve(options.pgdata);
   checkDirectory(pgdata);
-  if (readClonePhase(pgdata) !== "move-in") await requireRoomToClone(options);
+  await requireRoomToClone(options);
   const state = join(pgdata, "pg_replica");
   mkdirSync(state, { recursive: true, mode: 0o700 });
   const lock = await acquireToolLock(state, options.log ?? (() => {}));
@@ -117,8 +117,8 @@ interface PlannedClone extends Pick<CloneOptions, "pgdata" | "sourceDsn" | "log"
 /** Writes nothing. A source that cannot be measured only causes a warning, because there is no data to lose. @throws NoRoomError */
 export async function requireRoomToClone(planned: PlannedClone): Promise<void> {
   const { sourceDsn, command, walBytes, log } = planned;
-  if (sourceDsn === "") return;
   const pgdata = resolve(planned.pgdata);
+  if (sourceDsn === "" || readClonePhase(pgdata) === "move-in") return;
   const warn = (text: string) => log?.(`warning: ${text}`);
   const room = await Room.measure(sourceDsn, { pgdata, walBytes }).catch((error: unknown) => Room.unknown(error, warn));
   const staging = join(stagingPlace(pgdata), "staging");

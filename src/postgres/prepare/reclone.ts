@@ -30,7 +30,7 @@ import { keepDivergedWal } from "./keep-wal.js";
 import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
 import { replacedByCopy } from "./reclone-room.js";
 import type { Rejoin } from "./rejoin.js";
-import { isDenied, NoRoomError, Room } from "./room.js";
+import { NoRoomError, Room } from "./room.js";
 import type { Source } from "./source.js";
 import { emptySpaces, incoming, settleSpaces, settleVolume, spaceMapping } from "./spaces.js";
 import { type Layout, notePostponed, readLayout, surveyLayout, wasPostponed, writeLayout } from "./state.js";
@@ -190,7 +190,8 @@ async function copy(rejoin: Rejoin, method: Method, layout: Layout): Promise<voi
 async function measureRoom(rejoin: Rejoin, method: Method, layout: Layout): Promise<Room> {
   const destination = { ...layout, pgdata: rejoin.pgdata, walBytes: await method.walBytes?.() };
   return Room.measure(method.server.dsn, destination).catch((error: unknown) => {
-    if (rejoin.isRecoverable() && !isDenied(error)) throw error;
+    // A base backup needs fewer privileges than the measurement.
+    if (rejoin.isRecoverable() && errorCode(error) !== "42501") throw error;
     return Room.unknown(error, (text) => rejoin.options.log("warning", text));
   });
 }

@@ -3,7 +3,6 @@ import { existsSync, lstatSync, readdirSync, statfsSync, statSync } from "node:f
 import { dirname, join } from "node:path";
 import type pg from "pg";
 import { describeError } from "../../control/errors.js";
-import { errorCode } from "../../storage/errors.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import type { Deadline } from "../deadline.js";
 import { storesFullSize } from "../volumes/file-systems.js";
@@ -46,9 +45,6 @@ const leastSegments = 2;
 /** The source looks at every file, and there can be millions. */
 const measureTimeoutMs = 600_000;
 
-/** A base backup needs fewer privileges than the measurement. */
-export const isDenied = (error: unknown): boolean => errorCode(error) === "42501";
-
 /** Fast, but includes unlogged and temporary relations, which a base backup leaves out. */
 const roughSizesSql = "SELECT oid::text AS oid, pg_tablespace_size(oid)::text AS bytes FROM pg_tablespace";
 
@@ -88,9 +84,7 @@ export class Room {
     };
     return withConnection(sourceDsn, options, async (client) => {
       const read = (sql: string) => readNeeds(client, sql, destination);
-      const rough = await read(roughSizesSql).catch((error: unknown) =>
-        isDenied(error) ? null : Promise.reject(error),
-      );
+      const rough = await read(roughSizesSql).catch(() => null);
       const isAmple = (needs: readonly Need[]) =>
         volumesOf(needs).every(({ bytes, freeBytes }) => freeBytes >= bytes * growthFactor + reserveBytes);
       if (rough !== null && isAmple(rough)) return new Room(rough, true, true);

@@ -246,12 +246,12 @@ describe("prepare", () => {
     assert.ok(existsSync(join(d.pgdata, "PG_VERSION")));
     rmSync(stray);
 
-    await source.query("ALTER FUNCTION pg_tablespace_size(oid) RENAME TO unmeasurable");
+    await source.query("ALTER VIEW pg_settings RENAME TO unreadable");
     await d.ask(source, { method: "rebuild" });
     const unmeasured = await d.prepare();
-    assert.match(unmeasured.text, /keeps its data: function pg_tablespace_size\(oid\) does not exist/);
+    assert.match(unmeasured.text, /keeps its data: relation "pg_settings" does not exist/);
     assert.deepEqual(unmeasured.steps, ["given-up"]);
-    await source.query("ALTER FUNCTION unmeasurable(oid) RENAME TO pg_tablespace_size");
+    await source.query("ALTER VIEW unreadable RENAME TO pg_settings");
 
     // The agent asks this before it stops the server.
     assert.equal(await whyNoRoom(source.dsn, d), null);

@@ -14,7 +14,7 @@ import {
 import { dirname, join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
-import { clone } from "../../../src/postgres/bootstrap/clone.js";
+import { clone, requireRoomToClone } from "../../../src/postgres/bootstrap/clone.js";
 import { Room } from "../../../src/postgres/prepare/room.js";
 import { account, bindir, own, temporaryDirectory } from "../../harness/installation.js";
 import { caughtUp, RejoinServer, segmentsToArchiveAgain } from "./servers.js";
@@ -101,6 +101,9 @@ describe("clone", () => {
     const command = { text: "false", source: { node: "a", dsn: a.dsn }, ...identity };
     const fallback = { pgdata: join(disk.path, "fallback"), bindir, sourceDsn: a.dsn, command, fallback: true };
     await assert.rejects(clone(fallback), { code: "CLONE_NO_ROOM" });
+    // A complete copy that is being moved into place needs no more space.
+    writeFileSync(join(fallback.pgdata, "pg_replica", "clone.phase"), "move-in\n");
+    await assert.doesNotReject(requireRoomToClone({ pgdata: fallback.pgdata, sourceDsn: a.dsn }));
     await a.query(`DROP TABLE ballast; CREATE UNLOGGED TABLE scratch AS ${ballast}`);
     const second = await runDriver(input);
     assert.equal(second.status, 0, second.text);

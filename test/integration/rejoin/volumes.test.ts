@@ -1,4 +1,4 @@
-// Nodes that lose a tablespace's volume or the contents of their data directory.
+// Nodes that lose a tablespace's volume or the contents of their data directory, or whose volume is too small.
 import assert from "node:assert/strict";
 import {
   appendFileSync,
@@ -9,6 +9,8 @@ import {
   renameSync,
   rmSync,
   symlinkSync,
+  truncateSync,
+  writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
@@ -49,6 +51,18 @@ function waitForRepair(cluster: DemoCluster, node: DemoNode, rows: number): Prom
   };
   return waitFor(`${node.name} to be repaired`, isRepaired, deadlineMs);
 }
+
+scenario("reinit refuses a copy that cannot fit, and the server keeps running", async (cluster) => {
+  const pid = cluster.node("b").postmasterPid();
+  // A sparse file makes the primary larger than any volume here.
+  const huge = join(cluster.node("a").pgdata, "base", "1", "999999");
+  writeFileSync(huge, "");
+  truncateSync(huge, 15 * 2 ** 40);
+  own(huge);
+  const refused = await pgReplica(cluster, "a", "reinit", "b", "--yes").finally(() => rmSync(huge));
+  assert.match(refused.err, /cannot copy the primary: the copy needs at least \d+ MB on the volume of ".*\/b"/);
+  assert.equal(cluster.node("b").postmasterPid(), pid);
+});
 
 scenario("a primary that loses a tablespace hands over to the only standby that has it", async (cluster) => {
   const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];

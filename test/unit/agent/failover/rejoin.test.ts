@@ -190,6 +190,22 @@ for (const [behavior, method, wasGivenUp, whyNotCopyable, steps] of [
   });
 }
 
+test("a copy that does not fit is checked every 5 s, and logged once although the sizes change", async () => {
+  const node = new FormerPrimary({ wasGivenUp: true });
+  for (const [nowMs, whyNotCopyable, steps] of [
+    [10_000, "the copy needs at least 90 MB", []],
+    [15_000, "the copy needs at least 95 MB", []],
+    [19_999, null, []],
+    [20_000, null, stopping],
+  ] as const) {
+    node.clock.nowMs = nowMs;
+    node.whyNotCopyable = whyNotCopyable;
+    await node.rejoin({ method: "rebuild" });
+    assert.deepEqual(node.steps, steps);
+  }
+  assert.equal(node.log.lines.filter((line) => line.includes("the copy needs")).length, 1);
+});
+
 test("a node whose disk is too full to request the rejoin remains a candidate", async () => {
   const node = new FormerPrimary();
   node.during.intent = failWith(systemError("ENOSPC"));
