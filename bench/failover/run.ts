@@ -83,7 +83,9 @@ export class Stage {
   ): Promise<Stage> {
     // The servers' user must be able to traverse this directory.
     await mkdir(directory, { recursive: true, mode: 0o711 });
-    const cluster = await makeCluster(conditions, programs, join(directory, "c"));
+    // The wait for a crashed primary's last commit does not depend on the number of nodes, and would hide what does.
+    const settings = shares === null ? {} : { "pg_replica.crash_recovery_timeout": "0" };
+    const cluster = await makeCluster(conditions, programs, join(directory, "c"), { settings });
     const pair = await BarePair.prepare({
       directory: join(directory, "b"),
       bindir: programs.bindir,
@@ -182,7 +184,7 @@ export async function makeCluster(
   { nodes, failoverTimeoutMs, quorum }: Conditions,
   { bindir, bundle }: Programs,
   directory: string,
-  more: Pick<DemoOptions, "host"> = {},
+  more: Pick<DemoOptions, "host" | "settings"> = {},
 ): Promise<DemoCluster> {
   const names = Array.from({ length: nodes }, (_, index) => String.fromCharCode("a".charCodeAt(0) + index));
   const common = { directory, bindir, names, failoverTimeoutMs, ...more };
@@ -191,6 +193,7 @@ export async function makeCluster(
     "pg_replica.synchronous": quorum ? "quorum" : "async",
     // Otherwise the hung-server rounds would measure little but the default timeout.
     "pg_replica.unresponsive_timeout": String(failoverTimeoutMs),
+    ...more.settings,
   };
   if (bundle === null) return createCluster({ ...common, settings });
   const copy = `${directory}.mjs`;
