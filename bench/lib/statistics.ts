@@ -52,3 +52,8 @@ function generator(seed: number): () => number {
     return (state >>> 0) / 2 ** 32;
   };
 }
+
+/** The least and the greatest value, as whole numbers. */
+export function describeRange(values: readonly number[]): string {
+  return `${Math.min(...values).toFixed(0)} to ${Math.max(...values).toFixed(0)}`;
+}

@@ -1,7 +1,7 @@
 /** The section of the performance page that shows bench/clients.sh. */
 import type { Gaps, Measured } from "../clients/result.js";
 import type { Machine } from "../lib/machine.js";
-import { describeMachine, type Kept, table } from "./parts.js";
+import { describeRun, type Kept, table } from "./parts.js";
 
 export interface ClientsResult extends Measured {
   readonly leaseMs: number;
@@ -12,7 +12,8 @@ export interface ClientsResult extends Measured {
   readonly loadBefore: readonly number[];
 }
 
-export function clientsSection({ command, measuredOn, result, remark }: Kept<ClientsResult>): string {
+export function clientsSection(kept: Kept<ClientsResult>): string {
+  const { result } = kept;
   const runs = result.pgbench.map((run) =>
     [run.mode, run.switchovers, run.transactions, run.clientErrors, `${run.pauseMs.median.toFixed(0)} ms`].map(String),
   );
@@ -34,7 +35,7 @@ One additional client measures it; the pgbench clients do not reconnect. The bar
 
 ${medians(result.profiles)}
 
-${streams}${remark ? `${remark}\n\n` : ""}\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${streams}${describeRun(kept)}`;
 }
 
 function medians(gaps: Gaps): string {

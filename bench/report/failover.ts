@@ -3,8 +3,8 @@
 import { type Comparison, comparedCauses, type ManagerRun } from "../failover/patroni-result.js";
 import type { Cause, FailoverResult as Measured } from "../failover/result.js";
 import type { Flatness, MeasuredSizes } from "../failover/sizes-result.js";
-import { medianInterval, percentile } from "../lib/statistics.js";
-import { describeMachine, type Kept, stealClause, table } from "./parts.js";
+import { describeRange, medianInterval, percentile } from "../lib/statistics.js";
+import { describeRun, type Kept, stealClause, table } from "./parts.js";
 import { barPlot } from "./plot.js";
 
 /** Of what `bench/failover/main.ts` prints, what is shown here. */
@@ -28,6 +28,10 @@ const causeNames: Readonly<Record<string, string>> = {
   bareSwitchover: "bare: fast shutdown, pg_promote",
 };
 
+const crashWaitNote = `A killed postmaster has two outcomes in asynchronous mode. If a standby has its last commit, that standby is promoted at once. Otherwise the
+cluster [waits for the server to recover](../operating/failure-modes.md#a-crash-on-a-healthy-host), which gives the upper end of the range. The bare
+pair loses that commit instead.`;
+
 export function failoverSection(kept: Kept<FailoverResult>, plots: Map<string, string>): string {
   const { result } = kept;
   const title = "From the fault to the first write that is acknowledged again, ms";
@@ -38,6 +42,8 @@ export function failoverSection(kept: Kept<FailoverResult>, plots: Map<string, s
 The write outage seen by a multi-host client, with \`failover_timeout_ms = ${result.failoverTimeoutMs}\`; "bare" is PostgreSQL without a
 failover manager, measured in the same run. When a host is lost, the cluster must wait for its lease to expire.
 For the hung server, \`unresponsive_timeout\` is set to one lease instead of its default of 15 s.
+
+${crashWaitNote}
 
 ![${title}](../images/failover.svg)
 
@@ -62,7 +68,7 @@ function causeTable({ command, measuredOn, result }: Kept<FailoverResult>): stri
   const cells = causeRows(result).map(({ label, values, median }) => [
     label,
     milliseconds(median),
-    `${Math.min(...values).toFixed(0)} to ${Math.max(...values).toFixed(0)} ms`,
+    `${describeRange(values)} ms`,
     `${values.length}`,
   ]);
   return `${table([["", "median", "range", "rounds"], ...cells])}
@@ -72,10 +78,11 @@ function causeTable({ command, measuredOn, result }: Kept<FailoverResult>): stri
 
 function flatnessText(flat: Flatness | null): string {
   if (flat === null) return "";
-  return ` From 3 to 9 nodes the medians of a killed postmaster differ by a factor of ${flat.ratio}.`;
+  return ` From 3 to 9 nodes the medians of a killed postmaster differ by a factor of ${flat.ratio.toFixed(2)}.`;
 }
 
-export function sizesSection({ command, measuredOn, result }: Kept<MeasuredSizes>, plots: Map<string, string>): string {
+export function sizesSection(kept: Kept<MeasuredSizes>, plots: Map<string, string>): string {
+  const { result } = kept;
   const { points, flat, share } = result;
   const title = `Postmaster killed, ${share} of a processor for each server: median, ms`;
   plots.set("failover-sizes.svg", barPlot(title, points.map(barOf("postmasterKilledMs", nodesOf))));
@@ -91,16 +98,17 @@ export function sizesSection({ command, measuredOn, result }: Kept<MeasuredSizes
   return `## Failover by size, with equal CPU per node
 
 Here each server has ${share} of a processor, regardless of cluster size. This makes every failover
-slow, but allows a fair comparison. The sizes alternate, ${points[0]?.rounds ?? 0} rounds each.${flatnessText(flat)}
+slow, but allows a fair comparison. \`crash_recovery_timeout\` is 0, so that no round waits for the old primary. The sizes alternate, ${points[0]?.rounds ?? 0} rounds each.${flatnessText(flat)}
 
 ![${title}](../images/failover-sizes.svg)
 
 ${table([["", "postmaster killed, median", "95 % interval", "bare", "ratio to bare"], ...cells])}
 
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${describeRun(kept)}`;
 }
 
-export function patroniSection({ command, measuredOn, result }: Kept<Comparison>, plots: Map<string, string>): string {
+export function patroniSection(kept: Kept<Comparison>, plots: Map<string, string>): string {
+  const { result } = kept;
   const { runs, rounds, patroni } = result;
   const title = "pg_replica and Patroni: until a client writes again, median, ms";
   const medianOf = ({ values }: ManagerRun, cause: Cause) => {
@@ -114,11 +122,11 @@ export function patroniSection({ command, measuredOn, result }: Kept<Comparison>
     }),
   );
   plots.set("failover-patroni.svg", barPlot(title, bars));
-  const head = ["median", ...runs.map(({ name }) => name)];
+  const head = ["median (range)", ...runs.map(({ name }) => name)];
   const settings = ["settings", ...runs.map((run) => run.settings)];
   const cells = comparedCauses.map((cause) => [
     causeNames[cause] ?? cause,
-    ...runs.map((run) => milliseconds(medianOf(run, cause))),
+    ...runs.map(({ values }) => medianAndRange(values[cause])),
   ]);
   return `## Comparison with Patroni
 
@@ -129,11 +137,13 @@ other. The settings are explained in [Benchmarking](../contributing/benchmarking
 
 ${table([head, settings, ...cells])}
 
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${describeRun(kept)}`;
 }
 
 const nodesOf = ({ nodes }: Measured) => `${nodes} nodes`;
 const milliseconds = (value: number | null) => (value === null ? "" : `${value.toFixed(0)} ms`);
+const medianAndRange = (values: readonly number[] | undefined) =>
+  values === undefined ? "" : `${milliseconds(percentile(values, 50))} (${describeRange(values)})`;
 
 function barOf(key: "postmasterKilledMs" | "hostKilledMs", label: (point: Measured) => string) {
   return (point: Measured) => ({ label: label(point), value: point[key] ?? 0, text: milliseconds(point[key]) });

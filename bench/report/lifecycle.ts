@@ -2,7 +2,7 @@
 import type { Machine } from "../lib/machine.js";
 import type { RestoreRun } from "../lifecycle/restores.js";
 import type { UpgradeRun } from "../lifecycle/upgrades.js";
-import { describeMachine, type Kept, table } from "./parts.js";
+import { describeRun, type Kept, table } from "./parts.js";
 
 export interface LifecycleResult {
   readonly upgrades: readonly UpgradeRun[];
@@ -13,8 +13,6 @@ export interface LifecycleResult {
 
 const seconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`;
 const gigabytes = (sizeMb: number) => `${sizeMb / 1000} GB`;
-const source = ({ command, measuredOn, result }: Kept<LifecycleResult>) =>
-  `\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 
 export function upgradesSection(kept: Kept<LifecycleResult>): string {
   const rows = kept.result.upgrades.map(({ from, to, sizeMb, pauseMs, stockMs, clientErrors, lost }) => [
@@ -29,7 +27,7 @@ servers, and once with them.
 
 ${table([["Versions", "Size", "Pause", "`pg_upgrade` alone", "Client errors", "Rows lost"], ...rows])}
 
-${source(kept)}`;
+${describeRun(kept)}`;
 }
 
 export function restoresSection(kept: Kept<LifecycleResult>): string {
@@ -43,5 +41,5 @@ restore and recovery, plus 5 s.
 
 ${table([["Size", "Restore", "First write", "pgBackRest alone", "Wrong rows"], ...rows])}
 
-${source(kept)}`;
+${describeRun(kept)}`;
 }

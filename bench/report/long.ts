@@ -8,7 +8,7 @@ import {
   type SaturatedResult,
   type SoakResult,
 } from "../resources/soak-result.js";
-import { describeMachine, type Kept, table } from "./parts.js";
+import { describeRun, type Kept, table } from "./parts.js";
 
 const names: Readonly<Record<Measure, string>> = {
   agentRssMb: "agent: RSS, MB",
@@ -23,7 +23,8 @@ const names: Readonly<Record<Measure, string>> = {
   workerCpuPercent: "supervisor: % of a core",
 };
 
-export function soakSection({ command, measuredOn, result, remark = "" }: Kept<SoakResult>): string {
+export function soakSection(kept: Kept<SoakResult>): string {
+  const { result } = kept;
   const { findings, minutes, rate, primary, interruptions } = result;
   const rows = measures.map((measure) => {
     const ofMeasure = findings.filter((finding) => finding.measure === measure);
@@ -37,11 +38,11 @@ export function soakSection({ command, measuredOn, result, remark = "" }: Kept<S
   return `## Resource use over time
 
 Three nodes for ${minutes} minutes, idle for the first half and under ${rate} transactions per second for the rest. Each cell shows the median
-and the change during the second half of a phase. The standby with the larger increase is shown.${lost}${remark === "" ? "" : ` ${remark}`}
+and the change during the second half of a phase. The standby with the larger increase is shown.${lost}
 
 ${table([["", "primary, idle", "standby, idle", "primary, loaded", "standby, loaded", ""], ...rows])}
 
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${describeRun(kept)}`;
 }
 
 /** The one that rose most. */
@@ -51,12 +52,13 @@ function worst(findings: readonly Finding[]): string {
   return `${first.median} (${first.rise < 0 ? "-" : "+"}${Math.abs(first.rise)})`;
 }
 
-export function saturatedSection({ command, measuredOn, result }: Kept<SaturatedResult>): string {
+export function saturatedSection(kept: Kept<SaturatedResult>): string {
+  const { result } = kept;
   const { minutes, failoverTimeoutMs, clients, failovers, leastLeaseMs, tps } = result;
   return `## On a saturated machine
 
 With no faults injected, pgbench with ${clients} clients keeps the processors of a machine with all three nodes busy for ${minutes} minutes (${tps} transactions a second), with
 \`failover_timeout_ms = ${failoverTimeoutMs}\`. There were **${failovers} failovers**, and the lease never had less than ${leastLeaseMs} ms left.
 
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${describeRun(kept)}`;
 }

@@ -17,7 +17,7 @@ import {
 } from "./failover.js";
 import { type LifecycleResult, restoresSection, upgradesSection } from "./lifecycle.js";
 import { saturatedSection, soakSection } from "./long.js";
-import { describeMachine, type Kept, megabytes, table } from "./parts.js";
+import { describeRun, type Kept, megabytes, table } from "./parts.js";
 import { barPlot } from "./plot.js";
 import { scaleSection } from "./scale.js";
 import { type SitesResult, sitesSection } from "./sites.js";
@@ -115,7 +115,7 @@ export function report(results: Results): Report {
 
 const intro = `# Performance
 
-This page reports overhead and failover times, with the command for each measurement. The methods are described in [Benchmarking](../contributing/benchmarking.md).
+This page reports overhead, footprint and failover times, with the command for each measurement. The methods are described in [Benchmarking](../contributing/benchmarking.md).
 
 This page is written by \`bench/report.sh\` from the results in \`bench/results/\`.`;
 
@@ -146,7 +146,8 @@ The first change over HTTP, pooler request or event stream adds about 3 MB to th
 `;
 }
 
-function footprintSection({ command, measuredOn, result }: Kept<FootprintResult>, plots: Map<string, string>): string {
+function footprintSection(kept: Kept<FootprintResult>, plots: Map<string, string>): string {
+  const { result } = kept;
   const states = ["idle", "loaded"] as const;
   const roles = ["primary", "standby"] as const;
   const all = states.flatMap((state) => roles.map((role) => ({ state, role, cost: result[state][role] })));
@@ -180,8 +181,8 @@ ${table([["", ...all.map(({ state, role }) => `${role}, ${state}`)], ...cpu, ...
 
 What a wake-up costs depends on the machine: here a system call takes ${systemCallMicros} µs and a page fault ${pageFaultMicros} µs of CPU time.
 
-Most idle CPU time goes to renewing the lease, and each wake-up costs more on a busy machine. To reduce CPU use, raise
-\`failover_timeout_ms\`. The heartbeat and renewal intervals are derived from it.
+Idle CPU time goes to renewing the lease, gossip, and checks of the server and its volumes. To reduce it, raise
+\`failover_timeout_ms\`, from which the heartbeat, renewal and gossip intervals are derived.
 
 Memory on the primary, under load; private dirty is memory that is neither shared nor backed by a file:
 
@@ -189,5 +190,5 @@ ${table([["", "RSS", "PSS", "private dirty"], ...memory])}
 
 The agent uses more memory than a background worker would, but its crash does not end any session.
 ${residentPart(result)}
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${describeRun(kept)}`;
 }

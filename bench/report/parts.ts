@@ -6,19 +6,20 @@ export interface Kept<T> {
   readonly measuredOn: string;
   readonly release?: string;
   readonly result: T;
-  /** Written by hand: what else was going on. */
+  /** Added after the run: the conditions, or the cause of a missed target. */
   readonly remark?: string;
 }
 
-export function describeMachine({
-  machine,
-  loadBefore,
-}: {
+interface Measured {
   readonly machine: Machine;
   readonly loadBefore: readonly number[];
-}) {
+}
+
+/** The end of a section: the remark, the command, the date and the machine. */
+export function describeRun({ command, measuredOn, result, remark }: Kept<Measured>): string {
+  const { machine, loadBefore } = result;
   const { cores, cpu, kernel, postgres, node, memoryBytes, stealPercent } = machine;
-  return `${cores} cores (${cpu}), ${megabytes(memoryBytes)}, Linux ${kernel}, PostgreSQL ${postgres}, Node ${node}, load ${loadBefore[0] ?? "?"} before${stealClause(stealPercent)}.`;
+  return `${remark === undefined ? "" : `${remark}\n\n`}\`${command}\`, ${measuredOn}; ${cores} cores (${cpu}), ${megabytes(memoryBytes)}, Linux ${kernel}, PostgreSQL ${postgres}, Node ${node}, load ${loadBefore[0] ?? "?"} before${stealClause(stealPercent)}.`;
 }
 
 export function stealClause(percent: number | undefined): string {

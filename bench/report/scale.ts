@@ -1,17 +1,22 @@
 /** The section of docs/reference/performance.md about large databases. */
 import { type ScaleResult, tablesOf } from "../scale/result.js";
-import { describeMachine, type Kept, table } from "./parts.js";
+import { describeRun, type Kept, table } from "./parts.js";
 
-export function scaleSection({ command, measuredOn, result }: Kept<ScaleResult>): string {
+export function scaleSection(kept: Kept<ScaleResult>): string {
+  const { result } = kept;
   const { rounds, clients, sizes } = result;
   const databases = sizes.map(({ size }) => size.databases).join(" and ");
   const load = clients === 0 ? "" : ` While the old primary returns, ${clients} pgbench clients run on the new one.`;
   return `## Large databases
 
-Three nodes beside PostgreSQL's own tools, with ${databases} databases, half of them in a tablespace. The failover times are medians of ${rounds} rounds.
-The old primary's return is compared with crash recovery, \`pg_rewind\` and a start, and adding a node with \`pg_basebackup\` alone.${load}
+Three nodes beside PostgreSQL's own tools, with ${databases} databases, half of them in a tablespace. The failover times are medians of ${rounds} rounds,
+with their range. The old primary's return is compared with crash recovery, \`pg_rewind\` and a start, and adding a node with \`pg_basebackup\` alone.${load}
 
 ${tablesOf(sizes).map(table).join("\n\n")}
 
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+A write gap of seconds is the [wait for a crashed primary's last commit](#failover). The other gaps exceed bare PostgreSQL's by the time that
+the agents take to agree. A rejoin starts \`prepare\`, the server and the agent twice, and adding a node starts them once. That cost is fixed, so it
+matters most at the smaller size. \`doctor\` lists the directory of every database.
+
+${describeRun(kept)}`;
 }

@@ -3,7 +3,7 @@ import type { Machine } from "../lib/machine.js";
 import type { LatencyResult } from "../sites/latency.js";
 import type { SiteLossResult } from "../sites/site-loss.js";
 import type { SwapResult } from "../sites/swap.js";
-import { describeMachine, type Kept, table } from "./parts.js";
+import { describeRun, type Kept, table } from "./parts.js";
 
 export interface SitesResult {
   readonly rounds: number;
@@ -16,7 +16,8 @@ export interface SitesResult {
   readonly loadBefore: readonly number[];
 }
 
-export function sitesSection({ command, measuredOn, result, remark }: Kept<SitesResult>): string {
+export function sitesSection(kept: Kept<SitesResult>): string {
+  const { result } = kept;
   const { rounds, roundTripMs, leaseMs, latency, siteLoss, swap } = result;
   const row = (event: string, { gapsMs, limitMs, lost, acknowledged, overlaps }: SiteLossResult) => [
     event,
@@ -27,7 +28,7 @@ export function sitesSection({ command, measuredOn, result, remark }: Kept<Sites
   ];
   return `## Across sites
 
-The sites are ${roundTripMs} ms apart, the lease is ${leaseMs} ms, and each event is repeated ${rounds} times under load.${remark ? ` ${remark}` : ""}
+The sites are ${roundTripMs} ms apart, the lease is ${leaseMs} ms, and each event is repeated ${rounds} times under load.
 
 ${table([
   ["Event", "Write gap, ms", "Target, ms", "Commits lost", "Overlapping writes"],
@@ -38,5 +39,5 @@ ${table([
 The swaps needed ${swap.rewinds} rewinds and ${swap.fullCopies} full copies. A commit that waits for the second site takes ${latency.ratio.toFixed(2)} times as long as with
 stock synchronous replication.
 
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${describeRun(kept)}`;
 }

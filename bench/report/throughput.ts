@@ -7,17 +7,15 @@ import {
   kinds as quorumKinds,
 } from "../throughput/quorum-result.js";
 import type { ThroughputConditions } from "../throughput/throughput.js";
-import { describeMachine, type Kept, table } from "./parts.js";
+import { describeRun, type Kept, table } from "./parts.js";
 import { dotPlot } from "./plot.js";
 
 type Result<Of extends string> = ThroughputConditions & Readonly<Partial<Record<Of, KindResult>>>;
 export type OverheadResult = Result<Kind>;
 export type QuorumResult = Result<QuorumKind>;
 
-export function overheadSection(
-  { command, measuredOn, result }: Kept<OverheadResult>,
-  plots: Map<string, string>,
-): string {
+export function overheadSection(kept: Kept<OverheadResult>, plots: Map<string, string>): string {
+  const { result } = kept;
   plots.set(
     "overhead.svg",
     throughputPlot(
@@ -35,10 +33,11 @@ ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}. A ratio
 
 ${throughputTable(measured(result, kinds, kindNames))}
 
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${describeRun(kept)}`;
 }
 
-export function instructionsSection({ command, measuredOn, result }: Kept<InstructionsResult>): string {
+export function instructionsSection(kept: Kept<InstructionsResult>): string {
+  const { result } = kept;
   return `## Instructions per transaction
 
 What one backend executes in user space, counted with callgrind over ${result.transactions} prepared transactions. Time in the kernel, waits for
@@ -46,7 +45,7 @@ the client or a standby, and other processes are not counted. The target is at m
 
 ${table(rowsOf(result.counts))}
 
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${describeRun(kept)}`;
 }
 
 export function overheadControlParagraph(kept: Kept<OverheadResult>): string {
@@ -59,7 +58,8 @@ function controlParagraph({ command, measuredOn, result }: Kept<ThroughputCondit
 ${ratios.join(" and ")}: \`${command}\`, ${measuredOn}.`;
 }
 
-export function quorumSection({ command, measuredOn, result }: Kept<QuorumResult>, plots: Map<string, string>): string {
+export function quorumSection(kept: Kept<QuorumResult>, plots: Map<string, string>): string {
+  const { result } = kept;
   const title = "Throughput in quorum mode, relative to stock PostgreSQL with synchronous standbys";
   const rows = measured(result, quorumKinds, quorumKindNames);
   plots.set("quorum.svg", throughputPlot(title, rows, result.floor));
@@ -72,7 +72,7 @@ A cluster of three whose commits wait for one of two standbys, compared with thr
 
 ${throughputTable(rows)}
 
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${describeRun(kept)}`;
 }
 
 type Row = readonly [label: string, result: KindResult];

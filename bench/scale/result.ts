@@ -1,6 +1,6 @@
 /** The result of `bench/scale.sh`, and its targets. */
 import type { Machine } from "../lib/machine.js";
-import { percentile } from "../lib/statistics.js";
+import { describeRange, percentile } from "../lib/statistics.js";
 
 export interface Size {
   readonly gigabytes: number;
@@ -32,6 +32,8 @@ export interface Verdict {
   readonly size: Size;
   readonly unit: string;
   readonly value: number;
+  /** The rounds of which `value` is the median. */
+  readonly rounds?: readonly number[];
   /** Stock tools at the same size, or pg_replica at the first size. */
   readonly baseline: number;
   readonly limit: number;
@@ -45,8 +47,8 @@ const timeTargets = [
 ] as const;
 
 const idleTargets = [
-  { key: "cpuPercent", name: "idle agent's CPU", unit: "%" },
-  { key: "privateMb", name: "idle agent's memory", unit: "MB" },
+  { key: "cpuPercent", name: "agent's CPU, idle after doctor", unit: "%" },
+  { key: "privateMb", name: "agent's memory, idle after doctor", unit: "MB" },
   { key: "doctorMs", name: "doctor", unit: "ms" },
 ] as const;
 const idleFactor = 1.2;
@@ -55,7 +57,7 @@ export function timeVerdicts(sizes: readonly SizeResult[]): Verdict[] {
   return timeTargets.flatMap(({ key, name, factor, plusMs }) =>
     sizes.map(({ size, stock, managed }) => {
       const [value, baseline] = [percentile(managed[key], 50), percentile(stock[key], 50)];
-      return { name, size, unit: "ms", value, baseline, limit: factor * baseline + plusMs };
+      return { name, size, unit: "ms", value, rounds: managed[key], baseline, limit: factor * baseline + plusMs };
     }),
   );
 }
@@ -84,10 +86,11 @@ export function describeSize({ gigabytes, files }: Size): string {
 /** A table with a head row. */
 export function rowsOf(verdicts: readonly Verdict[], baselineName: string): string[][] {
   const rows = verdicts.map((verdict) => {
-    const { name, size, unit, value, baseline, limit } = verdict;
+    const { name, size, unit, value, rounds, baseline, limit } = verdict;
     const amount = (number: number) => `${number.toFixed(unit === "ms" ? 0 : 2)} ${unit}`;
     const target = `${amount(limit)}${isMet(verdict) ? "" : ", **missed**"}`;
-    return [name, describeSize(size), amount(value), amount(baseline), `${(value / baseline).toFixed(2)} x`, target];
+    const measured = rounds === undefined ? amount(value) : `${amount(value)} (${describeRange(rounds)})`;
+    return [name, describeSize(size), measured, amount(baseline), `${(value / baseline).toFixed(2)} x`, target];
   });
   return [["", "size", "pg_replica", baselineName, "ratio", "target"], ...rows];
 }

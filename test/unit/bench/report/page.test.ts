@@ -160,7 +160,7 @@ describe("bench/report", () => {
       patroni: kept({ rounds: 1, patroni: "patroni 3", runs, machine, loadBefore: [0.1] }),
     });
     assert.match(page, /\| settings \| failover_timeout_ms 2000 \| ttl 20 \|\n\| postmaster killed \| {2}\| {2}\|/);
-    assert.match(page, /\| host killed \| 2100 ms \| 20400 ms \|/);
+    assert.match(page, /\| host killed \| 2100 ms \(2100 to 2100\) \| 20400 ms \(20400 to 20400\) \|/);
     assert.deepEqual([...plots.keys()], ["failover-patroni.svg"]);
   });
 
@@ -182,8 +182,11 @@ describe("bench/report", () => {
       { size: { gigabytes: 9, files: 90, databases: 9 }, stock, managed, idle: { ...idle, doctorMs: 700 } },
     ];
     const { page } = report({ scale: kept({ rounds: 3, clients: 0, sizes, machine, loadBefore: [0.1] }) });
-    assert.match(page, /killed \| 1 GB, 10 files \| 120 ms \| 100 ms \| 1\.20 x \| 120 ms \|/);
-    assert.match(page, /streaming \| 9 GB, 90 files \| 13000 ms \| 10000 ms \| 1\.30 x \| 13000 ms \|/);
+    assert.match(page, /killed \| 1 GB, 10 files \| 120 ms \(110 to 500\) \| 100 ms \| 1\.20 x \| 120 ms \|/);
+    assert.match(
+      page,
+      /streaming \| 9 GB, 90 files \| 13000 ms \(13000 to 13000\) \| 10000 ms \| 1\.30 x \| 13000 ms \|/,
+    );
     const missed = page.split("\n").filter((line) => line.includes("missed"));
     assert.deepEqual(
       missed.map((line) => line.split(" | ")[0]),
