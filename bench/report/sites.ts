@@ -1,5 +1,6 @@
 /** The section of docs/reference/performance.md about sites and standby clusters. */
 import type { Machine } from "../lib/machine.js";
+import { describeRange } from "../lib/statistics.js";
 import type { LatencyResult } from "../sites/latency.js";
 import type { SiteLossResult } from "../sites/site-loss.js";
 import type { SwapResult } from "../sites/swap.js";
@@ -21,7 +22,7 @@ export function sitesSection(kept: Kept<SitesResult>): string {
   const { rounds, roundTripMs, leaseMs, latency, siteLoss, swap } = result;
   const row = (event: string, { gapsMs, limitMs, lost, acknowledged, overlaps }: SiteLossResult) => [
     event,
-    `${Math.min(...gapsMs)} to ${Math.max(...gapsMs)}`,
+    describeRange(gapsMs),
     String(limitMs),
     `${lost} of ${acknowledged}`,
     String(overlaps),
