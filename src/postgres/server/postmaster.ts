@@ -1,6 +1,15 @@
 /** Signals the local server and determines from its files whether it has stopped. */
 
-import { closeSync, existsSync, openSync, readlinkSync, readSync, realpathSync, writeFileSync } from "node:fs";
+import {
+  closeSync,
+  existsSync,
+  openSync,
+  readlinkSync,
+  readSync,
+  realpathSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
@@ -106,6 +115,13 @@ export function serverRunOf(pgdata: string): string {
   // miscadmin.h, LOCK_FILE_LINE_PID and LOCK_FILE_LINE_START_TIME
   const [pid, , startedAt] = readPidFile(pgdata)?.split("\n") ?? [];
   return pid === undefined ? "" : `${pid} ${startedAt}`;
+}
+
+/** True if the running server may have read the file before its last change. A rename counts as a change. */
+export function hasChangedSinceStart(pgdata: string, file: string): boolean {
+  const [, startedAt] = serverRunOf(pgdata).split(" ");
+  // The start time is in whole seconds, and a file's time can lag behind the clock by a tick.
+  return statSync(file).ctimeMs >= (Number(startedAt) - 1) * 1000;
 }
 
 function readPidFile(pgdata: string): string | null {

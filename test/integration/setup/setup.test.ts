@@ -64,6 +64,14 @@ withMachines("setup", () => {
     );
   }
 
+  async function waitUntilServed(machine: Machine): Promise<void> {
+    const served = `openssl s_client -starttls postgres -connect ${machine.address}:5432 </dev/null 2>/dev/null`;
+    await machine.waitForCommand(
+      `${served} | openssl x509 | diff - <(openssl x509 -in /var/lib/pg_replica/node.crt)`,
+      /^$/,
+    );
+  }
+
   describe("an adopted Debian cluster with an intermediate CA", { skip: !hasDebianTools }, () => {
     let a: Machine, b: Machine, c: Machine, w: Machine;
     let token = "";
@@ -162,9 +170,14 @@ withMachines("setup", () => {
         await machine.run(`openssl x509 -in /var/lib/pg_replica/node.crt -checkend ${300 * 86_400}`);
       }
       await b.run("pg_replica certificate renew");
-      const served = `openssl s_client -starttls postgres -connect ${b.address}:5432 </dev/null 2>/dev/null | openssl x509`;
-      await b.waitForCommand(`${served} | diff - /var/lib/pg_replica/node.crt`, /^$/);
+      await waitUntilServed(b);
       assert.equal(await identity(), original);
+    });
+
+    test("the server loads a certificate that an agent installed just before it exited", async () => {
+      await replaceCertificate(b, 365);
+      await b.run(`kill -KILL ${[...(await b.log()).matchAll(/agent started with PID (\d+)/g)].at(-1)?.[1]}`);
+      await waitUntilServed(b);
     });
 
     test("a node whose certificate expired while it was down renews it, and can admit a replacement", async () => {

@@ -1,7 +1,7 @@
 /** The agent's duties on a node that `setup` created: enrollment, certificate renewal and the peer list. */
 import { describeError } from "../../../control/errors.js";
 import { writeIncludedSettings } from "../../../postgres/config/settings.js";
-import { reloadServer } from "../../../postgres/server/postmaster.js";
+import { hasChangedSinceStart, reloadServer } from "../../../postgres/server/postmaster.js";
 import { asksForInvitation } from "../../../transport/invitation.js";
 import type { EnrollmentHandler } from "../../../transport/types.js";
 import type { Provisioner } from "../../commands/host.js";
@@ -9,7 +9,7 @@ import type { AgentHandle, Network } from "../../environment.js";
 import { CommandError, describeWithHint } from "../../errors.js";
 import type { Scheduler } from "../../runtime/scheduler.js";
 import { createToken, enroll, listTokens } from "./enroll.js";
-import { isProvisioned } from "./files.js";
+import { credentialFiles, isProvisioned } from "./files.js";
 import { readInheritedConfig } from "./inherited-config.js";
 import { invite } from "./join-secret.js";
 import { updatedPeerList } from "./peer-list.js";
@@ -71,7 +71,19 @@ export class Provisioning {
 
   /** A data node whose certificate expired while it was down renews it before connecting to anyone. */
   async prepare(): Promise<void> {
-    if (this.#agent.config().kind !== "witness") await this.#renewIfDue();
+    if (this.#agent.config().kind === "witness") return;
+    await this.#reloadServerIfStale().catch((error: unknown) =>
+      this.#agent.log.warning(`could not make the server load this node's certificate: ${describeError(error)}`),
+    );
+    await this.#renewIfDue();
+  }
+
+  /** The previous agent may have replaced a file and then crashed, or may have outlived its own server. */
+  async #reloadServerIfStale(): Promise<void> {
+    const config = this.#agent.config();
+    if (!isProvisioned(config)) return;
+    const { cert, key, ca } = credentialFiles;
+    if ([cert, key, ca].some((file) => hasChangedSinceStart(config.server.pgdata, file))) await this.#reloadServer();
   }
 
   start(scheduler: Scheduler): void {
