@@ -8,6 +8,7 @@ import type { Browser, Page } from "playwright-core";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { copyTo, fillSegment } from "../../support/archives.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -87,11 +88,15 @@ async function shoot(page: Page, name: string): Promise<void> {
   await page.screenshot({ fullPage: true, ...(images === null ? {} : { path: join(images, `${name}.png`) }) });
 }
 
+/** Playwright's `waitForFunction` calls `eval` from its second attempt on, which the page's policy forbids. */
+const waitInPage = (page: Page, condition: string) =>
+  waitFor(condition, () => page.evaluate<boolean>(condition), deadlineMs);
+
 /** On a phone, only the tables may scroll sideways. */
 async function expectFitsPhone(page: Page, name: string): Promise<void> {
   const desktop = page.viewportSize() ?? assert.fail("the page has no viewport");
   await page.setViewportSize({ width: 360, height: 740 });
-  await page.waitForFunction("document.documentElement.scrollWidth <= 360");
+  await waitInPage(page, "document.documentElement.scrollWidth <= 360");
   await page.screenshot({ fullPage: true, path: join(keptImages, `${name}-narrow.png`) });
   await page.setViewportSize(desktop);
 }
@@ -166,7 +171,7 @@ scenario(
             await sees(page, `#rows tr[data-member=${name}]`, /Replica.*streaming/);
           }
           await sees(page, "#events li", "opened");
-          await page.waitForFunction(`document.querySelectorAll(".plot canvas").length === 2`);
+          await waitInPage(page, `document.querySelectorAll(".plot canvas").length === 2`);
           await sees(page, "#last-change", `Node ${primary} has been the primary since`);
           assert.equal(await page.locator("#facts").isVisible(), false);
           await shoot(page, `page-${scheme}`);
