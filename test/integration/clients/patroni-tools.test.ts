@@ -19,19 +19,20 @@ const virtualAddress = "10.77.0.100";
 const endpointOf = (cluster: DemoCluster, name: string) =>
   `http://${cluster.node(name).address}:${cluster.node(name).httpPort}`;
 
-/** Waits until check_patroni gives this verdict. @returns its output */
-async function expectVerdict(endpoint: string, verdict: "OK" | "WARNING" | "CRITICAL", check: string): Promise<string> {
+/** Waits until check_patroni gives this verdict, with matching output. */
+async function expectVerdict(endpoint: string, verdict: "OK" | "CRITICAL", check: string, output = /^/): Promise<void> {
   const probe = async () => {
     const result = await checkPatroni(endpoint, check.split(" "));
-    return result.verdict === verdict ? result : result.output;
+    return (result.verdict === verdict && output.test(result.output)) || result.output;
   };
-  return (await waitFor(`${check} to be ${verdict} at ${endpoint}`, probe, 30_000, 300)).output;
+  await waitFor(`${check} to be ${verdict} at ${endpoint}`, probe, 30_000, 300);
 }
 
 function checksOn(cluster: DemoCluster) {
   return {
-    ok: (node: string, check: string) => expectVerdict(endpointOf(cluster, node), "OK", check),
-    critical: (node: string, check: string) => expectVerdict(endpointOf(cluster, node), "CRITICAL", check),
+    ok: (node: string, check: string, output?: RegExp) => expectVerdict(endpointOf(cluster, node), "OK", check, output),
+    critical: (node: string, check: string, output?: RegExp) =>
+      expectVerdict(endpointOf(cluster, node), "CRITICAL", check, output),
   };
 }
 
@@ -113,7 +114,8 @@ inLab("Patroni's tools", () => {
     await ask(cluster, next, "SELECT pg_wal_replay_pause()");
     await ask(cluster, primary, "CREATE TABLE filler AS SELECT repeat('x', 1000) FROM generate_series(1, 3000)");
     await critical(next, "node_is_replica --max-lag 1MB");
-    assert.match(await critical(primary, twoStandbys), /unhealthy_replica=1/);
+    // The other standby also lags until it has reported its new position.
+    await critical(primary, twoStandbys, /unhealthy_replica=1/);
     await ask(cluster, next, "SELECT pg_wal_replay_resume()");
     await waitFor("the commit's time", async () => (await metric(cluster, next, "xlog_replayed_timestamp")) > beganAt);
     assert((await metric(cluster, next, "xlog_replayed_timestamp")) < Date.now() / 1000);
@@ -121,7 +123,7 @@ inLab("Patroni's tools", () => {
 
     const unblock = await network().block([[next, primary, cluster.node(primary).port]]);
     await ask(cluster, next, "SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver");
-    assert.match(await critical(primary, "cluster_has_replica --critical 2:"), /unhealthy_replica=1/);
+    await critical(primary, "cluster_has_replica --critical 2:", /unhealthy_replica=1/);
     await unblock();
     await ok(primary, twoStandbys);
   });
@@ -161,8 +163,8 @@ inLab("Patroni's tools", () => {
       await critical(first.primary, "cluster_has_leader");
       await ok(second.primary, "cluster_has_leader");
       await critical(second.primary, `node_tl_has_changed --timeline ${first.timeline}`);
-      assert.match(await critical(second.primary, "cluster_node_count --healthy-critical 3:"), /healthy_members=2/);
-      assert.match(await critical(second.primary, twoStandbys), /\bhealthy_replica=1/);
+      await critical(second.primary, "cluster_node_count --healthy-critical 3:", /healthy_members=2/);
+      await critical(second.primary, twoStandbys, /\bhealthy_replica=1/);
       const lastSeen = (name: string) => metric(cluster, name, "dcs_last_seen");
       await waitFor(
         "the isolated node's last contact to age",
@@ -199,7 +201,7 @@ inLab("Patroni's tools", () => {
       await waitFor("a new agent", async () =>
         (await cluster.node(next).view()).members.some(({ name, timeline }) => name === other && timeline === null),
       );
-      assert.match(await ok(next, "cluster_has_replica --critical 1:1"), /unhealthy_replica=1/);
+      await ok(next, "cluster_has_replica --critical 1:1", /unhealthy_replica=1/);
       await critical(next, twoStandbys);
       await ask(cluster, next, "ALTER SYSTEM SET pg_replica.http_protect_reads = on");
       await ask(cluster, next, "SELECT pg_reload_conf()");
