@@ -81,9 +81,15 @@ class OwnAddressInUse extends CliError {}
 /** Retries temporary failures for `--wait` seconds, so that several nodes can be set up at the same time. */
 export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<void> {
   const untilMs = performance.now() + (flags.wait ?? 0) * 1000;
+  const said = new Set<string>();
+  // Every attempt would repeat the notes of the first.
+  const note = (text: string) => {
+    if (!said.has(text)) terminal.note(text);
+    said.add(text);
+  };
   for (let message = ""; ; await sleep(retryMs)) {
     try {
-      await joinOnce(flags, terminal);
+      await joinOnce(flags, { ...terminal, note }, new ProgressBar(terminal));
       return;
     } catch (error) {
       // The first node may be about to create the secret.
@@ -98,7 +104,7 @@ export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<voi
 }
 
 /** Everything is checked before anything is written. */
-async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
+async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar): Promise<void> {
   const asked = withCopiedSecret(normalizeFlags(given));
   const bindir = findBindir(asked.bindir);
   refuseRoot();
@@ -151,7 +157,6 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   // An interrupted run may have copied an earlier primary.
   const isNewCopy = flags.cloneCommand === undefined && !fill && !isHalfClone(flags.pgdata);
   terminal.note(`cloning ${source.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
-  const bar = new ProgressBar(terminal);
   let primarySettings: ReadonlyMap<string, string> = new Map();
   // A directory created with mkdir usually has a mode that PostgreSQL refuses.
   if (existsSync(flags.pgdata) && (statSync(flags.pgdata).mode & 0o027) !== 0) chmodSync(flags.pgdata, 0o700);
