@@ -131,7 +131,8 @@ export class Agent implements Owner {
       this.log.warning("canceled a rejoin that had not begun. If it was a reinit, run that command again");
     }
     const rejoinGivenUp = note?.ending === "given-up" ? note.token : "";
-    return { identity, nodeState, bootId: await store.bootId(), rejoinGivenUp };
+    const hasCopyFailed = note?.hasCopyFailed === true;
+    return { identity, nodeState, bootId: await store.bootId(), rejoinGivenUp, hasCopyFailed };
   }
 
   lineDisabled(line: DisabledLine): void {

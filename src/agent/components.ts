@@ -84,7 +84,7 @@ import { StorageWatch } from "./server/storage-watch.js";
 import { SuccessorKeeper } from "./server/successors.js";
 import { VolumeMonitor } from "./server/volumes.js";
 
-export type PersistedState = Pick<Components, "identity" | "nodeState" | "bootId" | "rejoinGivenUp">;
+export type PersistedState = Pick<Components, "identity" | "nodeState" | "bootId" | "rejoinGivenUp" | "hasCopyFailed">;
 
 /** The agent process that owns the components. */
 export interface Owner extends AgentHandle {
@@ -114,6 +114,7 @@ export class Components implements NodeContext {
   readonly nodeState: NodeState;
   readonly bootId: string;
   readonly rejoinGivenUp: string;
+  readonly hasCopyFailed: boolean;
   readonly selfId: NodeId;
   readonly selfName: string;
   readonly log: Logger;
@@ -204,6 +205,7 @@ export class Components implements NodeContext {
     this.nodeState = past.nodeState;
     this.bootId = past.bootId;
     this.rejoinGivenUp = past.rejoinGivenUp;
+    this.hasCopyFailed = past.hasCopyFailed;
     this.selfId = past.identity.meta.raftId;
     this.selfName = config().nodeId;
     this.log = log;

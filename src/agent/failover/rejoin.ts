@@ -21,6 +21,8 @@ export interface RejoinerOptions extends NodeContext {
   readonly network: Pick<Network, "whyNoPrimary" | "whyNotCopyable">;
   /** The token of the rejoin that `prepare` abandoned before this start, or "". */
   readonly rejoinGivenUp: string;
+  /** True if that rejoin got as far as a full copy. */
+  readonly hasCopyFailed?: boolean;
   readonly volumes?: Pick<VolumeMonitor, "whyNoRejoin">;
 }
 
@@ -43,6 +45,8 @@ const retryRejoinMs = 10_000;
 const askAgainMs = 1000;
 /** Interval between checks before a repeated copy, which read the directories of both nodes. */
 const checkCopyAgainMs = 5000;
+/** A rewind that fell back to an impossible copy is still repeated this often, because the rewind itself may have been repaired. */
+const retryRewindMs = 300_000;
 /** An agent that has just started has yet to hear about the source's volumes, which is no reason for a warning. */
 const firstReportsMs = 3000;
 
@@ -65,24 +69,25 @@ export class Rejoiner {
   }
 
   async rejoin(action: Extract<NodeAction, { type: "rejoin" }>): Promise<void> {
-    const { rejoinGivenUp, log, clock, network, state } = this.#options;
+    const { rejoinGivenUp, hasCopyFailed, log, clock, network, state } = this.#options;
     const { record, watch, shutdown, reconciler } = this.#components;
     const isRetry = rejoinGivenUp === formatToken(action.token) && !this.rebuildAsked;
-    if (isRetry && clock.now() - this.#startedAtMs < retryRejoinMs) {
+    const uptimeMs = clock.now() - this.#startedAtMs;
+    if (isRetry && uptimeMs < retryRejoinMs) {
       log.debug("the last rejoin found no source; waiting before the next attempt");
       return;
     }
     const obstacle = this.rebuildAsked ? null : this.#options.volumes?.whyNoRejoin();
     if (obstacle) {
       const text = `cannot rejoin from node "${action.primary.name}": ${obstacle}`;
-      const isEarly = clock.now() - this.#startedAtMs < Math.max(firstReportsMs, state().leaseMs);
+      const isEarly = uptimeMs < Math.max(firstReportsMs, state().leaseMs);
       return isEarly ? log.debug(text) : this.#problems.tell(text);
     }
     // In a standby cluster, the source has just been inspected and need not be a primary.
     if (!action.otherSources && !(await this.#canRejoinFrom(action.primary, network.whyNoPrimary))) return;
     // After a failed copy, keep serving readers until its cause is gone.
-    const hasCopyFailed = action.method === "rebuild" && isRetry;
-    if (hasCopyFailed && !(await this.#canCopyAgain(action.primary))) return;
+    const needsCopy = action.method === "rebuild" || (hasCopyFailed === true && uptimeMs < retryRewindMs);
+    if (isRetry && needsCopy && !(await this.#canCopyAgain(action.primary))) return;
     const unfinished = record.rejoinUnder(watch.last?.markerToken ?? null);
     // Count while the lost WAL still exists, but yield to a failover that needs this node's position.
     await reconciler.unlessUrgent(this.reportLoss(action.loss ?? null, action.token));

@@ -188,6 +188,8 @@ export interface RejoinNote {
   readonly token: string;
   /** As in the intent. */
   readonly unfinished: string | null;
+  /** Set if a full copy has failed under this token, including one that replaced a rewind. */
+  readonly hasCopyFailed?: true;
 }
 
 /**
@@ -197,7 +199,9 @@ export interface RejoinNote {
 export function readRejoinNote(stateDir: string): RejoinNote | null {
   for (const ending of endings) {
     const found = readJson(join(stateDir, noteFile(ending)), noteSchema, "PREPARE_BAD_INTENT");
-    if (found !== null) return { ending, token: found.token, unfinished: found.unfinished ?? null };
+    if (found === null) continue;
+    const { token, unfinished = null } = found;
+    return { ending, token, unfinished, ...(wasPostponed(stateDir, token, "copy-failed") && { hasCopyFailed: true }) };
   }
   return null;
 }

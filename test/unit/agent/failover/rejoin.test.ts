@@ -29,7 +29,7 @@ class FormerPrimary extends ScriptedNode {
   isUrgent = false;
   postponedMs = 0;
 
-  constructor({ wasGivenUp = false, gossip = new Map() } = {}) {
+  constructor({ wasGivenUp = false, hasCopyFailed = false, gossip = new Map() } = {}) {
     const cluster = steadyCluster();
     super(cluster, 1);
     this.token = cluster.failover(2, cluster.first, 3, "0/200");
@@ -51,6 +51,7 @@ class FormerPrimary extends ScriptedNode {
       {
         ...this.context,
         rejoinGivenUp: wasGivenUp ? formatToken(this.token) : "",
+        hasCopyFailed,
         volumes: { whyNoRejoin: () => this.whyNoRejoin },
         network: { whyNoPrimary: async () => this.whyNoPrimary, whyNotCopyable: async () => this.whyNotCopyable },
         server: {
@@ -186,6 +187,20 @@ for (const [behavior, method, wasGivenUp, whyNotCopyable, steps] of [
     node.clock.nowMs = 10_000;
     node.whyNotCopyable = whyNotCopyable;
     await node.rejoin({ method });
+    assert.deepEqual(node.steps, steps);
+  });
+}
+
+for (const [when, nowMs, whyNotCopyable, steps] of [
+  ["is not repeated while the copy cannot succeed", 299_999, "the copy needs at least 90 MB", []],
+  ["is repeated once the copy can succeed", 10_000, null, stopping],
+  ["is repeated after five minutes in any case", 300_000, "the copy needs at least 90 MB", stopping],
+] as const) {
+  test(`a rewind that fell back to a copy in vain ${when}`, async () => {
+    const node = new FormerPrimary({ wasGivenUp: true, hasCopyFailed: true });
+    node.clock.nowMs = nowMs;
+    node.whyNotCopyable = whyNotCopyable;
+    await node.rejoin({ method: "rewind" });
     assert.deepEqual(node.steps, steps);
   });
 }
