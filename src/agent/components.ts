@@ -62,7 +62,7 @@ import { Router } from "./peers/router.js";
 import { askMember } from "./peers/rpc.js";
 import { Retention } from "./retention/retention.js";
 import type { Clock } from "./runtime/clock.js";
-import { idleOf } from "./runtime/idle.js";
+import { idleOf, isChangingPrimary } from "./runtime/idle.js";
 import type { Logger } from "./runtime/logger.js";
 import { Problems } from "./runtime/logger.js";
 import { LoopLag } from "./runtime/loop-lag.js";
@@ -364,6 +364,8 @@ export class Components implements NodeContext {
     if (this.#votesOnly && this.quorumStatus.isRemoved) this.#agent.terminate();
     this.readBarrier.ask();
     this.leader.evaluate();
+    // The first message of a failover ends an idle period, and would find most jobs due.
+    this.periodic.setUrgent(isChangingPrimary(this.state(), this.gossip));
     this.periodic.tick(sinceMs);
     this.lease.renewIfLow();
   }
@@ -444,30 +446,31 @@ export class Components implements NodeContext {
       stepDown: (why) => agent.superseded(why),
     });
     const onServer = (everyMs: number, job: () => void) => periodic.every(everyMs, this.#withServer(job));
+    const routinelyOnServer = (everyMs: number, job: () => void) => periodic.routinely(everyMs, this.#withServer(job));
     onServer(1000, () => this.health.regularMeasure());
     onServer(1000, () => this.volumes.tick());
     onServer(250, () => this.applier.poll());
-    onServer(1000, () => this.drift.poll());
-    onServer(500, () => this.nodeSaver.tick());
-    onServer(1000, () => this.files.poll());
-    onServer(1000, () => void this.database.poll());
+    routinelyOnServer(1000, () => this.drift.poll());
+    routinelyOnServer(500, () => this.nodeSaver.tick());
+    routinelyOnServer(1000, () => this.files.poll());
+    routinelyOnServer(1000, () => void this.database.poll());
     onServer(2000, () => this.smartStop.look());
     onServer(3000, () => this.slots.regularRound());
     onServer(1000, () => this.successors.tick());
     onServer(2000, () => this.retention.tick());
     onServer(2000, () => this.archivePermit.update());
-    onServer(2000, divergedWalPruner(this));
+    routinelyOnServer(2000, divergedWalPruner(this));
     onServer(1000, () => this.staging.poll());
-    onServer(3000, () => this.stalls.tick());
+    routinelyOnServer(3000, () => this.stalls.tick());
     periodic.every(500, () => switchovers.look());
     periodic.every(500, () => this.operations.poll());
     periodic.every(500, () => this.credentialKeeper.poll());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());
     periodic.every(1000, () => this.backups.poll());
-    periodic.every(1000, () => this.reachability.tick());
-    periodic.every(1000, () => this.storageWatch.tick());
-    periodic.every(1000, () => this.readiness.tick());
+    periodic.routinely(1000, () => this.reachability.tick());
+    periodic.routinely(1000, () => this.storageWatch.tick());
+    periodic.routinely(1000, () => this.readiness.tick());
     // Runs several times while the first primary after force-quorum waits out the old lease.
     periodic.every(1000, () => splitBrain.look());
     periodic.every(2000, () => {
