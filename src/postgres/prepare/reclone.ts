@@ -72,9 +72,15 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     },
     isRetry: intent.unfinished !== undefined || (rejoin.phase.phase === "rebuild" && !rejoin.options.isEmptied),
   };
-  const source = await rejoin.findSource(intent, async ({ node, dsn }) => {
+  let isRefused = false;
+  const whyNot = async ({ node, dsn }: Pick<Source, "node" | "dsn">) => {
     const why = copiesOnlyPrimary({ ...preferences, primary: node }) ? await whyNotCopyable(dsn, check) : null;
-    return why === null ? null : `it cannot be copied: ${why}`;
+    isRefused = why !== null;
+    return isRefused ? `it cannot be copied: ${why}` : null;
+  };
+  const source = await rejoin.findSource(intent, whyNot).catch((error: unknown) => {
+    if (isRefused && rejoin.isIntact()) notePostponed(rejoin.stateDir, intent.token, "copy-failed");
+    throw error;
   });
   rejoin.options.log("warning", `full copy: ${reason.replace(/\s*\n\s*/g, " ")}`);
   await keepDivergedWal(rejoin, intent, source);

@@ -17,6 +17,7 @@ import { join } from "node:path";
 import { after, before, it } from "node:test";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { runTrialBackup, whyNotCopyable } from "../../../src/postgres/prepare/copy-check.js";
+import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { bindir, major, own, runTool, temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
@@ -128,6 +129,7 @@ it("deletes nothing while the source refuses the replication login or has no fre
   );
   await standby.ask(primary, { method: "rebuild", source: { node: primary.name, dsn: `${primary.dsn} user=monitor` } });
   await expectDataKept(/it cannot be copied: .*(walsender|WAL sender)/);
+  assert.equal(readRejoinNote(standby.stateDir)?.hasCopyFailed, true);
   await primary.query("SELECT pg_create_physical_replication_slot('s' || n) FROM generate_series(1, 10) AS n");
   await standby.ask(primary, { method: "rebuild" });
   await expectDataKept(/it cannot be copied: all replication slots are in use/);
