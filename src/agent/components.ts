@@ -453,7 +453,7 @@ export class Components implements NodeContext {
     routinelyOnServer(1000, () => this.drift.poll());
     routinelyOnServer(500, () => this.nodeSaver.tick());
     routinelyOnServer(1000, () => this.files.poll());
-    routinelyOnServer(1000, () => void this.database.poll());
+    onServer(1000, () => void this.database.poll());
     onServer(2000, () => this.smartStop.look());
     onServer(3000, () => this.slots.regularRound());
     onServer(1000, () => this.successors.tick());
@@ -470,7 +470,7 @@ export class Components implements NodeContext {
     periodic.every(1000, () => this.backups.poll());
     periodic.routinely(1000, () => this.reachability.tick());
     periodic.routinely(1000, () => this.storageWatch.tick());
-    periodic.routinely(1000, () => this.readiness.tick());
+    periodic.every(1000, () => this.readiness.tick(periodic.isPaused));
     // Runs several times while the first primary after force-quorum waits out the old lease.
     periodic.every(1000, () => splitBrain.look());
     periodic.every(2000, () => {

@@ -36,6 +36,10 @@ export class Scheduler {
     this.#isUrgent = isUrgent;
   }
 
+  get isPaused(): boolean {
+    return this.#now() < this.#pausedUntilMs;
+  }
+
   #add(job: Job): () => void {
     this.#jobs.add(job);
     return () => this.#jobs.delete(job);
@@ -45,7 +49,7 @@ export class Scheduler {
   tick(tickMs: number): void {
     const nowMs = this.#now();
     for (const job of this.#jobs) {
-      if (nowMs < job.dueMs - tickMs / 2 || (job.isRoutine && nowMs < this.#pausedUntilMs)) continue;
+      if (nowMs < job.dueMs - tickMs / 2 || (job.isRoutine && this.isPaused)) continue;
       // Runs that were missed during a pause are not made up.
       job.dueMs = Math.max(job.dueMs + job.everyMs, nowMs + job.everyMs - tickMs / 2);
       job.run();
