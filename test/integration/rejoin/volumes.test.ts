@@ -84,6 +84,8 @@ scenario("a primary that loses a tablespace hands over to the only standby that 
   b.startHost();
   await ask(cluster, "a", "INSERT INTO cold VALUES (1001)");
   await waitFor("replay to fill the mount point of b", () => readdirSync(mountPoint(b)).length > 0, deadlineMs);
+  // The primary may still have the last gossip of the previous agent.
+  await waitFor("b to stream", async () => (await b.view()).self.state === "streaming", deadlineMs);
   await cluster.waitForHealthy();
   assert.equal(await replicaStatus(b), 503);
   const isReported = async () => {

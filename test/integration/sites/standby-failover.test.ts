@@ -17,6 +17,7 @@ import {
   waitForValue,
 } from "../../support/cluster-pair.js";
 import { pgReplica } from "../../support/commands.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 
 const settings = { wal_keep_size: "0", "pg_replica.synchronous": "quorum" };
 const { scenario } = useCluster({ settings, replicationUser: "replicator" });
@@ -121,6 +122,8 @@ withBothClusters(
     absent.startHost();
     await west.waitForHealthy();
     await waitForValue(west, "SELECT synchronous FROM pg_replica.status()", "quorum", [leader]);
+    // The first set was formed without the absent node, and a switchover keeps it from entering.
+    await waitForQuorumSet(west, 1, 2);
     await waitForValue(east, "SELECT count(*)::int FROM pg_replication_slots WHERE slot_name !~ '^pg_replica_\\d'", 0);
     const switched = await pgReplica(west, absent.name, "switchover", "--candidate", absent.name, "--yes");
     assert.equal(switched.code, 0, switched.err);
