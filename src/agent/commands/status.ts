@@ -5,8 +5,9 @@ import { healthyPrimary } from "../../control/api/progress.js";
 import type { NodeView } from "../../control/types.js";
 import { formatToken } from "../../control/values/token.js";
 import { historyRow } from "../api/history-row.js";
+import { type StartupWaitOptions, waitForStartup } from "../consensus/startup-wait.js";
 import { command } from "./command.js";
-import { noArgs, onlyNode, outline } from "./schemas.js";
+import { flag, noArgs, onlyNode, outline } from "./schemas.js";
 
 /** The extension's SQL functions declare the columns. */
 const row = v.record(v.string(), v.unknown());
@@ -40,14 +41,16 @@ export const members = command({
   run: (context) => memberRows(context.view(), context.clock.wallMs()),
 });
 
+/** With `informed`, a new agent first waits as it does before a change. Older releases ignore that argument. */
 export const view = command({
-  args: noArgs,
+  args: v.object({ informed: flag }),
   result: viewSchema,
   permission: "read",
   grantable: true,
   runsOn: "receiver",
   protocol: 1,
-  run: (context) => context.view(),
+  run: (context, { informed }, node: StartupWaitOptions) =>
+    informed ? waitForStartup(node).then(() => context.view()) : context.view(),
 });
 
 export const nodeView = command({

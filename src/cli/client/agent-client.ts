@@ -306,6 +306,11 @@ export function readView(agent: AgentClient): Promise<NodeView> {
   return agent.call("view");
 }
 
+/** For planning a change. To an agent that has just started, a healthy node would appear to be down. @throws CliError */
+export function readInformedView(agent: AgentClient): Promise<NodeView> {
+  return agent.call("view", { informed: true });
+}
+
 /** @throws CliError */
 export function parseView(agent: Pick<AgentClient, "where">, result: unknown): NodeView {
   return checkedResult(agent.where, "view", result);

@@ -15,7 +15,7 @@ import {
 import { describeUnfinishedSwitchover, switchoverTimeline } from "../../control/api/switchover-timeline.js";
 import { describeError } from "../../control/errors.js";
 import type { ForeignSlot, MemberView, NodeView } from "../../control/types.js";
-import { type AgentClient, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";
 import { switchoverProgress } from "../output/switchover-progress.js";
@@ -36,7 +36,7 @@ const pollMs = 100;
 const pauseDeadlineMs = 10_000;
 
 export async function runFailover(agent: AgentClient, options: FailoverOptions, terminal: Terminal): Promise<void> {
-  const before = await readView(agent);
+  const before = await readInformedView(agent);
   if (before.standbyCluster !== undefined) return moveStandbyLeader(agent, before, options, terminal);
   checkRequest(before, options);
   const planned = options.kind === "switchover";

@@ -1,6 +1,6 @@
 /** `maintenance`: takes a node out of service or returns it. */
 import { maintenanceRisks } from "../../control/membership/maintenance.js";
-import { type AgentClient, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { memberNamed } from "./failover.js";
@@ -13,7 +13,7 @@ export async function runMaintenance(
   options: ChangeOptions,
   terminal: Terminal,
 ): Promise<void> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   memberNamed(view, node);
   if (on && node === view.primary) {
     const hint = "Switch over to another node first: pg_replica switchover.";

@@ -7,7 +7,7 @@ import {
   whyNotCloneSource,
 } from "../../control/failover/lineage/clone-source.js";
 import type { MemberView, NodeView } from "../../control/types.js";
-import { type AgentClient, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { dryRun } from "./preflight.js";
@@ -16,7 +16,7 @@ import { serverNamed } from "./restart-plan.js";
 
 /** @param node null for every running server */
 export async function runReload(agent: AgentClient, node: string | null, terminal: Terminal): Promise<void> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   const members = node === null ? view.members.filter(isServer) : [serverNamed(view, node)];
   for (const { name, role, state } of view.members.filter((member) => node === null && !isServer(member))) {
     if (role !== "witness") terminal.note(`warning: node "${name}" was not reloaded because it is ${state}`);
@@ -45,7 +45,7 @@ export async function runReinit(
   options: ReinitOptions,
   terminal: Terminal,
 ): Promise<void> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   checkReinit(view, node);
   const { source } = options;
   const why = source === undefined ? null : whyNotCloneSource(view, node, source);

@@ -1,7 +1,7 @@
 /** `remove`: removes a node from the cluster permanently. */
 import { healthyPrimary } from "../../control/api/progress.js";
 import type { MemberView, NodeView } from "../../control/types.js";
-import { type AgentClient, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
@@ -24,7 +24,7 @@ export async function runRemove(
   options: RemoveOptions,
   terminal: Terminal,
 ): Promise<void> {
-  const before = await readView(agent);
+  const before = await readInformedView(agent);
   const member = checkRemoval(before, node, options.force);
   const isPrimary = node === before.primary;
   const cluster = `cluster ${before.clusterId ?? "?"}`;

@@ -10,7 +10,7 @@ import {
 } from "../../agent/operations/rolling-restart/servers.js";
 import type { NodeView, RestartRequest } from "../../control/types.js";
 import type { PendingRestart } from "../../postgres/types.js";
-import { type AgentClient, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { rethrowForCli } from "../operations/errors.js";
 import { printReport } from "../operations/progress.js";
@@ -22,7 +22,7 @@ import { planRestart, type RestartOptions } from "./restart-plan.js";
 import { warnOfUnloggedData } from "./unlogged.js";
 
 export async function runRestart(agent: AgentClient, options: RestartOptions, terminal: Terminal): Promise<void> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   if (options.at !== undefined) return scheduleRestart(agent, view, options, terminal);
   const pending = await readPending(agent, view, options);
   const order = planRestart(view, options, pending);

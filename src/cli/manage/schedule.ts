@@ -1,6 +1,6 @@
 /** `switchover --scheduled`, and `flush`, which cancels scheduled operations. */
 
-import { type AgentClient, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { checkRequest, memberNamed } from "./failover.js";
@@ -15,7 +15,7 @@ export interface ScheduleOptions extends ChangeOptions {
 
 export async function runSchedule(agent: AgentClient, options: ScheduleOptions, terminal: Terminal): Promise<void> {
   const { at } = options;
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   checkRequest(view, { kind: "switchover", candidate: options.candidate });
   if (options.dryRun) await dryRun(agent, "schedule", { target: options.candidate, at }, terminal);
   await warnOfUnloggedData(agent, terminal);

@@ -10,7 +10,7 @@ import { exclusionOf } from "../../control/operations/conflict.js";
 import { type ClusterRestorePlan, planClusterRestore } from "../../control/operations/kinds/restore.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { compareLsn } from "../../control/values/lsn.js";
-import { type AgentClient, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { runOperation } from "../operations/run.js";
 import { printable } from "../output/formats.js";
@@ -61,7 +61,7 @@ export async function runClusterRestore(
 /** After a restore, each rejoining node is briefly without an agent. */
 async function viewWithMajority(agent: AgentClient): Promise<NodeView> {
   for (const untilMs = performance.now() + majorityWaitMs; ; await sleep(200)) {
-    const view = await readView(agent);
+    const view = await readInformedView(agent);
     if (view.quorum || performance.now() > untilMs) return view;
   }
 }

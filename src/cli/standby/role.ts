@@ -6,7 +6,7 @@ import type { RoleChange } from "../../agent/standby/commands.js";
 import { cancellation, describeUpstream, hasNewPrimary, standbyLeaderOf } from "../../control/api/progress.js";
 import type { NodeView } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
-import { type AgentClient, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";
 import { type Cell, formatted, parseFormat } from "../output/formats.js";
@@ -88,7 +88,7 @@ function upstreamArguments({ upstream, upstreamSlot, restoreCommand }: RoleFlags
 
 async function changeRole(agent: AgentClient, flags: RoleFlags, terminal: Terminal, request: Request): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
-  const before = await readView(agent);
+  const before = await readInformedView(agent);
   const call = (more: object) =>
     callWhenReady(agent, request.command, { ...request.args, ...more }, flags.timeout * 1000);
   const show = (change: RoleChange, view: NodeView, text: string) => {

@@ -3,7 +3,7 @@ import { upgradePlan } from "../../agent/operations/major-upgrade/plan.js";
 import { exclusionOf } from "../../control/operations/conflict.js";
 import { isActive, isPastReturn } from "../../control/operations/progress.js";
 import type { DrainOptions, NodeView } from "../../control/types.js";
-import { type AgentClient, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { runOperation } from "../operations/run.js";
 import { printable } from "../output/formats.js";
@@ -28,7 +28,7 @@ const pauseMargin = 3;
 const inSeconds = (ms: number) => `${Math.ceil(ms / 1000)} s`;
 
 export async function runUpgrade(agent: AgentClient, options: UpgradeOptions, terminal: Terminal): Promise<void> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   const conflict = exclusionOf(view);
   if (conflict !== null) throw new CliError(conflict.code, conflict.message, "See pg_replica operation show.");
   terminal.note(`checking the nodes${options.rehearsal ? ", and rehearsing on a copy of the schema" : ""}`);

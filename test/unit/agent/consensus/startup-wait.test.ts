@@ -1,5 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as settle } from "node:timers/promises";
+import type { CommandContext } from "../../../../src/agent/commands/context.js";
+import { view } from "../../../../src/agent/commands/status.js";
 import { waitForStartup } from "../../../../src/agent/consensus/startup-wait.js";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
@@ -43,4 +46,16 @@ test("a silent member or a missing leader delays a command by at most one lease"
   clock.nowMs = 1000;
   assert.equal(await waits(), false);
   await before;
+});
+
+test("the view for planning a change waits likewise, and an ordinary one does not", async () => {
+  const { agent } = started();
+  const heard: boolean[] = [];
+  const context = { view: () => heard.push(agent.peerStatus.isAlive(2)) } as unknown as CommandContext;
+  const views = [view.run(context, { informed: true }, agent), view.run(context, { informed: undefined }, agent)];
+  await settle();
+  agent.readBarrier.caughtUp = true;
+  agent.peerStatus.note(2, gossip(2));
+  await Promise.all(views);
+  assert.deepEqual(heard, [false, true]);
 });
