@@ -124,8 +124,11 @@ export class RetentionModel {
       for (const segment of retained.ready) this.accountFor(server, segment, "segmentArchived");
       retained.ready.clear();
     }
-    // The agent acts on its last measurement.
-    if (world.nowMs < retained.shortUntilMs + shortageMs) retained.givenUpTo = server.flushed;
+    // The agent acts on its last measurement, and needs a primary to take up the WAL again.
+    if (world.nowMs < Math.max(retained.shortUntilMs, retained.awaitedPrimaryAtMs) + shortageMs) {
+      retained.givenUpTo = server.flushed;
+      if (this.#cluster.writable === undefined) retained.awaitedPrimaryAtMs = world.nowMs;
+    }
     if (!retained.isGuarded) return;
     observer.retention.removingWal(server);
     retained.walStart = retained.keptFrom;

@@ -60,6 +60,8 @@ export class Retained {
   readerHorizon: number | null = null;
   /** Until then, the WAL volume of this standby has two segments too little free space. */
   shortUntilMs = Number.NEGATIVE_INFINITY;
+  /** The last time at which that shortage was recent, and the cluster had no primary. */
+  awaitedPrimaryAtMs = Number.NEGATIVE_INFINITY;
   /** The WAL before this position may have been given up for lack of space, although it was not archived. */
   givenUpTo = 0;
   readonly #ready = new Set<number>();
