@@ -24,6 +24,8 @@ export class RetentionChecks implements RetentionObserver {
   readonly #accounted = new Map<Branch, Set<number>>();
   /** Nothing protects the segments of the primaries before the one that first recorded its archive position. */
   #protectedFrom = Number.POSITIVE_INFINITY;
+  /** The members that have had no WAL guard with an archive record since the cluster was demoted. */
+  readonly #unguarded = new Set<number>();
   /** The primary's position when the rest of the cluster had recovered. */
   #recoveredAt: number | undefined;
 
@@ -49,8 +51,11 @@ export class RetentionChecks implements RetentionObserver {
   }
 
   removingWal(server: Server): void {
-    const { writable } = this.#cluster;
+    const { writable, truth } = this.#cluster;
     const { retained, branch, id } = server;
+    // A promoted cluster begins like a new one; see `Retained.isGuarded`.
+    if (truth.archive !== undefined && retained.slots.has(walGuard)) this.#unguarded.delete(id);
+    if (this.#unguarded.has(id)) return;
     const [segment] = this.#unarchived(server, Math.max(retained.walStart, retained.givenUpTo), retained.keptFrom);
     if (segment !== undefined && writable && hasRecord(writable, { branch, at: segment + segmentSize }))
       throw new Violation("unarchived-wal-removed", `node ${id} removes segment ${segment}, which is not archived`);
@@ -90,7 +95,10 @@ export class RetentionChecks implements RetentionObserver {
 
   committed(command: Command, before: ControlState, state: ControlState): void {
     if (state.durability.inForce === null) this.#resumesAt.clear();
-    if (before.standby === undefined && state.standby !== undefined) this.#forget();
+    if (before.standby === undefined && state.standby !== undefined) {
+      this.#forget();
+      for (const { id } of state.members) this.#unguarded.add(id);
+    }
     if (command.type === "commitGeneration") {
       this.#forget();
       if (state.archive) this.#protectedFrom = segmentAt(fromLsn(command.endLsn));
