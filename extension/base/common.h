@@ -9,7 +9,7 @@
 
 #include "access/xlog.h"
 
-#define PG_REPLICA_VERSION "0.4.0"
+#define PG_REPLICA_VERSION "0.5.0"
 #define NANOS_PER_MILLI INT64CONST(1000000)
 
 static inline XLogRecPtr
