@@ -39,6 +39,8 @@ export interface Tags {
   readonly novote?: boolean;
   /** The name of the standby to stream from. Implies `nosync`. */
   readonly replicatefrom?: string;
+  /** Published by a standby with recovery_min_apply_delay, to explain its `nofailover`. Absent before 0.5.0. */
+  readonly delayed?: boolean;
   /** The operator's own tags, without their prefix `tag_`. */
   readonly custom?: Readonly<Record<string, string>>;
 }
@@ -338,6 +340,8 @@ export interface ControlState {
   readonly origin?: Origin;
   /** Added to the Raft term in new tokens, so that they are newer than the markers of a former upstream. */
   readonly termOffset?: number;
+  /** True if the default lag limit is an age. Absent in a cluster created before 0.5.0, where it is a size. */
+  readonly limitsLagByTime?: boolean;
   /** SHA-256 digests of the poolers' keys; absent if there are none. */
   readonly poolerKeys?: readonly string[];
   readonly paused: boolean;
@@ -403,6 +407,8 @@ export type CommandBody =
       readonly serverMajor: number;
       readonly leaseMs: Millis;
       readonly member: Omit<Member, "id">;
+      /** See `ControlState.limitsLagByTime`. */
+      readonly limitsLagByTime?: boolean;
       /** Founds a standby cluster. */
       readonly upstream?: Upstream;
     }
@@ -629,6 +635,8 @@ export interface Gossip {
   readonly replayLsn: Lsn | null;
   /** Primary: current write position. */
   readonly writeLsn: Lsn | null;
+  /** From a primary: where its last commit ends, which may be past `writeLsn`. Absent before 0.5.0. */
+  readonly commitLsn?: Lsn;
   /** The start of the oldest WAL that this server retains. */
   readonly oldestLsn?: Lsn | null;
   /** Token of the last marker replayed or written. */
@@ -775,8 +783,9 @@ export interface NodeView {
     readonly leaseRemainingMs: Millis | null;
     readonly token: Token | null;
     readonly tags: Tags;
-    /** This node's `pg_replica.maximum_lag_on_failover` in bytes, or -1 for no limit. */
+    /** The limits on a failover's loss that this node applies, in bytes and by age; -1 for no limit. */
     readonly maximumLagOnFailover: number;
+    readonly maximumLagTimeMs?: Millis;
     /** Milliseconds since the agent's loop last completed. */
     readonly loopAgeMs: Millis;
     /** The longest stall of the agent's event loop in the last few seconds. */
@@ -945,8 +954,12 @@ export interface AgentConfig {
   /** If true, reads also need the token or a certificate, and health checks reveal only their status. */
   readonly httpProtectReads: boolean;
   readonly logLevel: "debug" | "info" | "warning" | "error";
-  /** In bytes, or -1 for no limit. */
+  /** In bytes, or -1 for no limit. Use `lagLimits`, which tells whether it applies. */
   readonly maximumLagOnFailover: number;
+  /** True if nobody has set `maximumLagOnFailover`; undefined if the server still runs a library before 0.5.0. */
+  readonly hasDefaultLagSize?: boolean;
+  /** `pg_replica.maximum_lag_time_on_failover`; absent unless it is set. */
+  readonly maximumLagTimeMs?: Millis;
   /** Bytes to keep free on the WAL volume; 0 disables the check. */
   readonly walSpaceReserve: number;
   readonly onRoleChange: string;

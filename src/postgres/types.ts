@@ -38,6 +38,8 @@ export interface ServerObservation {
   /** Primary: pg_current_wal_lsn(). */
   readonly writeLsn: Lsn | null;
   readonly flushLsn: Lsn | null;
+  /** Primary: where its last commit ends. Absent if the server does not tell. */
+  readonly commitLsn?: Lsn;
   readonly replayPaused: boolean;
   /** recovery_min_apply_delay */
   readonly replayDelayMs?: number;

@@ -4,6 +4,7 @@ import type { Readiness } from "../../control/api/findings.js";
 import { memberViews, primaryPosition } from "../../control/api/view.js";
 import { backupsView } from "../../control/backups/view.js";
 import { reportedProgress } from "../../control/failover/handover.js";
+import { lagLimits } from "../../control/failover/lag.js";
 import { mayHaveDiverged, mayHoldOwnCommits } from "../../control/failover/lineage/divergence.js";
 import type { Branch } from "../../control/failover/lineage/lineage.js";
 import { nodeName, promotionOf } from "../../control/membership/members.js";
@@ -105,6 +106,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     receiveLsn: observation?.receiveLsn ?? null,
     replayLsn: observation?.replayLsn ?? null,
     writeLsn: sources.exitNotice.lsn ?? observation?.writeLsn ?? null,
+    ...(observation?.commitLsn && { commitLsn: observation.commitLsn }),
     oldestLsn: sources.oldestLsn,
     token: observation?.markerToken ?? null,
     upstream: observation?.receiver?.status === "streaming" ? upstreamName(sources) : null,
@@ -184,7 +186,7 @@ export function buildView(sources: ViewSources): NodeView {
       leaseRemainingMs: lease.token === null ? null : lease.remainingMs,
       token: own.token,
       tags: config.tags,
-      maximumLagOnFailover: config.maximumLagOnFailover,
+      ...lagLimits(config, state),
       loopAgeMs: sources.loopAgeMs,
       loopLagMs: sources.loopLagMs,
       unfit: sources.unfit,

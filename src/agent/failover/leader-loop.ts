@@ -22,6 +22,7 @@ import {
 } from "../../control/failover/durability/set-change.js";
 import { giveWayAfterMs, toBetterConnected } from "../../control/failover/give-way.js";
 import { reportedProgress } from "../../control/failover/handover.js";
+import { lagLimits } from "../../control/failover/lag.js";
 import { decideLeader, promoteAhead } from "../../control/failover/leader.js";
 import { LeaseGrantor } from "../../control/failover/lease.js";
 import { isReleased } from "../../control/membership/members.js";
@@ -276,7 +277,7 @@ export class LeaderLoop {
       firstReportMs: this.#firstReportMs,
       handoverSinceMs: this.#handoverSinceMs,
       openAttempts: this.#openAttempts.size,
-      maximumLagOnFailover: this.#options.config().maximumLagOnFailover,
+      ...lagLimits(this.#options.config(), state),
       roundTripMs: this.#options.latency.longestMs,
       isUnderstood: (command) => this.#options.driver.refusalOf(this.#stamped(command)) === null,
       unsyncedSinceMs: this.#unsynced.sinceMs,

@@ -51,6 +51,7 @@ export class MemberKeeper {
         serverMajor: serverMajor(config.server.versionNum),
         leaseMs: config.failoverTimeoutMs,
         member: wanted,
+        limitsLagByTime: true,
         ...(identity.upstream && { upstream: identity.upstream }),
       });
       return;

@@ -86,6 +86,8 @@ export const configSchema = v.object({
   httpProtectReads: v.boolean(),
   logLevel: v.picklist(["debug", "info", "warning", "error"]),
   maximumLagOnFailover: v.number(),
+  hasDefaultLagSize: v.exactOptional(v.boolean()),
+  maximumLagTimeMs: v.exactOptional(v.number()),
   walSpaceReserve: v.number(),
   onRoleChange: v.string(),
   prePromote: v.string(),

@@ -1,5 +1,7 @@
 /** Probes the local server and carries out the verdict of `decideHealth`: keep the lease, give it up, or switch over. */
+
 import { describeError } from "../../control/errors.js";
+import { lagLimits } from "../../control/failover/lag.js";
 import { whyNoReplacement } from "../../control/failover/replacement.js";
 import { currentHolder } from "../../control/membership/members.js";
 import {
@@ -264,7 +266,7 @@ export class HealthMonitor {
           voters: driver.status().config.voters,
           gossip,
           nowMs: clock.now(),
-          maximumLagOnFailover: config().maximumLagOnFailover,
+          ...lagLimits(config(), state()),
         });
       },
     });

@@ -93,6 +93,7 @@ export const checkTags = c.object<Tags>({
   site: c.optional(c.name),
   novote: c.optional(c.boolean),
   replicatefrom: c.optional(c.name),
+  delayed: c.optional(c.boolean),
   custom: c.optional(c.record(c.text)),
 });
 export const checkUpstream = c.object<Upstream>({
@@ -149,6 +150,7 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     serverMajor: c.integer(1),
     leaseMs: c.integer(1),
     member: checkNewMember,
+    limitsLagByTime: c.optional(c.boolean),
     upstream: c.optional(checkUpstream),
   }),
   addMember: kind("addMember", {
@@ -396,6 +398,7 @@ const checkState = c.object<ControlState>({
   ),
   origin: c.optional(c.object<Origin>({ token, timeline: c.integer(1), lsn, planned: c.boolean })),
   termOffset: c.optional(counter),
+  limitsLagByTime: c.optional(c.boolean),
   poolerKeys: c.optional(c.list(c.name)),
   paused: c.boolean,
   scheduled: c.optional(

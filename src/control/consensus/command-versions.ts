@@ -24,10 +24,11 @@ const memberVersions = {
   "member.tags.novote": 2,
   "member.tags.replicatefrom": 2,
   "member.tags.custom": 2,
+  "member.tags.delayed": 4,
 };
 
 export const commandVersions: CommandVersions = {
-  bootstrap: { command: 1, upstream: 2, ...memberVersions },
+  bootstrap: { command: 1, upstream: 2, limitsLagByTime: 4, ...memberVersions },
   addMember: { command: 1, serverMajor: 1, ...memberVersions },
   updateMember: { command: 1, ...memberVersions },
   removeMember: { command: 1, keepsCredentials: 3 },

@@ -238,6 +238,7 @@ function bootstrap(state: ControlState, command: CommandOf<"bootstrap">, place: 
     leaseCeilingMs: command.leaseMs,
     nextNodeId: id + 1,
     members: [{ id, ...command.member }],
+    ...(command.limitsLagByTime && { limitsLagByTime: true }),
   };
   const { upstream } = command;
   const founded = upstream === undefined ? next : asStandbyCluster(next, place, upstream);

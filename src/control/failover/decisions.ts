@@ -6,9 +6,10 @@
 import type { ConfChange, LogIndex, Millis, NodeId, Term } from "../../raft/types.js";
 import type { HeardGossip } from "../peers/heard.js";
 import type { CommandBody, ControlState, Lsn, Member, Report, SyncList, Token } from "../types.js";
+import type { LagLimits } from "./lag.js";
 import type { GrantAnswer } from "./lease.js";
 
-export interface LeaderInput {
+export interface LeaderInput extends LagLimits {
   readonly now: Millis;
   readonly selfId: NodeId;
   readonly state: ControlState;
@@ -45,8 +46,6 @@ export interface LeaderInput {
   readonly firstReportMs: Millis | null;
   /** The number of consecutive promotions that were retried because the node did not become writable. */
   readonly openAttempts: number;
-  /** In bytes, or -1 for no limit. Applies only in asynchronous mode. */
-  readonly maximumLagOnFailover: number;
   /** The longest round trip to a connected peer; 0 if omitted. */
   readonly roundTripMs?: Millis;
   /** Whether every member's release can apply the command; true if omitted. */

@@ -13,15 +13,14 @@ import {
   unopenedPromotions,
   whyNotElectable,
 } from "../membership/members.js";
-import { writtenUnder } from "../peers/heard.js";
 import { withOrigin } from "../standby/origin.js";
-import type { FailoverReason, Loss, Lsn, Member } from "../types.js";
-import { compareLsn, lsnDifference } from "../values/lsn.js";
+import type { FailoverReason, Loss, Member } from "../types.js";
 import { tokensEqual } from "../values/token.js";
 import { judgeCrash, lastCommitOf } from "./crash-wait.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability/rules.js";
 import { handicapOf, handicapWorthLossOf } from "./handicap.js";
+import { judgeLag, type LagVerdict, type PrimaryEnd, primaryEnd, sharedUpTo } from "./lag.js";
 import { estimateLoss, nothingLost } from "./lineage/loss.js";
 import {
   type Candidate,
@@ -225,11 +224,12 @@ function choose(input: LeaderInput, recruit: Recruit, found: readonly Candidate[
   const first = preferred(input, recruit, eligible);
   const untried = insteadOf(input, recruit, first, eligible);
   const chosen = untried ?? fitterThan(input, recruit, first, eligible) ?? first;
-  const lag = judgeLag(input, recruit, chosen);
-  if (lag.tooFar && !recruit.allowDataLoss) return notYet(lag.text);
+  const lag = lagOf(input, recruit, chosen);
+  const behind = lag.tooFar ? `the best node, ${chosen.member.name}, ${lag.text}` : lag.text;
+  if (lag.tooFar && !recruit.allowDataLoss) return notYet(behind);
   const flaw = untried === null ? "a problem that doctor reports" : "was promoted twice and never became writable";
   const passedOver = chosen === first ? "" : `${first.member.name} has more WAL, but ${flaw}`;
-  const remark = [lag.text, passedOver].filter((text) => text !== "").join("; ");
+  const remark = [behind, passedOver].filter((text) => text !== "").join("; ");
   return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, remark) };
 }
 
@@ -271,9 +271,10 @@ function fitterThan(
 }
 
 function isWithinLag(input: LeaderInput, recruit: Recruit, first: Candidate, next: Candidate): boolean {
-  const limit = input.maximumLagOnFailover;
-  const isTooFar = limit >= 0 && lsnDifference(first.report.lsn, next.report.lsn) > limit;
-  return !isTooFar && !judgeLag(input, recruit, next).tooFar;
+  const end = endOf(input, recruit);
+  // The WAL that only `first` has may hold commits that the old primary never reported.
+  const isTooFar = judgeLag(input, { ...end, lsn: first.report.lsn }, next.report.lsn).tooFar;
+  return !isTooFar && !lagOf(input, recruit, next, end).tooFar;
 }
 
 /**
@@ -297,36 +298,22 @@ function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Cand
   return recruit.allowDataLoss || comparePositions(target.report, first.report) === 0 ? target : first;
 }
 
-/** Returns how much of the old primary's WAL is lost, or undefined if there was no primary. */
+/** Returns how much of the old primary's WAL is lost up to its last known commit, or undefined if there was no primary. */
 function lossBy(input: LeaderInput, recruit: Recruit, chosen: Candidate): Loss | undefined {
   if (input.state.lastGranted === null) return undefined;
   if (hasAllKnown(input, chosen)) return nothingLost;
-  return estimateLoss(lastPrimaryPosition(input, recruit), chosen.report.lsn);
+  const end = endOf(input, recruit);
+  return estimateLoss(end.lsn, sharedUpTo(input.state, end, chosen.report));
 }
 
-function judgeLag(input: LeaderInput, recruit: Recruit, chosen: Candidate): { tooFar: boolean; text: string } {
-  const loss = lossBy(input, recruit, chosen);
-  if (loss === undefined || loss.exact) return { tooFar: false, text: "" };
-  const lag = loss.bytes;
-  if (lag === null) return { tooFar: false, text: "the last position of the old primary is not known" };
-  const known = lastPrimaryPosition(input, recruit);
-  const limit = input.maximumLagOnFailover;
-  const tooFar = limit >= 0 && lag > limit;
-  if (!tooFar) return { tooFar, text: lag === 0 ? "" : `${lag} bytes behind the old primary's last known position` };
-  const text =
-    `the best node, ${chosen.member.name}, is ${lag} bytes behind the old primary's last known position ${known}, ` +
-    `more than pg_replica.maximum_lag_on_failover (${limit}) allows`;
-  return { tooFar, text };
+function lagOf(input: LeaderInput, recruit: Recruit, chosen: Candidate, end = endOf(input, recruit)): LagVerdict {
+  if (input.state.lastGranted === null || hasAllKnown(input, chosen)) return { tooFar: false, text: "" };
+  return judgeLag(input, end, sharedUpTo(input.state, end, chosen.report));
 }
 
-function lastPrimaryPosition(input: LeaderInput, recruit: Recruit): Lsn | null {
-  const { lastGranted } = input.state;
-  const gossiped = lastGranted && writtenUnder(lastGranted.token, input.gossip.get(lastGranted.holder));
-  const known = positionsOf(input, dataVoters(input)).map(({ report }) => report.lastPrimaryLsn);
-  return [recruit.waitLsn, gossiped, lastCommitOf(input), ...known].reduce(
-    (latest, lsn) => (lsn !== null && (latest === null || compareLsn(lsn, latest) > 0) ? lsn : latest),
-    null,
-  );
+function endOf(input: LeaderInput, recruit: Recruit): PrimaryEnd {
+  const heardOf = positionsOf(input, dataVoters(input)).map(({ report }) => report.lastPrimaryLsn);
+  return primaryEnd(input, heardOf, [recruit.waitLsn, lastCommitOf(input)]);
 }
 
 const reasonTexts: Readonly<Record<FailoverReason, string>> = {

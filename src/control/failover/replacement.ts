@@ -3,19 +3,17 @@ import type { Millis, NodeId } from "../../raft/types.js";
 import { isElectable, majorityOf } from "../membership/members.js";
 import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState, Gossip } from "../types.js";
-import { lsnDifference } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import { hasSet, neededPositions } from "./durability/rules.js";
+import { judgeLag, type LagLimits, primaryEnd } from "./lag.js";
 
-export interface ReplacementInput {
+export interface ReplacementInput extends LagLimits {
   readonly state: ControlState;
   readonly selfId: NodeId;
   readonly voters: readonly NodeId[];
   /** Includes this node's own gossip. */
   readonly gossip: HeardGossip;
   readonly nowMs: Millis;
-  /** In bytes; negative means no limit. */
-  readonly maximumLagOnFailover: number;
 }
 
 type Node = Pick<Gossip, "id" | "role" | "token" | "storageVerified"> &
@@ -51,9 +49,8 @@ export function whyNoReplacement(input: ReplacementInput): string | null {
     const isEnough = standbys.filter(canWrite).length >= neededPositions(state.durability);
     return isEnough ? null : "too few synchronous standbys are available";
   }
-  return candidates.some((node) => isWithinLag(input, node))
-    ? null
-    : "every standby exceeds pg_replica.maximum_lag_on_failover";
+  if (candidates.some((node) => isWithinLag(input, node))) return null;
+  return `every standby exceeds pg_replica.maximum_lag${input.maximumLagOnFailover < 0 ? "_time" : ""}_on_failover`;
 }
 
 /** Members that are cut off from this node but not from its peers. Nothing more is known, so they are presumed healthy. */
@@ -79,10 +76,9 @@ function canWrite({ storageVerified }: Node): boolean {
   return storageVerified !== false;
 }
 
-function isWithinLag({ gossip, selfId, maximumLagOnFailover }: ReplacementInput, standby: Node): boolean {
-  const written = gossip.get(selfId)?.written?.lsn;
-  if (maximumLagOnFailover < 0 || written === undefined) return true;
+function isWithinLag(input: ReplacementInput, standby: Node): boolean {
+  const end = primaryEnd({ ...input, outageSinceMs: input.nowMs });
   return [standby.receiveLsn, standby.replayLsn].some(
-    (lsn) => lsn === undefined || (lsn !== null && lsnDifference(written, lsn) <= maximumLagOnFailover),
+    (lsn) => lsn === undefined || !judgeLag(input, end, lsn ?? "0/0").tooFar,
   );
 }

@@ -3,6 +3,7 @@ import type { Millis, NodeId } from "../../raft/types.js";
 import type { Gossip, Lsn, Reached, Token } from "../types.js";
 import { compareLsn } from "../values/lsn.js";
 import { compareTokens, tokensEqual } from "../values/token.js";
+import { type CommitHistory, noteCommits } from "./commit-history.js";
 import { type LagHistory, noteLag } from "./lasting-lag.js";
 
 export interface Heard {
@@ -11,6 +12,8 @@ export interface Heard {
   readonly gossip: Gossip;
   /** The last write position that the member reported as the primary under `token`. */
   readonly written?: { readonly token: Token; readonly lsn: Lsn } | undefined;
+  /** Of the member's last time as the primary, if its release reports commits. */
+  readonly commits?: CommitHistory | undefined;
   readonly reached?: Reached | undefined;
   /** When the member stopped receiving WAL although its primary had written more, by the receiver's clock. */
   readonly getsNothingSinceMs?: Millis | undefined;
@@ -47,6 +50,7 @@ export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs:
     receivedAtMs,
     gossip,
     written,
+    commits: noteCommits(before?.commits, gossip, receivedAtMs),
     reached,
     positionAtMs,
     getsNothingSinceMs,

@@ -49,6 +49,8 @@ export interface ServerStatus {
   readonly lastCommitAtUs?: number;
   readonly writeLsn?: Lsn;
   readonly flushLsn?: Lsn;
+  /** Only the supervisor reports this, from 0.5.0 on. */
+  readonly commitLsn?: Lsn;
   readonly senders: readonly WalSender[];
   readonly limits: StandbyLimits;
   readonly settings: {

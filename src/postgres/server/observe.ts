@@ -87,6 +87,7 @@ export class Observer {
       receiveLsn: status.receiveLsn ?? null,
       writeLsn: status.writeLsn ?? null,
       flushLsn: status.flushLsn ?? null,
+      ...(status.commitLsn && { commitLsn: status.commitLsn }),
       replayPaused,
       replayDelayMs: settings.applyDelayMs,
       lowerThanPrimary,

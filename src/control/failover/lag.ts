@@ -1,0 +1,147 @@
+/**
+ * The lag limit of asynchronous mode: how much of the old primary's work an automatic promotion may give up. Only
+ * commits count. The limit is an age, a size, or both.
+ */
+import type { Millis, NodeId } from "../../raft/types.js";
+import { type Finding, warning } from "../api/findings.js";
+import { isElectable, promotionOf } from "../membership/members.js";
+import { ageOfMissing, type CommitHistory } from "../peers/commit-history.js";
+import { type HeardGossip, writtenUnder } from "../peers/heard.js";
+import type { AgentConfig, ControlState, Lsn, Token } from "../types.js";
+import { compareLsn, lsnDifference } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+import { hasSet } from "./durability/rules.js";
+
+export interface LagLimits {
+  /** In bytes, or -1 for no limit. */
+  readonly maximumLagOnFailover: number;
+  /** The age that missing commits must stay under; -1 or absent for no limit. */
+  readonly maximumLagTimeMs?: Millis;
+}
+
+export const defaultLagBytes = 1024 * 1024;
+const defaultLagTimeMs: Millis = 10_000;
+
+/** The limits that are set apply. If none is, the default of the release that created the cluster does. */
+export function lagLimits(
+  config: Pick<AgentConfig, "maximumLagOnFailover" | "hasDefaultLagSize" | "maximumLagTimeMs">,
+  state: Pick<ControlState, "limitsLagByTime">,
+): Required<LagLimits> {
+  const { maximumLagOnFailover, hasDefaultLagSize, maximumLagTimeMs } = config;
+  const isByTime = hasDefaultLagSize === true && (maximumLagTimeMs !== undefined || state.limitsLagByTime === true);
+  return isByTime
+    ? { maximumLagOnFailover: -1, maximumLagTimeMs: maximumLagTimeMs ?? defaultLagTimeMs }
+    : { maximumLagOnFailover, maximumLagTimeMs: maximumLagTimeMs ?? -1 };
+}
+
+/** What is known about the end of the last primary's WAL. */
+export interface PrimaryEnd {
+  /** Its last known commit if `history` is present, and otherwise its last known position. */
+  readonly lsn: Lsn | null;
+  readonly history: CommitHistory | undefined;
+}
+
+interface EndInput {
+  readonly state: ControlState;
+  readonly gossip: HeardGossip;
+  /** When the primary was found missing, or the present time if it is still there. */
+  readonly outageSinceMs: Millis;
+}
+
+/**
+ * @param positions how far others know the primary to have written
+ * @param commits positions up to which it may have committed after its last gossip
+ */
+export function primaryEnd(
+  { state: { lastGranted, leaseMs }, gossip, outageSinceMs }: EndInput,
+  positions: ReadonlyArray<Lsn | null> = [],
+  commits: ReadonlyArray<Lsn | null> = [],
+): PrimaryEnd {
+  const heard = lastGranted === null ? undefined : gossip.get(lastGranted.holder);
+  const written = latest([lastGranted && writtenUnder(lastGranted.token, heard), ...positions, ...commits]);
+  const history = heard?.commits;
+  if (history === undefined || written === null || !tokensEqual(history.token, lastGranted?.token ?? null))
+    return { lsn: written, history: undefined };
+  // This node may have lost touch with a primary that went on committing.
+  const isOutdated =
+    outageSinceMs - history.heardMs > longestElectionMs(leaseMs) && compareLsn(written, history.writeLsn) > 0;
+  if (isOutdated) return { lsn: written, history: undefined };
+  return { lsn: latest([history.marks.at(-1)?.lsn ?? null, ...commits]), history };
+}
+
+/** A failover normally begins within this time of the primary's last gossip, even if the Raft leader was lost with it. */
+function longestElectionMs(leaseMs: Millis): Millis {
+  return Math.max(3 * leaseMs, 10_000);
+}
+
+function latest(positions: ReadonlyArray<Lsn | null>): Lsn | null {
+  return positions.reduce((a, b) => (b !== null && (a === null || compareLsn(b, a) > 0) ? b : a), null);
+}
+
+/** How far a node has the primary's WAL. Without that primary's marker, whatever it has after the switch point is other WAL. */
+export function sharedUpTo(
+  state: ControlState,
+  { history }: PrimaryEnd,
+  { token, lsn }: { readonly token: Token | null; readonly lsn: Lsn },
+): Lsn {
+  if (history === undefined || tokensEqual(token, history.token)) return lsn;
+  const forkLsn = promotionOf(state, history.token)?.forkLsn ?? lsn;
+  return compareLsn(forkLsn, lsn) < 0 ? forkLsn : lsn;
+}
+
+/** `text` follows the node's name if it is too far behind. Otherwise it is a remark for history, or empty. */
+export interface LagVerdict {
+  readonly tooFar: boolean;
+  readonly text: string;
+}
+
+export function judgeLag(limits: LagLimits, end: PrimaryEnd, lsn: Lsn): LagVerdict {
+  if (end.lsn === null) return { tooFar: false, text: "the last position of the old primary is not known" };
+  const bytes = lsnDifference(end.lsn, lsn);
+  if (bytes <= 0) return { tooFar: false, text: "" };
+  const { maximumLagOnFailover: limit, maximumLagTimeMs: limitMs = -1 } = limits;
+  const behind = `${bytes} bytes behind the old primary's last known ${end.history ? "commit" : "position"}`;
+  const tooFar = (text: string): LagVerdict => ({ tooFar: true, text });
+  if (limit >= 0 && bytes > limit)
+    return tooFar(`is ${behind} ${end.lsn}, more than pg_replica.maximum_lag_on_failover (${limit}) allows`);
+  if (limitMs < 0) return { tooFar: false, text: behind };
+  const setting = `pg_replica.maximum_lag_time_on_failover (${limitMs / 1000} s)`;
+  const { leastMs, mostMs } = end.history ? ageOfMissing(end.history, lsn) : unknownAge;
+  if (leastMs >= limitMs) {
+    const age = (leastMs / 1000).toFixed(1);
+    return tooFar(`lacks commits that the old primary made in its last ${age} s, more than ${setting} allows`);
+  }
+  // If the age cannot be told, the size decides.
+  if (mostMs > limitMs && limit < 0 && bytes > defaultLagBytes)
+    return tooFar(`is ${behind} ${end.lsn}, and may lack older commits than ${setting} allows`);
+  return { tooFar: false, text: behind };
+}
+
+const unknownAge = { leastMs: 0, mostMs: Number.POSITIVE_INFINITY };
+
+/** A standby that keeps up can be this far behind. */
+const ordinaryLagMs = 1000;
+const recentMs = 60_000;
+const oftenMs = 10_000;
+
+/** Warns on the primary if ordinary lag has often meant more WAL than the size limit allows. Zero is a deliberate choice. */
+export function checkLagLimit(
+  { state, selfId, gossip }: Pick<EndInput, "state" | "gossip"> & { readonly selfId: NodeId },
+  { maximumLagOnFailover: limit }: LagLimits,
+): Finding[] {
+  const own = gossip.get(selfId);
+  const hasSuccessor = state.members.some((member) => member.id !== selfId && isElectable(member));
+  if (limit <= 0 || hasSet(state.durability) || !hasSuccessor) return [];
+  if (own?.gossip.role !== "primary" || own.commits === undefined) return [];
+  const { marks, workedMs } = own.commits;
+  let busyMs = 0;
+  for (const [at, { lsn, afterMs, byMs }] of marks.entries()) {
+    const bytes = lsnDifference(lsn, marks[at - 1]?.lsn ?? lsn);
+    if (workedMs - afterMs <= recentMs && bytes * ordinaryLagMs > limit * (byMs - afterMs)) busyMs += byMs - afterMs;
+  }
+  if (busyMs < oftenMs) return [];
+  const setting = "pg_replica.maximum_lag_on_failover";
+  const problem = `${setting} (${Math.ceil(limit / 1024)} kB) is less than one second of this server's recent WAL, so ordinary lag can block a failover`;
+  const fix = `Limit the loss by age instead: run "pg_replica config set pg_replica.maximum_lag_time_on_failover=10s ${setting}=-1". Start a witness with --maximum-lag-time-on-failover 10s.`;
+  return [warning("lag", setting, problem, fix)];
+}

@@ -1,0 +1,60 @@
+/** When a primary made its commits, as far as its gossip tells. All times are by the receiver's clock. */
+import type { Millis } from "../../raft/types.js";
+import type { Gossip, Lsn, Token } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+
+/** The commits that end after the previous mark, up to `lsn`, were made between `afterMs` and `byMs`. */
+export interface CommitMark {
+  readonly lsn: Lsn;
+  readonly afterMs: Millis;
+  readonly byMs: Millis;
+}
+
+export interface CommitHistory {
+  readonly token: Token;
+  /** Oldest first, and never empty. Nothing is known about the start of the first. */
+  readonly marks: readonly CommitMark[];
+  /** When the primary last reported its commits, and how far it had written. */
+  readonly heardMs: Millis;
+  readonly writeLsn: Lsn;
+  /** When it was last seen working. Ages are counted up to this time, so that its own failure does not add to them. */
+  readonly workedMs: Millis;
+}
+
+/** Two marks are merged once their age is this many times their length. A year of commits leaves about 200 marks. */
+const precision = 8;
+
+export function noteCommits(before: CommitHistory | undefined, said: Gossip, atMs: Millis): CommitHistory | undefined {
+  const { role, token, writeLsn, commitLsn } = said;
+  if (role !== "primary" || token === null || writeLsn === null) return before;
+  if (commitLsn === undefined) return undefined;
+  const last = before?.marks.at(-1);
+  if (before === undefined || last === undefined || !tokensEqual(before.token, token)) {
+    const marks = [{ lsn: commitLsn, afterMs: Number.NEGATIVE_INFINITY, byMs: atMs }];
+    return { token, marks, heardMs: atMs, writeLsn, workedMs: atMs };
+  }
+  const isWorking = said.lease !== null && (said.unresponsive !== true || writeLsn !== before.writeLsn);
+  const workedMs = isWorking ? atMs : before.workedMs;
+  const marks =
+    compareLsn(commitLsn, last.lsn) > 0
+      ? [...thinned(before.marks, workedMs), { lsn: commitLsn, afterMs: before.workedMs, byMs: workedMs }]
+      : before.marks;
+  return { token, marks, heardMs: atMs, writeLsn, workedMs };
+}
+
+function thinned(marks: readonly CommitMark[], nowMs: Millis): readonly CommitMark[] {
+  for (let at = 1; at < marks.length; at += 1) {
+    const { afterMs } = marks[at - 1] as CommitMark;
+    const { lsn, byMs } = marks[at] as CommitMark;
+    if ((byMs - afterMs) * precision <= nowMs - byMs)
+      return [...marks.slice(0, at - 1), { lsn, afterMs, byMs }, ...marks.slice(at + 1)];
+  }
+  return marks;
+}
+
+/** Bounds the age of the oldest commit that a standby at `lsn` lacks. Both are 0 if it has all that were reported. */
+export function ageOfMissing({ marks, workedMs }: CommitHistory, lsn: Lsn): { leastMs: Millis; mostMs: Millis } {
+  const mark = marks.find((one) => compareLsn(one.lsn, lsn) > 0);
+  return { leastMs: workedMs - (mark?.byMs ?? workedMs), mostMs: workedMs - (mark?.afterMs ?? workedMs) };
+}
