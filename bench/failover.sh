@@ -3,12 +3,16 @@
 #   bench/failover.sh [--json] [--rounds N] [--cause postmaster|host|silent|hung|disk|switchover|all] [--nodes N]
 #                     [--failover-timeout-ms N]
 #   bench/failover.sh --sizes [--json] [--rounds N]      3 to 9 nodes, each with the same CPU share (root)
-#   bench/failover.sh --with-patroni [--resume] [--json] [--rounds N]   three nodes, compared with Debian 13's Patroni
+#   bench/failover.sh --busy [--json] [--resume] [--help]   under load, beside bare PostgreSQL and Debian 13's Patroni
 # Exit code 0: within budget; 1: over budget; 2: it could not be measured.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
 
 # The last line of standard output is the result.
 prepare_everything >&2
-if [[ " $* " = *" --with-patroni "* ]] && have apt-get; then PATH=$(scripts/debian-programs.sh patroni):$PATH; fi
-exec node build/bench/failover/main.js --bindir "$("$PG_CONFIG" --bindir)" "$@"
+program=failover
+if [[ " $* " = *" --busy "* ]]; then
+  program=busy
+  if have apt-get && [[ $* != *--systems* || $* = *patroni* ]]; then PATH=$(scripts/debian-programs.sh patroni):$PATH; fi
+fi
+exec node "build/bench/$program/main.js" --bindir "$("$PG_CONFIG" --bindir)" "$@"

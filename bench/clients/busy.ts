@@ -10,8 +10,7 @@ import { Pgbench } from "../../test/clients/pgbench.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import { waitFor } from "../../test/harness/wait.js";
 import { BarePair } from "../failover/bare-pair.js";
-import { PatroniCluster } from "../failover/patroni-cluster.js";
-import { speeds } from "../failover/patroni-result.js";
+import { fastestTimes, PatroniCluster } from "../failover/patroni-cluster.js";
 import { ReplicaSubject, type Servers, type SubjectNode } from "../failover/subject.js";
 import { inDirectory, note, unlessStopped } from "../lib/run.js";
 import { summarize } from "../lib/statistics.js";
@@ -32,10 +31,7 @@ const loadSeconds = 5;
 async function create(manager: Manager, directory: string, { bindir, clients }: Options): Promise<Managed> {
   const settings = { shared_buffers: "1GB", max_wal_size: "4GB", max_connections: `${clients + 50}`, fsync: "on" };
   const common = { directory, bindir, settings };
-  if (manager === "patroni") {
-    const fastest = speeds.map(({ times }) => times).reduce((a, b) => (a.loop_wait < b.loop_wait ? a : b));
-    return PatroniCluster.prepare({ ...common, times: fastest });
-  }
+  if (manager === "patroni") return PatroniCluster.prepare({ ...common, times: fastestTimes });
   if (manager === "pg_replica") {
     const cluster = await createCluster({ ...common, failoverTimeoutMs: leaseMs });
     const subject = new ReplicaSubject(cluster);

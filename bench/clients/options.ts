@@ -1,6 +1,6 @@
 /** The options of bench/clients.sh. */
 import { parseArgs } from "node:util";
-import { wholeNumber } from "../lib/run.js";
+import { subset, wholeNumber } from "../lib/run.js";
 
 export const leaseMs = 3000;
 export type Options = ReturnType<typeof parseOptions>;
@@ -35,13 +35,4 @@ export function parseOptions(args: string[]) {
     scale: wholeNumber("--scale", values.scale ?? "50"),
     clients: wholeNumber("--clients", values.clients ?? "200"),
   };
-}
-
-function subset<const T extends string>(option: string, list: string | undefined, all: readonly T[]): readonly T[] {
-  const known = (name: string) => {
-    const found = all.find((one) => one === name);
-    if (found === undefined) throw new Error(`${option} takes ${all.join(", ")}, not "${name}"`);
-    return found;
-  };
-  return list?.split(",").map(known) ?? all;
 }

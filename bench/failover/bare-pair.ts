@@ -235,7 +235,7 @@ export class BarePair {
 }
 
 /** A session on the standby that was opened before the fault. */
-class Promoter {
+export class Promoter {
   constructor(readonly client: pg.Client) {}
 
   async untilReplayed(lsn: string): Promise<void> {

@@ -9,7 +9,6 @@ import { round } from "../lib/statistics.js";
 import { stealPercentSoFar } from "../lib/steal.js";
 import { measureFullDisk } from "./disk.js";
 import { type FailoverOptions, readOptions } from "./options.js";
-import { compareWithPatroni } from "./patroni.js";
 import { evaluate, isHeld } from "./result.js";
 import { measure } from "./run.js";
 import { show } from "./show.js";
@@ -26,10 +25,7 @@ async function runOnce(options: FailoverOptions): Promise<number> {
 
 async function main(): Promise<number> {
   const options = readOptions(process.argv.slice(2));
-  if (options.sizes) return compareSizes(options);
-  if (!options.withPatroni) return runOnce(options);
-  await compareWithPatroni(options);
-  return 0;
+  return options.sizes ? compareSizes(options) : runOnce(options);
 }
 
 main().then(

@@ -8,10 +8,6 @@ export interface FailoverOptions extends Conditions, Programs {
   readonly json: boolean;
   /** Alternate between several cluster sizes, giving each server the same CPU share. */
   readonly sizes: boolean;
-  /** Also measure a cluster that Patroni manages. */
-  readonly withPatroni: boolean;
-  /** Reuse the results of an interrupted run. */
-  readonly resume: boolean;
 }
 
 const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|all] [--nodes N] [--failover-timeout-ms N]
@@ -23,8 +19,7 @@ const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|al
   --bundle   measure this pg_replica.mjs instead of the installed one
   --quorum   with pg_replica.synchronous = quorum
   --sizes    3, 5, 7 and 9 nodes as on hosts of their own, each with the same share of a processor (root); cause: postmaster
-  --with-patroni  the same faults on three nodes under Patroni, which needs etcd: postmaster,host,switchover
-  --resume   continue an interrupted comparison with Patroni
+  --busy     under load, beside bare PostgreSQL and Patroni; see --busy --help
   --keep     leave the servers' folder (with their logs) where it is`;
 
 /** @throws Error that names the option */
@@ -38,8 +33,6 @@ export function readOptions(args: readonly string[]): FailoverOptions {
       nodes: { type: "string" },
       "failover-timeout-ms": { type: "string" },
       sizes: { type: "boolean", default: false },
-      "with-patroni": { type: "boolean", default: false },
-      resume: { type: "boolean", default: false },
       bindir: { type: "string" },
       bundle: { type: "string" },
       keep: { type: "boolean", default: false },
@@ -51,16 +44,12 @@ export function readOptions(args: readonly string[]): FailoverOptions {
     console.log(usage);
     process.exit(0);
   }
-  const { json, keep, quorum, sizes, resume, nodes, "failover-timeout-ms": timeout } = values;
-  const withPatroni = values["with-patroni"];
-  if (withPatroni && nodes !== undefined) throw new Error("--with-patroni compares clusters of three nodes");
-  const [run, other] = (["sizes", "with-patroni"] as const).filter((name) => values[name]);
-  if (other !== undefined) throw new Error(`--${run} and --${other} cannot be combined`);
-  if (sizes && (nodes ?? timeout) !== undefined) throw new Error(`--${run} has its own sizes and timeouts`);
-  if (run !== undefined && values.cause?.split(",").includes("disk"))
-    throw new Error(`--cause disk cannot be combined with --${run}`);
+  const { json, keep, quorum, sizes, nodes, "failover-timeout-ms": timeout } = values;
+  if (sizes && (nodes ?? timeout) !== undefined) throw new Error("--sizes has its own sizes and timeouts");
+  if (sizes && values.cause?.split(",").includes("disk"))
+    throw new Error("--cause disk cannot be combined with --sizes");
   return {
-    ...{ json, keep, quorum, sizes, resume, withPatroni },
+    ...{ json, keep, quorum, sizes },
     rounds: numberIn("--rounds", values.rounds, 1, 1000),
     causes: readCauses(values.cause ?? (sizes ? "postmaster" : "all")),
     nodes: numberIn("--nodes", nodes ?? "3", 3, 9),

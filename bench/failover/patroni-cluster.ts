@@ -1,5 +1,5 @@
 /**
- * Three servers managed by Patroni, with one etcd, all on the loopback address. They get the same client and faults as
+ * Three servers managed by Patroni, with one etcd, by default all on the loopback address. They get the same client and faults as
  * a pg_replica cluster. Used only for comparison, if both programs are installed.
  */
 
@@ -10,34 +10,53 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { delimiter, join } from "node:path";
 import type pg from "pg";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
+import type { DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
 import { describeError } from "../../src/control/errors.js";
 import { account, own } from "../../test/harness/installation.js";
 import { waitFor } from "../../test/harness/wait.js";
 import { signal } from "../../test/signal.js";
 import { serverProcesses } from "../resources/processes.js";
-import type { PatroniTimes } from "./patroni-result.js";
 import type { Servers, Subject, SubjectNode } from "./subject.js";
 
+/** Timeouts in seconds, under Patroni's names. */
+export interface PatroniTimes {
+  readonly ttl: number;
+  readonly loop_wait: number;
+  readonly retry_timeout: number;
+  /** How long a crashed primary may take to restart before a standby is promoted. */
+  readonly primary_start_timeout: number;
+}
+
+export const defaultTimes: PatroniTimes = { ttl: 30, loop_wait: 10, retry_timeout: 10, primary_start_timeout: 300 };
+/** The minimum values that Patroni's manual allows. */
+export const fastestTimes: PatroniTimes = { ttl: 20, loop_wait: 1, retry_timeout: 3, primary_start_timeout: 0 };
+
 export interface PatroniOptions {
-  /** Empty or missing; short, since it holds Unix sockets. */
+  /** Short, since it holds Unix sockets. Patroni adopts the data directories that it finds there. */
   readonly directory: string;
   readonly bindir: string;
   readonly times: PatroniTimes;
   readonly settings: Readonly<Record<string, string>>;
   /** Follows Debian's template: configuration outside the data directory, and local logins without a password. */
   readonly debianLayout?: boolean;
+  /** Of the roles postgres and replicator; default: random. */
+  readonly password?: string;
+  /** A host for each node. etcd runs beside this process. */
+  readonly network?: { readonly etcdAddress: string; readonly hosts: readonly DemoHost[] };
 }
 
 const deadlineMs = 180_000;
 const pollMs = 50;
+const leaderRoles = ["leader", "master", "primary"];
+const loopback = "127.0.0.1";
 
 /** @returns a description of the missing prerequisites, or null if Patroni can run here */
 export function patroniProblem(): string | null {
   const missing = ["patroni", "etcd"].filter((name) => findProgram(name) === null);
   if (missing.length === 0) return null;
   return (
-    `${missing.join(" and ")} not found: --with-patroni needs both in PATH. On Debian, bench/failover.sh fetches ` +
+    `${missing.join(" and ")} not found: the comparison needs both in PATH. On Debian, bench/failover.sh fetches ` +
     "Patroni itself; for etcd, run: apt-get install --no-install-recommends etcd-server"
   );
 }
@@ -61,6 +80,7 @@ function findProgram(name: string): string | null {
 
 interface Node {
   readonly name: string;
+  readonly host: DemoHost;
   readonly port: number;
   readonly apiPort: number;
   readonly pgdata: string;
@@ -74,18 +94,28 @@ interface Member {
 
 export class PatroniCluster implements Subject {
   readonly #options: PatroniOptions;
-  readonly #password = randomBytes(18).toString("base64url");
+  readonly #password: string;
+  readonly #etcdAddress: string;
   readonly #nodes: readonly Node[];
   readonly #etcdPorts: readonly [number, number];
   readonly #processes = new Map<string, ChildProcess>();
 
   private constructor(options: PatroniOptions, ports: readonly number[]) {
     this.#options = options;
+    this.#password = options.password ?? randomBytes(18).toString("base64url");
+    this.#etcdAddress = options.network?.etcdAddress ?? loopback;
     const port = (index: number) => ports[index] ?? 0;
     this.#etcdPorts = [port(0), port(1)];
     this.#nodes = [1, 2, 3].map((number) => {
       const name = `patroni${number}`;
-      return { name, port: port(2 * number), apiPort: port(2 * number + 1), pgdata: join(options.directory, name) };
+      const host = options.network?.hosts[number - 1] ?? { address: loopback };
+      return {
+        name,
+        host,
+        port: port(2 * number),
+        apiPort: port(2 * number + 1),
+        pgdata: join(options.directory, name),
+      };
     });
   }
 
@@ -110,8 +140,14 @@ export class PatroniCluster implements Subject {
   }
 
   config(name: string): pg.ClientConfig {
-    const port = this.#nodes.find((node) => node.name === name)?.port ?? 0;
-    return { host: "127.0.0.1", port, user: "postgres", password: this.#password, database: "postgres" };
+    const node = this.#nodes.find((one) => one.name === name);
+    return {
+      host: node?.host.address,
+      port: node?.port,
+      user: "postgres",
+      password: this.#password,
+      database: "postgres",
+    };
   }
 
   async start(): Promise<void> {
@@ -124,6 +160,9 @@ export class PatroniCluster implements Subject {
       own(file);
       if (this.#options.debianLayout) await this.#makeConfigDirectory(node);
       this.#startNode(node);
+      // An adopted standby must not win the first election.
+      const isLed = async () => (await this.#members()).some(({ role }) => leaderRoles.includes(role));
+      await waitFor("Patroni to have a leader", isLed, deadlineMs, pollMs);
     }
     await this.steady();
   }
@@ -132,7 +171,7 @@ export class PatroniCluster implements Subject {
   async steady(): Promise<SubjectNode> {
     const findPrimary = async () => {
       const members = await this.#members();
-      const leader = members.find(({ role }) => role === "leader" || role === "master" || role === "primary");
+      const leader = members.find(({ role }) => leaderRoles.includes(role));
       if (leader === undefined) return "Patroni knows no leader";
       const idle = members.filter(({ state }) => state === "running" || state === "streaming");
       if (idle.length !== this.#nodes.length) return members.map(({ name, state }) => `${name} ${state}`).join(", ");
@@ -201,8 +240,8 @@ export class PatroniCluster implements Subject {
     await waitFor(`every process of ${node.name} to be gone`, isGone, deadlineMs, pollMs);
   }
 
-  async #switchOver({ name, apiPort }: Node): Promise<void> {
-    const answer = await fetch(`http://127.0.0.1:${apiPort}/switchover`, {
+  async #switchOver({ name, host, apiPort }: Node): Promise<void> {
+    const answer = await fetch(`http://${host.address}:${apiPort}/switchover`, {
       method: "POST",
       headers: { "content-type": "application/json" },
       body: JSON.stringify({ leader: name }),
@@ -213,9 +252,9 @@ export class PatroniCluster implements Subject {
   /** Returns the members as reported by the first node that answers. */
   async #members(): Promise<readonly Member[]> {
     const problems: string[] = [];
-    for (const { name, apiPort } of this.#nodes) {
+    for (const { name, host, apiPort } of this.#nodes) {
       try {
-        const answer = await fetch(`http://127.0.0.1:${apiPort}/cluster`, { signal: AbortSignal.timeout(5000) });
+        const answer = await fetch(`http://${host.address}:${apiPort}/cluster`, { signal: AbortSignal.timeout(5000) });
         return ((await answer.json()) as { readonly members: readonly Member[] }).members;
       } catch (error) {
         problems.push(`${name}: ${describeError(error)}`);
@@ -229,16 +268,16 @@ export class PatroniCluster implements Subject {
   }
 
   /** JSON is YAML too. */
-  #configuration({ name, port, apiPort, pgdata }: Node): object {
+  #configuration({ name, host, port, apiPort, pgdata }: Node): object {
     const { directory, bindir, times, settings, debianLayout } = this.#options;
     const role = (username: string) => ({ username, password: this.#password });
-    const api = `127.0.0.1:${apiPort}`;
-    const server = `127.0.0.1:${port}`;
+    const api = `${host.address}:${apiPort}`;
+    const server = `${host.address}:${port}`;
     return {
       scope: "bench",
       name,
       restapi: { listen: api, connect_address: api },
-      etcd3: { host: `127.0.0.1:${this.#etcdPorts[0]}` },
+      etcd3: { host: `${this.#etcdAddress}:${this.#etcdPorts[0]}` },
       bootstrap: {
         // Patroni takes some settings, such as max_connections, only from here.
         dcs: { ...times, postgresql: { use_pg_rewind: true, use_slots: true, parameters: settings } },
@@ -254,8 +293,8 @@ export class PatroniCluster implements Subject {
         ...(debianLayout ? { config_dir: `${pgdata}.etc`, use_unix_socket: true } : {}),
         pg_hba: [
           ...(debianLayout ? ["local all all trust"] : []),
-          "host all all 127.0.0.1/32 scram-sha-256",
-          "host replication all 127.0.0.1/32 scram-sha-256",
+          "host all all samenet scram-sha-256",
+          "host replication all samenet scram-sha-256",
         ],
         parameters: {
           unix_socket_directories: directory,
@@ -268,7 +307,7 @@ export class PatroniCluster implements Subject {
   }
 
   #startEtcd(): void {
-    const [client, peer] = this.#etcdPorts.map((port) => `http://127.0.0.1:${port}`);
+    const [client, peer] = this.#etcdPorts.map((port) => `http://${this.#etcdAddress}:${port}`);
     this.#launch("etcd", findProgram("etcd") ?? "etcd", [
       ...["--data-dir", join(this.#options.directory, "etcd"), "--initial-cluster", `default=${peer}`],
       ...["--listen-client-urls", `${client}`, "--advertise-client-urls", `${client}`],
@@ -277,19 +316,21 @@ export class PatroniCluster implements Subject {
   }
 
   #startNode(node: Node): void {
-    this.#launch(node.name, findProgram("patroni") ?? "patroni", [this.#configFile(node)]);
+    this.#launch(node.name, findProgram("patroni") ?? "patroni", [this.#configFile(node)], node.host);
   }
 
-  #launch(name: string, program: string, args: readonly string[]): void {
+  #launch(name: string, program: string, args: readonly string[], host?: DemoHost): void {
+    const enter = host?.enter?.(account);
+    const [first = program, ...rest] = [...(enter ?? []), program, ...args];
     const { directory } = this.#options;
     const log = openSync(join(directory, `${name}.log`), "a", 0o600);
-    const child = spawn(program, args, {
+    const child = spawn(first, rest, {
       cwd: directory,
       // Use a separate process group, so that Ctrl-C reaches only the benchmark, which stops everything itself.
       detached: true,
       stdio: ["ignore", log, log],
       env: { PATH: process.env.PATH, LANG: "C.UTF-8", HOME: directory },
-      ...account,
+      ...(enter === undefined ? account : {}),
     });
     closeSync(log);
     this.#processes.set(name, child);

@@ -42,3 +42,17 @@ export function wholeNumber(option: string, text: string): number {
   if (!Number.isInteger(value) || value < 1) throw new Error(`${option} must be a positive integer, not "${text}"`);
   return value;
 }
+
+/** Reads a comma-separated list, which by default has all names. @throws Error for any other name */
+export function subset<const T extends string>(
+  option: string,
+  list: string | undefined,
+  all: readonly T[],
+): readonly T[] {
+  const known = (name: string) => {
+    const found = all.find((one) => one === name);
+    if (found === undefined) throw new Error(`${option} takes ${all.join(", ")}, not "${name}"`);
+    return found;
+  };
+  return list?.split(",").map(known) ?? all;
+}

@@ -1,7 +1,6 @@
 /** The sections of docs/reference/performance.md about failovers. */
 
-import { type Comparison, comparedCauses, type ManagerRun } from "../failover/patroni-result.js";
-import type { Cause, FailoverResult as Measured } from "../failover/result.js";
+import type { FailoverResult as Measured } from "../failover/result.js";
 import type { Flatness, MeasuredSizes } from "../failover/sizes-result.js";
 import { describeRange, medianInterval, percentile } from "../lib/statistics.js";
 import { describeRun, type Kept, stealClause, table } from "./parts.js";
@@ -107,43 +106,8 @@ ${table([["", "postmaster killed, median", "95 % interval", "bare", "ratio to ba
 ${describeRun(kept)}`;
 }
 
-export function patroniSection(kept: Kept<Comparison>, plots: Map<string, string>): string {
-  const { result } = kept;
-  const { runs, rounds, patroni } = result;
-  const title = "pg_replica and Patroni: until a client writes again, median, ms";
-  const medianOf = ({ values }: ManagerRun, cause: Cause) => {
-    const measured = values[cause];
-    return measured === undefined ? null : percentile(measured, 50);
-  };
-  const bars = comparedCauses.flatMap((cause) =>
-    runs.map((run) => {
-      const median = medianOf(run, cause);
-      return { label: `${causeNames[cause]}: ${run.name}`, value: median ?? 0, text: milliseconds(median) };
-    }),
-  );
-  plots.set("failover-patroni.svg", barPlot(title, bars));
-  const head = ["median (range)", ...runs.map(({ name }) => name)];
-  const settings = ["settings", ...runs.map((run) => run.settings)];
-  const cells = comparedCauses.map((cause) => [
-    causeNames[cause] ?? cause,
-    ...runs.map(({ values }) => medianAndRange(values[cause])),
-  ]);
-  return `## Comparison with Patroni
-
-The same client, faults and server settings on three nodes, ${rounds} rounds of each; ${patroni} with one etcd, on the same machine one after the
-other. The settings are explained in [Benchmarking](../contributing/benchmarking.md#comparison-with-patroni).
-
-![${title}](../images/failover-patroni.svg)
-
-${table([head, settings, ...cells])}
-
-${describeRun(kept)}`;
-}
-
 const nodesOf = ({ nodes }: Measured) => `${nodes} nodes`;
 const milliseconds = (value: number | null) => (value === null ? "" : `${value.toFixed(0)} ms`);
-const medianAndRange = (values: readonly number[] | undefined) =>
-  values === undefined ? "" : `${milliseconds(percentile(values, 50))} (${describeRange(values)})`;
 
 function barOf(key: "postmasterKilledMs" | "hostKilledMs", label: (point: Measured) => string) {
   return (point: Measured) => ({ label: label(point), value: point[key] ?? 0, text: milliseconds(point[key]) });

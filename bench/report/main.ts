@@ -8,7 +8,7 @@ import type { Kept } from "./parts.js";
 
 const usage = `report.sh [--measure [${names.join(",")}]] [--resume]
   --measure  runs these benches first (default: all but ${[...namedOnly].join(", ")}) and keeps what they say in bench/results/
-  --resume   continues an interrupted run of patroni or scale`;
+  --resume   continues an interrupted run of busy or scale`;
 
 /** What stands behind each figure of the page. */
 const commands: Readonly<Record<keyof Results, string>> = {
@@ -17,10 +17,10 @@ const commands: Readonly<Record<keyof Results, string>> = {
   instructions: "bench/instructions.sh --json",
   quorum: "bench/quorum.sh --json",
   footprint: "bench/footprint.sh --json",
+  busy: "bench/failover.sh --busy --rounds 10,switchover=3,patroni:crash=5,patroni:host=2,bare:host=0,wal=0,pg_replica:wal=3 --json",
   failover: "bench/failover.sh --rounds 31 --json",
   "failover-quorum": "bench/failover.sh --quorum --rounds 31 --cause postmaster,host,switchover --json",
   sizes: "bench/failover.sh --sizes --rounds 61 --json",
-  patroni: "bench/failover.sh --with-patroni --json",
   scale: "bench/scale.sh --json",
   upgrades: "bench/lifecycle.sh --only upgrades --json",
   restores: "bench/lifecycle.sh --only restores --sizes 1000 --json",
@@ -29,7 +29,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   saturated: "bench/saturated.sh --json",
   soak: "bench/soak.sh --minutes 30 --json",
 };
-const resumable: ReadonlySet<string> = new Set(["patroni", "scale"]);
+const resumable: ReadonlySet<string> = new Set(["busy", "scale"]);
 const directory = "bench/results";
 const fileOf = (name: keyof Results) => join(directory, `${name}.json`);
 

@@ -1,20 +1,15 @@
 /** docs/reference/performance.md and its plots, out of results that were kept. */
 
-import type { Comparison } from "../failover/patroni-result.js";
+import type { BusyResult } from "../busy/result.js";
 import type { MeasuredSizes } from "../failover/sizes-result.js";
 import type { InstructionsResult } from "../instructions/result.js";
 import type { FootprintResult } from "../resources/footprint-result.js";
 import { comparison, partNames, parts } from "../resources/footprint-result.js";
 import type { SaturatedResult, SoakResult } from "../resources/soak-result.js";
 import type { ScaleResult } from "../scale/result.js";
+import { busySection } from "./busy.js";
 import { type ClientsResult, clientsSection } from "./clients.js";
-import {
-  type FailoverResult,
-  failoverQuorumParagraph,
-  failoverSection,
-  patroniSection,
-  sizesSection,
-} from "./failover.js";
+import { type FailoverResult, failoverQuorumParagraph, failoverSection, sizesSection } from "./failover.js";
 import { type LifecycleResult, restoresSection, upgradesSection } from "./lifecycle.js";
 import { saturatedSection, soakSection } from "./long.js";
 import { describeRun, type Kept, megabytes, table } from "./parts.js";
@@ -36,11 +31,11 @@ export interface Results {
   readonly control?: Kept<OverheadResult>;
   readonly instructions?: Kept<InstructionsResult>;
   readonly footprint?: Kept<FootprintResult>;
+  readonly busy?: Kept<BusyResult>;
   readonly failover?: Kept<FailoverResult>;
   readonly "failover-quorum"?: Kept<FailoverResult>;
   readonly sizes?: Kept<MeasuredSizes>;
   readonly quorum?: Kept<QuorumResult>;
-  readonly patroni?: Kept<Comparison>;
   readonly scale?: Kept<ScaleResult>;
   readonly upgrades?: Kept<LifecycleResult>;
   readonly restores?: Kept<LifecycleResult>;
@@ -57,10 +52,10 @@ export const resultNames = [
   "instructions",
   "quorum",
   "footprint",
+  "busy",
   "failover",
   "failover-quorum",
   "sizes",
-  "patroni",
   "scale",
   "upgrades",
   "restores",
@@ -72,8 +67,8 @@ export const resultNames = [
 
 /** Those that take too long, or need too much, to be measured without being named. */
 export const namedOnly: ReadonlySet<keyof Results> = new Set([
+  "busy",
   "sizes",
-  "patroni",
   "scale",
   "upgrades",
   "restores",
@@ -97,10 +92,10 @@ export function report(results: Results): Report {
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
     ...(results.instructions === undefined ? [] : [instructionsSection(results.instructions)]),
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
+    ...(results.busy === undefined ? [] : [busySection(results.busy, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
     ...(results["failover-quorum"] === undefined ? [] : [failoverQuorumParagraph(results["failover-quorum"])]),
     ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
-    ...(results.patroni === undefined ? [] : [patroniSection(results.patroni, plots)]),
     ...(results.scale === undefined ? [] : [scaleSection(results.scale)]),
     ...(results.upgrades === undefined ? [] : [upgradesSection(results.upgrades)]),
     ...(results.restores === undefined ? [] : [restoresSection(results.restores)]),
@@ -131,7 +126,7 @@ function releases(results: Results): string[] {
 const again = `## Repeating the measurements
 
 \`bench/report.sh --measure\` runs the benchmarks and regenerates this page, which takes about an hour on an idle machine. Add a
-name to run only that benchmark. \`patroni\`, \`sizes\`, \`scale\`, \`upgrades\`, \`restores\`, \`saturated\` and \`soak\` run only when named.`;
+name to run only that benchmark. \`busy\`, \`sizes\`, \`scale\`, \`upgrades\`, \`restores\`, \`saturated\` and \`soak\` run only when named.`;
 
 function residentPart(result: FootprintResult): string {
   const rows = comparison(result);

@@ -10,9 +10,10 @@ export class Pgbench {
   readonly #closed: Promise<unknown>;
   #output = "";
 
-  private constructor(bindir: string, { host, port, user, password }: pg.ClientConfig, args: readonly string[]) {
+  private constructor(bindir: string, server: pg.ClientConfig, args: readonly string[]) {
+    const { host, port, user, password, database = "postgres" } = server;
     const env = { PGHOST: host, PGPORT: String(port), PGUSER: user, PGPASSWORD: String(password) };
-    this.#child = spawn(join(bindir, "pgbench"), [...args, "postgres"], { env, stdio: ["ignore", "pipe", "pipe"] });
+    this.#child = spawn(join(bindir, "pgbench"), [...args, database], { env, stdio: ["ignore", "pipe", "pipe"] });
     for (const stream of [this.#child.stdout, this.#child.stderr]) {
       stream?.on("data", (data) => {
         this.#output += data;
@@ -28,9 +29,15 @@ export class Pgbench {
   }
 
   /** Runs until `stop`. Without a `rate`, the clients saturate the server. */
-  static start(bindir: string, server: pg.ClientConfig, clients: number, rate?: number): Pgbench {
+  static start(
+    bindir: string,
+    server: pg.ClientConfig,
+    clients: number,
+    rate?: number,
+    more: readonly string[] = [],
+  ): Pgbench {
     const limit = rate === undefined ? [] : ["-R", String(rate)];
-    return new Pgbench(bindir, server, ["-n", "-T", "86400", "-P", "1", "-c", String(clients), ...limit]);
+    return new Pgbench(bindir, server, ["-n", "-T", "86400", "-P", "1", "-c", String(clients), ...limit, ...more]);
   }
 
   /** Waits for that many further progress reports that show commits, or for pgbench to exit. */
@@ -41,13 +48,18 @@ export class Pgbench {
     await waitFor("pgbench to commit", isDone, 120_000);
   }
 
+  /** The messages of the clients that have given up. */
+  get aborts(): string[] {
+    return this.#output.match(/^.*client \d+ .*aborted.*$/gm) ?? [];
+  }
+
   async stop(): Promise<{ readonly transactions: number; readonly errors: readonly string[] }> {
     // This is how pgbench learns that its time is up.
     this.#child.kill("SIGALRM");
     const timer = setTimeout(() => this.#child.kill("SIGKILL"), 30_000);
     await this.#closed;
     clearTimeout(timer);
-    const errors: string[] = this.#output.match(/^.*client \d+ .*aborted.*$/gm) ?? [];
+    const errors = this.aborts;
     if (errors.length === 0 && this.#child.exitCode !== 0) errors.push(this.#output.slice(-500));
     return { transactions: Number(/actually processed: (\d+)/.exec(this.#output)?.[1] ?? 0), errors };
   }

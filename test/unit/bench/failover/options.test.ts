@@ -8,12 +8,10 @@ describe("bench/failover: options", () => {
   it("takes several causes, and refuses one that it does not know", () => {
     assert.deepEqual(read("--cause", "switchover,host").causes, ["host", "switchover"]);
     assert.throws(() => read("--cause", "host,fire"), /--cause takes .*, not "fire"/);
-    assert.throws(() => read("--cause", "disk", "--with-patroni"), /cannot be combined with --with-patroni/);
   });
 
   it("compares sizes by a killed postmaster, and with nothing else in the same run", () => {
     assert.deepEqual(read("--sizes").causes, ["postmaster"]);
-    assert.throws(() => read("--sizes", "--with-patroni"), /--sizes and --with-patroni cannot be combined/);
     assert.throws(() => read("--sizes", "--nodes", "5"), /--sizes has its own sizes/);
     assert.throws(() => read("--sizes", "--cause", "disk"), /cannot be combined with --sizes/);
   });

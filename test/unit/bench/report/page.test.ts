@@ -153,15 +153,18 @@ describe("bench/report", () => {
     assert.match(plots.get("failover-sizes.svg") ?? "", /9 nodes/);
   });
 
-  it("puts Patroni beside pg_replica, with what was set", () => {
-    const run = (name: string, settings: string, host: number) => ({ name, settings, values: { host: [host] } });
-    const runs = [run("pg_replica", "failover_timeout_ms 2000", 2100), run("Patroni, fastest", "ttl 20", 20_400)];
-    const { page, plots } = report({
-      patroni: kept({ rounds: 1, patroni: "patroni 3", runs, machine, loadBefore: [0.1] }),
-    });
-    assert.match(page, /\| settings \| failover_timeout_ms 2000 \| ttl 20 \|\n\| postmaster killed \| {2}\| {2}\|/);
-    assert.match(page, /\| host killed \| 2100 ms \(2100 to 2100\) \| 20400 ms \(20400 to 20400\) \|/);
-    assert.deepEqual([...plots.keys()], ["failover-patroni.svg"]);
+  it("shows failovers under load beside the baselines, and marks missed targets", () => {
+    const rest = { hasWritten: true, hasMoved: true, acknowledged: 900, replayMs: 0, walMb: 50, row: "crash" } as const;
+    const rounds = [
+      { ...rest, system: "pg_replica", outageMs: 1600, lost: 0, backMs: 5000, repair: "none" },
+      { ...rest, system: "bare", outageMs: 800, lost: 3, backMs: null, repair: "rewind" },
+    ] as const;
+    const conditions = { scale: 50, clients: 200, route: "pgbouncer", leaseMs: 3000, patroni: null } as const;
+    const { page, plots } = report({ busy: kept({ ...conditions, rounds, machine, loadBefore: [0.1] }) });
+    assert.match(page, /killed \| pg_replica \| 1 \| 1\.60 s \| 1\.60 s \| 0 of 900 \| 5\.00 s \| 1 followed \|/);
+    assert.match(page, /killed \| bare \| 1 \| 0\.80 s \| 0\.80 s \| 3 of 900 \| {2}\| 1 rewound \|/);
+    assert.match(page, /1\.5 x bare \| 1\.60 s against 0\.80 s, 2\.00 x \| \*\*missed\*\* \|/);
+    assert.deepEqual([...plots.keys()], ["failover-busy.svg"]);
   });
 
   it("shows instructions relative to stock, and holds every workload to 1% more", () => {

@@ -1,0 +1,55 @@
+/** The section of docs/reference/performance.md about failovers under load. */
+import {
+  type BusyResult,
+  figureTable,
+  medianOutage,
+  type Row,
+  roundsOf,
+  rowNames,
+  seconds,
+  systemNames,
+  systems,
+  verdictTable,
+} from "../busy/result.js";
+import { describeRun, type Kept, table } from "./parts.js";
+import { barPlot } from "./plot.js";
+
+const routeNames = {
+  pgbouncer: "the PgBouncer that `pg_replica pgbouncer` generates",
+  haproxy: "the HAProxy that `pg_replica haproxy` configures",
+  direct: "no proxy",
+} as const;
+
+const plotted: readonly Row[] = ["crash", "switchover", "host"];
+
+export function busySection(kept: Kept<BusyResult>, plots: Map<string, string>): string {
+  const { result } = kept;
+  const { scale, clients, route, leaseMs, patroni } = result;
+  const title = "Median write outage under load, s";
+  const bars = plotted.flatMap((row) =>
+    systems.flatMap((system) => {
+      const rounds = roundsOf(result, system, row);
+      if (rounds.length === 0) return [];
+      const ms = medianOutage(rounds);
+      return [{ label: `${rowNames[row]}: ${systemNames[system]}`, value: ms / 1000, text: seconds(ms) }];
+    }),
+  );
+  plots.set("failover-busy.svg", barPlot(title, bars));
+  const wal = result.rounds.filter(({ row }) => row === "wal").map(({ walMb }) => walMb);
+  return `## Failover under load
+
+The write outage of three asynchronous nodes under ${clients} pgbench clients at scale ${scale}, with \`fsync\` on. pg_replica has its default
+settings, including the lease of ${leaseMs / 1000} s, and its client goes through ${routeNames[route]}.
+"Bare" is PostgreSQL promoted at the moment of the fault.${patroni === null ? "" : ` Patroni ${patroni.replace(/^patroni /, "")} has its shortest timeouts (\`ttl\` 20).`}
+The clients of the baselines need no proxy, because they are told of the fault. [Benchmarking](../contributing/benchmarking.md#failover-under-load) has the method.
+
+![${title}](../images/failover-busy.svg)
+
+${table(figureTable(result))}
+
+"All nodes back" is the median time from the fault until both standbys stream.${wal.length === 0 ? "" : ` "Long after a checkpoint" means at least ${Math.min(...wal)} MB of WAL.`}
+
+${table(verdictTable(result))}
+
+${describeRun(kept)}`;
+}

@@ -1,0 +1,79 @@
+import assert from "node:assert/strict";
+import { describe, it } from "node:test";
+import { countLoss } from "../../../../bench/busy/load.js";
+import { figureTable, judge, type Round, type Row, type SystemName } from "../../../../bench/busy/result.js";
+
+function rounds(system: SystemName, row: Row, outages: readonly number[], more: Partial<Round> = {}): Round[] {
+  const usual = { hasWritten: true, hasMoved: true, acknowledged: 100, lost: 0, replayMs: 0, backMs: 9000, walMb: 50 };
+  return outages.map((outageMs) => ({ system, row, outageMs, repair: "none", ...usual, ...more }));
+}
+
+/** Every target is met exactly. */
+const atTheLimit = {
+  crash: rounds("pg_replica", "crash", [900, 1200, 5999]),
+  wal: rounds("pg_replica", "wal", [1440]),
+  host: rounds("pg_replica", "host", [3000, 4500], { replayMs: 1000 }),
+  bare: rounds("bare", "crash", [700, 800, 5000], { lost: 2, backMs: null }),
+  patroni: rounds("patroni", "crash", [3000, 6000, 20_000], { lost: 1 }),
+};
+
+function verdicts(changes: Partial<typeof atTheLimit>) {
+  return judge({ leaseMs: 3000, rounds: Object.values({ ...atTheLimit, ...changes }).flat() });
+}
+
+function assertMissesOnly(target: RegExp, changes: Partial<typeof atTheLimit>): void {
+  const missed = verdicts(changes).filter(({ isMet }) => !isMet);
+  assert.equal(missed.length, 1, JSON.stringify(missed));
+  assert.match(missed[0]?.target ?? "", target);
+}
+
+describe("bench/busy: verdicts", () => {
+  it("meets every target at its limit, whatever the baselines lose", () => {
+    assert.deepEqual(
+      verdicts({}).map(({ isMet }) => isMet),
+      [true, true, true, true, true, true],
+    );
+  });
+
+  it("misses a target for one lost commit in either kind of crash", () => {
+    assertMissesOnly(/loses no/, { crash: rounds("pg_replica", "crash", [1200], { lost: 1 }) });
+    assertMissesOnly(/loses no/, { wal: rounds("pg_replica", "wal", [1200], { lost: 1 }) });
+  });
+
+  it("compares the median crash with bare PostgreSQL's, and the worst with Patroni's median", () => {
+    assertMissesOnly(/1\.5 x bare/, { crash: rounds("pg_replica", "crash", [900, 1201, 1300]) });
+    assertMissesOnly(/worst crash/, { crash: rounds("pg_replica", "crash", [900, 1200, 6000]) });
+  });
+
+  it("compares a crash long after a checkpoint with pg_replica's own usual crash", () => {
+    assertMissesOnly(/checkpoint/, { wal: rounds("pg_replica", "wal", [1441]) });
+  });
+
+  it("allows each lost host only the replay of its own round", () => {
+    assertMissesOnly(/lost host/, { host: [...atTheLimit.host, ...rounds("pg_replica", "host", [3501])] });
+  });
+
+  it("misses a target for a round without a primary, however long replay took", () => {
+    const failed = rounds("pg_replica", "host", [60_000], { hasWritten: false, replayMs: 60_000 });
+    assertMissesOnly(/lost host/, { host: [...atTheLimit.host, ...failed] });
+    assert.equal(figureTable({ leaseMs: 3000, rounds: failed })[1]?.[4], "no primary in 1");
+  });
+
+  it("misses a target if the nodes are back later than Patroni's", () => {
+    assertMissesOnly(/all nodes/, { crash: rounds("pg_replica", "crash", [1200], { backMs: 9001 }) });
+  });
+
+  it("gives no verdict on a target whose rounds were left out", () => {
+    assert.deepEqual(
+      verdicts({ bare: [], patroni: [], wal: [], host: [] }).map(({ isMet }) => isMet),
+      [true, null, null, null, null, null],
+    );
+  });
+});
+
+describe("bench/busy: lost commits", () => {
+  it("an unacknowledged commit of one client does not hide the loss of another's", () => {
+    const byClient = (...counts: number[]) => new Map(counts.entries());
+    assert.deepEqual(countLoss(byClient(5, 5, 1), byClient(6, 4)), { acknowledged: 11, lost: 2 });
+  });
+});
