@@ -4,6 +4,7 @@ import { upgradePlan } from "../../src/agent/operations/major-upgrade/plan.js";
 import { isActive, nextOperationId } from "../../src/control/operations/progress.js";
 import type { Operation, Plan, StepId } from "../../src/control/operations/record.js";
 import type { CommandBody } from "../../src/control/types.js";
+import { tokensEqual } from "../../src/control/values/token.js";
 import { planRestore, planUpgrade } from "../faults/cluster/generations.js";
 import type { AgentProcess } from "../world/agent/agent-process.js";
 import type { AgentHost } from "../world/agent/host.js";
@@ -193,6 +194,30 @@ export const lostOnlyCopy: Scenario = {
     (await leader(script)).command("cancelOperation", { id: 1 });
     script.expect((await ended(script)).status === "canceled", "the restore to be canceled");
     await succeed(script, planRestore(script.cluster, { node: nodeId, primary: null, target, timeoutMs }));
+  },
+};
+
+export const restoredMarkerUnreadable: Scenario = {
+  name: "restored-marker-unreadable",
+  text: "A restored primary that cannot read the catalog writes its marker before it opens, although the log has its timeline.",
+  knobs: { quorum: true },
+  async run(script) {
+    const { primary, target } = await withHistory(script);
+    // Without standbys in the set, the opening does not wait for a copy, which would need the marker.
+    for (const { id } of script.hosts) if (id !== primary.id) await script.tag(id, { nofailover: true, nosync: true });
+    await script.until("commits to need no standby", () => script.state.durability.acks === 0);
+    await script.steady();
+    await start(script, restore.plan(script, primary, target));
+    await script.until("the commit", () => script.state.generation);
+    primary.outageUntilMs.catalogLock = script.world.nowMs + timeoutMs;
+    script.expect((await ended(script)).status === "succeeded", "the restore to succeed");
+    await script.acknowledged();
+
+    primary.outageUntilMs.catalogLock = script.world.nowMs + timeoutMs;
+    script.crashAgent(primary.id);
+    await script.sleep(script.leaseMs);
+    const seen = script.agent(primary.id).agent.components?.reconciler.observation?.markerToken ?? null;
+    script.expect(tokensEqual(seen, script.state.current), "a restarted agent to infer the marker of its open server");
   },
 };
 

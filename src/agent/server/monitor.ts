@@ -13,6 +13,7 @@ import { Problems } from "../runtime/logger.js";
 
 export interface ServerMonitorOptions extends NodeContext {
   readonly server: Pick<LocalServer, "observe">;
+  readonly lease: { readonly open: boolean };
 }
 
 /** A standby that receives more than this between polls is polled at every interval, to keep its position current. */
@@ -182,10 +183,17 @@ export class ServerMonitor {
   }
 
   /** The marker that this server's data must carry on `timeline`; undefined if the Raft log does not tell. */
-  readonly expectedMarker = (timeline: number | null, lastRead: Token | null): Token | null | undefined => {
+  readonly expectedMarker = (
+    timeline: number | null,
+    lastRead: Token | null,
+    inRecovery: boolean,
+  ): Token | null | undefined => {
     const state = this.#options.state();
     const own = newerToken(newerToken(this.#record.pointedAt, this.#record.promotedUnder), this.ownMarker(lastRead));
     const marker = markerOf(state, own, timeline);
+    // The log has a generation's timeline before its marker is written, so on a primary only an open lease proves the marker.
+    const isFirstOfGeneration = state.generation !== undefined && tokensEqual(marker ?? null, state.generation.token);
+    if (isFirstOfGeneration && !inRecovery && !this.#options.lease.open) return undefined;
     const isUpstreamData = state.standby !== undefined || (state.origin !== undefined && this.ownMarker(own) === null);
     return marker === undefined && isUpstreamData ? null : marker;
   };
@@ -205,7 +213,7 @@ export class ServerMonitor {
       : ownMarker(this.#options.state(), this.#record, seen.markerToken);
     if (own !== seen.markerToken) return { ...seen, markerToken: own };
     if (seen.reachable || seen.inRecovery !== true) return seen;
-    const markerToken = this.expectedMarker(seen.timeline, null);
+    const markerToken = this.expectedMarker(seen.timeline, null, true);
     return markerToken === undefined ? { ...seen, inRecovery: null, replayLsn: null } : { ...seen, markerToken };
   }
 }

@@ -13,7 +13,11 @@ import { ServerError } from "../errors.js";
 import { readMarker } from "./marker.js";
 
 /** The marker that belongs to a timeline according to the Raft log; undefined if the log does not tell. */
-export type ExpectedMarker = (timeline: number, lastRead: Token | null) => Token | null | undefined;
+export type ExpectedMarker = (
+  timeline: number,
+  lastRead: Token | null,
+  inRecovery: boolean,
+) => Token | null | undefined;
 
 /** A background read notices a released lock or a change of database, and keeps the SQL worker connected. */
 const refreshEveryMs = 2000;
@@ -44,7 +48,7 @@ export class MarkerReader {
     expectedMarker?: ExpectedMarker,
   ): Promise<Token | null> {
     const last = this.#last;
-    const expected = expectedMarker?.(timeline, last?.token ?? null);
+    const expected = expectedMarker?.(timeline, last?.token ?? null, inRecovery);
     const isFinal = last?.timeline === timeline && last.token !== null && tokensEqual(last.token, expected ?? null);
     // Out of recovery only this agent changes the marker, so the last reading is still exact.
     const fallback = !inRecovery && last?.timeline === timeline ? last.token : expected;

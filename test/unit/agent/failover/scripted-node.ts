@@ -63,7 +63,7 @@ export class ScriptedNode {
     const store = { writeNodeState: () => this.step("record") };
     this.record = new NodeRecord({ nodeState: { ...emptyNodeState, ...nodeState }, bootId: "boot", store });
     const observe = async () => ({ ...this.seen, ...this.atPoll(++this.polls) });
-    this.watch = new ServerMonitor({ ...this.context, server: { observe } }, this.record);
+    this.watch = new ServerMonitor({ ...this.context, server: { observe }, lease: { open: false } }, this.record);
   }
 
   async step(name: string): Promise<void> {
