@@ -13,10 +13,12 @@ import {
   missedRestores,
   missedUpgrade,
   outdatedStandbyRuns,
+  restoredMarkerUnreadable,
   restoreWithoutPrimary,
   staleRestorePlan,
 } from "./generations.js";
 import { lateStepRequests, operationAfterCancellation } from "./operations.js";
+import { removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
 import { promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
@@ -47,9 +49,12 @@ export const scenarios: readonly Scenario[] = [
   handoverTakenBack,
   backupAfterFailover,
   backupOutlivesAgent,
+  verifierIsRemoved,
+  removedVoterIsNeeded,
   lateStepRequests,
   operationAfterCancellation,
   restoreWithoutPrimary,
+  restoredMarkerUnreadable,
   lostOnlyCopy,
   staleRestorePlan,
   missedRestores,

@@ -361,7 +361,7 @@ export class Components implements NodeContext {
     this.#tickedAtMs += sinceMs;
     this.quorumStatus.look();
     this.noteRole();
-    if (this.#votesOnly && this.quorumStatus.isRemoved) this.#agent.terminate();
+    if (this.#votesOnly && this.quorumStatus.isDismissed) this.#agent.terminate();
     this.readBarrier.ask();
     this.leader.evaluate();
     // The first message of a failover ends an idle period, and would find most jobs due.

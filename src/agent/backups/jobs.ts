@@ -2,7 +2,7 @@
 import { describeJob, type Job, type JobKind, type JobResult } from "../../control/backups/record.js";
 import { branchOf, dueJob } from "../../control/backups/schedule.js";
 import { describeError } from "../../control/errors.js";
-import { nodeName } from "../../control/membership/members.js";
+import { isFormerMember, nodeName } from "../../control/membership/members.js";
 import type { CommandBody, Token } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
@@ -47,8 +47,8 @@ export class BackupJobs {
   stopIfObsolete(): void {
     const running = this.#running;
     if (running === null) return;
-    const { state, ownToken, isServerUp } = this.#context;
-    const isOwn = running.job.node === null ? tokensEqual(ownToken(), running.token) : isServerUp();
+    const { state, ownToken } = this.#context;
+    const isOwn = running.job.node === null ? tokensEqual(ownToken(), running.token) : this.#canVerify();
     if (!isOwn || state().backups?.job?.index !== running.job.index) running.stop.abort();
   }
 
@@ -62,11 +62,17 @@ export class BackupJobs {
       const kind = token === null || !isArchiving ? null : dueJob(state(), clock.wallMs());
       if (kind !== null)
         this.#propose({ type: "startBackupJob", job: { id: jobs + 1, kind, node: this.#nodeFor(kind) } });
-    } else if (job.node === null ? token !== null : job.node === selfId) {
+    } else if (job.node === null ? token !== null : job.node === selfId && this.#canVerify()) {
       if (this.#running === null) void this.#run(job, token);
     } else if (job.node !== null && token !== null) {
       this.#giveUpIfAbsent(job, job.node);
     }
+  }
+
+  /** A removed node could not record the result. */
+  #canVerify(): boolean {
+    const { state, selfId, isServerUp } = this.#context;
+    return isServerUp() && !isFormerMember(state(), selfId);
   }
 
   /** A verification is kept off the primary if possible. */
@@ -81,8 +87,9 @@ export class BackupJobs {
     const { peerStatus, gossip, clock, state } = this.#context;
     const isThere = peerStatus.isAlive(node) && gossip.get(node)?.gossip.role !== "stopped";
     this.#absentSinceMs = isThere ? null : (this.#absentSinceMs ?? clock.now());
-    if (this.#absentSinceMs === null || clock.now() - this.#absentSinceMs < absenceLimitMs) return;
-    const message = `node "${nodeName(state(), node)}" is not running`;
+    const isRemoved = isFormerMember(state(), node);
+    if (!isRemoved && (this.#absentSinceMs === null || clock.now() - this.#absentSinceMs < absenceLimitMs)) return;
+    const message = isRemoved ? "its node was removed" : `node "${nodeName(state(), node)}" is not running`;
     this.#propose({ type: "failBackupJob", id, message, isCanceled: false });
   }
 

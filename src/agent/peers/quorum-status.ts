@@ -1,6 +1,7 @@
 /** Tracks whether this node can reach a majority and is still a member. Each change is logged once. */
 
 import { isFormerMember } from "../../control/membership/members.js";
+import { isVoter } from "../../raft/index.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { GossipTable } from "./gossip.js";
@@ -42,6 +43,13 @@ export class QuorumStatus {
     return driver.status().removedAt > 0 || isFormerMember(driver.state, selfId);
   }
 
+  /** True once a removed node may stop. Until the leader has changed the Raft configuration, a majority may need its vote. */
+  get isDismissed(): boolean {
+    const { driver, selfId } = this.#options;
+    const { removedAt, config } = driver.status();
+    return removedAt > 0 || (isFormerMember(driver.state, selfId) && !isVoter(config, selfId));
+  }
+
   /** Call on every tick. */
   look(): void {
     const { driver, log, config, clock } = this.#options;
@@ -49,7 +57,7 @@ export class QuorumStatus {
     if (isLed) this.#leaderSeenAtMs = clock.now();
     this.#ledSinceMs = isLed ? (this.#ledSinceMs ?? clock.now()) : null;
     this.#noteMajority(isLed);
-    if (this.#isRemovalSaid || !this.isRemoved) return;
+    if (this.#isRemovalSaid || !this.isDismissed) return;
     this.#isRemovalSaid = true;
     log.error(
       `this node was removed from the cluster and no longer votes or follows a primary. Stop its server. To join again as a new member, also remove its state directory ${config().stateDir} and start the server`,
@@ -61,7 +69,7 @@ export class QuorumStatus {
     const leaseMs = this.#options.leaseMs();
     const isLost = !isLed && clock.now() - Math.max(this.#leaderSeenAtMs, this.#sinceMs) > leaseMs;
     if (isLed && this.#isMajorityLost) log.info("a majority of the members is reachable again");
-    if (isLost && !this.#isMajorityLost && !this.isRemoved) {
+    if (isLost && !this.#isMajorityLost && !this.isDismissed) {
       const silent = driver.state.members.filter(({ id }) => id !== selfId && !peerStatus.isAlive(id));
       log.warning(
         `no majority of the members has been reachable for ${leaseMs} ms (no contact with: ${silent.map(({ name }) => name).join(", ") || "none"}); promotions and writes are blocked until a majority returns`,

@@ -1,6 +1,7 @@
 /** Routes non-Raft peer messages: gossip, lease renewals, position reports, and forwarded proposals and commands. */
 
 import { describeError } from "../../control/errors.js";
+import { isFormerMember } from "../../control/membership/members.js";
 import type { Gossip } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { AppMessage, Transport } from "../../transport/types.js";
@@ -39,6 +40,8 @@ export class Router {
     const { peerStatus, connectionHold, leader, lease, proposer, log } = this.#options;
     switch (message.kind) {
       case "gossip":
+        // A removed node stays connected until it is stopped, and must not count as a live member.
+        if (isFormerMember(this.#options.state(), from)) return;
         peerStatus.note(from, message.gossip);
         connectionHold.heard(from, message.gossip);
         if (message.gossip.endOf) this.#heardEnd(from, message.gossip);

@@ -60,7 +60,8 @@ async function expectLeft(cluster: DemoCluster, name: string, log: () => Promise
   assert.equal(replica.status, 503);
   const list = await pgReplica(cluster, name, "list");
   assert.match(list.out, new RegExp(`${name} was removed from this cluster`));
-  assert.match(await log(), /this node was removed from the cluster and no longer votes/);
+  const isDismissed = async () => /this node was removed from the cluster and no longer votes/.test(await log());
+  await waitFor(`${name} to learn that its vote is not needed`, isDismissed, deadlineMs);
 }
 
 underLoad(

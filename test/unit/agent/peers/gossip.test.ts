@@ -86,6 +86,28 @@ test("a lost majority, its return and a removal are each logged once, naming the
   assert.equal(quorumStatus.ledForMs, 0, "from now on");
 });
 
+test("a removed node is told to stop only when it is no longer a voter", () => {
+  const lines: string[] = [];
+  const { state } = steadyCluster();
+  const config = { voters: [1, 2, 3], votersOutgoing: [] };
+  const quorumStatus = new QuorumStatus({
+    ...nodeContext,
+    selfId: 3,
+    driver: {
+      state: { ...state, members: state.members.filter(({ id }) => id !== 3) },
+      status: () => ({ leader: 1, removedAt: 0, config }) as never,
+    },
+    peerStatus: { isAlive: () => true },
+    log: new Logger((_level, message) => lines.push(message), "info"),
+  });
+  quorumStatus.look();
+  assert.deepEqual([quorumStatus.isRemoved, quorumStatus.isDismissed, lines.length], [true, false, 0]);
+  config.voters = [1, 2];
+  quorumStatus.look();
+  assert.equal(quorumStatus.isDismissed, true);
+  assert.match(lines.join(), /Stop its server/);
+});
+
 test("a peer must match the member's name and state directory", () => {
   const { members } = steadyCluster().state;
   const [, b] = members;

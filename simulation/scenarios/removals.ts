@@ -1,0 +1,61 @@
+/** Nodes that are removed while the cluster still depends on them. */
+
+import { isFormerMember } from "../../src/control/membership/members.js";
+import type { Scenario } from "./script.js";
+
+const never = Number.POSITIVE_INFINITY;
+
+export const removedVoterIsNeeded: Scenario = {
+  name: "removed-voter-is-needed",
+  text: "A node that is removed during a re-clone keeps voting until the Raft configuration no longer needs it.",
+  knobs: { copyMeanMs: 20_000 },
+  async run(script) {
+    const primary = await script.steady();
+    await script.until("the primary to lead", () => script.world.leader()?.id === primary.id);
+    const [copying, other] = script.hosts.filter((host) => host !== primary);
+    if (copying === undefined || other === undefined) return script.expect(false, "two standbys");
+    script.agent(copying.id).command("reinit", { node: copying.config.nodeId });
+    await script.until("the copy to begin", () => copying.rejoin?.phase === "destroyed");
+    script.cutReplication(copying.id);
+    await script.sleep(script.leaseMs);
+    // The leader cannot take the vote away while the other standby is down.
+    script.crashMachine(other.id, never);
+    await script.sleep(2 * script.leaseMs);
+    const voter = script.agent(copying.id);
+    script.agent(primary.id).propose({ type: "removeMember", id: copying.id });
+    await script.until("the removal", () => isFormerMember(voter.state, copying.id));
+    await script.sleep(3 * script.leaseMs);
+    script.expect(!voter.hasExited && primary.mayWrite(), "the removed node to keep the majority");
+    script.switchOn(other.id);
+    await script.until("the vote-only agent to exit", () => voter.hasExited);
+    script.expect(script.world.leader()?.status?.config.voters.includes(copying.id) === false, "its vote to be gone");
+  },
+};
+
+export const verifierIsRemoved: Scenario = {
+  name: "verifier-is-removed",
+  text: "A verification ends when its node is removed and keeps running, so that backups continue.",
+  knobs: { takesBackups: true },
+  async run(script) {
+    const primary = await script.steady();
+    const { id, node } = await script.until("a verification on a standby", () => {
+      const { id = 0, node = null } = script.state.backups?.job ?? {};
+      return node !== null && node !== primary.id && { id, node };
+    });
+    // The node cannot record a result before its removal, and knows no leader afterwards.
+    script.cutAgents(node);
+    await script.sleep(script.leaseMs);
+    script.agent(primary.id).command("remove", { node: script.host(node).config.nodeId });
+    await script.sleep(script.leaseMs);
+    script.crashAgent(node);
+    script.reconnect();
+    const ended = () => script.state.backups?.ended.find((job) => job.id === id);
+    const { failure } = await script.until("the verification to end", ended, 2 * script.leaseMs);
+    script.expect(failure === "its node was removed", `the removal to end it, not ${failure}`);
+    const label = script.state.backups?.lastBackup?.label;
+    await script.until("another backup", () => script.state.backups?.lastBackup?.label !== label);
+    await script.sleep(2 * script.leaseMs);
+    const { components } = script.agent(primary.id).agent;
+    script.expect(components?.peerStatus.isAlive(node) === false, "the removed node not to count as alive");
+  },
+};
