@@ -143,6 +143,18 @@ resume_replay(List *arguments, StringInfo result)
 	SetRecoveryPause(false);
 }
 
+/*
+ * RequestXLogStreaming() resets the received position only for another timeline.  Once it has, the startup process waits for
+ * the next receiver to write the WAL again, instead of reading what is there.
+ */
+static void
+refetch_wal(List *arguments, StringInfo result)
+{
+	SpinLockAcquire(&WalRcv->mutex);
+	WalRcv->receivedTLI = 0;
+	SpinLockRelease(&WalRcv->mutex);
+}
+
 /* Terminates the client sessions that are in a transaction, any of which can block replay. Returns their number. */
 static void
 terminate_readers(List *arguments, StringInfo result)
@@ -271,6 +283,7 @@ const WorkerCommand pg_replica_control_commands[] = {
 	{"reload", 0, reload},
 	{"promote", 0, promote},
 	{"resume-replay", 0, resume_replay},
+	{"refetch-wal", 0, refetch_wal},
 	{"terminate-readers", 0, terminate_readers},
 	{"flush-record", 0, flush_record},
 	{"switch-wal", 0, switch_wal},

@@ -3,6 +3,7 @@
  * balancers and monitoring that are configured for it keep working.
  */
 
+import { blockerOf } from "../control/api/findings.js";
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
 import { lsnDifference } from "../control/values/lsn.js";
 import type { HealthQuery } from "./query.js";
@@ -50,7 +51,12 @@ function isLeader(view: NodeView): boolean {
 
 /** A leader whose rows the cluster has not lost, and that lacks none which another node has. */
 function isReadableLeader(view: NodeView): boolean {
-  return isLeader(view) && view.self.diverged !== true && view.self.incomplete !== true;
+  return isLeader(view) && hasSoundData(view);
+}
+
+function hasSoundData(view: NodeView): boolean {
+  const { diverged, incomplete } = view.self;
+  return diverged !== true && incomplete !== true && blockerOf(ownMember(view)?.findings, "reads") === undefined;
 }
 
 /** Describes a standby's WAL source in Patroni's terms. */
@@ -62,8 +68,8 @@ export function replicationState(view: NodeView): HealthQuery["replicationState"
 
 function isReplica(view: NodeView, query: HealthQuery): boolean {
   const { self } = view;
-  if (self.role !== "standby" || !replicaStates.has(self.state) || self.diverged === true) return false;
-  if (self.incomplete === true || self.mayBeOutdated === true || isStandbyLeader(view)) return false;
+  if (self.role !== "standby" || !replicaStates.has(self.state) || !hasSoundData(view)) return false;
+  if (self.mayBeOutdated === true || isStandbyLeader(view)) return false;
   if (query.replicationState !== null && replicationState(view) !== query.replicationState) return false;
   return withinLag(view, query);
 }

@@ -29,6 +29,7 @@ import { type ReplayEnd, StartupProcess } from "./server/startup-process.js";
 import { createUpstreamAccess } from "./standby/access.js";
 import type { LocalServer } from "./types.js";
 import { chooseTimeline } from "./wal/chosen-timeline.js";
+import { WalDamage } from "./wal/damaged-wal.js";
 import { DivergedWal } from "./wal/diverged-wal.js";
 import { countCommits } from "./wal/lost-commits.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
@@ -73,6 +74,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
   const startupProcess = new StartupProcess(pgdata);
   const observer = new Observer({ access, marker, pgdata, replayEnd: () => startupProcess.end(askReplay) });
   const divergedWal = new DivergedWal(options.stateDir ?? join(pgdata, "pg_replica"), { patienceMs: 6000 });
+  const damage = new WalDamage(access, pgdata);
   let idle = { isIdle: false, checkAtMs: 0 };
   /** Resolves when the last promotion has put standby.signal back on disk. */
   let standbyAsked = Promise.resolve();
@@ -120,7 +122,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     },
     slotAccess: createSlotAccess(access, common),
     upstreamAccess: createUpstreamAccess(context, options, () => startupProcess.disturbed()),
-    stallProbes: new ServerStallProbes(access, pgdata),
+    stallProbes: new ServerStallProbes(access, pgdata, damage),
     keepLogicalSlots: (wish) => keepLogicalSlots(context, wish),
     probeCommit: async () => {
       await access.flushRecord();

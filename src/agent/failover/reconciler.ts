@@ -53,6 +53,7 @@ export type ReconcilerOptions = ShutdownOptions &
     readonly health: Pick<HealthMonitor, "unfit">;
     readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;
     readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable" | "whyRebuild">;
+    readonly stalls?: { readonly whyRebuild: string | null };
   };
 
 /**
@@ -293,7 +294,7 @@ export class Reconciler {
     return decideNode({
       rebuildAsked: this.#rejoiner.rebuildAsked,
       whyIncomplete: this.#options.volumes?.whyNotPromotable() ?? null,
-      whyRebuild: this.#options.volumes?.whyRebuild() ?? null,
+      whyRebuild: this.#options.volumes?.whyRebuild() ?? this.#options.stalls?.whyRebuild ?? null,
       now: this.#options.clock.now(),
       selfId,
       state,

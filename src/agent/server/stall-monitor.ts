@@ -1,14 +1,15 @@
-/** Checks that receiving, replay, archiving and the slot copies advance, and reconnects a WAL receiver that does not. */
+/** Checks that receiving, replay, archiving and the slot copies advance. Repairs a stalled WAL receiver and damaged WAL. */
 
 import { describeFinding, type Finding } from "../../control/api/findings.js";
 import { primaryPosition } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
 import { memberById } from "../../control/membership/members.js";
 import { ArchivingWatch } from "../../control/server/stalls/archiving.js";
+import { DamageWatch } from "../../control/server/stalls/damaged-wal.js";
 import { ReceivingWatch } from "../../control/server/stalls/receiving.js";
 import { ReplayWatch, replayFinding } from "../../control/server/stalls/replay.js";
 import { SlotCopiesWatch } from "../../control/server/stalls/slot-copies.js";
-import { offeredPosition } from "../../control/server/stalls/standby-sample.js";
+import { offeredPosition, type StandbySample } from "../../control/server/stalls/standby-sample.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { SlotAccess } from "../../postgres/replication/slot-access-types.js";
 import type { StallProbes } from "../../postgres/server/stall-probes-types.js";
@@ -33,6 +34,7 @@ export class StallMonitor {
   readonly #options: StallMonitorOptions;
   readonly #receiving = new ReceivingWatch();
   readonly #replay = new ReplayWatch();
+  readonly #damage = new DamageWatch();
   readonly #archiving = new ArchivingWatch();
   readonly #slots = new SlotCopiesWatch();
   readonly #findings = new Map<Activity, Finding>();
@@ -54,6 +56,11 @@ export class StallMonitor {
   /** A server that is down is reported as such. */
   get findings(): readonly Finding[] {
     return this.#options.isServerUp() ? [...this.#findings.values()] : [];
+  }
+
+  /** `NodeInput.whyRebuild`. */
+  get whyRebuild(): string | null {
+    return this.#damage.whyRebuild;
   }
 
   /** Call this every few seconds. */
@@ -86,12 +93,29 @@ export class StallMonitor {
       log.warning(`terminating the stalled WAL receiver (PID ${pid}), so that the server reconnects`);
       probes.endReceiver(pid);
     }
+    if (this.#damage.isStuck(sample, loop.activeMs)) await this.#refetch(probes, sample);
     const stall = this.#replay.observe(sample, offered, loop.activeMs);
-    if (stall === null) return this.#report("replay", null);
+    if (stall === null || this.#damage.finding !== null) return this.#report("replay", this.#damage.finding);
     const conflict = await probes.recoveryConflict().catch(() => "unknown" as const);
     // The conflict may have ended in between, and replay would then look hung.
     if (conflict === "none" && (await probes.standby())?.replayLsn !== sample.replayLsn) return;
     this.#report("replay", replayFinding(stall, conflict, reconciler.observation?.lowerThanPrimary ?? []));
+  }
+
+  /** This also runs during a failover, because the new primary may be waiting for this standby. */
+  async #refetch({ damage }: StallProbes, { replayLsn, hasUpstream }: StandbySample): Promise<void> {
+    const { log } = this.#options;
+    const upTo = await damage.damagedUpTo();
+    let isRefetched = false;
+    try {
+      if (hasUpstream) await damage.refetch(upTo);
+      isRefetched = hasUpstream;
+    } catch (error) {
+      log.debug(`could not have the WAL fetched again: ${describeError(error)}`);
+    }
+    if (upTo === null) return;
+    this.#damage.noteDamage(replayLsn, isRefetched);
+    if (isRefetched) log.warning(`the WAL after ${replayLsn} is damaged; fetching it again`);
   }
 
   async #checkArchiving(probes: StallProbes): Promise<void> {

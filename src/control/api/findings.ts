@@ -26,6 +26,7 @@ export type Operation =
   | "rejoin"
   | "switchover"
   | "slots"
+  | "reads"
   | "connection"
   | "voting";
 

@@ -2,8 +2,11 @@
 import type { ArchiverSample } from "../../control/server/stalls/archiving.js";
 import type { RecoveryConflict } from "../../control/server/stalls/replay.js";
 import type { StandbySample } from "../../control/server/stalls/standby-sample.js";
+import type { Lsn } from "../../control/types.js";
 
 export interface StallProbes {
+  /** See `WalDamage`. */
+  readonly damage: { damagedUpTo(): Promise<Lsn | null>; refetch(damagedUpTo: Lsn | null): Promise<void> };
   /** Resolves with null if the server is not in recovery. */
   standby(): Promise<StandbySample | null>;
   /** Runs a query, so it fails while replay holds a lock on a catalog. */

@@ -32,13 +32,15 @@ FROM pg_stat_get_archiver()`;
 type ArchiverRow = { [Key in Exclude<keyof ArchiverSample, "isHeld">]: ArchiverSample[Key] };
 
 export class ServerStallProbes implements StallProbes {
+  readonly damage: StallProbes["damage"];
   readonly #access: Pick<ServerAccess, "status" | "sql">;
   readonly #pgdata: string;
   #startupPid: number | null = null;
   /** Changes only with a restart, which also restarts the agent. */
   #archiveMode: ArchiverSample["mode"] | null = null;
 
-  constructor(access: Pick<ServerAccess, "status" | "sql">, pgdata: string) {
+  constructor(access: Pick<ServerAccess, "status" | "sql">, pgdata: string, damage: StallProbes["damage"]) {
+    this.damage = damage;
     this.#access = access;
     this.#pgdata = pgdata;
   }
@@ -53,6 +55,7 @@ export class ServerStallProbes implements StallProbes {
       isPaused: status.replayPaused ?? false,
       hasUpstream: settings.primaryConninfo !== "",
       hasRestoreCommand: settings.hasRestoreCommand,
+      retryIntervalMs: settings.retryIntervalMs,
       waitEvent: status.startupWaitEvent ?? null,
       startup: this.#sampleStartup(),
       receiver: receiver

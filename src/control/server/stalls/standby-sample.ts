@@ -19,6 +19,8 @@ export interface StandbySample {
   /** True if primary_conninfo is set. */
   readonly hasUpstream: boolean;
   readonly hasRestoreCommand: boolean;
+  /** wal_retrieve_retry_interval. */
+  readonly retryIntervalMs: Millis;
   /** The startup process's wait event. Shared memory shows only those that are specific to recovery. */
   readonly waitEvent: string | null;
   /** Null if the operating system does not show the process. */

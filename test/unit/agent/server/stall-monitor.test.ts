@@ -19,6 +19,9 @@ class Node {
   readonly loop = { activeMs: 0 };
   readonly ended: number[] = [];
   readonly retention = { findings: [] as Finding[] };
+  readonly refetched: Array<string | null> = [];
+  damagedUpTo: string | null = null;
+  refetch = async (): Promise<void> => {};
   writeLsn = "0/200";
   isUp = true;
   sample = standby();
@@ -40,6 +43,10 @@ class Node {
     },
     server: {
       stallProbes: {
+        damage: {
+          damagedUpTo: async () => this.damagedUpTo,
+          refetch: (upTo) => this.refetch().then(() => void this.refetched.push(upTo)),
+        },
         standby: async () => this.sample,
         recoveryConflict: () => this.conflict(),
         archiver: () => this.archiver(),
@@ -137,4 +144,58 @@ test("a stalled copy is reported unless the node already names a problem with th
   assert.deepEqual(await node.run(45), ["slotsync"]);
   node.retention.findings = [warning("slots", "p", "its name is taken", "Drop it.")];
   assert.deepEqual(await node.run(3), []);
+});
+
+const stuck = standby({ receiveLsn: "0/900", waitEvent: "RecoveryRetrieveRetryInterval", receiver: null });
+
+function damagedNode(sample = stuck): Node {
+  return Object.assign(new Node(), { sample, damagedUpTo: "0/900" });
+}
+
+test("damaged WAL is fetched again, and blocks promotion and reads until replay advances", async () => {
+  const node = damagedNode();
+  assert.deepEqual(await node.run(3), []);
+  assert.deepEqual(await node.run(3), ["replay"]);
+  assert.deepEqual(node.monitor.findings[0]?.blocks, ["promotion", "reads"]);
+  // The server has forgotten what it received, and its upstream does not answer.
+  node.sample = { ...stuck, receiveLsn: "0/0" };
+  assert.deepEqual([await node.run(120), node.refetched, node.monitor.whyRebuild], [["replay"], ["0/900"], null]);
+  node.sample = standby({ receiveLsn: "0/900", replayLsn: "0/900" });
+  assert.deepEqual(await node.run(3), []);
+});
+
+test("a standby is rebuilt only if its WAL is still damaged after three more copies of it", async () => {
+  const node = damagedNode();
+  await node.run(21);
+  assert.deepEqual([node.refetched.length, node.monitor.whyRebuild], [3, null]);
+  await node.run(3);
+  assert.match(node.monitor.whyRebuild ?? "", /after 0\/200 is still damaged/);
+  node.sample = { ...stuck, replayLsn: "0/300" };
+  await node.run(3);
+  assert.equal(node.monitor.whyRebuild, null);
+});
+
+test("damaged WAL that cannot be fetched again is reported, and causes no rebuild", async () => {
+  const pledged = damagedNode({ ...stuck, hasUpstream: false });
+  const withOldLibrary = Object.assign(damagedNode(), { refetch: () => Promise.reject(new Error("unknown command")) });
+  for (const node of [pledged, withOldLibrary]) {
+    assert.deepEqual([await node.run(120), node.refetched, node.monitor.whyRebuild], [["replay"], [], null]);
+  }
+});
+
+test("WAL that ends inside a record is fetched again without a finding", async () => {
+  const node = Object.assign(new Node(), { sample: stuck });
+  assert.deepEqual([await node.run(6), node.refetched], [[], [null]]);
+  assert.deepEqual([await node.run(120), node.monitor.whyRebuild, node.log.lines], [[], null, []]);
+});
+
+test("WAL that replay has not tried to read yet is not taken for damaged", async () => {
+  const waits = ["RecoveryApplyDelay", "RecoveryPause", "RecoveryWalStream", "RestoreCommand", null];
+  for (const sample of [
+    ...waits.map((waitEvent) => ({ ...stuck, waitEvent })),
+    { ...stuck, retryIntervalMs: 20_000 },
+  ]) {
+    const node = damagedNode(sample);
+    assert.deepEqual([await node.run(36), node.refetched], [[], []]);
+  }
 });

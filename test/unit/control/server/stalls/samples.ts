@@ -11,6 +11,7 @@ export function standby(change: Partial<StandbySample> = {}): StandbySample {
     isPaused: false,
     hasUpstream: true,
     hasRestoreCommand: false,
+    retryIntervalMs: 500,
     waitEvent: "RecoveryWalStream",
     startup,
     receiver,

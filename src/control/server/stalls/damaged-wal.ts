@@ -1,0 +1,60 @@
+/**
+ * Detects a standby whose replay cannot get past WAL that it has received, and decides how to repair it.
+ *
+ * PostgreSQL starts a WAL receiver to get an invalid record again. But it remembers having received that position, so it
+ * reads the same bytes at once, and ends the receiver before that has replaced them. This repeats until a restart.
+ */
+import type { Millis } from "../../../raft/types.js";
+import type { Finding } from "../../api/findings.js";
+import type { Lsn } from "../../types.js";
+import { localWalEnd, type StandbySample } from "./standby-sample.js";
+import { StallTimer } from "./timer.js";
+
+const leastPatienceMs = 2500;
+/** A record can be damaged in two segments, and a cascaded standby's upstream may have to repair its own copy first. */
+export const refetchLimit = 3;
+
+export class DamageWatch {
+  readonly #timer = new StallTimer();
+  /** The damage at which replay stands, and how often it has been found. */
+  #damage: { readonly lsn: Lsn; readonly count: number } | null = null;
+
+  /**
+   * Returns true if the startup process has looked for more WAL in vain, although more has arrived. Either that is damaged,
+   * or it ends inside a record. The caller must find out which, and have it fetched again, which is harmless in both cases.
+   */
+  isStuck(sample: StandbySample, nowMs: Millis): boolean {
+    const { replayLsn, waitEvent, retryIntervalMs, startup } = sample;
+    if (this.#damage?.lsn !== replayLsn) this.#damage = null;
+    const end = localWalEnd(sample);
+    const stalledMs = this.#timer.observe(end === replayLsn ? null : `${replayLsn} ${end}`, nowMs);
+    const isParked = waitEvent === "RecoveryRetrieveRetryInterval" && startup?.state !== "stopped";
+    if (!isParked || stalledMs < Math.max(leastPatienceMs, 2 * retryIntervalMs)) return false;
+    this.#timer.observe(null, nowMs);
+    return true;
+  }
+
+  /** @param isRefetched true if the server has forgotten that WAL, so that it is stuck again only after receiving it again */
+  noteDamage(lsn: Lsn, isRefetched: boolean): void {
+    this.#damage = { lsn, count: (this.#damage?.count ?? 0) + Number(isRefetched) };
+  }
+
+  /** Lasts until replay advances. */
+  get finding(): Finding | null {
+    if (this.#damage === null) return null;
+    return {
+      check: "replay",
+      level: "error",
+      subject: "WAL replay",
+      blocks: ["promotion", "reads"],
+      problem: `its WAL is damaged after ${this.#damage.lsn}, and replay cannot continue`,
+      fix: 'Check the WAL volumes of this node and its upstream. If the agent does not repair it within a minute, restart this node or run "pg_replica reinit".',
+    };
+  }
+
+  /** Set if the upstream's WAL is damaged too, or this disk damages it again. A new copy starts after that record. */
+  get whyRebuild(): string | null {
+    if (this.#damage === null || this.#damage.count <= refetchLimit) return null;
+    return `the WAL after ${this.#damage.lsn} is still damaged after it was fetched ${refetchLimit} more times`;
+  }
+}
