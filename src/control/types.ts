@@ -384,6 +384,8 @@ export type Report =
       readonly lastPrimaryLsn: Lsn | null;
       /** This node was primary under the replaced token and still has everything it acknowledged. */
       readonly wasHolder: boolean;
+      /** This node may have confirmed WAL up to here, but it is damaged after `lsn`. Absent before 0.5.0. */
+      readonly damagedUpTo?: Lsn;
     }
   /**
    * A rejoin has begun to destroy local WAL, and the data is not yet consistent past the source's marker. This state is

@@ -80,12 +80,20 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
   let standbyAsked = Promise.resolve();
 
   return {
-    observe: async (isRoutine = false, expectedMarker) => ({
-      ...(await observer.observe(isRoutine, expectedMarker)),
-      ...(idle.isIdle ? { checkpointTimeoutMs: null } : {}),
-      usesLogin: workers === undefined,
-    }),
-    pledge: (request) => pledge(context, marker, request),
+    observe: async (isRoutine = false, expectedMarker) => {
+      const seen = await observer.observe(isRoutine, expectedMarker);
+      return {
+        ...seen,
+        ...(idle.isIdle ? { checkpointTimeoutMs: null } : {}),
+        ...(damage.awaitedLsn(seen) === null ? {} : { isRefetching: true }),
+        usesLogin: workers === undefined,
+      };
+    },
+    pledge: async (request) => {
+      const result = await pledge(context, marker, request);
+      const damagedUpTo = request.keepsDelay ? null : await damage.damagedUpTo();
+      return damagedUpTo === null ? result : { ...result, damagedUpTo };
+    },
     promote: async (deadlineMs, parentTimeline, newestTimeline = 1) => {
       completeForkSegments(pgdata, true);
       reserveTimelines(pgdata, newestTimeline);

@@ -55,6 +55,8 @@ export interface ServerObservation {
    * True if the server is in recovery, has no receiver, and its startup process is seen waiting at the end of the WAL.
    */
   readonly replayDone: boolean;
+  /** True while damaged WAL is being fetched again, and `receiveLsn` is lower than what the server has confirmed. */
+  readonly isRefetching?: boolean;
   /**
    * The upstream settings in force, or null if unreachable. For a server that rejects connections, `primaryConninfo`
    * comes from postgresql.auto.conf. It may contain a password, so never log it.
@@ -112,6 +114,8 @@ export interface PledgeResult {
   readonly timeline: number;
   readonly markerToken: Token | null;
   readonly lastPrimaryLsn: Lsn | null;
+  /** The end of WAL that the server has received but cannot replay. */
+  readonly damagedUpTo?: Lsn;
 }
 
 export interface LogicalSlotWish {

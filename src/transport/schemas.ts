@@ -63,6 +63,7 @@ const report: Schema<Report> = v.variant("kind", [
     followedSinceStart: v.boolean(),
     lastPrimaryLsn: v.nullable(lsn),
     wasHolder: v.boolean(),
+    damagedUpTo: v.exactOptional(lsn),
   }),
   v.object({ kind: v.literal("rejoining") }),
   v.object({ kind: v.literal("unable"), why: text }),

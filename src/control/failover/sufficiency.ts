@@ -1,6 +1,13 @@
 /** Checks whether enough nodes have reported. Each check returns a message naming the missing nodes, or null. */
 import type { Millis, NodeId } from "../../raft/types.js";
-import { comparePreference, isElectable, majorityOf, memberById, nodeName } from "../membership/members.js";
+import {
+  comparePreference,
+  isElectable,
+  lastFollowable,
+  majorityOf,
+  memberById,
+  nodeName,
+} from "../membership/members.js";
 import type { Member } from "../types.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
@@ -11,8 +18,10 @@ import {
   electors,
   hasAllKnown,
   hasEverything,
+  hasReached,
   isActive,
   positionOf,
+  positionsOf,
   type Recruit,
   wasPutBack,
 } from "./positions.js";
@@ -44,12 +53,22 @@ export function tooFew(input: LeaderInput, found: readonly Candidate[]): string 
 function tooFewOfSet(input: LeaderInput, found: readonly Candidate[]): string | null {
   const { durability, lastGranted } = input.state;
   if (found.some((candidate) => hasEverything(input, candidate))) return null;
-  const missing = neededPositions(durability) - found.filter((candidate) => !wasPutBack(input, candidate)).length;
+  const counted = found.filter((candidate) => !wasPutBack(input, candidate) && !hidesCommits(input, candidate, found));
+  const missing = neededPositions(durability) - counted.length;
   if (missing <= 0) return null;
   const isAsked = lastGranted !== null && positionOf(input, lastGranted.holder) === null;
   const alone = !isAsked ? "" : `, or ${nodeName(input.state, lastGranted.holder)} alone, the last primary`;
   const set = `the durability set has ${durability.members.length} nodes and ${durability.acks} acknowledgements`;
   return `need ${missing} more of ${absent(input)}${alone} (${set})`;
+}
+
+/** Whether the node may have confirmed commits in WAL that is now damaged, and that none of `found` has. */
+function hidesCommits({ state }: LeaderInput, { report }: Candidate, found: readonly Candidate[]): boolean {
+  const { damagedUpTo } = report;
+  if (damagedUpTo === undefined) return false;
+  // The damaged part may contain a marker, so the node's own does not tell whose WAL that is.
+  const newest = state.current && lastFollowable(state, state.current);
+  return !found.some((other) => hasReached(other.report, newest, damagedUpTo));
 }
 
 /** The number of positions that, together with the witnesses, make a majority of the voters: r = majority - others. */
@@ -142,7 +161,10 @@ export function absent(input: LeaderInput): string {
     if (member === undefined) return [`${name} (removed)`];
     const position = positionOf(input, id);
     if (position !== null) {
-      const isOlder = wasPutBack(input, { member, report: position });
+      const candidate = { member, report: position };
+      if (hidesCommits(input, candidate, positionsOf(input, electors(input))))
+        return [`${name} (its WAL is damaged from ${position.lsn} to ${position.damagedUpTo})`];
+      const isOlder = wasPutBack(input, candidate);
       return isOlder ? [`${name} (its disk was restored to an earlier state)`] : [];
     }
     if (report === undefined || report.kind === "position") return [name];

@@ -143,7 +143,7 @@ function formatTimestamp(microseconds: number): string {
  */
 export function replayedAll(seen: ServerObservation, waitLsn: Lsn | null): "yes" | "later" | "never" {
   const { inRecovery, replayLsn, receiveLsn, receiver, replayDone } = seen;
-  if (inRecovery !== true || replayLsn === null) return "never";
+  if (inRecovery !== true || replayLsn === null || seen.isRefetching) return "never";
   if (waitLsn !== null) return compareLsn(replayLsn, waitLsn) >= 0 ? "yes" : "later";
   if (receiver?.status === "streaming") return "later";
   if (receiveLsn === null) return replayDone ? "yes" : "later";

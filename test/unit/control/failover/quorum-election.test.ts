@@ -297,3 +297,25 @@ test("in a switchover, a node that replayed the shutdown checkpoint has everythi
   assert.match(String(elects(cluster, behind, { phaseSinceMs: 99_950 })), /no node has replayed 0\/500/);
   assert.equal(elects(cluster, behind, { now: 200_000 }), 2);
 });
+
+test("a standby with damaged WAL counts only if the chosen node has all that it has confirmed", () => {
+  const cluster = quorumCluster(five, 2);
+  const token = cluster.first;
+  cluster.begin();
+  const at = (lsn: string) => position({ token, lsn });
+  const damaged = position({ token, lsn: "0/200", damagedUpTo: "0/500" });
+  assert.match(
+    String(elects(cluster, { 2: damaged, 3: at("0/400"), 4: at("0/300") })),
+    /need 1 more of a, b \(its WAL is damaged from 0\/200 to 0\/500\), e/,
+  );
+  assert.equal(elects(cluster, { 2: damaged, 3: at("0/500"), 4: at("0/300") }), 3);
+  assert.equal(elects(cluster, { 2: damaged, 3: at("0/400"), 4: at("0/300"), 5: at("0/300") }), 3);
+  const diverged = position({ token: older(token), lsn: "0/900" });
+  assert.match(String(elects(cluster, { 2: damaged, 3: diverged, 4: at("0/300") })), /need 1 more/);
+  // Without d's WAL, c would be the best of three reports, but b has confirmed more.
+  const findings = [{ check: "x", level: "error", subject: "", blocks: ["promotion"], problem: "", fix: "" } as const];
+  const unfit = hear(gossip(4, { token, readiness: { findings, hbaRevision: 0 } }), 4, new Map(), 100_000);
+  const all = { 2: damaged, 3: at("0/400"), 4: at("0/600"), 5: at("0/300") };
+  assert.equal(elects(cluster, all, { gossip: new Map([[4, unfit]]) }), 4);
+  assert.equal(elects(cluster, { ...all, 2: at("0/200") }, { gossip: new Map([[4, unfit]]) }), 3);
+});
