@@ -22,11 +22,21 @@ export interface UriOptions {
   readonly sslrootcert?: string;
 }
 
+/** The driver's own default. */
+const jdbcConnectTimeoutSeconds = 10;
+
 export async function runUri(agent: AgentClient, options: UriOptions, terminal: Terminal): Promise<void> {
   terminal.print(clientUri(await readView(agent), options));
+  terminal.note(proxyAdvice(options));
   if (options.driver === "jdbc" && options.socketTimeout) {
     terminal.note("JDBC's socketTimeout also ends slow statements; set --socket-timeout above your slowest one");
   }
+}
+
+export function proxyAdvice({ driver, connectTimeout }: Pick<UriOptions, "driver" | "connectTimeout">): string {
+  const seconds = Math.ceil(connectTimeout ?? (driver === "jdbc" ? jdbcConnectTimeoutSeconds : connectTimeoutSeconds));
+  const wait = seconds === 0 ? "for minutes" : `${seconds} s`;
+  return `a new connection waits ${wait} for a lost host; to fail over faster, use "pg_replica pgbouncer" or "pg_replica haproxy"`;
 }
 
 /** @throws CliError if the cluster has no data node */

@@ -81,7 +81,7 @@ export function testFirstStart(release: Release): void {
       );
     }
     assert.equal(await sql(c, "SELECT DISTINCT datcollate FROM pg_database"), "en_US.utf8");
-    const uri = `"$(pg_replica uri -U "$POSTGRES_USER" -d "$POSTGRES_DB")"`;
+    const uri = `"$(pg_replica uri -U "$POSTGRES_USER" -d "$POSTGRES_DB" 2>/dev/null)"`;
     const login = (secret: string) => c.exec(`PGPASSWORD=${secret} psql -wXAt ${uri} -c 'SHOW pg_replica.node_id'`);
     assert.equal(await login('"$(cat /secrets/password)"'), "a");
     await assert.rejects(login("wrong"), /password authentication failed/);

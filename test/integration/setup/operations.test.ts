@@ -41,7 +41,7 @@ withMachines("operating a cluster created by setup", () => {
     await locale("C.UTF-8");
     await b.run(`pg_replica setup --yes --site west --join ${token}`);
     await c.run(join);
-    assert.equal(await c.run(askAddress("$(pg_replica uri --user app)")), a.address);
+    assert.equal(await c.run(askAddress("$(pg_replica uri --user app 2>/dev/null)")), a.address);
   });
 
   test("a node does not inherit the primary's site", async () => {
