@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Unpacks programs of Debian 13 that older releases lack into the tests' cache, and prints the directory that has them.
-#   scripts/debian-programs.sh PROGRAM...   any of: patroni (with patronictl), check_patroni, vip-manager
+#   scripts/debian-programs.sh PROGRAM...   any of: patroni (with patronictl), check_patroni, vip-manager, pgbouncer
 #   scripts/debian-programs.sh --where      only prints the directory, which need not exist
 # They come from the Debian mirror that is configured in apt, which checks their signatures. Their packages are not
 # installed, so no service starts. The Python libraries that they need are installed from this machine's own release.
+# PgBouncer needs newer C libraries, which are unpacked with it.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
@@ -14,11 +15,13 @@ declare -A packages=(
   [patroni]="patroni python3-ydiff"
   [check_patroni]=check-patroni
   [vip-manager]=vip-manager2
+  [pgbouncer]="pgbouncer libaudit1 libc6 libcap-ng0 libcap2 libcares2 libevent-2.1-7t64 libpam0g libssl3t64 libsystemd0 libzstd1 zlib1g"
 )
 declare -A libraries=(
   [patroni]="python3-click python3-dateutil python3-etcd python3-prettytable python3-psutil python3-psycopg2 python3-urllib3 python3-yaml"
   [check_patroni]="python3-attr python3-click python3-nagiosplugin python3-requests"
   [vip-manager]=iproute2
+  [pgbouncer]=""
 )
 
 # Runs apt-get with package lists of its own, in $work.
@@ -39,8 +42,26 @@ fetch_lists() {
     die "could not read the package list of Debian $suite" "Check the mirror, and upgrade debian-archive-keyring."
 }
 
+wrap() {
+  local root=$directory/$1 program
+  for program in "$root"/usr/*bin/*; do
+    printf '#!/usr/bin/env bash\nPYTHONPATH=%q exec %q "$@"\n' "$root/usr/lib/python3/dist-packages" "$program" \
+      >"$directory/bin/${program##*/}"
+    chmod 755 "$directory/bin/${program##*/}"
+  done
+}
+
+# The dynamic loader is copied under the program's name, because the process is named after it.
+wrap_with_loader() {
+  local root=$directory/$1 loaders
+  loaders=("$root"/usr/lib/*/ld-linux*)
+  cp "${loaders[0]}" "$root/$1"
+  printf '#!/usr/bin/env bash\nexec %q --library-path %q %q "$@"\n' "$root/$1" "${loaders[0]%/*}" "$root/usr/sbin/$1" >"$directory/bin/$1"
+  chmod 755 "$directory/bin/$1"
+}
+
 unpack() {
-  local name=$1 archive program
+  local name=$1 archive
   say "unpacking ${packages[$name]} from Debian $suite into $directory"
   mkdir -p "$work/$name/root"
   # shellcheck disable=SC2086
@@ -48,11 +69,7 @@ unpack() {
   for archive in "$work/$name"/*.deb; do dpkg-deb --extract "$archive" "$work/$name/root"; done
   rm -rf "${directory:?}/$name"
   mv "$work/$name/root" "$directory/$name"
-  for program in "$directory/$name"/usr/*bin/*; do
-    printf '#!/usr/bin/env bash\nPYTHONPATH=%q exec %q "$@"\n' "$directory/$name/usr/lib/python3/dist-packages" "$program" \
-      >"$directory/bin/${program##*/}"
-    chmod 755 "$directory/bin/${program##*/}"
-  done
+  if [[ " ${packages[$name]} " = *" libc6 "* ]]; then wrap_with_loader "$name"; else wrap "$name"; fi
   # Most users cannot write Python's bytecode here, and compiling at every start would distort a benchmark.
   [ ! -d "$directory/$name/usr/lib/python3" ] || /usr/bin/python3 -m compileall -q "$directory/$name/usr/lib/python3" >&2
   touch "$directory/$name/.ready"

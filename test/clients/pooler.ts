@@ -29,15 +29,21 @@ export class TestPooler {
   private constructor(
     readonly cluster: DemoCluster,
     readonly port: number,
+    /** Replaces the PgBouncer that the unit names. */
+    readonly program: string | null,
   ) {
     this.directory = join(cluster.directory, `pooler${port}`);
     this.#logFile = openSync(`${this.directory}.log`, "a");
     trackLog(`${this.directory}.log`);
   }
 
-  static async start(cluster: DemoCluster, ...options: string[]): Promise<TestPooler> {
+  static start(cluster: DemoCluster, ...options: string[]): Promise<TestPooler> {
+    return TestPooler.startProgram(cluster, null, ...options);
+  }
+
+  static async startProgram(cluster: DemoCluster, program: string | null, ...options: string[]): Promise<TestPooler> {
     const [port = 0] = await freePorts(1);
-    const pooler = new TestPooler(cluster, port);
+    const pooler = new TestPooler(cluster, port, program);
     const flags = ["--directory", pooler.directory, "--user", cluster.user, "--port", String(port), ...options];
     const generated = await pgReplica(cluster, (await standing(cluster)).primary, "pgbouncer", ...flags);
     assert.equal(generated.code, 0, generated.err);
@@ -78,7 +84,8 @@ export class TestPooler {
 
   launch(part: Part): void {
     const unit = `${unitName(this.port)}${part === "follower" ? "-follow" : ""}.service`;
-    const command = /^ExecStart=(.*)/m.exec(readFileSync(join(this.directory, unit), "utf8"))?.[1];
+    let command = /^ExecStart=(.*)/m.exec(readFileSync(join(this.directory, unit), "utf8"))?.[1];
+    if (part === "pgbouncer" && this.program !== null) command = command?.replace(/^".*"/, `"${this.program}"`);
     if (part === "pgbouncer") rmSync(poolerPaths(this.directory).pid, { force: true });
     const env = { PATH: process.env.PATH };
     const child = spawn("sh", ["-c", `exec ${command}`], {

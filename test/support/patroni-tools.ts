@@ -1,24 +1,14 @@
 // Programs that were written for Patroni's REST API. scripts/debian-programs.sh fetches them.
 import assert from "node:assert/strict";
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync } from "node:fs";
-import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import type { DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { isInLab } from "../lab/enter.js";
 import { collect } from "./commands.js";
+import { debianProgram } from "./debian-programs.js";
 
-const script = fileURLToPath(new URL("../../../scripts/debian-programs.sh", import.meta.url));
-const directory = execFileSync(script, ["--where"], { encoding: "utf8" }).trim();
 /** Without the caller's environment, neither program can pick up a proxy or another endpoint. */
 const env = { PATH: `${process.env.PATH}:/usr/sbin` };
-
-function program(name: string): string {
-  const path = join(directory, name);
-  assert(existsSync(path), `${name} is missing; run scripts/debian-programs.sh ${name}`);
-  return path;
-}
 
 /** The exit codes of a Nagios plugin. */
 const verdicts = ["OK", "WARNING", "CRITICAL", "UNKNOWN"] as const;
@@ -28,7 +18,7 @@ export async function checkPatroni(
   args: readonly string[],
 ): Promise<{ readonly verdict: string; readonly output: string }> {
   const options = ["--endpoints", endpoint, "--timeout", "20"];
-  const { code, out, err } = await collect(spawn(program("check_patroni"), [...options, ...args], { env }));
+  const { code, out, err } = await collect(spawn(debianProgram("check_patroni"), [...options, ...args], { env }));
   const verdict = verdicts[code ?? 3] ?? "UNKNOWN";
   // A usage error exits with the same status as CRITICAL.
   return { verdict: out.includes(` ${verdict} - `) ? verdict : "UNKNOWN", output: `${out}\n${err}` };
@@ -46,7 +36,7 @@ export class VipManager {
     assert(isInLab() && this.#enter.length > 0, "vip-manager would change this machine's own addresses");
     this.#address = address;
     this.#child = this.#spawn(
-      program("vip-manager"),
+      debianProgram("vip-manager"),
       ...["--dcs-type=patroni", `--dcs-endpoints=${endpoint}`, "--interval=250"],
       ...[`--ip=${address}`, "--netmask=24", "--interface=eth0"],
     );

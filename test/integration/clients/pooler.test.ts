@@ -16,6 +16,7 @@ import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
+import { debianProgram } from "../../support/debian-programs.js";
 import { freeze } from "../../support/freeze.js";
 import { configure } from "../../support/settings.js";
 
@@ -108,6 +109,34 @@ scenario("pgbench gets no error through a canceled switchover, a forced one and 
     await pgbench.commitsFor(1);
   } finally {
     assert.deepEqual((await pgbench.stop()).errors, [], pooler.log);
+  }
+});
+
+scenario("prepared statements work through two switchovers with Debian 13's PgBouncer", async (cluster) => {
+  const recent = await TestPooler.startProgram(cluster, debianProgram("pgbouncer"));
+  // pgbench prepares synchronously, which would stop the other clients of its thread in mid-transaction during a pause.
+  const pgbench = Pgbench.start(cluster.bindir, recent.config, 4, 40, ["-M", "prepared", "-j", "4"]);
+  try {
+    // The driver parses a named statement only once for each connection.
+    const client = await session(recent.config, "SELECT");
+    const text =
+      "SELECT inet_server_port() + $1::int AS port, (SELECT count(*) FROM pg_prepared_statements) > 0 AS prepared";
+    for (let round = 0; ; round++) {
+      const { direct, switchover } = await roles(cluster);
+      await pgbench.commitsFor(1);
+      const { rows } = await client.query({ name: "port", text, values: [0] });
+      assert.deepEqual(rows, [{ port: direct.port, prepared: true }]);
+      if (round === 2) break;
+      const switched = await switchover("--drain-timeout", "60");
+      assert.equal(switched.code, 0, switched.err);
+      await cluster.waitForHealthy();
+    }
+    const { out } = await pgReplica(cluster, (await roles(cluster)).standby, "doctor");
+    assert.doesNotMatch(out, /pooler/);
+  } finally {
+    const { errors } = await pgbench.stop();
+    await recent.stop();
+    assert.deepEqual(errors, [], recent.log);
   }
 });
 
