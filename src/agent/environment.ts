@@ -88,6 +88,8 @@ export interface Network {
   /** True if peers must present a secret or a certificate. */
   isAuthenticated(): boolean;
   certificateEndMs(): number | null;
+  /** The trusted CAs that pg_replica has created, as PEM text. Empty unless the HTTP endpoint uses TLS. */
+  authorities?(): string;
 }
 
 /** The state directory. Writes are atomic, and durable when they resolve. */

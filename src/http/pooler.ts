@@ -11,7 +11,12 @@ const reportSchema = v.object({
   revision: v.string(),
   state: v.picklist(["serving", "drained", "down"]),
   usesLookup: v.optional(v.boolean()),
+  canCheck: v.optional(v.boolean()),
+  checked: v.optional(v.unknown()),
+  isTrial: v.optional(v.boolean()),
 });
+
+const maxReportBytes = 32 * 1024;
 
 export function poolerKeyDigest(key: string): string {
   return createHash("sha256").update(key).digest("hex");
@@ -19,6 +24,6 @@ export function poolerKeyDigest(key: string): string {
 
 export async function answerPooler(request: Request, { command }: { readonly command: RunCommand }): Promise<Reply> {
   const key = request.headers.get("authorization")?.replace(/^Bearer +/i, "") ?? "";
-  const report = await readBody(request, reportSchema);
+  const report = await readBody(request, reportSchema, maxReportBytes);
   return json(200, await command("pooler", { ...report, digest: poolerKeyDigest(key) }));
 }

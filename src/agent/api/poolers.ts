@@ -1,22 +1,31 @@
 /** Answers the long polls of `pg_replica pgbouncer follow`, and knows which poolers have drained. */
 
-import { type Finding, warning } from "../../control/api/findings.js";
+import { type Finding, skipped, warning } from "../../control/api/findings.js";
 import { poolerKeyId } from "../../control/api/pooler-keys.js";
-import { type Route, routeExpiryMs, routePollMs, type ServerAddress } from "../../control/api/route.js";
+import {
+  type CheckRequest,
+  type Route,
+  routeExpiryMs,
+  routePollMs,
+  type ServerAddress,
+} from "../../control/api/route.js";
 import { splitAddress } from "../../control/api/view.js";
-import { currentHolder, isReleased, memberById } from "../../control/membership/members.js";
+import { currentHolder, isElectable, isReleased, memberById } from "../../control/membership/members.js";
 import { plannedPause } from "../../control/operations/pause.js";
 import type { Member, SwitchoverProgress } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { type PoolerPoll, revokedKey } from "../commands/pooler.js";
 import type { NodeContext } from "../context.js";
+import type { Network } from "../environment.js";
 import { CommandError } from "../errors.js";
 import type { LeaseKeeper } from "../failover/lease.js";
 import { sleep } from "../runtime/clock.js";
+import { PoolerCheck } from "./pooler-check.js";
 import { PoolerSweep, type PoolerSweepOptions } from "./pooler-sweep.js";
 
 export interface PoolersOptions extends NodeContext, Pick<PoolerSweepOptions, "server"> {
+  readonly network?: Pick<Network, "authorities">;
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly lease: Pick<LeaseKeeper, "token" | "live" | "open">;
   readonly driver: { status(): { readonly applied: number } };
@@ -29,6 +38,10 @@ export interface PoolersOptions extends NodeContext, Pick<PoolerSweepOptions, "s
 
 /** How long poolers need to find an agent that has just started. */
 const reconnectMs = 1000;
+/** A shorter absence may be a restart. */
+const absenceMs = 10_000;
+/** After this long, a pooler is taken to have been retired. */
+const forgetMs = 3_600_000;
 
 interface Seen {
   readonly atMs: number;
@@ -36,13 +49,16 @@ interface Seen {
   /** Identifies a drain by its progress object. */
   readonly drainedFor: SwitchoverProgress | null;
   readonly usesLookup: boolean;
+  readonly canCheck: boolean;
 }
 
 export class Poolers {
   readonly #options: PoolersOptions;
   readonly #startedAtMs: number;
   readonly #sweep: PoolerSweep;
+  readonly #check: PoolerCheck;
   readonly #seen = new Map<string, Seen>();
+  readonly #lost = new Map<string, Seen>();
   /** The open polls, with the revision that each already has. */
   readonly #polls = new Map<AbortController, string>();
 
@@ -50,6 +66,7 @@ export class Poolers {
     this.#options = options;
     this.#startedAtMs = options.clock.now();
     this.#sweep = new PoolerSweep(options);
+    this.#check = new PoolerCheck(options);
   }
 
   /** False while running poolers may not have reconnected to this agent yet. */
@@ -61,8 +78,16 @@ export class Poolers {
   connected(): string[] {
     const now = this.#options.clock.now();
     for (const [name, { atMs, digest }] of this.#seen)
-      if (now - atMs >= routeExpiryMs || !this.#isRegistered(digest)) this.#seen.delete(name);
+      if (now - atMs >= routeExpiryMs || !this.#isRegistered(digest)) this.#lose(name);
+    for (const [name, { atMs, digest }] of this.#lost)
+      if (now - atMs >= forgetMs || !this.#isRegistered(digest) || this.#seen.has(name)) this.#lost.delete(name);
     return [...this.#seen.keys()].sort();
+  }
+
+  #lose(name: string): void {
+    const seen = this.#seen.get(name);
+    if (seen !== undefined) this.#lost.set(name, seen);
+    this.#seen.delete(name);
   }
 
   /** The connected poolers, by the ID of each registered key. */
@@ -74,15 +99,52 @@ export class Poolers {
   /** Every node hears the same poolers, so only the primary reports them. */
   get findings(): Finding[] {
     if (currentHolder(this.#options.state()) !== this.#options.selfId) return [];
-    const outdated = this.connected().filter((name) => !this.#seen.get(name)?.usesLookup);
-    return outdated.map((name) =>
-      warning(
-        "pooler",
-        name,
-        `pooler ${name} uses copies of the passwords, as in 0.3.0, and ignores changes to the roles`,
-        "Upgrade pg_replica on its host, stop the pooler, run pg_replica pgbouncer again, and start it.",
+    const ofConnected = this.connected().flatMap((name) => {
+      const { usesLookup, canCheck } = this.#seen.get(name) ?? {};
+      const outdated = usesLookup ? (canCheck ? [] : [cannotCheck(name)]) : [hasCopies(name)];
+      return [...outdated, ...(canCheck ? this.#check.findingsOf(name) : [])];
+    });
+    return [...ofConnected, ...this.#missing()];
+  }
+
+  /** On the primary, renews the findings about new connections of the poolers. */
+  async check(): Promise<void> {
+    const { gossip, clock, selfId, state, leaseMs } = this.#options;
+    const able = this.connected().filter((name) => this.#seen.get(name)?.canCheck);
+    if (able.length === 0 || !this.#isAuthoritative) return;
+    const nodes = state()
+      .members.toSorted((a, b) => Number(b.id === selfId) - Number(a.id === selfId))
+      .flatMap((member) => {
+        const heard = gossip.get(member.id);
+        const isSelf = member.id === selfId;
+        if (!isSelf && (heard === undefined || clock.now() - heard.receivedAtMs > leaseMs())) return [];
+        const mayServe = isSelf || (isElectable(member) && heard?.gossip.role === "standby");
+        return { name: member.name, agent: agentUrl(member), server: mayServe ? serverAddress(member) : null };
+      });
+    const finished = this.#check.run(able, nodes);
+    this.#wake();
+    await finished;
+  }
+
+  /** A pooler that is not connected would stay with this primary. */
+  #missing(): Finding[] {
+    const { clock, state } = this.#options;
+    if (clock.now() - this.#startedAtMs < absenceMs) return [];
+    const lost = [...this.#lost].filter(([, { atMs }]) => clock.now() - atMs >= absenceMs);
+    const digests = [...this.#seen.values(), ...this.#lost.values()].map(({ digest }) => digest);
+    const unused = (state().poolerKeys ?? []).filter((digest) => !digests.includes(digest)).map(poolerKeyId);
+    const fix = "Check that PgBouncer and its follower are running, and see the follower's log.";
+    return [
+      ...lost.map(([name]) => warning("pooler", name, `pooler ${name} no longer follows the cluster`, fix)),
+      ...unused.map((id) =>
+        warning(
+          "pooler",
+          id,
+          `no pooler with key ${id} follows the cluster`,
+          `${fix} If the key is not needed, run "pg_replica pgbouncer revoke ${id}".`,
+        ),
       ),
-    );
+    ];
   }
 
   /** The connected poolers that may still send a transaction to this server. */
@@ -92,30 +154,39 @@ export class Poolers {
   }
 
   /** Resolves when there is something new for the pooler. */
-  async poll({ digest, name, revision, state: reported, usesLookup }: PoolerPoll): Promise<Route> {
+  async poll(report: PoolerPoll): Promise<Route> {
+    const { digest, revision, state: reported, usesLookup = false, canCheck = false, checked } = report;
+    const name = String(report.name);
     const { clock } = this.#options;
     this.#requireKey(digest);
+    if (report.isTrial) return this.#route(name);
+    if (checked !== undefined) this.#check.answered(name, checked);
     const isCurrent = revision === this.#revision();
     const isDraining = this.#status() === "drain";
     // A report that predates this drain says nothing about it: the pooler may be about to resume.
     const drainedFor =
       isCurrent && isDraining && reported === "drained" ? this.#options.reconciler.switchover.progress : null;
-    if (reported === "down") this.#seen.delete(String(name));
-    else this.#seen.set(String(name), { atMs: clock.now(), digest, drainedFor, usesLookup: usesLookup === true });
-    // A pooler has one request open at a time, so one that is still draining must be free to report again.
-    if (isCurrent && !(isDraining && reported === "serving")) {
+    if (reported === "down") this.#lose(name);
+    else this.#seen.set(name, { atMs: clock.now(), digest, drainedFor, usesLookup, canCheck });
+    // A pooler has one request open at a time, so one that is still draining or checking must be free to report again.
+    if (isCurrent && !(isDraining && reported === "serving") && this.#checkFor(name) === null) {
       const poll = new AbortController();
       this.#polls.set(poll, revision);
       await sleep(clock, routePollMs, poll.signal);
       this.#polls.delete(poll);
       this.#requireKey(digest);
     }
-    return this.#route();
+    return this.#route(name);
   }
 
   /** Call when the route may have changed. */
   notify(): void {
     if (this.#isAuthoritative) void this.#sweep.poll();
+    if (this.#seen.size > 0 && this.#check.isDue && this.#options.state().handover === null) void this.check();
+    this.#wake();
+  }
+
+  #wake(): void {
     if (this.#polls.size === 0) return;
     const current = this.#revision();
     for (const [poll, revision] of this.#polls) if (revision !== current) poll.abort();
@@ -138,8 +209,13 @@ export class Poolers {
     throw new CommandError("not-authenticated", "the pooler key is not registered", "Run pg_replica pgbouncer again.");
   }
 
+  /** A check must not delay a pause. */
+  #checkFor(pooler: string): CheckRequest | null {
+    return this.#status() === "open" ? this.#check.requestFor(pooler) : null;
+  }
+
   #revision(): string {
-    return `${this.#options.driver.status().applied} ${this.#status()}`;
+    return `${this.#options.driver.status().applied} ${this.#status()} ${this.#check.id}`;
   }
 
   #status(): Route["status"] {
@@ -161,23 +237,44 @@ export class Poolers {
     return state.handover !== null && isLeaving ? "hold" : "open";
   }
 
-  #route(): Route {
+  #route(pooler: string): Route {
     const state = this.#options.state();
     const holder = memberById(state, currentHolder(state) ?? 0);
     const pause = plannedPause(state);
+    const fromHolder = holder?.id === this.#options.selfId;
+    const authorities = fromHolder && this.#options.network?.authorities?.();
+    const check = this.#checkFor(pooler);
     return {
       revision: this.#revision(),
       token: state.current ?? { term: 0, index: 0 },
       applied: this.#options.driver.status().applied,
-      fromHolder: holder?.id === this.#options.selfId,
+      fromHolder,
       status: this.#status(),
       ...(pause && { holdMs: pause.holdMs }),
       primary: holder === undefined ? null : serverAddress(holder),
-      agents: state.members.flatMap(({ httpAddress }) =>
-        httpAddress === null ? [] : [httpAddress.startsWith("https://") ? httpAddress : `http://${httpAddress}`],
-      ),
+      agents: state.members.flatMap((member) => agentUrl(member) ?? []),
+      ...(authorities && { authorities }),
+      ...(check && { check }),
     };
   }
+}
+
+function agentUrl({ httpAddress }: Member): string | null {
+  return httpAddress === null || httpAddress.startsWith("https://") ? httpAddress : `http://${httpAddress}`;
+}
+
+function hasCopies(name: string): Finding {
+  return warning(
+    "pooler",
+    name,
+    `pooler ${name} uses copies of the passwords, as in 0.3.0, and ignores changes to the roles`,
+    "Upgrade pg_replica on its host, stop the pooler, run pg_replica pgbouncer again, and start it.",
+  );
+}
+
+function cannotCheck(name: string): Finding {
+  const fix = "Upgrade pg_replica on its host, and restart the follower.";
+  return { ...skipped("pooler", `the follower of pooler ${name} is older than 0.5.0`, fix), subject: name };
 }
 
 function serverAddress({ name, dsn, address }: Member): ServerAddress {

@@ -53,6 +53,7 @@ export function contextOf(components: Components): CommandContext {
         components.retention.refresh(),
         components.reachability.check(loginsTo),
         components.storageWatch.check(),
+        loginsTo?.length === 0 ? null : components.poolers.check(),
       ]);
       return components.readiness.check(loginsTo, startedAtMs);
     },

@@ -30,6 +30,13 @@ interface NodeWithServer {
   readonly server: Pick<LocalServer, "inspect" | "poolerRoles">;
 }
 
+const problemSchema = v.object({
+  level: v.picklist(["error", "warning", "unknown"]),
+  successor: v.optional(v.string()),
+  problem: v.string(),
+  fix: v.string(),
+});
+
 /** A `PoolerReport`, and the digest of the pooler's key. */
 const pollArgs = v.object({
   digest: checkedByHandler<string>(),
@@ -37,6 +44,9 @@ const pollArgs = v.object({
   revision: lenient(v.string()),
   state: lenient(v.picklist(["serving", "drained", "down"])),
   usesLookup: flag,
+  canCheck: flag,
+  checked: lenient(v.object({ id: v.number(), problems: v.pipe(v.array(problemSchema), v.readonly()) })),
+  isTrial: flag,
 });
 export type PoolerPoll = v.InferOutput<typeof pollArgs>;
 

@@ -75,7 +75,7 @@ export async function requireRestartable(context: CommandContext, member: Member
 
 /**
  * @param target null if the election may choose any standby, in which case all of them must pass
- * @param isForced true if the operator accepts a candidate with another collation version
+ * @param isForced true if the operator accepts a candidate with another collation version, or one that a pooler cannot use
  * @throws CommandError if the primary could not come back as a standby, or its successor could not accept writes
  */
 export async function requireSafeSwitchover(
@@ -114,11 +114,21 @@ export async function requireSafeSwitchover(
     refuseIf(candidate, blockerOf(findings.get(candidate), "slots"), alternative);
     refuseIf(primary, login(primary), alternative);
     if (!isForced) requireSameCollation(viewOf(context, candidate));
+    if (!isForced) requirePoolersFollow(findings.get(primary), candidate);
     const able = syncSet.filter(
       (member) => member !== candidate && context.isAlive(member.id) && login(member) === undefined,
     );
     if (able.length < acks) for (const member of syncSet) refuseIf(member, login(member), alternative);
   }
+}
+
+/** The primary reports on the poolers. */
+function requirePoolersFollow(findings: readonly Finding[] = [], candidate: Member): void {
+  const ofPoolers = findings.filter(({ check }) => check === "pooler");
+  const blocker = blockerOf(ofPoolers, "switchover", candidate.id);
+  if (blocker === undefined) return;
+  const message = `node "${candidate.name}" would lose clients as the primary: ${blocker.problem}`;
+  throw new CommandError("not-ready", message, `${blocker.fix} Alternatively, use --force.`);
 }
 
 /** A node that fell back to earlier settings may restart: it tries the new ones again, and can fall back again. */

@@ -2,6 +2,7 @@
 import type { AgentConfig } from "../../control/types.js";
 import type { HttpTls } from "../../http/server.js";
 import { certificateEndMs, describeExpiry } from "../../transport/index.js";
+import { isOwnAuthority, parseCertificates } from "../../transport/pki.js";
 import { describeWithHint } from "../errors.js";
 import type { Logger } from "../runtime/logger.js";
 import { type Credentials, loadCredentials, loadHttpTls, reloadCredentials, reloadHttpTls } from "./credentials.js";
@@ -24,6 +25,7 @@ export class SecretFiles {
   #isLoaded = false;
   /** Cached because it is read several times per lease period. */
   #certificateEndMs: number | null = null;
+  #authorities: string | null = null;
   #expiryToldAtMs = Number.NEGATIVE_INFINITY;
   /** Serializes reloads of the files. */
   #reading: Promise<void> = Promise.resolve();
@@ -43,6 +45,20 @@ export class SecretFiles {
   /** The expiry of this node's peer certificate, or null if it has none. */
   get certificateEndMs(): number | null {
     return this.#certificateEndMs;
+  }
+
+  /** See `Network.authorities`. */
+  get authorities(): string {
+    if (this.#httpTls === null) return "";
+    try {
+      this.#authorities ??= parseCertificates(String(this.#credentials.tls?.ca ?? ""))
+        .filter(isOwnAuthority)
+        .join("");
+    } catch {
+      // TLS tolerates a damaged certificate after a sound one.
+      this.#authorities = "";
+    }
+    return this.#authorities;
   }
 
   /** Warns at most once a day. Call more often than that. */
@@ -113,6 +129,7 @@ export class SecretFiles {
 
   #use(credentials: Credentials): void {
     this.#credentials = credentials;
+    this.#authorities = null;
     for (const warning of credentials.warnings ?? []) this.#options.log.warning(warning);
     this.#certificateEndMs = credentials.tls === null ? null : certificateEndMs(credentials.tls.cert);
   }

@@ -216,6 +216,7 @@ function sockets(
     },
     isAuthenticated: () => files.credentials.secrets.length > 0 || files.credentials.tls !== null,
     certificateEndMs: () => files.certificateEndMs,
+    authorities: () => files.authorities,
   };
   const provisioning = new Provisioning(agent, network, () => files.readAgain());
   const endpoints: Endpoints = {

@@ -18,7 +18,10 @@ export function withDrain(command: Command): Command {
       "how long the primary waits for running transactions (default: pg_replica.drain_timeout)",
       seconds(0, 3600),
     )
-    .option("--force", "continue despite a drain timeout, a failed pre_switchover or another collation version");
+    .option(
+      "--force",
+      "continue despite a drain timeout, a failed pre_switchover or pooler check, or another collation version",
+    );
 }
 
 export function drainOf({ drainTimeout, force }: DrainFlags): DrainOptions | undefined {

@@ -34,6 +34,37 @@ export interface Route {
   readonly primary: ServerAddress | null;
   /** The base URLs of the members' HTTP endpoints. */
   readonly agents: readonly string[];
+  /** The certificates of the cluster's own CAs, as PEM text. Only a primary that uses HTTPS sends them. */
+  readonly authorities?: string | undefined;
+  /** Set while the primary waits for this pooler's `CheckAnswer`. */
+  readonly check?: CheckRequest | undefined;
+}
+
+export interface CheckRequest {
+  readonly id: number;
+  /** The running members, the primary first. Only it and its possible successors have a `server`. */
+  readonly nodes: ReadonlyArray<{
+    readonly name: string;
+    readonly agent: string | null;
+    readonly server: ServerAddress | null;
+  }>;
+}
+
+/** No node has this name. */
+export const anySuccessor = "*";
+
+export interface PoolerProblem {
+  readonly level: "error" | "warning" | "unknown";
+  /** The node to which the pooler could not follow a switchover, or `anySuccessor`. */
+  readonly successor?: string | undefined;
+  /** Completes a sentence that begins with the pooler's name. */
+  readonly problem: string;
+  readonly fix: string;
+}
+
+export interface CheckAnswer {
+  readonly id: number;
+  readonly problems: readonly PoolerProblem[];
 }
 
 export interface PoolerReport {
@@ -44,6 +75,11 @@ export interface PoolerReport {
   readonly state: "serving" | "drained" | "down";
   /** False if the pooler has copies of the passwords. A 0.3.0 follower does not say. */
   readonly usesLookup?: boolean;
+  /** Followers before 0.5.0 ignore a `CheckRequest`. */
+  readonly canCheck?: boolean;
+  readonly checked?: CheckAnswer | undefined;
+  /** The request only tests a new connection, and says nothing about the pooler. */
+  readonly isTrial?: boolean;
 }
 
 export interface PoolerGoal {

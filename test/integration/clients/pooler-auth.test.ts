@@ -9,6 +9,7 @@ import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { poolerPaths, userList } from "../../../src/cli/routing/pgbouncer/files.js";
+import type { Diagnosis } from "../../../src/control/api/diagnosis.js";
 import { poolerKeyDigest } from "../../../src/http/pooler.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
@@ -86,6 +87,70 @@ scenario("a new database works, and a client of a missing one gets an error", as
   await idle.query("SELECT");
   await idle.end();
 });
+
+/** The findings of the check "pooler". */
+async function poolerFindings(): Promise<string> {
+  const { findings } = JSON.parse((await pgReplica(pooler.cluster, "b", "doctor", "--format", "json")).out);
+  return (findings as Diagnosis[])
+    .flatMap(({ check, level, problem }) => (check === "pooler" ? `${level}: ${problem}` : []))
+    .join("\n");
+}
+
+scenario("doctor and a switchover's checks find the logins that only a new connection would fail", async (cluster) => {
+  const client = await session({ ...pooler.config, user: "app", password: "one" });
+  await client.query("SELECT");
+  const dryRun = (...flags: string[]) => pgReplica(cluster, "a", "switchover", "--dry-run", ...flags);
+  const expectRefusal = async (cause: RegExp) => {
+    await client.query("SELECT");
+    assert.match(await poolerFindings(), new RegExp(`^error: pooler \\S+ ${cause.source}`, "m"));
+    const refused = await dryRun();
+    assert.equal(refused.code, 2);
+    assert.match(refused.err, cause);
+    assert.equal((await dryRun("--force")).code, 0);
+  };
+
+  // Both nodes get the rule, so that the check for drift finds nothing.
+  const hba = (node: string) => `${cluster.node(node).pgdata}/pg_hba.conf`;
+  const rules = readFileSync(hba("a"), "utf8");
+  const useRules = async (text: string, admits: boolean) => {
+    for (const node of ["a", "b"]) {
+      writeFileSync(hba(node), text);
+      await ask(cluster, node, "SELECT pg_reload_conf()");
+      const config = serverConfig(cluster, cluster.node(node));
+      await waitFor("the reload", async () => (await getsIn(config, "app", "one")) === admits, 30_000);
+    }
+  };
+  await useRules(`host all app all reject\n${rules}`, false);
+  await expectRefusal(/cannot make a new login to node "b": .*pg_hba.conf rejects/);
+  await useRules(rules, true);
+
+  const { user, password } = lookupLogin();
+  await sql(`ALTER ROLE ${user} PASSWORD 'other'`);
+  await expectRefusal(/cannot look up passwords in database "postgres": .*password authentication failed/);
+  await sql(`ALTER ROLE ${user} PASSWORD '${password}'`);
+  assert.equal((await dryRun()).code, 0);
+  await client.end();
+});
+
+scenario(
+  "after a password is set again, doctor warns, a waiting client gets an error, and idle ones stay",
+  async () => {
+    const config = { ...pooler.config, user: "app", password: "one" };
+    const [idle, busy] = [await session(config), await session(config)];
+    const isQuiet = async () => ((await getsIn(config, "app", "one")) && (await poolerFindings())) === "";
+    await waitFor("doctor to find nothing", isQuiet, 30_000);
+    await sql("ALTER ROLE app PASSWORD 'one'");
+    assert.match(await poolerFindings(), /^warning: .* role "app" in database "postgres", .* password was set again/);
+    // A connection that is older than the role has no user name.
+    const end = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+      WHERE backend_type = 'client backend' AND coalesce(usename, 'app') = 'app'`;
+    await waitFor("the pool's server connections to end", async () => (await sql(end)).length === 0, 30_000);
+    await assert.rejects(busy.query("SELECT"), /query_wait_timeout|password authentication failed/);
+    await waitFor("doctor to find nothing after a login", isQuiet, 30_000);
+    await idle.query("SELECT");
+    await idle.end();
+  },
+);
 
 scenario("names with special characters work, and so does a database without CONNECT for PUBLIC", async () => {
   const name = pg.escapeIdentifier(odd);

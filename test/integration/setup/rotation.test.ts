@@ -9,6 +9,7 @@ import { Network } from "../../lab/network.js";
 
 const files = "/var/lib/pg_replica";
 const pooler = "/var/lib/postgresql/pooler";
+const pgdata = "/var/lib/postgresql/pg_replica";
 const hasPooler = existsSync("/usr/sbin/pgbouncer");
 const asPostgres = "runuser -u postgres --";
 const stop =
@@ -74,7 +75,17 @@ withMachines("rotating the credentials", () => {
     await w.run(`pg_replica setup --yes --witness --join ${oldToken}`);
     await a.run(`cp ${files}/ca.crt /run/client-ca.crt`);
     if (hasPooler) {
-      await a.run(`${asPostgres} pg_replica pgbouncer --directory ${pooler} --user app --server-ca ${files}/ca.crt
+      for (const machine of [a, b]) {
+        await machine.run(
+          `printf "pg_replica.http_tls_%s_file = '${files}/node.%s'\\n" cert crt key key >> ${pgdata}/pg_replica.conf`,
+        );
+        await machine.sql("SELECT pg_reload_conf()");
+        await a.waitForCommand(
+          `curl -sf --cacert ${files}/ca.crt https://${machine.address}:8008/cluster`,
+          new RegExp(`https://${machine.address}`),
+        );
+      }
+      await a.run(`${asPostgres} pg_replica pgbouncer --directory ${pooler} --user app --server-ca ${files}/ca.crt --cacert ${files}/ca.crt
         echo 'server_lifetime = 0' >> ${pooler}/local.ini
         ${asPostgres} pgbouncer ${pooler}/pgbouncer.ini &> /var/log/pgbouncer.log &
         ${asPostgres} pg_replica pgbouncer follow --directory ${pooler} &> /var/log/follow.log &`);
@@ -152,6 +163,19 @@ withMachines("rotating the credentials", () => {
       assert.doesNotMatch(await machine.run(`ls -A ${files}`), /rotation|peer-keys|next|^\./m);
   });
 
+  test("the pooler trusts only the new CA over HTTPS, and a server-ca.crt without it stops a switchover", async () => {
+    if (!hasPooler) return;
+    const { ca } = JSON.parse(await a.run(`cat ${pooler}/follow.json`));
+    assert.equal(ca.trim(), (await a.run(`cat ${files}/ca.crt`)).trim());
+    assert.doesNotMatch(await a.run("pg_replica doctor || true"), /pooler/);
+    await put(a, `${pooler}/server-ca.crt`, await c.run("cat /run/copy/ca.crt"));
+    assert.match(
+      await a.run("pg_replica switchover --dry-run", refused),
+      /new login to node "b".*certificate verify failed/,
+    );
+    await a.run(`cp ${files}/ca.crt ${pooler}/server-ca.crt; pg_replica switchover --dry-run`);
+  });
+
   test("nothing on the removed machine opens anything", async () => {
     assert.match(await c.run("cat /run/session.log"), /terminating connection due to administrator command/);
     // Clients get the new CA's certificate, so it is no secret.
@@ -198,7 +222,7 @@ withMachines("rotating the credentials", () => {
 
   for (const what of ["all --confirm", "password"]) {
     test(`a node that is skipped by "rotate ${what}" enrolls again and keeps its data`, async () => {
-      const inode = "stat -c %i /var/lib/postgresql/pg_replica/PG_VERSION";
+      const inode = `stat -c %i ${pgdata}/PG_VERSION`;
       const before = await c.run(`${inode}; ${stop}`);
       await a.waitForCommand(`pg_replica rotate ${what} --dry-run || true`, /node "c" is unreachable[\s\S]*--skip c/);
       assert.match(

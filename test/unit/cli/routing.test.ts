@@ -2,9 +2,15 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { haproxyConfig } from "../../../src/cli/routing/haproxy.js";
-import { parseFollowerSettings, pgbouncerIni, primaryIni, userList } from "../../../src/cli/routing/pgbouncer/files.js";
+import {
+  parseFollowerSettings,
+  pgbouncerIni,
+  primaryIni,
+  userList,
+  versionIni,
+} from "../../../src/cli/routing/pgbouncer/files.js";
 import { tcpTimeouts } from "../../../src/cli/routing/timeouts.js";
-import { clientUri } from "../../../src/cli/routing/uri.js";
+import { clientUri, proxyAdvice } from "../../../src/cli/routing/uri.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
 
 test("no generated setting limits a slow peer by default", () => {
@@ -40,6 +46,18 @@ test("a URI has the timeouts that are asked for, in whole seconds", () => {
     clientUri(view, { dbname: "d", user: "a&b", driver: "jdbc", socketTimeout: 60 }),
     /^jdbc:postgresql:\/\/10.*\/d\?user=a%26b&targetServerType=primary&.*socketTimeout=60&/,
   );
+});
+
+test("the advice to use a proxy is one line, with the wait of the printed URI", () => {
+  assert.match(proxyAdvice({}), /^a new connection waits 20 s for a lost host; .*pgbouncer.*haproxy"$/);
+  assert.match(proxyAdvice({ driver: "jdbc" }), /waits 10 s/);
+  assert.match(proxyAdvice({ connectTimeout: 2.5 }), /waits 3 s/);
+  assert.match(proxyAdvice({ connectTimeout: 0 }), /waits for minutes/);
+});
+
+test("max_prepared_statements is set only for a PgBouncer that has it off by default", () => {
+  assert.match(versionIni({ max_prepared_statements: "0" }), /^max_prepared_statements = 200$/m);
+  for (const defaults of [{}, { max_prepared_statements: "200" }]) assert.match(versionIni(defaults), /^;.*\n$/);
 });
 
 test("names and addresses cannot add settings to PgBouncer's files", () => {

@@ -5,11 +5,20 @@ import pg from "pg";
 const answerTimeoutMs = 2000;
 const loginWaitMs = 1000;
 /** PgBouncer applies its timeouts three times a second. */
-const maintenanceMs = 450;
+export const maintenanceMs = 450;
 const pollMs = 20;
 
-type Count = "cl_active" | "cl_waiting" | "sv_active" | "sv_idle" | "sv_used" | "sv_tested" | "sv_login";
+type Count =
+  | `cl_${"active" | "waiting"}`
+  | `sv_${"active" | "idle" | "used" | "tested" | "login"}`
+  | `maxwait${"" | "_us"}`;
 export type Pool = Readonly<Record<"database" | "user" | "pool_mode", string> & Record<Count, string | number>>;
+
+export type ServerConnection = Readonly<Record<"database" | "user" | "connect_time" | "request_time", string>>;
+
+export function serverCount({ sv_active, sv_idle, sv_used, sv_tested }: Pool): number {
+  return Number(sv_active) + Number(sv_idle) + Number(sv_used) + Number(sv_tested);
+}
 
 export class AdminConsole {
   readonly #config: pg.ClientConfig;
@@ -103,13 +112,28 @@ export class AdminConsole {
     return killed !== undefined;
   }
 
-  /** Disconnects the clients that have waited this long for a server, unless local.ini sets a limit of its own. */
-  async expireWaiting(seconds: number): Promise<void> {
-    const { rows } = await this.#query("SHOW CONFIG");
-    if (Number(rows.find(({ key }) => key === "query_wait_timeout")?.value) !== 0) return;
-    await this.#query(`SET query_wait_timeout = ${seconds}`);
+  /** Disconnects the clients that have waited this long for a server. After an error, `resume` restores the setting. */
+  async expireWaiting(waitedMs: number): Promise<void> {
+    const before = Number((await this.settings()).query_wait_timeout);
+    if (before > 0 && before * 1000 <= waitedMs) return;
+    await this.#query(`SET query_wait_timeout = '${(waitedMs / 1000).toFixed(3)}'`);
     await sleep(maintenanceMs);
-    await this.#query("SET query_wait_timeout = 0");
+    await this.#query(`SET query_wait_timeout = '${before}'`);
+  }
+
+  async settings(column: "value" | "default" = "value"): Promise<Record<string, string>> {
+    return Object.fromEntries((await this.#query("SHOW CONFIG")).rows.map((row) => [row.key, row[column] ?? ""]));
+  }
+
+  async servers(): Promise<ServerConnection[]> {
+    return (await this.#query("SHOW SERVERS")).rows;
+  }
+
+  /** The databases that lead to this server under their own names. local.ini may define others. */
+  async databasesAt({ host, port }: { readonly host: string; readonly port: number }): Promise<string[]> {
+    const { rows } = await this.#query("SHOW DATABASES");
+    const isPlain = (row: pg.QueryResultRow) => row.name === row.database && !row.force_user;
+    return rows.filter((row) => row.host === host && Number(row.port) === port && isPlain(row)).map(({ name }) => name);
   }
 
   /** True if PgBouncer has loaded this target. */

@@ -11,6 +11,7 @@ export function poolerPaths(directory: string) {
     config: join(directory, "pgbouncer.ini"),
     local: join(directory, "local.ini"),
     primary: join(directory, "primary.ini"),
+    version: join(directory, "version.ini"),
     users: join(directory, "userlist.txt"),
     follower: join(directory, "follow.json"),
     cert: join(directory, "pooler.crt"),
@@ -52,7 +53,7 @@ const maxClients = 5000;
  * See extension/config/pooler_lookup.c. An older library would echo the name. PgBouncer takes an empty or null secret, and any
  * other text, for a password, so those must yield no row.
  */
-const authQuery =
+export const authQuery =
   "SELECT $1::pg_catalog.text, secret FROM pg_catalog.set_config('pg_replica.pooler_lookup', $1, true) AS secret " +
   "WHERE pg_catalog.starts_with(secret, 'SCRAM-SHA-256$') AND pg_catalog.textne(secret, $1)";
 
@@ -102,6 +103,7 @@ tcp_keepintvl = ${tcp.intervalSeconds}
 tcp_keepcnt = ${tcp.count}
 tcp_user_timeout = ${tcp.userTimeoutMs ?? 0}
 
+%include ${paths.version}
 %include ${paths.local}
 `;
 }
@@ -114,6 +116,15 @@ export function copiesSecrets(config: string): boolean {
 /** Returns null if the auth file has no password for the lookup role. */
 export function lookupPassword(users: string | null, role: string): string | null {
   return new RegExp(`^"${role}" "([0-9a-f]{64})"$`, "m").exec(users ?? "")?.[1] ?? null;
+}
+
+/**
+ * PgBouncer refuses to start with a setting that it does not know, and the directory may be meant for another host. So the
+ * follower adds the settings that depend on the version. 1.21 to 1.23 track prepared statements only if they are told to.
+ */
+export function versionIni(defaults: Readonly<Record<string, string>> = {}): string {
+  const settings = defaults.max_prepared_statements === "0" ? "max_prepared_statements = 200\n" : "";
+  return `; Rewritten by "pg_replica pgbouncer follow". Empty this file before going back to a PgBouncer before 1.21.\n${settings}`;
 }
 
 /** Replaces primary.ini. Without a database, PgBouncer rejects every client. */

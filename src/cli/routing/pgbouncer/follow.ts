@@ -3,11 +3,19 @@
 import { hostname } from "node:os";
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type PoolerReport, RouteTable } from "../../../control/api/route.js";
+import {
+  type CheckAnswer,
+  type CheckRequest,
+  type PoolerReport,
+  type Route,
+  RouteTable,
+} from "../../../control/api/route.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
 import { Queue } from "../../../storage/queue.js";
 import { CliError, describeError } from "../../errors.js";
 import type { Terminal } from "../../output/terminal.js";
+import { withAuthorities } from "./authorities.js";
+import { Checker } from "./checker.js";
 import { copiesSecrets, type FollowerSettings, parseFollowerSettings, poolerPaths } from "./files.js";
 import { Pooler } from "./pooler.js";
 import { pollRoute, RevokedKeyError } from "./route-client.js";
@@ -16,6 +24,8 @@ const retryMs = 250;
 const drainPollMs = 5;
 /** A pooler that is still draining reports this often. */
 const drainReportMs = 200;
+/** So does one that is still checking. It cannot hear of a failover in between. */
+const checkReportMs = 50;
 /** Lets the agents answer before a follower that restarts during a switchover concludes that it is cut off. */
 const startupMs = 1000;
 
@@ -34,11 +44,16 @@ class Follower {
   readonly #usesLookup: boolean;
   readonly #log: (text: string) => void;
   readonly #pooler: Pooler;
+  readonly #checker: Checker;
+  readonly #report: PoolerReport;
   readonly #routes = new RouteTable();
   readonly #polled = new Set<string>();
   /** The last problem logged for each subject. */
   readonly #problems = new Map<string, string>();
   #settings: FollowerSettings;
+  /** The CA in the file when it was last read or written. */
+  #savedCa: string | undefined;
+  #check: { readonly id: number; readonly answer: Promise<CheckAnswer> } | null = null;
   #isRevoked = false;
   readonly #passes = new Queue();
   #next: Promise<PoolerReport["state"]> | null = null;
@@ -49,6 +64,11 @@ class Follower {
     this.#settings = settings;
     this.#log = log;
     this.#pooler = new Pooler(directory, settings.port, log);
+    this.#savedCa = settings.ca;
+    const name = `${hostname()}:${settings.port}`;
+    this.#report = { name, revision: "", state: "serving", usesLookup: this.#usesLookup, canCheck: true };
+    const trial = { ...this.#report, isTrial: true };
+    this.#checker = new Checker(directory, settings.port, (agent) => pollRoute(agent, this.#settings, trial));
   }
 
   async run(): Promise<never> {
@@ -61,37 +81,52 @@ class Follower {
     for (await sleep(startupMs); ; await sleep(retryMs)) {
       await this.#converge();
       this.#trackMembers();
+      const route = this.#routes.best(performance.now());
+      if (route?.status === "open" && route.primary !== null)
+        this.#checker.noteRoles(this.#pooler.pools, route.primary);
     }
   }
 
-  /** Saves the member list, so that the follower still finds a cluster whose nodes have all been replaced. */
   #trackMembers(): void {
-    const route = this.#routes.best(performance.now());
-    if (route?.status === "open" && route.agents.join() !== this.#settings.agents.join()) {
-      this.#settings = { ...this.#settings, agents: [...route.agents] };
-      try {
-        replaceFileDurably(this.#file, JSON.stringify(this.#settings));
-      } catch (error) {
-        this.#logOnce("could not save the member list", error);
-      }
+    try {
+      this.#updateSettings(this.#routes.best(performance.now()));
+    } catch (error) {
+      this.#logOnce(`could not update "${this.#file}"`, error);
     }
     for (const agent of this.#settings.agents) if (!this.#polled.has(agent)) void this.#poll(agent);
   }
 
+  /** Saves the members and the CA, so that the follower still finds a cluster in which they have all been replaced. */
+  #updateSettings(route: Route | undefined): void {
+    // The directory may have been generated again, with another --cacert.
+    const { ca: savedCa } = parseFollowerSettings(readFileIfThere(this.#file)) ?? { ca: this.#savedCa };
+    if (savedCa !== this.#savedCa) this.#settings = { ...this.#settings, ca: savedCa };
+    this.#savedCa = savedCa;
+    if (route?.status !== "open") return;
+    const ca = withAuthorities(this.#settings.ca, route.authorities);
+    if (ca === this.#settings.ca && route.agents.join() === this.#settings.agents.join()) return;
+    if (ca !== this.#settings.ca) this.#log("updated the cluster's CA certificates");
+    this.#settings = { ...this.#settings, agents: [...route.agents], ca };
+    replaceFileDurably(this.#file, JSON.stringify(this.#settings));
+    this.#savedCa = ca;
+  }
+
   async #poll(agent: string): Promise<void> {
     const subject = `could not poll ${agent}`;
-    const name = `${hostname()}:${this.#settings.port}`;
-    let report: PoolerReport = { name, revision: "", state: "serving", usesLookup: this.#usesLookup };
+    let report = this.#report;
     this.#polled.add(agent);
     while (this.#settings.agents.includes(agent)) {
       try {
-        const route = await pollRoute(agent, this.#settings, report);
+        const { authorities, ...rest } = await pollRoute(agent, this.#settings, report);
+        // Only a node that the present CA vouches for may name the next one.
+        const route: Route = agent.startsWith("https:") ? { ...rest, authorities } : rest;
         // A node that lags may still accept a revoked key.
         if (route.fromHolder) this.#isRevoked = false;
         this.#problems.delete(subject);
         this.#routes.heard(agent, route, performance.now());
         const state = await (route.status === "drain" ? this.#drain() : this.#converge());
-        report = { ...report, revision: route.revision, state };
+        const checked = route.check && (await this.#answer(route.check));
+        report = { ...report, revision: route.revision, state, checked };
       } catch (error) {
         this.#logOnce(subject, error);
         if (error instanceof RevokedKeyError) this.#noteRevoked();
@@ -101,6 +136,12 @@ class Follower {
       }
     }
     this.#polled.delete(agent);
+  }
+
+  /** The answer travels in a poll, because the poll's connection may be the only one that the follower can still use. */
+  #answer(request: CheckRequest): Promise<CheckAnswer | undefined> {
+    if (this.#check?.id !== request.id) this.#check = { id: request.id, answer: this.#checker.check(request) };
+    return Promise.race([this.#check.answer, sleep(checkReportMs, undefined)]);
   }
 
   /** The directory may have been generated again, with a new key. The sessions of the old key end in any case. */

@@ -23,6 +23,7 @@ import {
   primaryIni,
   systemdUnits,
   unitName,
+  versionIni,
 } from "./files.js";
 
 export interface GenerateOptions
@@ -66,6 +67,7 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
   }
   if (serverCa !== undefined) replaceFileDurably(paths.serverCa, serverCa);
   if (key !== before?.key || !existsSync(paths.primary)) replaceFileDurably(paths.primary, target);
+  if (!existsSync(paths.version)) replaceFileDurably(paths.version, versionIni());
   if (!existsSync(paths.local)) replaceFileDurably(paths.local, "; Your own settings for the [pgbouncer] section.\n");
   replaceFileDurably(paths.config, pgbouncerIni(layout, lookupRole));
   const units = systemdUnits({

@@ -1,9 +1,9 @@
 /** Brings one PgBouncer to the wanted state from any state, including one left by a follower that was killed. */
 import { renameSync, writeFileSync } from "node:fs";
 import type { PoolerGoal, PoolerReport, ServerAddress } from "../../../control/api/route.js";
-import { readFileIfThere } from "../../../storage/durable-file.js";
-import { AdminConsole } from "./console.js";
-import { poolerPaths, primaryIni, revokedIni } from "./files.js";
+import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
+import { AdminConsole, type Pool } from "./console.js";
+import { poolerPaths, primaryIni, revokedIni, versionIni } from "./files.js";
 import { StrandedClients } from "./stranded.js";
 import { Watchdog } from "./watchdog.js";
 
@@ -12,6 +12,7 @@ export class Pooler {
   readonly #watchdog: Watchdog;
   readonly #stranded: StrandedClients;
   readonly #primaryFile: string;
+  readonly #versionFile: string;
   readonly #log: (text: string) => void;
   #state: "unknown" | "serving" | "paused" = "unknown";
   #pausedAtMs = 0;
@@ -29,8 +30,14 @@ export class Pooler {
     this.#watchdog = new Watchdog(paths.pid);
     this.#stranded = new StrandedClients(this.#console, log);
     this.#primaryFile = paths.primary;
+    this.#versionFile = paths.version;
     this.#target = readFileIfThere(paths.primary);
     this.#log = log;
+  }
+
+  /** As last seen while serving. */
+  get pools(): readonly Pool[] {
+    return this.#stranded.pools;
   }
 
   /** Must be called at least once a second while paused, or the watchdog resumes PgBouncer. Calls must not overlap. */
@@ -70,6 +77,7 @@ export class Pooler {
       return "serving";
     }
     await this.#console.connect();
+    if (this.#state === "unknown") await this.#writeVersion();
     await this.#watchdog.arm();
     // RELOAD aborts logins as well, so it too happens under a pause.
     if (this.#state !== "paused") {
@@ -97,6 +105,12 @@ export class Pooler {
     this.#state = "serving";
     this.#log(primary === null ? "serving, but no primary is known" : `serving node "${primary.name}"`);
     return "serving";
+  }
+
+  /** The next reload applies it. A directory from before 0.5.0 has no such file. */
+  async #writeVersion(): Promise<void> {
+    const text = versionIni(await this.#console.settings("default"));
+    if ((readFileIfThere(this.#versionFile) ?? text) !== text) replaceFileDurably(this.#versionFile, text);
   }
 
   /** Returns true if the file changed. It is not synced: clients are waiting, and the next start repairs it. */

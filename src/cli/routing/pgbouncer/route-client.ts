@@ -6,6 +6,8 @@ import * as v from "valibot";
 import { type PoolerReport, type Route, routeExpiryMs } from "../../../control/api/route.js";
 import type { FollowerSettings } from "./files.js";
 
+const serverSchema = v.nullable(v.object({ name: v.string(), host: v.string(), port: v.number() }));
+const nodeSchema = v.object({ name: v.string(), agent: v.nullable(v.pipe(v.string(), v.url())), server: serverSchema });
 const routeSchema = v.pipe(
   v.string(),
   v.parseJson(),
@@ -16,8 +18,10 @@ const routeSchema = v.pipe(
     fromHolder: v.boolean(),
     status: v.picklist(["open", "drain", "hold"]),
     holdMs: v.optional(v.number()),
-    primary: v.nullable(v.object({ name: v.string(), host: v.string(), port: v.number() })),
+    primary: serverSchema,
     agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
+    authorities: v.optional(v.string()),
+    check: v.optional(v.object({ id: v.number(), nodes: v.array(nodeSchema) })),
   }),
 );
 
@@ -26,12 +30,17 @@ const revocationSchema = v.pipe(v.string(), v.parseJson(), v.object({ error: v.l
 /** The primary has rejected the key. Any other node may just not know it yet. */
 export class RevokedKeyError extends Error {}
 
+/** A trial makes a connection of its own. Other polls keep using theirs, however old it is. */
 export async function pollRoute(agent: string, { key, ca }: FollowerSettings, report: PoolerReport): Promise<Route> {
   const signal = AbortSignal.timeout(routeExpiryMs);
   const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
   const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
     (agent.startsWith("https:") ? https : http)
-      .request(`${agent}/pooler`, { method: "POST", headers, ca, signal }, resolve)
+      .request(
+        `${agent}/pooler`,
+        { method: "POST", headers, ca, signal, ...(report.isTrial && { agent: false }) },
+        resolve,
+      )
       .on("error", (error) => reject(signal.aborted ? new Error("the agent does not answer") : error))
       .end(JSON.stringify(report));
   });

@@ -112,6 +112,7 @@ function agent(selfId = 1) {
     poolers,
     ask,
     hearPrimary: (said: Partial<Gossip>) => heard.set(1, { receivedAtMs: 0, gossip: gossip(1, said) }),
+    hearStandby: (id: number) => heard.set(id, { receivedAtMs: clock.now(), gossip: gossip(id, { role: "standby" }) }),
     beginDrain: () => Object.assign(switchover, { progress: { text: "draining", draining: true } }),
   };
 }
@@ -255,11 +256,75 @@ test("a new agent gives the poolers a second to reconnect, unless no key is regi
 test("only the primary warns of poolers that use copies of the passwords", async () => {
   const warnedOf = async (selfId: number) => {
     const { poolers, ask } = agent(selfId);
-    await ask({ name: "lookup" });
+    await ask({ name: "lookup", canCheck: true });
     await ask({ name: "copies", usesLookup: false });
     return poolers.findings.map(({ subject }) => subject);
   };
   assert.deepEqual([await warnedOf(1), await warnedOf(2)], [["copies"], []]);
+});
+
+test("a check asks each pooler about the running nodes, and turns its answer into findings", async () => {
+  const { clock, poolers, ask, hearStandby } = agent();
+  const { revision } = await ask({ canCheck: true });
+  hearStandby(2);
+  const checked = poolers.check();
+  const { check } = await ask({ canCheck: true, revision });
+  assert.deepEqual(
+    check?.nodes.map(({ agent, server }) => [agent, server?.host]),
+    [
+      ["http://a:8008", "a"],
+      ["http://b:8008", "b"],
+    ],
+  );
+  const problems = ["b", "*", undefined].map(
+    (successor) => ({ level: "error", successor, problem: "fails", fix: "" }) as const,
+  );
+  await ask({ canCheck: true, checked: { id: check.id - 1, problems } });
+  assert.equal(poolers.findings.length, 0, "that answer is to an earlier check");
+  await ask({ canCheck: true, checked: { id: check.id, problems } });
+  await clock.finish(checked);
+  assert.deepEqual(
+    poolers.findings.map(({ problem, blocks, peer }) => [problem, blocks, peer]),
+    [
+      ["pooler p fails", ["switchover"], 2],
+      ["pooler p fails", ["switchover"], undefined],
+      ["pooler p fails", [], undefined],
+    ],
+  );
+});
+
+test("a follower that is too old or does not answer is reported as not checked, and blocks nothing", async () => {
+  const { clock, poolers, ask } = agent();
+  const poll = async () => {
+    await ask({ name: "old" });
+    await ask({ name: "silent", canCheck: true });
+  };
+  await poll();
+  const checked = poolers.check();
+  await clock.finish(checked);
+  await poll();
+  assert.deepEqual(
+    poolers.findings.map(({ subject, level, blocks }) => [subject, level, blocks]),
+    [
+      ["old", "unknown", []],
+      ["silent", "unknown", []],
+    ],
+  );
+});
+
+test("the primary warns of a key that no pooler uses, and of a pooler that has gone silent", async () => {
+  const { clock, poolers, ask } = agent();
+  const problems = () => poolers.findings.map(({ problem }) => problem);
+  await ask({ isTrial: true });
+  assert.deepEqual(problems(), []);
+  await clock.advance(10_000);
+  assert.deepEqual(problems(), ["no pooler with key key follows the cluster"]);
+  await ask({ canCheck: true });
+  assert.deepEqual(problems(), []);
+  await clock.advance(10_000);
+  assert.deepEqual(problems(), ["pooler p no longer follows the cluster"]);
+  await ask({ canCheck: true });
+  assert.deepEqual(problems(), []);
 });
 
 test("only the primary drops the role of a revoked key", async () => {

@@ -113,6 +113,18 @@ describe("a restart", () => {
   });
 });
 
+describe("a switchover to b", () => {
+  const pooler = (peer?: number): Facts => ({
+    findings: { a: [{ ...blocking("switchover"), check: "pooler", ...(peer && { peer }) }] },
+  });
+  testCases({ target: "b" }, [
+    ["if a pooler can follow to no node", pooler(), /"b" would lose clients/],
+    ["if a pooler cannot log in to b", pooler(2), /"b" would lose clients/],
+    ["if a pooler cannot log in to another standby", pooler(3), null],
+  ]);
+  testCases({ target: "b", force: true }, [["with force, although a pooler cannot follow", pooler(), null]]);
+});
+
 describe("a switchover to any node", () => {
   const noHook = [blocking("promotion")];
   testCases({}, [

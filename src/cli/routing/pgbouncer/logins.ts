@@ -1,0 +1,84 @@
+/** Logs in to the servers as PgBouncer would after its next reload. */
+import { isAbsolute, join } from "node:path";
+import type pg from "pg";
+import type { ServerAddress } from "../../../control/api/route.js";
+import { withConnection } from "../../../postgres/client/connection.js";
+import { formatConninfo } from "../../../postgres/client/conninfo.js";
+import { LoginError } from "../../../postgres/client/login-error.js";
+import { readFileIfThere } from "../../../storage/durable-file.js";
+import { authQuery, lookupPassword, poolerPaths } from "./files.js";
+
+export interface Login {
+  readonly database: string;
+  readonly user: string;
+}
+
+const limitMs = 3000;
+
+export class TrialLogins {
+  /** Null if the pooler has copies of the passwords. */
+  readonly lookupRole: string | null;
+  readonly #password: string;
+  readonly #parameters: Readonly<Record<string, string>>;
+
+  /** @param settings PgBouncer's, which include those of local.ini */
+  constructor(directory: string, settings: Readonly<Record<string, string>>) {
+    const role = settings.auth_user ?? "";
+    const password = /^\w+$/.test(role) ? lookupPassword(readFileIfThere(poolerPaths(directory).users), role) : null;
+    this.lookupRole = password === null ? null : role;
+    this.#password = password ?? "";
+    // Keeps libpq from using the files in this user's home directory.
+    const none = join(directory, "no-such-file");
+    const file = (name: string) => (isAbsolute(settings[name] ?? "") ? (settings[name] ?? none) : none);
+    const mode = settings.server_tls_sslmode ?? "prefer";
+    const sslrootcert = mode.startsWith("verify") ? file("server_tls_ca_file") : none;
+    this.#parameters = {
+      sslmode: mode.startsWith("verify") && sslrootcert === none ? "require" : mode,
+      sslrootcert,
+      sslcert: file("server_tls_cert_file"),
+      sslkey: file("server_tls_key_file"),
+      gssencmode: "disable",
+      passfile: none,
+    };
+  }
+
+  /**
+   * Goes as far as the server's request for a password, which tests the network, TLS and pg_hba.conf. The later steps depend
+   * on the catalogs, which all nodes share.
+   * @returns null if the server got that far
+   */
+  async knock(server: ServerAddress, login: Login): Promise<LoginError | null> {
+    try {
+      return await this.#connect(server, login, "", async () => null);
+    } catch (error) {
+      if (!(error instanceof LoginError)) throw error;
+      const { reason, code } = error;
+      const isTls = reason === "other" && (code === undefined || code === "28000");
+      if (reason === "not-installed") throw error;
+      return isTls || reason === "unreachable" || reason === "hba" ? error : null;
+    }
+  }
+
+  /**
+   * Returns the SCRAM secret of each role, or null for one that cannot log in.
+   * @throws LoginError
+   */
+  secrets(server: ServerAddress, database: string, roles: readonly string[]): Promise<Map<string, string | null>> {
+    return this.#connect(server, { database, user: this.lookupRole ?? "" }, this.#password, async (client) => {
+      const secrets = new Map<string, string | null>();
+      for (const role of roles) secrets.set(role, (await client.query(authQuery, [role])).rows[0]?.secret ?? null);
+      return secrets;
+    });
+  }
+
+  #connect<T>(
+    { host, port }: ServerAddress,
+    { database, user }: Login,
+    password: string,
+    use: (client: pg.Client) => Promise<T>,
+  ): Promise<T> {
+    const parameters = { host, port: String(port), dbname: database, user, password, ...this.#parameters };
+    const options = { application_name: "pg_replica pooler", connectionTimeoutMillis: limitMs, query_timeout: limitMs };
+    return withConnection(formatConninfo(new Map(Object.entries(parameters))), options, use);
+  }
+}
