@@ -42,7 +42,9 @@ export async function runRound(stage: Stage, system: System, row: Row): Promise<
   note(`  fault on node ${old.name} at ${new Date().toISOString()}`);
   probe.seek();
   replay?.begin();
-  const [first] = await Promise.all([probe.firstElsewhere(), fault.work]);
+  const writing = probe.firstElsewhere();
+  // A switchover command can return long after the first write, but its failure ends the wait.
+  const first = await Promise.race([writing, fault.work.then(() => writing)]);
   const sinceMs = row === "switchover" ? probe.lastBefore().ackedMs : fault.atMs;
   const outageMs = (first?.ackedMs ?? performance.now()) - sinceMs;
   const stopped = Promise.all([probe.stop(), replay?.stop()]);
@@ -51,7 +53,7 @@ export async function runRound(stage: Stage, system: System, row: Row): Promise<
   await old.operator?.bringBack();
   const primary = await waitForAllNodes(system);
   const backMs = performance.now() - fault.atMs;
-  await stopped;
+  await Promise.all([stopped, fault.work]);
 
   if (row === "wal") await configureAll(system, ["RESET max_wal_size", "RESET checkpoint_timeout"]);
   return {
@@ -128,24 +130,27 @@ function inject({ network }: Stage, old: Primary, row: Row): Fault {
   const atMs = performance.now();
   for (const pid of pids) signal(pid, "SIGSTOP");
   const cut = network.cut(isolation(old.name, [...hosts, outside]));
+  const killed = cut.then(() => old.killHost());
   return {
     atMs,
-    work: Promise.all([cut.then(() => old.killHost()), old.operator?.promote()]),
+    work: Promise.all([killed, old.operator?.promote()]),
     heal: async () => {
+      await killed;
       await (await cut)();
       old.startHost();
     },
   };
 }
 
-/** @returns the primary, as soon as both other nodes stream from it */
+/** @returns the primary, as soon as both other nodes stream from it and have caught up */
 function waitForAllNodes({ nodes }: System): Promise<Node> {
   const find = async () => {
     for (const node of nodes) {
-      const sql = "SELECT WHERE NOT pg_is_in_recovery() AND current_setting('transaction_read_only') = 'off'";
+      const sql = "SELECT pg_current_wal_flush_lsn() AS lsn WHERE current_setting('transaction_read_only') = 'off'";
       const answer = await query(node.config, sql).catch(() => null);
       if (!answer?.rowCount) continue;
-      await waitForStandbys(node.config, 2);
+      // A diverged standby also streams for a moment, but is sent nothing of the new timeline.
+      await waitForStandbys(node.config, 2, `least(sent_lsn, replay_lsn) >= '${answer.rows[0].lsn}'`);
       return node;
     }
     return null;
