@@ -51,6 +51,7 @@ typedef struct PgReplicaShared
 	pg_atomic_uint64 logged_at_ns[REPEATING_LINES];	/* log_throttle.c */
 	pg_atomic_uint64 logged_text[REPEATING_LINES];
 	char		marker_key[MARKER_KEY_LENGTH + 1];
+	pg_atomic_uint64 last_commit;	/* each commit writes it, so it is far from the lease's cache line */
 } PgReplicaShared;
 
 #define WORD_OPEN UINT64CONST(1)
@@ -86,6 +87,7 @@ pg_replica_lease_attach(void)
 			pg_atomic_init_u64(&shared->slots[i].realtime_ns, 0);
 		}
 		pg_atomic_init_u64(&shared->drain_since, 0);
+		pg_atomic_init_u64(&shared->last_commit, InvalidXLogRecPtr);
 		pg_atomic_init_u64(&shared->version, 0);
 		pg_atomic_init_u64(&shared->term, 0);
 		pg_atomic_init_u64(&shared->index, 0);
@@ -480,4 +482,20 @@ pg_replica_startup_generation(PG_FUNCTION_ARGS)
 {
 	pg_replica_require_shared_memory();
 	PG_RETURN_INT32(pg_replica_acknowledged_generation());
+}
+
+void
+pg_replica_note_commit(XLogRecPtr end)
+{
+	uint64		known = pg_atomic_read_u64(&shared->last_commit);
+
+	/* A failed exchange updates `known`. */
+	while (known < end && !pg_atomic_compare_exchange_u64(&shared->last_commit, &known, end))
+		;
+}
+
+XLogRecPtr
+pg_replica_last_commit(void)
+{
+	return pg_atomic_read_u64(&shared->last_commit);
 }

@@ -5,6 +5,7 @@
 #ifndef PG_REPLICA_LEASE_H
 #define PG_REPLICA_LEASE_H
 
+#include "access/xlogdefs.h"
 #include "datatype/timestamp.h"
 
 #pragma GCC visibility push(hidden)
@@ -71,6 +72,10 @@ extern int	pg_replica_acknowledged_generation(void);
  */
 extern void pg_replica_publish_promise(int required_standbys);
 extern uint64 pg_replica_published_promise(void);
+
+/* Where the last commit since the server's start ends, for the lag limit. The position only advances. */
+extern void pg_replica_note_commit(XLogRecPtr end);
+extern XLogRecPtr pg_replica_last_commit(void);
 
 /* For marker_guard.c. */
 extern void pg_replica_note_marker_place(Oid database, Oid role);

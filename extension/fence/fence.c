@@ -68,6 +68,7 @@ typedef struct TransactionFacts
 	bool		had_id;			/* it had an XID when its commit was checked */
 	bool		must_be_acknowledged;	/* its commit was checked, so the reply must be too */
 	bool		is_marker;		/* it is in the marker session; set while catalogs are readable */
+	bool		is_housekeeping;	/* losing it would lose no user's data; set likewise */
 	bool		is_repair;		/* the current utility statement was admitted as a repair */
 	bool		became_read_only;	/* the fence made it read-only, not the client */
 } TransactionFacts;
@@ -377,6 +378,7 @@ process_utility(UTILITY_PARAMETERS)
 {
 	/* The standard function may free the tree of a transaction statement. */
 	bool		look_again = needs_look_afterwards(statement->utilityStmt);
+	bool		finishes_prepared = pg_replica_finishes_prepared(statement->utilityStmt);
 	bool		is_repair;
 
 	check_utility(statement->utilityStmt);
@@ -384,6 +386,9 @@ process_utility(UTILITY_PARAMETERS)
 	is_repair = transaction.is_repair;
 	FAULT_POINT("statement_checked");
 	(previous_process_utility ? previous_process_utility : standard_ProcessUtility) (UTILITY_ARGUMENTS);
+	/* No transaction callback sees this commit. */
+	if (finishes_prepared)
+		pg_replica_note_commit(XactLastRecEnd);
 	if (look_again)
 		look_afterwards(is_repair);
 }
@@ -450,6 +455,7 @@ check_commit(const char *what)
 	if (state != FENCE_CLEAR && !has_finished_prepared())
 		refuse(state, what);
 	transaction.must_be_acknowledged = true;
+	transaction.is_housekeeping = pg_replica_is_housekeeping();
 	FAULT_POINT("after_check");
 }
 
@@ -464,12 +470,28 @@ has_written_since(void)
 		(transaction.beyond_temporary || (MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE) == 0);
 }
 
+/*
+ * Records where a commit ends before any client learns of it, even if it is not flushed. PostgreSQL does not keep the end of
+ * a PREPARE record, but a standby that is past its start has all of it.
+ */
+static void
+note_commit(XactEvent event)
+{
+	if (transaction.is_housekeeping)
+		return;
+	if (event == XACT_EVENT_PREPARE)
+		pg_replica_note_commit(ProcLastRecPtr + 1);
+	else if (TransactionIdIsValid(GetTopTransactionIdIfAny()) || IsLogicalWorker())
+		pg_replica_note_commit(XactLastCommitEnd);
+}
+
 /* Decides whether a commit may be acknowledged. The commit is already final, and confirmed by any required standbys. */
 static void
-check_acknowledgement(void)
+check_acknowledgement(XactEvent event)
 {
 	if (!transaction.must_be_acknowledged && !has_written_since())
 		return;
+	note_commit(event);
 	FAULT_POINT("after_commit");
 	if (pg_replica_fence_state(transaction.is_marker) != FENCE_CLEAR)
 		pg_replica_suppress_acknowledgement(LEASE_ENDED);
@@ -497,7 +519,7 @@ pg_replica_fence_event(XactEvent event)
 
 		case XACT_EVENT_COMMIT:
 		case XACT_EVENT_PREPARE:
-			check_acknowledgement();
+			check_acknowledgement(event);
 			break;
 
 		default:

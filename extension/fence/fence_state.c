@@ -51,6 +51,12 @@ pg_replica_fence_state(bool marker)
 	return state;
 }
 
+bool
+pg_replica_is_housekeeping(void)
+{
+	return is_autovacuum() || pg_replica_is_marker_session();
+}
+
 /* Like pg_replica_fence_state(), but checks for the marker key only if that could change the result. Needs a transaction. */
 FenceState
 pg_replica_session_fence_state(void)

@@ -27,6 +27,9 @@ extern bool pg_replica_session_reads_only(void);
 /* Returns true in the agent's own session. Reads catalogs, so it needs a transaction that has not failed. */
 extern bool pg_replica_is_marker_session(void);
 
+/* True in that session and in autovacuum, whose commits hold no user's data. */
+extern bool pg_replica_is_housekeeping(void);
+
 #pragma GCC visibility pop
 
 #endif							/* PG_REPLICA_FENCE_STATE_H */

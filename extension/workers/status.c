@@ -134,8 +134,13 @@ append_primary(StringInfo json)
 	TimeLineID	timeline = ThisTimeLineID;
 	XLogRecPtr	flushed = GetFlushRecPtr();
 #endif
+	XLogRecPtr	replayed = GetXLogReplayRecPtr(NULL);
 
+	/* Until the first commit, any WAL from before the promotion or the start may hold one. */
+	if (XLogRecPtrIsInvalid(pg_replica_last_commit()))
+		pg_replica_note_commit(XLogRecPtrIsInvalid(replayed) ? flushed : replayed);
 	json_append_number(json, "timeline", timeline);
+	json_append_lsn(json, "commitLsn", pg_replica_last_commit());
 	json_append_lsn(json, "flushLsn", flushed);
 	json_append_lsn(json, "writeLsn", GetXLogWriteRecPtr());
 }

@@ -192,7 +192,8 @@ function failoverSettings(dynamic: Entry, notes: string[]): Values {
     notes.push(`ttl became pg_replica.failover_timeout_ms = ${timeout}. Remove that line to use the default of 3s.`);
   }
   const lag = parsed(dynamic.at("maximum_lag_on_failover"), (text) => parseBytes(text, "B"));
-  if (lag !== null) settings["pg_replica.maximum_lag_on_failover"] = `${Math.floor(lag / 1024)}kB`;
+  // Patroni applies its default too.
+  settings["pg_replica.maximum_lag_on_failover"] = `${Math.floor((lag ?? 1024 * 1024) / 1024)}kB`;
   if (parsed(dynamic.at("synchronous_mode"), (text) => /^quorum$/i.test(text) || parseBoolean(text))) {
     settings["pg_replica.synchronous"] = "quorum";
     notes.push("synchronous_mode became quorum mode. Without a witness, it behaves like synchronous_mode_strict.");

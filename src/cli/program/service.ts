@@ -128,9 +128,14 @@ function addWitness(program: Command): void {
         "--maximum-lag-on-failover <bytes>",
         "maximum lag of a standby that is promoted automatically",
         "MAXIMUM_LAG_ON_FAILOVER",
-      )
-        .argParser(bytes(0, 2_147_483_647))
-        .default(1024 * 1024),
+      ).argParser(bytes(0, 2_147_483_647)),
+    )
+    .addOption(
+      option(
+        "--maximum-lag-time-on-failover <ms>",
+        "maximum age of the commits that such a standby lacks",
+        "MAXIMUM_LAG_TIME_ON_FAILOVER",
+      ).argParser(milliseconds(0, 86_400_000)),
     )
     .action(async (flags: WitnessFlags, command: Command) => {
       // Commander enables a switch whenever its variable exists, even if the value is "off".

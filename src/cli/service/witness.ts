@@ -1,5 +1,7 @@
 /** `witness`: a voter without data and without PostgreSQL, for two data nodes. */
+
 import { resolve } from "node:path";
+import { defaultLagBytes } from "../../control/failover/lag.js";
 import type { AgentConfig } from "../../control/types.js";
 import { CliError } from "../errors.js";
 import { parsePeers } from "../node/peers.js";
@@ -22,7 +24,8 @@ export interface WitnessFlags {
   readonly tlsKeyFile?: string;
   readonly tlsCaFile?: string;
   readonly logLevel: string;
-  readonly maximumLagOnFailover: number;
+  readonly maximumLagOnFailover?: number;
+  readonly maximumLagTimeOnFailover?: number;
 }
 
 const logLevels = ["debug", "info", "warning", "error"] as const;
@@ -82,7 +85,9 @@ export function witnessConfig(flags: WitnessFlags): AgentConfig {
     tlsKeyFile: file(flags.tlsKeyFile),
     tlsCaFile: file(flags.tlsCaFile),
     logLevel,
-    maximumLagOnFailover: flags.maximumLagOnFailover,
+    maximumLagOnFailover: flags.maximumLagOnFailover ?? defaultLagBytes,
+    hasDefaultLagSize: flags.maximumLagOnFailover === undefined,
+    ...(flags.maximumLagTimeOnFailover !== undefined && { maximumLagTimeMs: flags.maximumLagTimeOnFailover }),
     walSpaceReserve: 0,
     onRoleChange: "",
     prePromote: "",

@@ -45,7 +45,7 @@ underLoad(
     expectOnePromotion(before, after);
     const estimate = await lossOf(cluster, "promote", after.token);
     assert(Number(estimate.lost_bytes) > 0, `at least some bytes: ${JSON.stringify(estimate)}`);
-    assert.match(estimate.description, /\d+ bytes behind the old primary's last known position/);
+    assert.match(estimate.description, /\d+ bytes behind the old primary's last known commit/);
 
     cluster.node(before.primary).startHost();
     const exact = await lossOf(cluster, "loss", after.token);

@@ -19,11 +19,12 @@ import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";
 const cluster = new ServerGroup();
 const deadlines = { connectMs: 10_000, queryMs: 10_000, probeMs: 10_000, checkpointMs: 30_000 };
 const token = { term: 1, index: 1 };
+const prepares = "max_prepared_transactions=2";
 let server: ControlledServer;
 let key: string;
 
 before(async () => {
-  server = await cluster.primary(withLibrary("a", cluster));
+  server = await cluster.primary([...withLibrary("a", cluster), prepares]);
   key = await markerKeyOf(cluster);
   const local = server.local(deadlines, key);
   await local.promote(10_000);
@@ -48,13 +49,27 @@ function accessTo(t: { after(run: () => void): void }, target: ControlledServer,
   return access;
 }
 
+test("the status shows where the last commit ends, and ignores WAL that holds none", async (t) => {
+  const access = accessTo(t, server);
+  const advances = async (...statements: string[]) => {
+    const before = (await access.status()).commitLsn;
+    for (const statement of statements) await server.query(statement);
+    return (await access.status()).commitLsn !== before;
+  };
+  assert(await advances("CREATE TABLE c (i int)"));
+  assert(await advances("BEGIN; SET LOCAL synchronous_commit = off; INSERT INTO c VALUES (1); COMMIT"));
+  assert(await advances("BEGIN; INSERT INTO c VALUES (2); PREPARE TRANSACTION 'p'"));
+  assert(await advances("COMMIT PREPARED 'p'"));
+  assert(!(await advances("BEGIN; CREATE INDEX ON c (i); ROLLBACK", "CHECKPOINT", "SELECT pg_switch_wal()")));
+});
+
 test("shared memory and SQL report the same status on a primary and on a standby", async (t) => {
-  const standby = await cluster.standby("standby", server, withLibrary("b", cluster));
+  const standby = await cluster.standby("standby", server, [...withLibrary("b", cluster), prepares]);
   await standby.query(`ALTER SYSTEM SET primary_conninfo = '${server.dsn}'`);
   await standby.query("SELECT pg_reload_conf()");
   await server.query("CREATE TABLE t (i int)");
   await caughtUp(server, standby);
-  const ignored = { reloadedAtUs: 0, startupGeneration: 0, syncListGeneration: 0 };
+  const ignored = { reloadedAtUs: 0, startupGeneration: 0, syncListGeneration: 0, commitLsn: "0/0" };
   for (const target of [server, standby]) {
     const [workers, login] = [accessTo(t, target), accessTo(t, target, "login")];
     await waitFor(`both statuses of ${target.name} to agree`, async () => {
