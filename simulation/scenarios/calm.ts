@@ -32,6 +32,7 @@ const servers: Partial<ClusterKnobs> = {
   sharedNetwork: false,
   outages: [],
   maximumLag: -1,
+  maximumLagTimeMs: -1,
   segmentRecords: 0,
   firstFailoverMs: never,
   pauseFaultsAfterMs: never,

@@ -17,6 +17,14 @@ import {
   restoreWithoutPrimary,
   staleRestorePlan,
 } from "./generations.js";
+import {
+  delayedInAsyncMode,
+  delayedInQuorumMode,
+  lagByAge,
+  lagOfHungPrimary,
+  lagWithoutCommits,
+  onlyStandbyIsDelayed,
+} from "./lag.js";
 import { lateStepRequests, operationAfterCancellation } from "./operations.js";
 import { removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
@@ -39,6 +47,12 @@ export const scenarios: readonly Scenario[] = [
   noStreamingAnywhere,
   electionDuringStall,
   electionDuringSharedStall,
+  lagWithoutCommits,
+  lagByAge,
+  lagOfHungPrimary,
+  delayedInAsyncMode,
+  delayedInQuorumMode,
+  onlyStandbyIsDelayed,
   taggedSecondSite,
   taggedStrictStandby,
   promotionInOtherSite,

@@ -259,10 +259,12 @@ export class AgentLayer implements Layer, AgentRunner {
     for (const host of this.cluster.servers) {
       if (host?.config === undefined) continue;
       if (!host.isHungForever) host.hungUntilMs = 0;
+      if (host.applyDelayMs > 0) host.delayReplay(0);
       host.start();
       host.config = {
         ...host.config,
         maximumLagOnFailover: -1,
+        maximumLagTimeMs: -1,
         tags: clearedTags(host.config.tags),
       };
       this.cluster.processes[host.id]?.reload({});

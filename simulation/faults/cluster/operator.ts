@@ -51,11 +51,18 @@ export function forceFailover(agent: AgentProcess, target: number | null): void 
   agent.propose({ type: "begin", from, reason: "operator", target, waitLsn: null, allowDataLoss: false, text: "" });
 }
 
-function toggleTag({ random, knobs }: Cluster, agent: AgentProcess): void {
+function toggleTag({ random, knobs, servers, world }: Cluster, agent: AgentProcess): void {
   const member = memberById(agent.state, agent.id);
   if (member?.kind !== "data") return;
   const name = random.chance(knobs.nofailoverShare) ? "nofailover" : "nosync";
-  const tags = effectiveTags({ ...member.tags, [name]: !member.tags[name] });
+  const host = servers[agent.id];
+  // One node becomes unelectable by a delay instead of a tag.
+  if (name === "nofailover" && agent.id === 3 && host !== undefined) {
+    host.delayReplay(host.applyDelayMs > 0 ? 0 : 3 * world.knobs.leaseMs);
+    return;
+  }
+  const own = member.tags.delayed ? clearedTags(member.tags) : member.tags;
+  const tags = effectiveTags({ ...own, [name]: !member.tags[name] });
   agent.reload({ tags });
   // The agent would announce the change only with its next periodic check.
   agent.propose({ type: "updateMember", member: { ...member, tags } });

@@ -16,6 +16,7 @@ function promised(random: Random, d: Draw): Partial<ClusterKnobs> {
     quorum: true,
     changesMode: false,
     maximumLag: -1,
+    maximumLagTimeMs: -1,
     writeEveryMs: d(0.02, 0.1),
     readEveryMs: random.chance(0.5) ? d(0.1, 0.4) : never,
     operatorEveryMs: never,

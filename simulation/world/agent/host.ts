@@ -142,6 +142,7 @@ export class AgentHost extends Server<HostCluster> {
       unresponsiveTimeoutMs: knobs.unresponsiveTimeoutMs,
       crashRecoveryTimeoutMs: knobs.crashRecoveryTimeoutMs,
       maximumLagOnFailover: cluster.world.healed ? -1 : cluster.knobs.maximumLag,
+      maximumLagTimeMs: cluster.world.healed ? -1 : cluster.knobs.maximumLagTimeMs,
       httpConfigTokenFile: "",
       connectionWaitMs: 1000,
       takesSuccessors: cluster.knobs.retention,

@@ -39,6 +39,6 @@ export function initialState(voters: number, leaseMs: number, knobs: ClusterKnob
 }
 
 /** Makes a node electable again. It keeps its site and its upstream. */
-export function clearedTags({ novote: _, ...tags }: Tags): Tags {
+export function clearedTags({ novote: _, delayed: _delayed, ...tags }: Tags): Tags {
   return effectiveTags({ ...tags, nofailover: false, nosync: false });
 }

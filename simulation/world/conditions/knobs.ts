@@ -67,8 +67,7 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     /** The cluster came from force-quorum, and a lost node may answer as the only member of a competing cluster. */
     wasForced: random.chance(0.1),
     changesMode: random.chance(0.2),
-    /** Bytes that a candidate may be behind; -1: no limit. */
-    maximumLag: random.chance(0.15) ? random.integer(0, 4) : -1,
+    ...lagLimits(random.chance(0.15) ? random.integer(0, 4) : -1, leaseMs),
 
     writeEveryMs: d(0.03, 0.3),
     readEveryMs: sometimes(0.7, () => d(0.1, 0.6), never),
@@ -157,4 +156,11 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     /** WAL travels over the same network as the agents' messages. */
     sharedNetwork: random.chance(0.6),
   };
+}
+
+/** How far a candidate may be behind, in bytes or in time; -1: no limit. The larger limits are ages. */
+function lagLimits(limit: number, leaseMs: number): { maximumLag: number; maximumLagTimeMs: number } {
+  return limit > 2
+    ? { maximumLag: -1, maximumLagTimeMs: (limit - 2) * leaseMs }
+    : { maximumLag: limit, maximumLagTimeMs: -1 };
 }

@@ -103,8 +103,9 @@ export function modelServer(
         () => unreachable("could not read the promotion marker"),
       );
     },
-    async pledge({ waitLsn, waitMs, deadlineMs, recorded, expectedMarker }) {
-      if (waitLsn !== null)
+    async pledge({ waitLsn, waitMs, deadlineMs, recorded, expectedMarker, keepsDelay }) {
+      const delayMs = host.applyDelayMs;
+      if (waitLsn !== null && keepsDelay !== true)
         await process.until(
           connected(() => host.replayed >= fromLsn(waitLsn)),
           waitMs,
@@ -116,7 +117,8 @@ export function modelServer(
         reload();
         host.point(0);
       });
-      await waitFor(() => host.replayDone, deadlineMs, "PLEDGE_NOT_PROVEN");
+      if (delayMs > 0 && keepsDelay !== true) await step("lift the delay", () => (host.replayed = host.flushed));
+      if (delayMs === 0 || keepsDelay !== true) await waitFor(() => host.replayDone, deadlineMs, "PLEDGE_NOT_PROVEN");
       const end = await step("prove the pledge", () => ({ lsn: toLsn(host.replayed), timeline: host.timeline }));
       return { ...end, lastPrimaryLsn, markerToken: await marker.find({ ...end, inRecovery: true }, expectedMarker) };
     },
@@ -213,6 +215,8 @@ function observe(host: AgentHost): ServerObservation {
   }
   if (host.outageMs("failedLogin") > 0)
     return { ...unreachable("too many clients", "53300"), inRecovery: inRecovery && null };
+  // WAL stays in the buffers while a flush hangs.
+  const isStalled = host.hungUntilMs > host.cluster.world.nowMs;
   const waiting = host.receiverWaitsSinceMs === null ? null : { status: "waiting", latestEndLsn: null };
   return {
     ...unreachable(""),
@@ -225,8 +229,10 @@ function observe(host: AgentHost): ServerObservation {
     primarySlotName: host.primarySlotName,
     replayLsn: inRecovery ? toLsn(host.replayed) : null,
     receiveLsn: inRecovery ? receiveLsn(host) : null,
-    writeLsn: inRecovery ? null : toLsn(host.written),
+    writeLsn: inRecovery ? null : toLsn(isStalled ? host.flushed : host.written),
     flushLsn: inRecovery ? null : toLsn(host.flushed),
+    ...(!inRecovery && { commitLsn: toLsn(Math.max(host.branch.lastCommitAt, host.branch.forkAt)) }),
+    replayDelayMs: host.applyDelayMs,
     receiver: upstream === null ? waiting : { status: "streaming", latestEndLsn: toLsn(host.written) },
     postmasterStartTime: String(host.life),
     synchronousStandbyNames: listOnDisk === null ? "" : formatSyncList(listOnDisk),

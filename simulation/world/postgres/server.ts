@@ -100,6 +100,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   backendsGone: boolean | null = null;
   lease: SharedLease = { token: null, deadlineMs: 0, open: false };
   replayed: number;
+  /** recovery_min_apply_delay. While it is set, replay proceeds in one step per delay. */
+  applyDelayMs = 0;
   conninfo: NodeId = 0;
   /** The connection string has target_session_attrs=primary. */
   needsPrimary = false;
@@ -126,6 +128,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   #reconnecting = false;
   #flushing = false;
   #replaying = false;
+  #delayedInLife: number | null = null;
   /** The end of the last shutdown checkpoint that this server wrote. Unlike `shutdownAt`, it outlasts a start. */
   #shutdownCheckpoint: { readonly branch: Branch; readonly at: number } | null = null;
 
@@ -311,6 +314,10 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
 
   /** Replays the flushed WAL after a delay. */
   replay(): void {
+    if (this.applyDelayMs > 0 && this.phase === "recovery") {
+      this.#replayLater();
+      return;
+    }
     const { replayMeanMs } = this.cluster.knobs;
     if (replayMeanMs === 0 || this.cluster.world.faultsPaused) {
       this.replayed = this.flushed;
@@ -321,6 +328,20 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.later(this.cluster.delay(replayMeanMs), "replay", () => {
       this.#replaying = false;
       this.replayed = this.flushed;
+    });
+  }
+
+  delayReplay(delayMs: number): void {
+    this.applyDelayMs = delayMs;
+    if (this.phase === "recovery") this.replay();
+  }
+
+  #replayLater(): void {
+    if (this.#delayedInLife === this.life) return;
+    this.#delayedInLife = this.life;
+    this.later(this.applyDelayMs, "delayed replay", () => {
+      this.#delayedInLife = null;
+      if (this.phase === "recovery") this.replayed = this.flushed;
     });
   }
 

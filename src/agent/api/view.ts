@@ -7,7 +7,7 @@ import { reportedProgress } from "../../control/failover/handover.js";
 import { lagLimits } from "../../control/failover/lag.js";
 import { mayHaveDiverged, mayHoldOwnCommits } from "../../control/failover/lineage/divergence.js";
 import type { Branch } from "../../control/failover/lineage/lineage.js";
-import { nodeName, promotionOf } from "../../control/membership/members.js";
+import { memberById, nodeName, promotionOf } from "../../control/membership/members.js";
 import { operationsView } from "../../control/operations/view.js";
 import { type HeardGossip, hear } from "../../control/peers/heard.js";
 import { retentionView } from "../../control/retention/view.js";
@@ -185,7 +185,7 @@ export function buildView(sources: ViewSources): NodeView {
       writable,
       leaseRemainingMs: lease.token === null ? null : lease.remainingMs,
       token: own.token,
-      tags: config.tags,
+      tags: memberById(state, sources.selfId)?.tags.delayed ? { ...config.tags, nofailover: true } : config.tags,
       ...lagLimits(config, state),
       loopAgeMs: sources.loopAgeMs,
       loopLagMs: sources.loopLagMs,

@@ -6,6 +6,7 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { type Branch, strayed, strayedFrom } from "../../control/failover/lineage/lineage.js";
+import { confirmsCommits, isDelayedStandby } from "../../control/membership/delay.js";
 import { isElectable, lastFollowable, memberById } from "../../control/membership/members.js";
 import type { Lsn, Report, Token } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
@@ -55,6 +56,8 @@ export class Pledger {
   #report: { readonly token: Token; readonly report: Report } | null = null;
   /** True if this standby has replayed all WAL from the exited primary and has told the leader. */
   #hasSettled = false;
+  /** The token for which this standby pledged without replaying its delayed WAL, so that its position is not final. */
+  #keptDelayFor: Token | null = null;
 
   constructor(options: PledgerOptions, components: PledgerParts) {
     this.#options = options;
@@ -84,8 +87,13 @@ export class Pledger {
    * The pledge is durable before the receiver is stopped, so a restarted agent follows no older primary
    * (docs/internals/protocol.md section 7).
    */
-  async #recordedPledge({ token, waitLsn, keepsDelay }: Pledge): Promise<PledgeResult> {
+  async #recordedPledge(action: Pledge): Promise<PledgeResult> {
     const { record, watch } = this.#components;
+    const { token, waitLsn } = action;
+    const { state, selfId } = this.#options;
+    // The member record may not show a new delay yet.
+    const keepsDelay = action.keepsDelay || (this.#isDelayed() && !confirmsCommits(state(), selfId));
+    const isKept = keepsDelay && (watch.last?.replayDelayMs ?? 0) > 0;
     const recorded = record.savePledge(token, watch.last?.markerToken);
     // The error is rethrown in the finally block, even if the server fails first.
     recorded.catch(() => undefined);
@@ -99,6 +107,7 @@ export class Pledger {
         keepsDelay,
         expectedMarker: watch.expectedMarker,
       });
+      this.#keptDelayFor = isKept ? token : null;
       return { ...result, markerToken: watch.ownMarker(result.markerToken) };
     } finally {
       await recorded;
@@ -219,10 +228,22 @@ export class Pledger {
     this.#reportUnable(seen?.why ?? "the server has not been checked yet");
   }
 
-  /** A node that lacks a volume reveals its position only after its member record has ruled out its promotion. */
+  /** A node that lacks a volume or delays replay reveals its position only while its member record rules out its promotion. */
   #whyWithheld(): string | null {
     const { volumes, state, selfId } = this.#options;
-    return isElectable(memberById(state(), selfId)) ? (volumes?.whyNotPromotable() ?? null) : null;
+    if (!isElectable(memberById(state(), selfId))) return null;
+    return this.#isDelayed() || this.#hasKeptDelay()
+      ? "it is a delayed standby"
+      : (volumes?.whyNotPromotable() ?? null);
+  }
+
+  #isDelayed(): boolean {
+    const { state, selfId } = this.#options;
+    return isDelayedStandby(state(), selfId, this.#components.watch.last?.replayDelayMs ?? 0);
+  }
+
+  #hasKeptDelay(): boolean {
+    return this.#keptDelayFor !== null && this.#isRecruiting(this.#keptDelayFor);
   }
 
   /**
@@ -267,9 +288,10 @@ export class Pledger {
 
   // What `decideNode` reads
 
-  /** `NodeInput.pledgedFor`. */
+  /** `NodeInput.pledgedFor`. A standby that has become electable after keeping its delay pledges again, to replay its WAL. */
   get pledgedFor(): Token | null {
-    return this.#pledgedFor;
+    if (!this.#hasKeptDelay() || this.#isDelayed()) return this.#pledgedFor;
+    return isElectable(memberById(this.#options.state(), this.#options.selfId)) ? null : this.#pledgedFor;
   }
 
   /** `NodeInput.reportedFor`. */

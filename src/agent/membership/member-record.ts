@@ -3,8 +3,10 @@
 import { declaredSettings } from "../../control/config/parameters.js";
 import { checkTags } from "../../control/consensus/codec.js";
 import { modeDisagreement, wantedMode } from "../../control/failover/durability/mode.js";
+import { isDelayedStandby } from "../../control/membership/delay.js";
 import { currentHolder } from "../../control/membership/members.js";
-import type { AgentConfig, CommandBody } from "../../control/types.js";
+import type { AgentConfig, CommandBody, Member, Tags } from "../../control/types.js";
+import type { ServerObservation } from "../../postgres/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
@@ -16,10 +18,11 @@ import { describeSelf, founderId, holdsPassword, type Identity, serverMajor } fr
 export interface MemberKeeperOptions extends NodeContext {
   readonly identity: Identity;
   readonly network: Pick<Network, "hostname">;
-  readonly driver: Pick<RaftDriver, "state" | "status">;
+  readonly driver: Pick<RaftDriver, "state" | "status" | "refusalOf">;
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly changed: Pick<ChangedSettings, "has" | "takenOver">;
   readonly lease: Pick<LeaseKeeper, "settlement">;
+  readonly reconciler?: { readonly observation: Pick<ServerObservation, "replayDelayMs"> | null };
   readonly volumes?: Pick<VolumeMonitor, "needsTags">;
 }
 
@@ -29,6 +32,8 @@ export class MemberKeeper {
   #said: string | null = null;
   #leaseSaid = 0;
   #passwordSaid = false;
+  /** The last recovery_min_apply_delay that the server reported. */
+  #delayMs: number | undefined;
 
   constructor(options: MemberKeeperOptions) {
     this.#options = options;
@@ -60,9 +65,11 @@ export class MemberKeeper {
     if (known === undefined) return;
     // The maintenance flag is set by an operator and does not come from this node's settings.
     const { maintenance: _, ...own } = known;
-    const tags = this.#options.volumes?.needsTags
-      ? { ...wanted.tags, nofailover: true, noloadbalance: true }
-      : wanted.tags;
+    const tags = {
+      ...wanted.tags,
+      ...(!wanted.tags.nofailover && this.#delayTags(known)),
+      ...(this.#options.volumes?.needsTags && { nofailover: true, noloadbalance: true }),
+    };
     const record = { ...wanted, id: meta.raftId, tags: checkTags(tags, "") };
     const differs = (member: object) => JSON.stringify(sorted(member)) !== JSON.stringify(sorted(own));
     // Newer tags are refused while a member runs 0.1.0, which must not hold back the other changes.
@@ -70,6 +77,17 @@ export class MemberKeeper {
     const compatible = { ...record, tags: { ...own.tags, nofailover, failoverPriority, nosync, noloadbalance } };
     const member = state.protocol === undefined && differs(compatible) ? compatible : record;
     if (differs(member)) this.#submit({ type: "updateMember", member });
+  }
+
+  #delayTags(known: Member): Partial<Tags> {
+    const { reconciler, driver } = this.#options;
+    this.#delayMs = reconciler?.observation?.replayDelayMs ?? this.#delayMs;
+    // Until the server answers, the record stands.
+    const delayMs = this.#delayMs ?? Number(known.tags.delayed === true);
+    if (!isDelayedStandby(driver.state, known.id, delayMs)) return {};
+    const member = { ...known, tags: { ...known.tags, delayed: true } };
+    const isUnderstood = driver.refusalOf({ type: "updateMember", member, atMs: 0, by: "" }) === null;
+    return { nofailover: true, ...(isUnderstood && { delayed: true }) };
   }
 
   #warnOfPassword(config: AgentConfig): void {

@@ -18,7 +18,8 @@ export function createResourceProbe(
     const { nodeId, tags } = config();
     const otherNodes = cluster.members.filter(({ kind, name }) => kind === "data" && name !== nodeId).length;
     const carriedSlots = cluster.slots?.slots.map(({ name }) => name) ?? [];
-    findings = use.inRecovery && tags.nofailover ? [] : checkResources(use, { otherNodes, carriedSlots });
+    const isSpare = tags.nofailover || cluster.members.some((member) => member.name === nodeId && member.tags.delayed);
+    findings = use.inRecovery && isSpare ? [] : checkResources(use, { otherNodes, carriedSlots });
     return findings;
   };
 }

@@ -16,7 +16,6 @@ import { findAgent } from "../client/agent-client.js";
 import { standbyDrift } from "../config/standby-drift.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
 import { findNodeBindir } from "../node/bindir.js";
-import { isNeverPromoted } from "../node/first-node.js";
 import { isLoopback, nodeId, type Peer, parsePeers } from "../node/peers.js";
 import { formatted, parseFormat, prettyTable, type Rows } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
@@ -67,7 +66,6 @@ const ownSettings = [
   "pg_replica.http_tls_key_file",
   "pg_replica.http_tls_ca_file",
   "pg_replica.synchronous",
-  "pg_replica.tags",
   "pg_replica.wal_space_reserve",
 ];
 const otherSettings = [
@@ -78,7 +76,6 @@ const otherSettings = [
   "fsync",
   "full_page_writes",
   "default_transaction_read_only",
-  "recovery_min_apply_delay",
   "recovery_end_command",
 ];
 const secretSettings = [
@@ -454,15 +451,6 @@ function checkRest({ pgdata, settings }: ConfigFacts): Finding[] {
       setting: "recovery_end_command",
       problem: "promotion waits for this command, so there is no primary if it hangs on every node",
       fix: "Remove it and use pg_replica.on_role_change.",
-    });
-  }
-  const tags = settings["pg_replica.tags"] ?? "";
-  if (!["", "0"].includes(settings.recovery_min_apply_delay ?? "") && !isNeverPromoted(tags)) {
-    found.push({
-      level: "warning",
-      setting: "recovery_min_apply_delay",
-      problem: "a failover cancels the delay and waits until this node has replayed all delayed WAL",
-      fix: "pg_replica.tags = 'nofailover'",
     });
   }
   return found;

@@ -198,6 +198,7 @@ function tagText(member: MemberView): string {
   return [
     member.maintenance === undefined ? "" : "maintenance",
     nofailover ? "nofailover" : "",
+    member.tags.delayed ? "delayed" : "",
     nosync ? "nosync" : "",
     noloadbalance ? "noloadbalance" : "",
     failoverPriority === 100 ? "" : `failover_priority=${failoverPriority}`,

@@ -67,12 +67,21 @@ function clusterFindings(view: NodeView): Finding[] {
 }
 
 /** A policy is checked when it is set, but the members and their tags can change afterwards. */
-function topologyFindings({ policies = {}, members, synchronous }: NodeView): Finding[] {
+function topologyFindings({ policies = {}, members, synchronous, syncSet }: NodeView): Finding[] {
   const nodes = members.filter(({ role }) => role !== "witness");
   const orphans = nodes.filter(
     ({ tags }) => tags.replicatefrom && !nodes.some(({ name }) => name === tags.replicatefrom),
   );
+  const unused = syncSet?.acks === 0 ? nodes.filter(({ tags }) => tags.delayed) : [];
   return [
+    ...unused.map(({ name }) =>
+      warning(
+        "topology",
+        name,
+        `no standby confirms commits, because "${name}" is a delayed standby and no other is available`,
+        "Add a standby without recovery_min_apply_delay, or remove the delay.",
+      ),
+    ),
     ...policyProblems(policies, nodes, synchronous === "quorum").map(({ path, cause, hint }) =>
       warning("topology", path.join("."), `${path.join(".")}: ${cause}`, hint),
     ),

@@ -64,12 +64,14 @@ export function restartCanceled(node: string): string {
 export function whyNotPromoted(member: MemberView | Member): string | null {
   if (("kind" in member ? member.kind : member.role) === "witness") return "it is a witness";
   if (member.tags.novote) return "it has the tag novote";
+  if (member.tags.delayed) return "it is a delayed standby (recovery_min_apply_delay)";
   if (member.tags.nofailover && member.tags.failoverPriority === 0) return "it has the tag failover_priority=0";
   if (member.tags.nofailover) return "it has the tag nofailover";
   return member.maintenance === undefined ? null : "it is in maintenance";
 }
 
-export function candidateHint({ name, maintenance }: MemberView | Member): string {
+export function candidateHint({ name, tags, maintenance }: MemberView | Member): string {
+  if (tags.delayed) return `Name another node, or first set recovery_min_apply_delay to 0 on ${name} and reload.`;
   return maintenance === undefined
     ? "Name another node."
     : `Name another node, or end that first: pg_replica maintenance off ${name}.`;

@@ -57,7 +57,8 @@ function withoutMajority(view: NodeView): string {
   );
 }
 
-function makeEligible({ name, maintenance }: MemberView): string {
+function makeEligible({ name, tags, maintenance }: MemberView): string {
+  if (tags.delayed) return `set recovery_min_apply_delay to 0 on ${name} and reload, which replays its delayed WAL`;
   return maintenance === undefined
     ? `make ${name} eligible in its pg_replica.tags`
     : `run "pg_replica maintenance off ${name}"`;

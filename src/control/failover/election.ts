@@ -147,7 +147,9 @@ function chooseOfSet(
   const chosen = ranked.find(isProvenBest) ?? usual;
   if (chosen === undefined) {
     const { member } = first;
-    const remedy = member.tags.nofailover ? "remove the tag" : "end the maintenance";
+    const remedy = member.tags.nofailover
+      ? `remove the ${member.tags.delayed ? "delay" : "tag"}`
+      : "end the maintenance";
     return notYet(`${member.name} has the best position but ${whyNotElectable(member)}; ${remedy} or allow data loss`);
   }
   const isBehind = comparePositions(chosen.report, first.report) < 0;

@@ -5,6 +5,7 @@
 
 import type { Millis, NodeId } from "../../raft/types.js";
 import { isOutdated } from "../generation/rules.js";
+import { confirmsCommits } from "../membership/delay.js";
 import {
   currentHolder,
   isElectable,
@@ -516,8 +517,7 @@ function isMarked(state: ControlState): boolean {
 
 /** True if this node can neither be promoted nor confirm commits. */
 function isSpare({ state, selfId }: NodeInput): boolean {
-  const { members, target } = state.durability;
-  return !isElectable(memberById(state, selfId)) && ![...members, ...(target?.members ?? [])].includes(selfId);
+  return !isElectable(memberById(state, selfId)) && !confirmsCommits(state, selfId);
 }
 
 function choiceWaitMs(leaseMs: Millis): Millis {

@@ -57,6 +57,7 @@ export function whyNotElectable(member: Member | undefined): string | null {
   if (member === undefined) return "is not a member of the cluster";
   if (member.kind !== "data") return "is a witness";
   if (member.tags.novote) return "is tagged novote";
+  if (member.tags.delayed) return "is a delayed standby (recovery_min_apply_delay)";
   if (member.tags.nofailover)
     return `is tagged ${member.tags.failoverPriority === 0 ? "failover_priority=0" : "nofailover"}`;
   return member.maintenance === undefined ? null : "is in maintenance";

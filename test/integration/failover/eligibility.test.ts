@@ -8,7 +8,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
-import { leaveBehind } from "../../support/behind.js";
+import { knowsOf, leaveBehind, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
@@ -58,7 +58,7 @@ scenario("failover prefers the higher priority and never promotes a node tagged 
 });
 
 scenario(
-  "a paused, delayed or blocked standby replays all received WAL before positions are compared",
+  "a paused or blocked standby replays all received WAL in a failover, and a delayed one keeps its delay",
   async (cluster) => {
     const [primary, delayed, paused] = await roles(cluster);
     await ask(cluster, primary, "CREATE TABLE held (id int); INSERT INTO held SELECT generate_series(1, 100)");
@@ -69,7 +69,7 @@ scenario(
     await configure(cluster, [delayed], { recovery_min_apply_delay: "1h" });
     await waitUntil(cluster, delayed, "the delay", "current_setting('recovery_min_apply_delay') = '1h'");
     await ask(cluster, paused, "SELECT pg_wal_replay_pause()");
-    const reader = new pg.Client(serverConfig(cluster, cluster.node(delayed)));
+    const reader = new pg.Client(serverConfig(cluster, cluster.node(paused)));
     reader.on("error", () => {});
     try {
       await reader.connect();
@@ -96,6 +96,9 @@ scenario(
       }
       await cluster.node(primary).killHost();
       const after = await cluster.waitForPrimary([delayed, paused]);
+      assert.equal(after.name, paused);
+      assert.deepEqual(await ask(cluster, delayed, "SELECT count(*)::int AS rows FROM held"), [{ rows: 100 }]);
+      await assert.rejects(ask(cluster, paused, `SELECT pg_replica.failover('${delayed}')`), /delayed standby/);
       assert.deepEqual(await ask(cluster, after.name, "SELECT count(*)::int AS rows, max(id) AS last FROM held"), [
         { rows: 80, last: 130 },
       ]);
@@ -106,9 +109,31 @@ scenario(
     await configure(cluster, [delayed], { recovery_min_apply_delay: "0" });
     cluster.node(primary).startHost();
     await cluster.waitForHealthy();
+    await waitFor(`${delayed} to be eligible again`, async () =>
+      (await cluster.node(paused).view()).members.every(({ tags }) => !tags.nofailover),
+    );
     await ask(cluster, (await standing(cluster)).primary, "DROP TABLE held");
   },
 );
+
+scenario("a standby that lacks much WAL but no commit is promoted despite the size limit", async (cluster) => {
+  const [primary, ...standbys] = await roles(cluster);
+  const start = await writtenBy(cluster, primary);
+  for (const name of standbys) await waitUntil(cluster, name, "to catch up", `pg_last_wal_replay_lsn() >= '${start}'`);
+  const receivers = await freezeReceivers(cluster, standbys);
+  try {
+    await ask(cluster, primary, "BEGIN; CREATE TABLE bulk AS SELECT generate_series(1, 100000); ROLLBACK");
+    const end = await writtenBy(cluster, primary);
+    for (const name of standbys)
+      await waitFor(`${name} to hear of it`, () => knowsOf(end, primary, cluster.node(name)));
+    await cluster.node(primary).killHost();
+  } finally {
+    receivers.end();
+  }
+  await cluster.waitForPrimary(standbys);
+  cluster.node(primary).startHost();
+  await cluster.waitForHealthy();
+});
 
 /** By twice what `maximum_lag_on_failover` allows. */
 const far = { rows: 1, bytes: 2 * 16384 };
@@ -125,7 +150,7 @@ underLoad(
       receivers.end();
     }
     const why =
-      /\d+ bytes behind the old primary's last known position .* more than pg_replica.maximum_lag_on_failover \(16384\) allows/;
+      /\d+ bytes behind the old primary's last known commit .* more than pg_replica.maximum_lag_on_failover \(16384\) allows/;
     for (const name of standbys) {
       await waitFor(
         `${name} to say why nobody is promoted`,

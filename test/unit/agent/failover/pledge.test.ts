@@ -104,6 +104,29 @@ test("a standby that lacks a volume withholds its position until it is ineligibl
   assert.deepEqual(node.reports.at(-1), node.reportOf());
 });
 
+test("a delayed standby keeps its delay before its record shows it, and withholds its position until then", async () => {
+  const node = new Standby();
+  node.seen = { ...node.seen, replayDelayMs: 1000 };
+  await node.answer();
+  assert.equal(node.pledges[0]?.keepsDelay, true);
+  assert.deepEqual(node.reports, [[node.token, { kind: "unable", why: "it is a delayed standby" }]]);
+  retag(node.cluster, 2, { nofailover: true });
+  node.pledger.repeatReport();
+  assert.deepEqual(node.reports.at(-1), node.reportOf());
+});
+
+test("a standby whose delay is removed during a failover pledges again before it reports a position", async () => {
+  const node = new Standby();
+  node.seen = { ...node.seen, replayDelayMs: 1000 };
+  await node.answer();
+  node.seen = { ...node.seen, replayDelayMs: 0 };
+  await node.observe();
+  node.pledger.repeatReport();
+  assert.deepEqual([node.pledger.pledgedFor, node.reports.at(-1)?.[1].kind], [null, "unable"]);
+  await node.answer();
+  assert.deepEqual([node.pledger.pledgedFor, node.reports.at(-1)], [node.token, node.reportOf()]);
+});
+
 test("a pledge waits for WAL only if the old primary's shutdown checkpoint is known", async () => {
   for (const [waitLsn, waitMs] of [
     [null, 0],

@@ -6,7 +6,11 @@ import type { AgentConfig, CommandBody, ControlState, Outcome } from "../../../.
 import { quorumCluster, steadyCluster, tags } from "../../control/fixtures.js";
 import { LogLines, live, nodeContext, settle } from "../fakes.js";
 
-function keeper({ state }: { readonly state: ControlState } = steadyCluster(), settings: object = {}) {
+function keeper(
+  { state }: { readonly state: ControlState } = steadyCluster(),
+  settings: object = {},
+  more: object = {},
+) {
   const log = new LogLines();
   const submitted: CommandBody[] = [];
   let failoverTimeoutMs = 1000;
@@ -30,6 +34,7 @@ function keeper({ state }: { readonly state: ControlState } = steadyCluster(), s
       return outcome;
     },
     log: log.logger,
+    ...more,
   });
   return {
     members,
@@ -146,4 +151,25 @@ test("a tag that 0.1.0 does not know is announced after the other changes, so it
     cluster.apply(submitted[0] as CommandBody);
     assert.deepEqual(cluster.state.members[0]?.tags, expected);
   }
+});
+
+test("a delayed standby announces nofailover, and the cause if every member understands it", () => {
+  const settings = { peers: [], advertiseDsn: "host=b", raftPort: 7400, httpPort: 0, tags };
+  const announced = (raftId: number, replayDelayMs: number | undefined, refusal: object | null, before = tags) => {
+    const { state } = steadyCluster();
+    const members = state.members.map((member) => ({ ...member, tags: before }));
+    const node = keeper({ state }, settings, {
+      identity: { meta: { raftId, incarnation: "disk" } },
+      driver: { state: { ...state, protocol: 2, members }, refusalOf: () => refusal },
+      reconciler: { observation: { replayDelayMs } },
+    });
+    node.members.keepRecord();
+    return node.submitted[0]?.type === "updateMember" ? node.submitted[0].member.tags : null;
+  };
+  const delayed = { ...tags, nofailover: true, delayed: true };
+  assert.deepEqual(announced(2, 1000, null), delayed);
+  assert.deepEqual(announced(2, 1000, { code: "old-member" }), { ...tags, nofailover: true });
+  assert.deepEqual(announced(2, undefined, null, delayed), delayed, "the server does not answer");
+  assert.deepEqual(announced(2, 0, null, delayed), tags);
+  assert.deepEqual(announced(1, 1000, null), tags, "the primary ignores the setting");
 });

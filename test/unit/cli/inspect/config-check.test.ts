@@ -41,7 +41,6 @@ test("a valid configuration has no findings", () => {
   const spellings = { shared_preload_libraries: '"$libdir/pg_replica.so"', "pg_replica.raft_port": "0x1CE8" };
   assert.deepEqual(check(spellings), []);
   assert.deepEqual(check({ max_slot_wal_keep_size: "-1" }), []);
-  assert.deepEqual(check({ recovery_min_apply_delay: "1", "pg_replica.tags": "nosync, nofailover" }), []);
 });
 
 test("each mistake is reported with its setting and a fix", () => {
@@ -74,12 +73,6 @@ test("each mistake is reported with its setting and a fix", () => {
     [{ default_transaction_read_only: "on" }, "warning", "default_transaction_read_only", /clients cannot write/],
     [{ full_page_writes: "off" }, "warning", "full_page_writes", /need a full copy/],
     [{ recovery_end_command: "sleep 600" }, "warning", "recovery_end_command", /promotion waits/],
-    [
-      { recovery_min_apply_delay: "3600000" },
-      "warning",
-      "recovery_min_apply_delay",
-      /a failover cancels the delay and waits/,
-    ],
   ];
   for (const [settings, level, setting, problem] of mistakes) {
     const found = check(settings);

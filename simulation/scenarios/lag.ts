@@ -1,0 +1,124 @@
+import { memberById } from "../../src/control/membership/members.js";
+import type { AgentHost } from "../world/agent/host.js";
+import type { Scenario, Script } from "./script.js";
+
+const never = Number.POSITIVE_INFINITY;
+const limitMs = 10_000;
+const hourMs = 3_600_000;
+
+export const lagWithoutCommits: Scenario = {
+  name: "lag-without-commits",
+  text: "A standby that lacks only WAL without a commit is promoted, however small the size limit.",
+  knobs: { maximumLag: 0, writeEveryMs: never },
+  async run(script) {
+    const primary = await script.steady();
+    primary.write();
+    await script.sleep(script.leaseMs);
+    script.cutReplication(primary.id);
+    for (let record = 0; record < 50; record++) primary.append();
+    primary.flush(() => undefined);
+    await script.sleep(script.leaseMs);
+    await lose(script, primary);
+    script.expect(script.state.promotions.at(-2)?.loss?.bytes === 0, "history to report no loss");
+    script.switchOn(primary.id);
+    await script.steady();
+    // The check of the recovery needs a commit.
+    script.world.repeat("write", 100, () => script.cluster.writable?.write());
+  },
+};
+
+export const lagByAge: Scenario = {
+  name: "lag-by-age",
+  text: "A standby that lacks only recent commits is promoted, twice in a row. One that lacks older commits waits for an operator.",
+  knobs: { maximumLagTimeMs: limitMs },
+  async run(script) {
+    for (let round = 0; round < 2; round++) {
+      const primary = await leaveBehind(script, limitMs / 2);
+      await lose(script, primary);
+      script.switchOn(primary.id);
+    }
+    const primary = await leaveBehind(script, limitMs * 1.5);
+    script.crashMachine(primary.id, never);
+    script.reconnect();
+    await script.sleep(3 * limitMs);
+    script.expect(script.state.phase.kind === "recruit", "no promotion");
+    script.agent(standbysOf(script, primary)[0].id).command("failover", { allow_data_loss: true });
+    await script.acknowledged();
+  },
+};
+
+export const lagOfHungPrimary: Scenario = {
+  name: "lag-of-hung-primary",
+  text: "The time for which a primary hangs does not add to the age of the commits that it never sent.",
+  knobs: { maximumLagTimeMs: limitMs },
+  async run(script) {
+    const primary = await leaveBehind(script, 1000);
+    script.stallStorage(primary.id, 4 * limitMs);
+    await script.until("another primary", () => ![undefined, primary].includes(script.cluster.writable), 3 * limitMs);
+  },
+};
+
+function delayedStandby(name: string, quorum: boolean): Scenario {
+  return {
+    name,
+    text: `In ${quorum ? "quorum" : "asynchronous"} mode, a failover neither promotes a delayed standby nor makes it replay ahead.`,
+    knobs: { quorum },
+    async run(script) {
+      const primary = await script.steady();
+      const [delayed, other] = standbysOf(script, primary);
+      await script.acknowledged();
+      await script.tag(delayed.id, { failoverPriority: 200 });
+      delayed.delayReplay(hourMs);
+      const { replayed } = delayed;
+      // In asynchronous mode the failover may even come before the cluster knows of the delay.
+      if (quorum) await script.until("a set without it", () => !script.state.durability.members.includes(delayed.id));
+      await script.acknowledged();
+      script.expect((await lose(script, primary)) === other, "the other standby to be promoted");
+      script.expect(delayed.replayed === replayed, "the delay to be kept");
+    },
+  };
+}
+
+export const delayedInAsyncMode = delayedStandby("delayed-standby", false);
+export const delayedInQuorumMode = delayedStandby("delayed-standby-in-quorum-mode", true);
+
+export const onlyStandbyIsDelayed: Scenario = {
+  name: "only-standby-is-delayed",
+  text: "If the only standby is delayed, it is promoted with all its WAL once the operator removes the delay, and not before.",
+  knobs: { witnesses: 1, maximumLagTimeMs: limitMs },
+  async run(script) {
+    const primary = await script.steady();
+    const delayed = standbysOf(script, primary).find(({ id }) => memberById(script.state, id)?.kind === "data");
+    if (delayed === undefined) return script.expect(false, "a standby");
+    await script.acknowledged();
+    delayed.delayReplay(hourMs);
+    const { replayed } = delayed;
+    await script.sleep(2 * limitMs);
+    script.crashMachine(primary.id, never);
+    await script.sleep(2 * limitMs);
+    script.expect(script.cluster.writable === undefined && delayed.replayed === replayed, "the cluster to wait");
+    delayed.delayReplay(0);
+    await script.until("its promotion", () => script.cluster.writable === delayed);
+  },
+};
+
+function standbysOf(script: Script, primary: AgentHost): [AgentHost, AgentHost] {
+  return script.hosts.filter((host) => host !== primary) as [AgentHost, AgentHost];
+}
+
+/** Lets the primary commit for this long without any standby. */
+async function leaveBehind(script: Script, forMs: number): Promise<AgentHost> {
+  const primary = await script.steady();
+  await script.sleep(script.leaseMs);
+  script.cutReplication(primary.id);
+  await script.sleep(forMs);
+  return primary;
+}
+
+/** Switches the primary's machine off, and returns its successor. */
+function lose(script: Script, primary: AgentHost): Promise<AgentHost> {
+  script.crashMachine(primary.id, never);
+  script.reconnect();
+  const successor = () => script.cluster.writable !== primary && script.cluster.writable;
+  return script.until("another primary", successor, 4 * script.leaseMs);
+}
