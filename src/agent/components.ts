@@ -1,5 +1,6 @@
 /** A running node: its components, and the two events that drive them, the Raft driver's tick and a newly applied state. */
 
+import { electionFacts, type ViewWithFacts } from "../control/api/rehearsal.js";
 import { bracketed } from "../control/api/view.js";
 import { describeError } from "../control/errors.js";
 import { hasCaughtUp } from "../control/failover/durability/set-change.js";
@@ -8,7 +9,7 @@ import { memberById } from "../control/membership/members.js";
 import { isMissed } from "../control/membership/missed.js";
 import type { HeardGossip } from "../control/peers/heard.js";
 import { lacksVolume } from "../control/server/volumes/findings.js";
-import type { AgentConfig, CommandBody, ControlState, NodeView, Outcome } from "../control/types.js";
+import type { AgentConfig, CommandBody, ControlState, Outcome } from "../control/types.js";
 import { compareTokens, newerToken, parseToken } from "../control/values/token.js";
 import type { LocalServer } from "../postgres/types.js";
 import { createRaftNode } from "../raft/index.js";
@@ -324,8 +325,9 @@ export class Components implements NodeContext {
     this.#agent.terminate();
   }
 
-  view(): NodeView {
-    return buildView(this.#viewSources());
+  view(): ViewWithFacts {
+    const sources = this.#viewSources();
+    return { ...buildView(sources), election: electionFacts(sources.state, sources.gossip, sources.nowMs) };
   }
 
   /** True if the other nodes have no majority without this one, whose server exited at `sinceMs`. */

@@ -1,13 +1,13 @@
 /** `pg_replica explain`: describes the cluster's state and why it did or did not fail over. */
 import { describeFinding, isProblem } from "../../control/api/findings.js";
-import { exceedsLagLimit, failoverOutlook } from "../../control/api/outlook.js";
+import { failoverOutlook } from "../../control/api/outlook.js";
 import { describeUpstream, healthyPrimary, standbyLeaderOf } from "../../control/api/progress.js";
 import { wayOutOfCommitWait, wayOutOfOutage } from "../../control/api/way-out.js";
 import type { HistoryEntry, MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { slotsLeftBehind } from "../manage/failover.js";
 import { tokenText } from "../output/cluster-output.js";
-import { formatBytes, formatted, parseFormat, printable } from "../output/formats.js";
+import { formatted, parseFormat, printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 import { recheck } from "./doctor.js";
 import { describeClosedNodes, findClosedNodes, findFailedNodes } from "./hba-check.js";
@@ -175,14 +175,8 @@ function ifItFails(view: NodeView): string {
   const successor =
     outlook.candidates.join(" or ") + (outlook.candidates.length > 1 ? ", whichever has the most WAL," : "");
   if (view.synchronous === "quorum") return `${successor} takes over, and no acknowledged commit is lost.`;
-  const limit = view.self.maximumLagOnFailover;
-  const behind = view.members.filter((member) => member.role === "standby" && exceedsLagLimit(member, view));
-  const refused = behind.map(({ name }) => name).join(", ");
-  const lag =
-    refused === ""
-      ? ""
-      : ` ${refused} is further behind than pg_replica.maximum_lag_on_failover (${formatBytes(limit)}) and would not be promoted.`;
-  return `${successor} takes over; commits that no standby has received are lost (asynchronous mode).${lag}`;
+  const refusals = outlook.refusals.map((text) => ` ${text}.`).join("");
+  return `${successor} takes over; commits that no standby has received are lost (asynchronous mode).${refusals}`;
 }
 
 function slotsOfPrimary(view: NodeView): Finding[] {

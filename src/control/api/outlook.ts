@@ -1,17 +1,23 @@
-/** Predicts from one node's view whether an automatic failover would succeed if the primary's host failed now. */
+/**
+ * Predicts from one node's view whether an automatic failover would succeed if the primary's host failed now. The election
+ * itself says who would be chosen. This adds what it cannot know: whether it could be held, and whether its choice could serve.
+ */
 
+import { canSync } from "../failover/durability/rules.js";
 import { inOtherSites } from "../failover/sites/policy.js";
-import { majorityOf } from "../membership/members.js";
+import { majorityOf, memberById, whyNotElectable } from "../membership/members.js";
 import { areLinked, linkedGroups } from "../peers/linked-groups.js";
-import type { MemberView, NodeView } from "../types.js";
+import type { ControlState, MemberView, NodeView } from "../types.js";
 import { blockerOf, describeFinding } from "./findings.js";
-import { leadingMember, whyNotPromoted } from "./progress.js";
+import { leadingMember } from "./progress.js";
+import { Rehearsal, type ViewWithFacts } from "./rehearsal.js";
 
 export type Outlook =
-  | { readonly ready: true; readonly candidates: readonly string[] }
+  /** `refusals` has a sentence for each standby that the election would refuse. */
+  | { readonly ready: true; readonly candidates: readonly string[]; readonly refusals: readonly string[] }
   | { readonly ready: false; readonly problem: string; readonly fix: string };
 
-export function failoverOutlook(view: NodeView): Outlook {
+export function failoverOutlook(view: ViewWithFacts): Outlook {
   if (!view.quorum)
     return notReady(
       `${view.self.name} cannot reach a majority of the members`,
@@ -49,14 +55,18 @@ export function failoverOutlook(view: NodeView): Outlook {
     return notReady(problem, "Open pg_replica.raft_port between all nodes.");
   }
   const standbys = working.filter(({ role }) => role === "standby");
-  const obstacles = standbys.map((member) => {
-    const own = groups.filter((group) => group.includes(member)).map((group) => obstacleOf(member, group, view));
-    return own.includes(null) ? null : (own[0] ?? `${member.name} cannot reach a majority of the other agents`);
+  const rehearsal = new Rehearsal(view);
+  const verdicts = standbys.map((member): Verdict => {
+    const own = groups.filter((group) => group.includes(member)).map((group) => judge(member, group, view, rehearsal));
+    const cutOff = { obstacle: `${member.name} cannot reach a majority of the other agents` };
+    return own.find(({ obstacle }) => obstacle === null) ?? own[0] ?? cutOff;
   });
-  const candidates = standbys.filter((_, index) => obstacles[index] === null).map(({ name }) => name);
-  if (candidates.length > 0) return outdatedView(view) ?? { ready: true, candidates };
+  const candidates = standbys.filter((_, index) => verdicts[index]?.obstacle === null).map(({ name }) => name);
+  const refusals = verdicts.flatMap(({ obstacle, isRefused }) => (isRefused && obstacle) || []);
+  if (candidates.length > 0) return outdatedView(view) ?? { ready: true, candidates, refusals };
   if (standbys.length === 0) return notReady("no standby is running", "Start or add a standby.");
-  return notReady([...new Set(obstacles)].join("; "), "Make at least one standby eligible for promotion.");
+  const obstacles = new Set(verdicts.map(({ obstacle }) => obstacle));
+  return notReady([...obstacles].join("; "), "Make at least one standby eligible for promotion.");
 }
 
 /**
@@ -92,66 +102,62 @@ function notReady(problem: string, fix: string): Outlook {
   return { ready: false, problem, fix };
 }
 
-/** Returns why this standby could not become a writable primary with the help of `group` alone, or null if it could. */
-function obstacleOf(member: MemberView, group: readonly MemberView[], view: NodeView): string | null {
+interface Verdict {
+  /** Why the standby would not become a writable primary, or null if it could. */
+  readonly obstacle: string | null;
+  /** True if the election would wait rather than choose it. */
+  readonly isRefused?: true;
+}
+
+/** Judges a standby with the help of `group` alone. */
+function judge(member: MemberView, group: readonly MemberView[], view: NodeView, rehearsal: Rehearsal): Verdict {
   const { name } = member;
-  const unfit = whyUnfit(member, view);
-  if (unfit !== null || view.standbyCluster !== undefined) return unfit;
-  if (!votes(member) && view.syncSet?.members.includes(member.id) !== true) return `${name} is not a voter yet`;
-  if (view.synchronous === "quorum") return quorumObstacleOf(member, group, view);
-  return exceedsLagLimit(member, view) ? `${name} is further behind than pg_replica.maximum_lag_on_failover` : null;
+  const flawOf = (one: MemberView) => whyUnfit(one, group, view, rehearsal.state);
+  const flaw = flawOf(member);
+  // Any electable node can become the standby leader.
+  if (flaw !== null || view.standbyCluster !== undefined) return { obstacle: flaw };
+  const unfit = group.filter((other) => other.role === "standby" && flawOf(other) !== null);
+  const election = rehearsal.elect(member, group, unfit);
+  if (!election.ready) return { obstacle: `${name} would not be promoted: ${election.why}`, isRefused: true };
+  const chosen = election.best.member;
+  if (chosen.id === member.id) return { obstacle: null };
+  const failing = unfit.find(({ id }) => id === chosen.id);
+  const rival = failing ? `may have commits that ${name} lacks, but ${flawOf(failing)}` : `is preferred to ${name}`;
+  return { obstacle: `${chosen.name} ${rival}` };
 }
 
-/** A standby replays all the WAL it has received before it reports its position, so replay lag does not count. */
-export function exceedsLagLimit(member: MemberView, { self }: NodeView): boolean {
-  const { receiveLagBytes, lagBytes, lastingLagBytes = Number.POSITIVE_INFINITY } = member;
-  const lag = Math.min(receiveLagBytes ?? Number.POSITIVE_INFINITY, lagBytes ?? 0, lastingLagBytes);
-  return self.maximumLagOnFailover >= 0 && lag > self.maximumLagOnFailover;
-}
-
-function whyUnfit(member: MemberView, view: NodeView): string | null {
+/** Returns why this standby would not serve as the primary even with the most WAL, or null. */
+function whyUnfit(
+  member: MemberView,
+  group: readonly MemberView[],
+  view: NodeView,
+  state: ControlState,
+): string | null {
   const { id, name } = member;
-  const ineligible = whyNotPromoted(member);
-  if (ineligible !== null) return `${name} cannot be promoted: ${ineligible}`;
+  const ineligible = whyNotElectable(memberById(state, id));
+  if (ineligible !== null) return `${name} ${ineligible}`;
   const blocker = blockerOf(member.findings, "promotion");
   if (blocker !== undefined) return `${name} ${describeFinding(blocker)}`;
   const others = view.members.filter((other) => other !== member && ["primary", "standby"].includes(other.role));
   const isClosed = others.length > 0 && others.every(({ findings }) => blockerOf(findings, "connection", id));
-  return isClosed ? `no other node can connect to the server of ${name}` : null;
-}
-
-/**
- * In quorum mode any standby may turn out to have the last commit. The election can do without it only if enough
- * others report, so the positions count only of standbys that could themselves take over.
- */
-function quorumObstacleOf(member: MemberView, group: readonly MemberView[], view: NodeView): string | null {
-  const { syncSet, policies } = view;
-  const { id, name, tags } = member;
-  if (syncSet === undefined) return null;
-  const isReserve = policies?.quorum?.second_site !== undefined && !tags.nosync;
-  if (!syncSet.members.includes(id) && !isReserve) return `${name} is not a synchronous standby`;
-  const standbys = group.filter((other) => other.role === "standby" && syncSet.members.includes(other.id));
-  const needed = syncSet.members.length - syncSet.acks;
-  if (standbys.length < needed)
-    return `too few synchronous standbys are running to prove that ${name} has every commit`;
-  const unconfirmed = whyUnconfirmed(member, group, view);
-  if (unconfirmed !== null) return unconfirmed;
-  const unfit = standbys.flatMap((other) => {
-    const why = whyUnfit(other, view) ?? whyUnconfirmed(other, group, view);
-    return why === null ? [] : `${other.name} may have commits that ${name} lacks, but ${why}`;
-  });
-  return standbys.length - unfit.length < needed ? (unfit[0] ?? null) : null;
+  if (isClosed) return `no other node can connect to the server of ${name}`;
+  return view.syncSet === undefined || view.standbyCluster ? null : whyUnconfirmed(member, group, view, state);
 }
 
 /** Returns why no commit would be acknowledged with this node as the primary, or null. */
-function whyUnconfirmed(primary: MemberView, group: readonly MemberView[], view: NodeView): string | null {
+function whyUnconfirmed(
+  primary: MemberView,
+  group: readonly MemberView[],
+  view: NodeView,
+  state: ControlState,
+): string | null {
   const { syncSet, policies, members } = view;
   const { id, name } = primary;
   const policy = policies?.quorum;
   const inSet = (other: MemberView) => other !== primary && syncSet?.members.includes(other.id) === true;
   // A rule takes in any standby that it needs.
   const mayConfirm = (other: MemberView) =>
-    inSet(other) || (other !== primary && policy !== undefined && canEnter(other));
+    inSet(other) || (other !== primary && policy !== undefined && canSync(memberById(state, other.id)));
   const followers = group.filter((other) => other.role === "standby" && mayConfirm(other) && canFollow(other, id));
   if (policy?.second_site === "required" && !followers.some((other) => inOtherSites(other, primary))) {
     return `quorum.second_site requires a standby of ${name} in another site`;
@@ -169,8 +175,4 @@ function whyUnconfirmed(primary: MemberView, group: readonly MemberView[], view:
 function canFollow({ findings = [] }: MemberView, primary: MemberView["id"]): boolean {
   const isHung = findings.some(({ check, level }) => level === "error" && ["streaming", "replay"].includes(check));
   return !isHung && blockerOf(findings, "replication", primary) === undefined;
-}
-
-function canEnter(member: MemberView): boolean {
-  return !member.tags.nosync && whyNotPromoted(member) === null;
 }

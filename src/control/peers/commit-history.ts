@@ -31,7 +31,8 @@ export function noteCommits(before: CommitHistory | undefined, said: Gossip, atM
   if (commitLsn === undefined) return undefined;
   const last = before?.marks.at(-1);
   if (before === undefined || last === undefined || !tokensEqual(before.token, token)) {
-    const marks = [{ lsn: commitLsn, afterMs: Number.NEGATIVE_INFINITY, byMs: atMs }];
+    // A history is part of the view, and JSON has no infinity.
+    const marks = [{ lsn: commitLsn, afterMs: Number.MIN_SAFE_INTEGER, byMs: atMs }];
     return { token, marks, heardMs: atMs, writeLsn, workedMs: atMs };
   }
   const isWorking = said.lease !== null && (said.unresponsive !== true || writeLsn !== before.writeLsn);

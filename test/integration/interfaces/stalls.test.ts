@@ -2,10 +2,13 @@
 // @long
 
 import assert from "node:assert/strict";
+import { open } from "node:fs/promises";
+import { join } from "node:path";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { diagnose } from "../../../src/control/api/diagnosis.js";
+import { failoverOutlook } from "../../../src/control/api/outlook.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { fillSegment } from "../../support/archives.js";
@@ -77,3 +80,50 @@ scenario("blocked replay and a failing archive are reported, and a stuck receive
   await configure(cluster, [primary], { archive_command: "true" });
   await waitForStalls(cluster, stuck, []);
 });
+
+scenario(
+  "a standby fetches damaged WAL again, and is re-cloned if the primary's copy is damaged too",
+  async (cluster) => {
+    const { primary, next: sound, other: damaged } = await roles(cluster);
+    const startTime = () => ask(cluster, damaged, "SELECT pg_postmaster_start_time()");
+    const replicaStatus = async () =>
+      (await fetch(`http://127.0.0.1:${cluster.node(damaged).httpPort}/replica`)).status;
+    const has = (node: string, text: string) =>
+      waitUntilTrue(cluster, node, `EXISTS (SELECT FROM d WHERE s = '${text}')`);
+    /** Inserts `text`, and overwrites it in the WAL of `nodes` before the standby replays it. */
+    const insertDamaged = async (text: string, nodes: readonly string[]) => {
+      await ask(cluster, damaged, "SELECT pg_wal_replay_pause()");
+      await ask(cluster, primary, "INSERT INTO d VALUES ('first'); SELECT pg_switch_wal()");
+      await ask(cluster, primary, `INSERT INTO d VALUES ('${text}')`);
+      const sql = "SELECT pg_walfile_name(lsn) AS file, lsn FROM pg_switch_wal() lsn";
+      const [end] = await ask<{ file: string; lsn: string }>(cluster, primary, sql);
+      assert.ok(end);
+      await waitUntilTrue(cluster, damaged, `pg_last_wal_receive_lsn() >= '${end.lsn}'`);
+      await has(sound, text);
+      for (const node of nodes) {
+        const file = await open(join(cluster.node(node).pgdata, "pg_wal", end.file), "r+");
+        const offset = (await file.readFile()).indexOf(text);
+        assert.ok(offset >= 0, `${end.file} of ${node} has the row`);
+        await file.write("XXXX", offset).finally(() => file.close());
+      }
+      await ask(cluster, damaged, "SELECT pg_wal_replay_resume()");
+    };
+    await ask(cluster, primary, "CREATE TABLE d (s text)");
+    await waitUntilTrue(cluster, damaged, "to_regclass('d') IS NOT NULL");
+    const started = await startTime();
+    await insertDamaged("on one disk", [damaged]);
+    await has(damaged, "on one disk");
+    assert.deepEqual(await startTime(), started, "the server was not restarted");
+    await waitForStalls(cluster, damaged, []);
+
+    const log = await watchLog(cluster, damaged);
+    await insertDamaged("on both disks", [damaged, primary]);
+    await waitForStalls(cluster, damaged, [`${damaged} replay`]);
+    assert.equal(await replicaStatus(), 503);
+    const outlook = failoverOutlook(await cluster.node(damaged).view());
+    assert.deepEqual(outlook.ready && outlook.candidates, [sound]);
+    await waitFor("the re-clone", async () => /is still damaged .* rebuilding from/.test(await log()), deadlineMs);
+    await has(damaged, "on both disks");
+    await waitFor("/replica to answer 200", async () => (await replicaStatus()) === 200, deadlineMs);
+  },
+);

@@ -105,7 +105,10 @@ test("explain: what keeps the cluster from failing over", () => {
     fakeMember(2, "b", { lagBytes: 5_000_000, receiveLagBytes: 5_000_000 }),
     fakeMember(3, "c"),
   ];
-  assert.match(about(primaryView({ members: behind }), /fails now/), /b is further behind than .*\(1\.0 MB\)/);
+  assert.match(
+    about(primaryView({ members: behind }), /fails now/),
+    /b would not be promoted: .* 5000000 bytes behind/,
+  );
 });
 
 test("explain: the last failover step by step, without what came long before", () => {

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { exceedsLagLimit } from "../../../../src/control/api/outlook.js";
+import { failoverOutlook } from "../../../../src/control/api/outlook.js";
 import { memberViews } from "../../../../src/control/api/view.js";
 import { type Heard, hear } from "../../../../src/control/peers/heard.js";
 import type { Gossip } from "../../../../src/control/types.js";
 import { formatLsn } from "../../../../src/control/values/lsn.js";
-import { primaryView } from "../../http/fake-view.js";
+import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { gossip, steadyCluster } from "../fixtures.js";
 
 /** A position in megabytes at a time. The lag limit is 1 MB. */
@@ -20,10 +20,23 @@ function alarms(written: Position, received: Position, everyMs = 500, change: Pa
   return times.filter((nowMs) => {
     all.set(
       1,
-      hear(gossip(1, { role: "primary", state: "running", token, writeLsn: lsn(written(nowMs)) }), 1, all, nowMs),
+      hear(
+        gossip(1, {
+          role: "primary",
+          state: "running",
+          token,
+          lease: { token, remainingMs: 1000 },
+          writeLsn: lsn(written(nowMs)),
+        }),
+        1,
+        all,
+        nowMs,
+      ),
     );
     all.set(2, hear(gossip(2, { token, receiveLsn: lsn(received(nowMs)), ...change }), 2, all, nowMs));
-    return exceedsLagLimit(memberViews(state, null, all, nowMs)[1] ?? assert.fail(), primaryView());
+    const seen = memberViews(state, null, all, nowMs).map((member) => ({ ...member, raftRole: "voter" as const }));
+    const members = [...seen.slice(0, 2), fakeMember(3, "c", { role: "witness" })];
+    return !failoverOutlook(primaryView({ members })).ready;
   });
 }
 

@@ -1,0 +1,181 @@
+/** Runs the election as if the primary's host had just been lost. No rule of the election is restated here. */
+import type { Millis, NodeId } from "../../raft/types.js";
+import { emptyControlState } from "../consensus/state.js";
+import type { LeaderInput } from "../failover/decisions.js";
+import { hasSet } from "../failover/durability/rules.js";
+import { type Election, elect } from "../failover/election.js";
+import type { Recruit } from "../failover/positions.js";
+import type { Heard, HeardGossip } from "../peers/heard.js";
+import type { ControlState, Gossip, Member, MemberView, NodeView, Report } from "../types.js";
+import { formatLsn, parseLsn } from "../values/lsn.js";
+import type { Finding } from "./findings.js";
+import { healthyPrimary } from "./progress.js";
+
+/** What an election reads. It travels with the view as JSON, so it holds no secret. */
+export interface ElectionFacts {
+  readonly state: ControlState;
+  readonly heard: readonly Heard[];
+  readonly nowMs: Millis;
+}
+
+/** An agent before 0.5.0 sends no facts. */
+export type ViewWithFacts = NodeView & { readonly election?: ElectionFacts };
+
+export function electionFacts(state: ControlState, gossip: HeardGossip, nowMs: Millis): ElectionFacts {
+  const { leaseMs, members, current, promotions, lastGranted, released, durability, origin, generation } = state;
+  const known = { leaseMs, members, current, promotions, lastGranted, released, durability };
+  return {
+    state: { ...emptyControlState(), ...known, ...(origin && { origin }), ...(generation && { generation }) },
+    heard: [...gossip.values()].map(({ gossip: { config: _, backup: __, ...said }, ...rest }) => ({
+      ...rest,
+      gossip: said,
+    })),
+    nowMs,
+  };
+}
+
+/** Every wait of the election ends within this time. */
+const afterAllWaitsMs = 86_400_000;
+
+const cannotServe: Finding = {
+  check: "failover",
+  level: "error",
+  subject: "",
+  blocks: ["promotion"],
+  problem: "",
+  fix: "",
+};
+
+export class Rehearsal {
+  readonly state: ControlState;
+  readonly #view: NodeView;
+  readonly #facts: ElectionFacts;
+
+  constructor(view: ViewWithFacts) {
+    this.#view = view;
+    this.#facts = view.election ?? factsShownBy(view);
+    const config = { version: 0, document: { ...view.policies }, earlier: [], atMs: 0, by: "", summary: "" };
+    this.state = { ...this.#facts.state, config };
+  }
+
+  /**
+   * Nobody knows which standby will get the last WAL. This assumes that `favorite` does, or, in quorum mode, the worst case:
+   * that the standbys in `unfit` get even more.
+   * @param group the members that take part
+   * @param unfit those that would not become a writable primary
+   */
+  elect(favorite: MemberView, group: readonly MemberView[], unfit: readonly MemberView[]): Election {
+    const lsn = this.#walEndOf(favorite);
+    const reports = group
+      .filter(({ role }) => role !== "witness")
+      .map((member): [NodeId, Report] => {
+        const lead = member === favorite ? 0n : hasSet(this.state.durability) && unfit.includes(member) ? 1n : -1n;
+        return [member.id, this.#reportOf(member, lsn + lead)];
+      });
+    const phase: Recruit = {
+      kind: "recruit",
+      from: this.state.current,
+      reason: "lease-expired",
+      target: null,
+      waitLsn: null,
+      allowDataLoss: false,
+    };
+    const { nowMs: lostAtMs } = this.#facts;
+    const now = lostAtMs + afterAllWaitsMs;
+    const gossip = this.#facts.heard.map((heard): [NodeId, Heard] => {
+      const member = this.#view.members.find(({ id }) => id === heard.gossip.id);
+      // `doctor` has fresher findings than gossip.
+      const findings = member?.findings && [...member.findings, ...(unfit.includes(member) ? [cannotServe] : [])];
+      const said = { ...heard.gossip, ...(findings && { readiness: { findings, hbaRevision: 0 } }) };
+      const receivedAtMs = member && group.includes(member) ? now : heard.receivedAtMs;
+      // A supposed position may be below one that was reported, which would look like a restored disk.
+      return [said.id, { ...heard, gossip: said, receivedAtMs, reached: undefined }];
+    });
+    const { maximumLagOnFailover, maximumLagTimeMs = -1 } = this.#view.self;
+    const input: LeaderInput = {
+      now,
+      selfId: favorite.id,
+      state: { ...this.state, phase },
+      raft: this.#raftOf(group),
+      lastAcceptedMs: lostAtMs,
+      suspectAtMs: lostAtMs,
+      mayGrant: { ok: true, why: "" },
+      reports: new Map(reports),
+      gossip: new Map(gossip),
+      phaseSinceMs: lostAtMs,
+      outageSinceMs: lostAtMs,
+      firstReportMs: lostAtMs,
+      handoverSinceMs: null,
+      openAttempts: 0,
+      unsyncedSinceMs: new Map(),
+      maximumLagOnFailover,
+      maximumLagTimeMs,
+    };
+    return elect(input, phase);
+  }
+
+  /** A standby replays all that it has received before it reports, so only the lasting part of its receive lag counts. */
+  #walEndOf({ receiveLagBytes, lagBytes, lastingLagBytes }: MemberView): bigint {
+    const lag = Math.min(receiveLagBytes ?? Infinity, lagBytes ?? 0, lastingLagBytes ?? Infinity);
+    return parseLsn(healthyPrimary(this.#view)?.lsn ?? "0/0") - BigInt(lag);
+  }
+
+  #reportOf({ id, role, state, timeline }: MemberView, lsn: bigint): Report {
+    if (state === "rejoining") return { kind: "rejoining" };
+    if (role !== "standby") return { kind: "unable", why: "the server is down" };
+    return {
+      kind: "position",
+      token: this.#facts.heard.find(({ gossip }) => gossip.id === id)?.gossip.token ?? null,
+      lsn: formatLsn(lsn < 0n ? 0n : lsn),
+      timeline: timeline ?? 0,
+      followedSinceStart: true,
+      lastPrimaryLsn: null,
+      wasHolder: false,
+    };
+  }
+
+  #raftOf(group: readonly MemberView[]): LeaderInput["raft"] {
+    const { members, applied, self } = this.#view;
+    const withRole = (...roles: Array<MemberView["raftRole"]>) =>
+      members.filter(({ raftRole }) => roles.includes(raftRole)).map(({ id }) => id);
+    return {
+      term: self.term,
+      termCommitted: true,
+      electedAtMs: this.#facts.nowMs,
+      electionElapsedMs: 0,
+      applied,
+      lastIndex: applied,
+      voters: withRole("leader", "voter"),
+      votersOutgoing: [],
+      learners: withRole("learner"),
+      progress: group.map(({ id }) => ({ id, match: applied, recentActive: true })),
+    };
+  }
+}
+
+/** The facts as far as the rest of the view shows them. Every standby is taken to have the primary's marker. */
+function factsShownBy(view: NodeView): ElectionFacts {
+  const { token, leaseMs, syncSet } = view;
+  const empty = emptyControlState();
+  const holder = healthyPrimary(view)?.id;
+  const members = view.members.map(({ id, name, role, tags, maintenance }): Member => {
+    const place = { incarnation: "", address: "", dsn: "", httpAddress: null };
+    return { id, name, kind: role === "witness" ? role : "data", tags, ...place, ...(maintenance && { maintenance }) };
+  });
+  const state: ControlState = {
+    ...empty,
+    leaseMs,
+    members,
+    current: token,
+    lastGranted: token && holder !== undefined ? { token, holder } : null,
+    durability: { ...empty.durability, ...(syncSet && token && { ...syncSet, inForce: { token, lsn: "0/0" } }) },
+  };
+  const heard = view.members.map(({ id, name, role, state, timeline, lsn, receiveLsn, unheard = [] }): Heard => {
+    const [writeLsn, replayLsn] = role === "primary" ? [lsn, null] : [null, lsn];
+    const server = { role: role === "witness" ? "stopped" : role, state, timeline, receiveLsn } as const;
+    const rest = { atMs: 0, agentVersion: "", upstream: null, pendingRestart: false, applied: 0, lease: null };
+    const gossip: Gossip = { id, name, token, writeLsn, replayLsn, unheard, ...server, ...rest };
+    return { gossip, receivedAtMs: 0 };
+  });
+  return { state, heard, nowMs: 0 };
+}
