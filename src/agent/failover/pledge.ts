@@ -127,6 +127,7 @@ export class Pledger {
       followedSinceStart: followable !== null && watch.hasStreamedFrom(followable, startedAt),
       lastPrimaryLsn: result.lastPrimaryLsn ?? watch.lastPrimaryLsn,
       wasHolder: from !== null && tokensEqual(record.promotedUnder, from) && tokensEqual(result.markerToken, from),
+      ...(result.damagedUpTo && { damagedUpTo: result.damagedUpTo }),
     };
     const isRejoining = record.rejoinUnder(result.markerToken) !== null;
     const report: Report = isRejoining ? { kind: "rejoining" } : this.#unlessStrayed(position);

@@ -1,5 +1,6 @@
 /** Determines the progress of a requested failover or switchover by comparing views. */
 
+import { whyNotElectable } from "../membership/members.js";
 import type { HistoryEntry, Member, MemberView, NodeView } from "../types.js";
 import { tokensEqual } from "../values/token.js";
 
@@ -62,12 +63,9 @@ export function restartCanceled(node: string): string {
 
 /** Returns why this member is never promoted regardless of its position, or null if it is eligible. */
 export function whyNotPromoted(member: MemberView | Member): string | null {
-  if (("kind" in member ? member.kind : member.role) === "witness") return "it is a witness";
-  if (member.tags.novote) return "it has the tag novote";
-  if (member.tags.delayed) return "it is a delayed standby (recovery_min_apply_delay)";
-  if (member.tags.nofailover && member.tags.failoverPriority === 0) return "it has the tag failover_priority=0";
-  if (member.tags.nofailover) return "it has the tag nofailover";
-  return member.maintenance === undefined ? null : "it is in maintenance";
+  const isWitness = ("kind" in member ? member.kind : member.role) === "witness";
+  const why = whyNotElectable({ ...member, kind: isWitness ? "witness" : "data" });
+  return why === null ? null : `it ${why}`;
 }
 
 export function candidateHint({ name, tags, maintenance }: MemberView | Member): string {

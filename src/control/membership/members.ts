@@ -53,7 +53,7 @@ export function effectiveTags(tags: Tags): Tags {
 }
 
 /** Returns the cause that makes `isElectable` false, as a phrase to follow the node's name, or null. */
-export function whyNotElectable(member: Member | undefined): string | null {
+export function whyNotElectable(member: Pick<Member, "kind" | "tags" | "maintenance"> | undefined): string | null {
   if (member === undefined) return "is not a member of the cluster";
   if (member.kind !== "data") return "is a witness";
   if (member.tags.novote) return "is tagged novote";

@@ -158,7 +158,7 @@ underLoad("tags are changed by a reload", async (cluster, load) => {
   await expectTag(true);
   const refused = await pgReplica(cluster, primary, "switchover", "--candidate", standby, "--yes");
   assert.equal(refused.code, 2, refused.err);
-  assert.match(refused.err, /may not become primary: it has the tag nofailover/);
+  assert.match(refused.err, /may not become primary: it is tagged nofailover/);
   await set(cluster, standby, "pg_replica.tags = ''");
   await expectTag(false);
   await settle(load, "none");

@@ -160,7 +160,7 @@ test("a candidate that is unknown, primary or not electable is refused before an
     assert.rejects(runFailover(client, { ...options, candidate }, fakeTerminal()), words);
   await refuse("x", /there is no node "x"/);
   await refuse("a", /a is already the primary/);
-  await refuse("c", /c may not become primary: it has the tag nofailover/);
+  await refuse("c", /c may not become primary: it is tagged nofailover/);
   await refuse("d", /d may not become primary: it is in maintenance/);
   assert.match(candidateHint(away), /end that first: pg_replica maintenance off d/);
 });

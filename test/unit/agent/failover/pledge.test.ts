@@ -22,6 +22,7 @@ class Standby extends ScriptedNode {
   readonly reports: Array<[Token, Report]> = [];
   readonly pledges: PledgeOptions[] = [];
   missingVolume: string | null = null;
+  damage: { damagedUpTo?: string } = {};
   readonly #cancellation = new Cancellation();
 
   constructor(cluster: Cluster = steadyCluster(), selfId = 2, nodeState: Partial<NodeState> = {}) {
@@ -42,7 +43,13 @@ class Standby extends ScriptedNode {
             this.pledges.push(options);
             await options.recorded;
             await this.step("stop receiver");
-            return { lsn: "0/200", timeline: 2, markerToken: this.seen.markerToken, lastPrimaryLsn: null };
+            return {
+              lsn: "0/200",
+              timeline: 2,
+              markerToken: this.seen.markerToken,
+              lastPrimaryLsn: null,
+              ...this.damage,
+            };
           },
           followUnasked: () => this.step("clear upstream"),
           leftTimelineAt: () => null,
@@ -277,4 +284,12 @@ test("no position is reported for a token that a later failover has replaced", a
   };
   await node.answer({ mayMove: true });
   assert.deepEqual([node.steps, node.reports], [["record"], []]);
+});
+
+test("a standby with damaged WAL reports how far it had received", async () => {
+  const node = new Standby();
+  node.damage = { damagedUpTo: "0/900" };
+  await node.answer();
+  const [, report] = node.reports.at(-1) ?? [];
+  assert.deepEqual(report?.kind === "position" && [report.lsn, report.damagedUpTo], ["0/200", "0/900"]);
 });
