@@ -2,36 +2,28 @@
 // @postgres installed
 // @long
 
-import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
-import { consume, deadlineMs, insert, numbers, waitForCopies } from "../../support/slots.js";
+import { deadlineMs, insert } from "../../support/slots.js";
 import { testUpgradeFrom } from "./release-upgrade.js";
+import { createUnreadSlot, expectUnreadChanges } from "./unread-slot.js";
 
 const { scenario } = testUpgradeFrom({
   version: "0.3.0",
   commit: "9c64680556c01b6bee079395877f64ab99a4b647",
+  protocol: 2,
   settings: {
     wal_level: "logical",
     archive_mode: "on",
     // Empty files are enough to see what was archived. The command runs in the data directory.
     archive_command: "touch ../archived-%f",
   },
-  prepare: async (cluster) => {
-    await ask(cluster, "a", "CREATE TABLE changes (n int)");
-    await ask(cluster, "a", "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')");
-    await insert(cluster, "a", 1, 10);
-    await waitForCopies(cluster, ["cdc"]);
-  },
+  prepare: createUnreadSlot,
 });
 
-scenario("a logical slot from the old release still has its unread changes", async (cluster) => {
-  const { primary } = await standing(cluster);
-  await insert(cluster, primary, 11);
-  assert.deepEqual(await consume(cluster, primary, "cdc"), numbers(1, 11));
-});
+scenario("a logical slot from the old release still has its unread changes", expectUnreadChanges);
 
 scenario("the upgraded primary archives its WAL", async (cluster) => {
   const { primary } = await standing(cluster);

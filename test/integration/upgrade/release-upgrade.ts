@@ -20,6 +20,8 @@ import { buildRelease, currentBuild, Installation } from "./installation.js";
 export interface Release {
   readonly version: string;
   readonly commit: string;
+  /** The newest version of the peer protocol that it speaks. */
+  readonly protocol: number;
   readonly settings?: Readonly<Record<string, string>>;
   /** Runs on the old release, before the first node is upgraded. */
   readonly prepare?: (cluster: DemoCluster) => Promise<void>;
@@ -98,7 +100,8 @@ export function testUpgradeFrom(previous: Release): Scenarios {
     await installation("a").install(currentBuild);
     const { code, err } = await pgReplica(cluster, "a", "restart", "--rolling", "--yes");
     assert.equal(code, 0, err);
-    assert.match(err, /stops if the command is interrupted/);
+    // The cluster records an operation only if every member speaks version 3.
+    assert.equal(/stops if the command is interrupted/.test(err), previous.protocol < 3, err);
     await waitForUpgraded(cluster, previous, names(cluster));
   });
 
