@@ -69,7 +69,8 @@ export function bySeverity(a: Pick<Finding, "level">, b: Pick<Finding, "level">)
 }
 
 /** Completes a sentence that begins with the node's name. */
-export function describeFinding({ blocks, problem }: Finding): string {
+export function describeFinding({ check, blocks, problem }: Finding): string {
+  if (check === "pooler") return `reports that ${problem}`;
   if (blocks.includes("voting")) return `cannot take part in a failover: ${problem}`;
   if (blocks.includes("promotion")) return `cannot be promoted: ${problem}`;
   if (blocks.includes("restart")) return `would fail to restart: ${problem}`;
