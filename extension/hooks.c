@@ -16,6 +16,7 @@
 #include "fence/fence_functions.h"
 #include "fence/marker_guard.h"
 #include "fence/member_names.h"
+#include "fence/own_logins.h"
 #include "fence/sessions.h"
 #include "fence/sync_wait.h"
 #include "fence/worker_wait.h"
@@ -90,6 +91,7 @@ pg_replica_install_hooks(void)
 
 	pg_replica_install_sessions();
 	pg_replica_install_arrivals();
+	pg_replica_install_own_logins();
 	pg_replica_install_catalog_horizon();
 	pg_replica_install_walsenders();
 	pg_replica_install_stream_wait();

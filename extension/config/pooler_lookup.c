@@ -21,6 +21,7 @@
 #include "utils/varlena.h"
 
 #include "config/pooler_lookup.h"
+#include "fence/own_logins.h"
 
 static char *pooler_roles;
 static char *pooler_lookup;
@@ -82,13 +83,21 @@ check_roles(char **newval, void **extra, GucSource source)
 	return false;
 }
 
+/* Only a superuser can give a role this setting, so it marks a lookup role's login as ours. */
+static void
+assign_roles(const char *newval, void *extra)
+{
+	if (newval[0] != '\0' && MyProcPort != NULL && IsInitProcessingMode())
+		pg_replica_begin_own_login();
+}
+
 void
 pg_replica_define_pooler_lookup(void)
 {
 	const int	flags = GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE;
 
 	DefineCustomStringVariable("pg_replica.pooler_roles", "Roles whose secrets a pooler's lookup role may read.", NULL,
-							   &pooler_roles, "", PGC_SUSET, flags, check_roles, NULL, NULL);
+							   &pooler_roles, "", PGC_SUSET, flags, check_roles, assign_roles, NULL);
 	DefineCustomStringVariable("pg_replica.pooler_lookup", "Shows a pooler the secret of the role that it is set to.", NULL,
 							   &pooler_lookup, "", PGC_USERSET, flags, NULL, NULL, show_secret);
 }

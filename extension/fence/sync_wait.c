@@ -19,7 +19,8 @@
  * is handled around the utility statement.
  *
  * None of this applies in asynchronous mode, to autovacuum, which has no client, to subscription workers, whose
- * confirmations wait instead (feedback.c), or to the agent's sessions, which must work while a standby is missing.
+ * confirmations wait instead (feedback.c), or to the agent's sessions and pg_rewind's (own_logins.c), which must work
+ * while a standby is missing.
  */
 #include "postgres.h"
 
@@ -53,6 +54,7 @@
 #include "base/settings.h"
 #include "fence/fence.h"
 #include "fence/fence_state.h"
+#include "fence/own_logins.h"
 #include "fence/repair.h"
 #include "fence/sync_wait.h"
 
@@ -148,7 +150,7 @@ promise_has_ended(void)
 static bool
 answers_somebody(void)
 {
-	return !is_autovacuum_worker() && !IsLogicalWorker() && !pg_replica_is_marker_session();
+	return !is_autovacuum_worker() && !IsLogicalWorker() && !pg_replica_is_marker_session() && !pg_replica_own_commit_is_local();
 }
 
 static bool

@@ -3,6 +3,7 @@ import { describeError } from "../../control/errors.js";
 import { oneRow, withConnection } from "../../postgres/client/connection.js";
 import { databaseOf, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
 import { LoginError } from "../../postgres/client/login-error.js";
+import { majorVersionOf } from "../../postgres/prepare/index.js";
 import { CliError } from "../errors.js";
 import type { NodeFlags } from "./node-options.js";
 
@@ -30,12 +31,13 @@ export async function checkAdvertisedRole(flags: NodeFlags, isRunning: boolean, 
   const user = parseConninfo(dsn).get("user") ?? "(the system user's name)";
   const unchecked = `not checked: whether role "${user}" is a superuser and can log in`;
   if (!isRunning) return [`${unchecked} (the server is stopped)`];
-  const remoteError = await checkRole(dsn, user);
+  const major = majorVersionOf(flags.pgdata) ?? 0;
+  const remoteError = await checkRole(dsn, user, major);
   if (remoteError === null) return [];
   // With a replication role, no other node logs in as the superuser, who may have no password (as on Debian).
   if (flags.replicationUser === undefined) requirePassword(remoteError, user);
   // The cluster does not depend on this login, so a missing password or pg_hba.conf entry is not an error.
-  const localError = await checkRole(socketDsn(dsn, local), user);
+  const localError = await checkRole(socketDsn(dsn, local), user, major);
   if (localError === null) return [`not checked: the login at the address in --advertise-dsn (${remoteError.message})`];
   return [`${unchecked} (${remoteError.message}; ${localError.message})`];
 }
@@ -47,8 +49,8 @@ export function socketDsn(dsn: string, { socketDirectory: host, port }: LocalSoc
 }
 
 /** @returns why the login failed, or null. @throws CliError if the role is unusable from any address */
-async function checkRole(dsn: string, user: string): Promise<LoginError | null> {
-  const options = { application_name: "pg_replica init" };
+async function checkRole(dsn: string, user: string, plainMajor: number): Promise<LoginError | null> {
+  const options = { application_name: "pg_replica init", plainMajor };
   const result = await withConnection(dsn, options, (client) => oneRow<RoleRow>(client, roleSql)).catch((error) =>
     error instanceof LoginError ? error : new LoginError("other", describeError(error)),
   );

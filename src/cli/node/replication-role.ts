@@ -32,10 +32,11 @@ export async function makeReplicationRole(flags: NodeFlags, server: Configured):
 export async function addReplicationRole(flags: NodeFlags, dsns: readonly string[]): Promise<void> {
   const statements = statementsFor(flags);
   if (statements.length === 0) return;
+  const options = { application_name: "pg_replica init", plainMajor: majorVersionOf(flags.pgdata) ?? 0 };
   const problems: string[] = [];
   for (const dsn of dsns) {
     try {
-      await withConnection(dsn, { application_name: "pg_replica init" }, async (client) => {
+      await withConnection(dsn, options, async (client) => {
         await client.query(["BEGIN", ...statements, "COMMIT"].join("; "));
       });
       return;

@@ -36,6 +36,7 @@ export function loginEnvironment({ server, dsn }: BackupNode): Record<string, st
   return {
     PGBACKREST_PG1_USER: roleOf(dsn),
     PGBACKREST_PG1_DATABASE: databaseOf(dsn),
+    PGAPPNAME: "pg_replica backup",
     PGPASSWORD: findPassword(dsn),
     PGOPTIONS: ["role=none", ...limits.map((name) => `${name}=0`)].map((setting) => `-c ${setting}`).join(" "),
   };

@@ -13,7 +13,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
 import { BackupError } from "../../control/backups/errors.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
-import { withConnection } from "../client/connection.js";
+import { plainLoginOptions, withConnection } from "../client/connection.js";
 import { withParameters } from "../client/conninfo.js";
 import { changeSettings } from "../config/parser.js";
 import { descendantsOf, processTable, sum, totalBytesOf } from "../server/process-activity.js";
@@ -47,6 +47,10 @@ const keptLines = 50;
 /** More than any server has, because recovery fails if it cannot keep track of all replication origins. */
 const originSlots = "1000";
 
+function majorOf(directory: string): number {
+  return Number(readFileIfThere(join(directory, "PG_VERSION")));
+}
+
 /** The settings that the WAL was written with. Recovery needs the same limits, and other values would be written to the WAL. */
 export async function recordedSettings(directory: string, bindir: string): Promise<Settings> {
   const lines = await runTool({ bindir, tool: "pg_controldata", args: ["-D", directory] });
@@ -54,8 +58,7 @@ export async function recordedSettings(directory: string, bindir: string): Promi
     const [, name, value = ""] = /^(\w+) setting:\s+(\S+)/.exec(line) ?? [];
     return name === undefined ? [] : [[recordedNames[name] ?? name, value]];
   });
-  const major = Number(readFileIfThere(join(directory, "PG_VERSION")));
-  const origins = major >= 18 ? "max_active_replication_origins" : "max_replication_slots";
+  const origins = majorOf(directory) >= 18 ? "max_active_replication_origins" : "max_replication_slots";
   return { ...Object.fromEntries(recorded), [origins]: originSlots };
 }
 
@@ -128,8 +131,14 @@ export class PrivateServer {
     return String(sum(processes.map(({ pid }) => totalBytesOf(pid))));
   }
 
+  /** Server options for every login. The copy's login triggers could otherwise refuse it, or change the copy. */
+  get loginOptions(): string {
+    return plainLoginOptions(majorOf(this.#options.directory));
+  }
+
   dsn(database = "template1"): string {
-    return withParameters("", { host: this.#home, port: "5432", user: this.#options.superuser, dbname: database });
+    const login = { user: this.#options.superuser, dbname: database, options: this.loginOptions };
+    return withParameters("", { host: this.#home, port: "5432", ...login });
   }
 
   query<T extends pg.QueryResultRow>(sql: string, values: unknown[] = [], database?: string): Promise<T[]> {

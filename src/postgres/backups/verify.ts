@@ -100,7 +100,7 @@ async function checkCopy(copy: Copy): Promise<string[]> {
       existsSync(join(bindir, "pg_amcheck")) &&
       (await server.query("SELECT FROM pg_available_extensions WHERE name = 'amcheck'")).length > 0;
     const login = ["-h", server.socketDirectory, "-p", "5432", "-U", superuser];
-    const PGOPTIONS = "-c statement_timeout=0 -c default_transaction_read_only=off -c role=none";
+    const PGOPTIONS = `${server.loginOptions} -c statement_timeout=0 -c default_transaction_read_only=off -c role=none`;
     const more = { environment: { PGOPTIONS }, remoteProgress: async () => server.activity() };
     if (hasAmcheck) await check("pg_amcheck", [...login, "--all", "--install-missing"], more);
     else await check("pg_dumpall", [...login, "--no-sync", "-f", "/dev/null"], more);

@@ -6,7 +6,10 @@ import { connectWithLibpq } from "./libpq.js";
 import { LoginError } from "./login-error.js";
 
 export interface ConnectionOptions {
+  /** A server recognizes our logins by this name and their role (extension/fence/own_logins.c). */
   readonly application_name?: string;
+  /** The major version of a server that does not run the extension. Only a superuser can keep it from running users' code. */
+  readonly plainMajor?: number;
   /** Limit for each statement, in milliseconds. Both the server and the client enforce it. */
   readonly query_timeout?: number;
   /** Limit for the whole login, whatever `connect_timeout` says. */
@@ -55,6 +58,12 @@ function settingOptions(settings: Readonly<Record<string, string>>): string {
     .join(" ");
 }
 
+/** The server options with which a superuser skips login triggers and session libraries on a server without the extension. */
+export function plainLoginOptions(major: number): string {
+  const libraries = { session_preload_libraries: "", local_preload_libraries: "" };
+  return settingOptions(major >= 17 ? { ...libraries, event_triggers: "off" } : libraries);
+}
+
 /**
  * Opens a session as a stream of protocol messages; see `connectWithLibpq`.
  * @throws ConninfoError, LoginError
@@ -62,7 +71,7 @@ function settingOptions(settings: Readonly<Record<string, string>>): string {
 export async function openSession(dsn: string, options: ConnectionOptions, encoding = "UTF8"): Promise<Duplex> {
   // Validates the ports. libpq would quote an invalid one, which in a malformed URI is a part of the password.
   expandHosts(dsn);
-  const { replication = "false" } = options;
+  const { replication = "false", plainMajor } = options;
   const conninfo = withParameters(dsn, {
     application_name: options.application_name ?? "pg_replica",
     replication,
@@ -72,13 +81,16 @@ export async function openSession(dsn: string, options: ConnectionOptions, encod
     // The caller has chosen the node, which may be a standby or a primary that does not accept writes yet.
     target_session_attrs: "any",
   });
-  const settings = { ...sessionSettings, statement_timeout: String(options.query_timeout ?? 0) };
+  const settings = settingOptions({ ...sessionSettings, statement_timeout: String(options.query_timeout ?? 0) });
   const deadlineMs = options.connectionTimeoutMillis ?? loginDeadlineMs;
-  return connectWithLibpq(conninfo, settingOptions(settings), deadlineMs).catch((error: unknown) => {
+  const logIn = (more = "") => connectWithLibpq(conninfo, `${settings} ${more}`, deadlineMs);
+  return logIn(plainMajor === undefined ? "" : plainLoginOptions(plainMajor)).catch((error: unknown) => {
+    if (!(error instanceof LoginError)) throw error;
+    // insufficient_privilege: the role is not a superuser.
+    if (plainMajor !== undefined && error.code === "42501") return logIn();
     // A library that is missing (class 58) or cannot be loaded (XX) ends every session. Only a superuser may override the setting.
-    if (!(error instanceof LoginError) || !/^(58|XX)/.test(error.code ?? "")) throw error;
-    const withoutLibraries = settingOptions({ ...settings, session_preload_libraries: "" });
-    return connectWithLibpq(conninfo, withoutLibraries, deadlineMs).catch(() => Promise.reject(error));
+    if (!/^(58|XX)/.test(error.code ?? "")) throw error;
+    return logIn(settingOptions({ session_preload_libraries: "" })).catch(() => Promise.reject(error));
   });
 }
 

@@ -337,6 +337,10 @@ function singleUser(options: SingleUser, database: string, settings: readonly st
     "max_slot_wal_keep_size=-1",
     "archive_mode=off",
     "pg_replica.enabled=off",
+    "session_preload_libraries=",
+    "local_preload_libraries=",
+    // No standby can connect to confirm a commit.
+    "synchronous_commit=local",
     // Log to stderr, so that errors can be reported.
     "logging_collector=off",
     "log_destination=stderr",
