@@ -16,6 +16,7 @@
 #include "utils/guc.h"
 #include "utils/jsonb.h"
 #include "utils/numeric.h"
+#include "utils/pg_lsn.h"
 
 #include "base/json_writer.h"
 #include "base/lease.h"
@@ -101,6 +102,16 @@ uint64_text_field(Jsonb *object, const char *name, uint64 *number)
 	return text != NULL && parse_uint64(text, text + strlen(text), number);
 }
 
+static bool
+lsn_field(Jsonb *object, const char *name, XLogRecPtr *lsn)
+{
+	char	   *text = text_field(object, name);
+
+	if (text != NULL)
+		*lsn = DatumGetLSN(DirectFunctionCall1(pg_lsn_in, CStringGetDatum(text)));
+	return text != NULL;
+}
+
 /* The agent's "error" level maps to WARNING, because ERROR would abort this worker's loop. */
 static bool
 parse_level(const char *name, int *level)
@@ -140,6 +151,29 @@ read_stop(Jsonb *object, AgentMessage *message)
 		return false;
 	message->immediate = strcmp(mode, "immediate") == 0;
 	return message->immediate || strcmp(mode, "fast") == 0;
+}
+
+/* The field is optional. */
+static bool
+read_switches(Jsonb *object, PgReplicaSwitches *switches)
+{
+	JsonbValue *list = field(object, "switches", jbvBinary);
+
+	if (list == NULL)
+		return true;
+	switches->is_known = true;
+	switches->count = JsonContainerSize(list->val.binary.data);
+	if (!JsonContainerIsArray(list->val.binary.data) || switches->count > MAX_SWITCHES)
+		return false;
+	for (int i = 0; i < switches->count; i++)
+	{
+		Jsonb	   *entry = JsonbValueToJsonb(getIthJsonbValueFromContainer(list->val.binary.data, i));
+
+		if (!JB_ROOT_IS_OBJECT(entry) || !lsn_field(entry, "lsn", &switches->points[i]) ||
+			!lsn_field(entry, "endLsn", &switches->ends[i]))
+			return false;
+	}
+	return true;
 }
 
 static bool
@@ -199,7 +233,7 @@ read_message(Jsonb *object, AgentMessage *message)
 	else if (strcmp(type, "status") == 0)
 		message->type = AGENT_STATUS;
 	else if (strcmp(type, "successors") == 0)
-		return read_successors(object, message);
+		return read_successors(object, message) && read_switches(object, &message->switches);
 	else if (!token_field(object, &message->token))
 		return false;
 	else if (strcmp(type, "token") == 0)

@@ -6,6 +6,7 @@
 #define PG_REPLICA_AGENT_MESSAGE_H
 
 #include "base/lease.h"
+#include "wal/resume_check.h"
 #include "wal/successors.h"
 
 #pragma GCC visibility push(hidden)
@@ -38,6 +39,7 @@ typedef struct AgentMessage
 	char	   *text;			/* log messages only */
 	bool		immediate;		/* of a stop */
 	PgReplicaSuccessors successors;
+	PgReplicaSwitches switches;
 } AgentMessage;
 
 /* Returns false for an invalid line. Allocates in the current context; never throws. */

@@ -45,6 +45,7 @@
 #include "supervisor/agent_message.h"
 #include "supervisor/agent_process.h"
 #include "supervisor/supervisor.h"
+#include "wal/resume_check.h"
 #include "wal/successors.h"
 
 /* PostgreSQL looks this up by name. */
@@ -307,6 +308,8 @@ obey(Supervisor *supervisor, const AgentMessage *message, const PgReplicaTimes *
 			return;
 		case AGENT_SUCCESSORS:
 			pg_replica_set_successors(&message->successors);
+			if (message->switches.is_known)
+				pg_replica_set_switches(&message->switches);
 			agent_process_send(&supervisor->agent, agent_message_streams(message->id));
 			return;
 		case AGENT_STOP:

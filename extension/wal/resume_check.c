@@ -6,9 +6,13 @@
  * transaction between the timeline switch and there. The slot cannot tell the two cases apart: a consumer that has followed the
  * switch is also ahead of the slot, until its confirmation has reached the copies.
  *
- * So before a WAL sender sends anything, it writes a no-op record that names its slot, and waits until that is replicated. A
- * consumer may resume past a switch point only if its slot is past it too, or if such a record follows it. The slot retains
- * these records for as long as they are needed, and every node that can be promoted has them.
+ * A consumer may resume past a switch point that its slot has not passed in two cases:
+ *
+ * - The former primary's WAL is known to end before the consumer's position. After a switchover it ends at the switch point.
+ *   The agent lists these ends (src/control/failover/lineage/switches.ts).
+ * - The consumer has streamed since the switch. Before a WAL sender sends anything, it writes a no-op record that names its slot,
+ *   and waits until that is replicated. The slot retains these records for as long as they are needed, and every node that can
+ *   be promoted has them.
  */
 #include "postgres.h"
 
@@ -19,9 +23,11 @@
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
 #include "nodes/replnodes.h"
+#include "pgstat.h"
 #include "replication/slot.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
+#include "storage/latch.h"
 #include "storage/shmem.h"
 #include "storage/spin.h"
 #include "tcop/tcopprot.h"
@@ -31,6 +37,10 @@
 #include "wal/resume_check.h"
 
 #define LSN_PARTS(lsn) (uint32) ((lsn) >> 32), (uint32) (lsn)
+
+/* The agent lists the switches within about a second of a promotion or restart. */
+#define SWITCHES_WAIT_MS 10000
+#define SWITCHES_POLL_MS 20
 
 /* The contents of the no-op record. Later releases read it from retained WAL. */
 #define SERVED_FORMAT "pg_replica: serving slot %s"
@@ -44,12 +54,19 @@ typedef struct Refusal
 	XLogRecPtr	searched;		/* a consumer that keeps retrying does not make the same WAL be read again */
 } Refusal;
 
-static Refusal *refusals = NULL;
+typedef struct ResumeShared
+{
+	slock_t		mutex;			/* protects switches */
+	PgReplicaSwitches switches;
+	Refusal		refusals[FLEXIBLE_ARRAY_MEMBER];
+} ResumeShared;
+
+static ResumeShared *shared = NULL;
 
 Size
 pg_replica_refusals_size(void)
 {
-	return mul_size(max_replication_slots, sizeof(Refusal));
+	return add_size(offsetof(ResumeShared, refusals), mul_size(max_replication_slots, sizeof(Refusal)));
 }
 
 /* The caller holds AddinShmemInitLock. */
@@ -58,9 +75,19 @@ pg_replica_refusals_attach(void)
 {
 	bool		found;
 
-	refusals = ShmemInitStruct("pg_replica refusals", pg_replica_refusals_size(), &found);
-	if (!found)
-		memset(refusals, 0, pg_replica_refusals_size());
+	shared = ShmemInitStruct("pg_replica refusals", pg_replica_refusals_size(), &found);
+	if (found)
+		return;
+	memset(shared, 0, pg_replica_refusals_size());
+	SpinLockInit(&shared->mutex);
+}
+
+void
+pg_replica_set_switches(const PgReplicaSwitches *switches)
+{
+	SpinLockAcquire(&shared->mutex);
+	shared->switches = *switches;
+	SpinLockRelease(&shared->mutex);
 }
 
 /* The supervisor calls this, so it must not block. */
@@ -78,7 +105,7 @@ pg_replica_append_refusals(StringInfo json)
 		SpinLockAcquire(&slot->mutex);
 		in_use = slot->in_use;
 		data = slot->data;
-		refusal = refusals[i];
+		refusal = shared->refusals[i];
 		SpinLockRelease(&slot->mutex);
 		if (!in_use || strcmp(NameStr(refusal.slot), NameStr(data.name)) != 0 || data.confirmed_flush > refusal.switch_point)
 			continue;
@@ -164,6 +191,36 @@ next_switch_point(XLogRecPtr lsn)
 	return result;
 }
 
+/* Where the former primary's WAL ended at the switch `point`, or InvalidXLogRecPtr if that is unknown. */
+static XLogRecPtr
+former_end(XLogRecPtr point)
+{
+	PgReplicaSwitches switches;
+
+	for (int waited_ms = 0;; waited_ms += SWITCHES_POLL_MS)
+	{
+		SpinLockAcquire(&shared->mutex);
+		switches = shared->switches;
+		SpinLockRelease(&shared->mutex);
+		if (switches.is_known || waited_ms >= SWITCHES_WAIT_MS)
+			break;
+		/* The latch is left alone, because the WAL sender must not miss a wakeup. */
+		(void) WaitLatch(NULL, WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, SWITCHES_POLL_MS, PG_WAIT_EXTENSION);
+		CHECK_FOR_INTERRUPTS();
+	}
+	for (int i = 0; i < switches.count; i++)
+		if (switches.points[i] == point)
+			return switches.ends[i];
+	return InvalidXLogRecPtr;
+}
+
+/* Some clients add 1 to their last position. No other record can end that close to `end`. */
+static bool
+is_past(XLogRecPtr requested, XLogRecPtr end)
+{
+	return !XLogRecPtrIsInvalid(end) && requested >= end + SizeOfXLogRecord;
+}
+
 /* The position in the START_REPLICATION command that is being executed. */
 XLogRecPtr
 pg_replica_requested_lsn(void)
@@ -183,7 +240,7 @@ static void
 store_refusal(const Refusal *refusal)
 {
 	SpinLockAcquire(&MyReplicationSlot->mutex);
-	refusals[MyReplicationSlot - ReplicationSlotCtl->replication_slots] = *refusal;
+	shared->refusals[MyReplicationSlot - ReplicationSlotCtl->replication_slots] = *refusal;
 	SpinLockRelease(&MyReplicationSlot->mutex);
 }
 
@@ -191,18 +248,19 @@ store_refusal(const Refusal *refusal)
 bool
 pg_replica_check_resume(XLogRecPtr requested)
 {
-	const Refusal last = refusals[MyReplicationSlot - ReplicationSlotCtl->replication_slots];
+	const Refusal last = shared->refusals[MyReplicationSlot - ReplicationSlotCtl->replication_slots];
 	const NameData name = MyReplicationSlot->data.name;
 	const XLogRecPtr first = next_switch_point(MyReplicationSlot->data.confirmed_flush);
 	XLogRecPtr	point = first;
 
-	/* Some clients add 1 to their last position. No discarded record can end that close to the switch point. */
-	while (!XLogRecPtrIsInvalid(point) && requested >= point + SizeOfXLogRecord)
+	while (is_past(requested, point))
 	{
 		bool		is_retry = last.switch_point == point && strcmp(NameStr(last.slot), NameStr(name)) == 0;
 		XLogRecPtr	position = is_retry ? last.searched : point;
 
-		if (!find_consumer(&position))
+		if (is_past(requested, former_end(point)))
+			position = point + 1;
+		else if (!find_consumer(&position))
 		{
 			store_refusal(&(Refusal) {name, requested, point, position});
 			ereport(ERROR,

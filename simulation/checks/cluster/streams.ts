@@ -2,13 +2,14 @@
  * What a primary in asynchronous mode sends to consumers and confirms to publishers must be on the next primary. This is owed
  * if the standbys were healthy until shortly before, and stay up; see docs/operating/subscriptions.md.
  */
+import type { KnownSwitch } from "../../../src/control/failover/lineage/switches.js";
 import { isElectable } from "../../../src/control/membership/members.js";
 import type { Command, ControlState } from "../../../src/control/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import type { Server } from "../../world/postgres/server.js";
 import { replicatedOn } from "../../world/postgres/slots.js";
-import { type Branch, holds } from "../../world/postgres/wal.js";
+import { type Branch, commonEnd, fromLsn, holds } from "../../world/postgres/wal.js";
 
 /** The agent needs this much more than a lease to count a standby that has returned. */
 const noticeMs = 3000;
@@ -26,6 +27,8 @@ export class StreamChecks {
   #healthySinceMs = Number.POSITIVE_INFINITY;
   #owed: { readonly primary: Server; readonly untilMs: number; readonly standbys: string } | null = null;
   #told: { readonly branch: Branch; readonly at: number } | null = null;
+  /** The highest position that a consumer can have read from each primary. */
+  readonly #shown = new Map<Branch, number>();
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -65,6 +68,8 @@ export class StreamChecks {
     const isHealthy = primary?.phase === "primary" && this.#isHealthy(primary);
     this.#healthySinceMs = isHealthy ? Math.min(this.#healthySinceMs, nowMs) : Number.POSITIVE_INFINITY;
     if (primary?.phase !== "primary") return;
+    this.#shown.set(primary.branch, primary.flushed);
+    this.#checkSwitches(primary, primary.retained.successors?.switches ?? []);
     if (nowMs - this.#healthySinceMs > truth.leaseMs + noticeMs)
       this.#owed = { primary, untilMs: nowMs + owedForMs, standbys: this.#describeStandbys(primary) };
     if (this.#owed?.primary !== primary || nowMs > this.#owed.untilMs) return;
@@ -82,6 +87,19 @@ export class StreamChecks {
     // A node that has failed to open may yield to one with less WAL.
     const isWaived = command.type === "begin" && (command.allowDataLoss || before.phase.kind !== "steady");
     if (isWaived || !routine.has(command.type)) this.#forget();
+  }
+
+  /** A consumer resumes past a listed end unchecked. A disk that was put back hides its WAL from the cluster. */
+  #checkSwitches(server: Server, switches: readonly KnownSwitch[]): void {
+    if (switches.length === 0 || this.#cluster.marks.dataRolledBack > 0) return;
+    for (const [branch, at] of this.#shown) {
+      const listed = switches.find(({ lsn }) => fromLsn(lsn) === commonEnd(branch, server.branch));
+      if (listed !== undefined && at > fromLsn(listed.endLsn))
+        throw new Violation(
+          "discarded-position-accepted",
+          `node ${server.id} takes the WAL discarded at ${listed.lsn} to end at ${listed.endLsn}, but it reached ${at}`,
+        );
+    }
   }
 
   opening(server: Server): void {

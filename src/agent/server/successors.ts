@@ -1,8 +1,12 @@
-/** Tells the primary's server which standbys logical replication must wait for, and reports the problems of its streams. */
+/**
+ * Tells the primary's server which standbys logical replication must wait for and what its timeline switches discarded, and
+ * reports the problems of its streams.
+ */
 
 import type { Finding } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
 import { expectedHandicapOf } from "../../control/failover/handicap.js";
+import { knownSwitches } from "../../control/failover/lineage/switches.js";
 import { currentHolder } from "../../control/membership/members.js";
 import {
   checkStreams,
@@ -12,7 +16,7 @@ import {
   type SuccessorInput,
   successorsOf,
 } from "../../control/server/successors.js";
-import type { Gossip } from "../../control/types.js";
+import type { Gossip, Promotion } from "../../control/types.js";
 import type { ServerObservation } from "../../postgres/types.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
@@ -37,6 +41,8 @@ export class SuccessorKeeper {
   #findings: readonly Finding[] = [];
   /** When each standby last counted while there were streams. The election that ends this tenure still needs it. */
   #reliedOnAtMs: Map<NodeId, Millis> | null = null;
+  /** The promotions from which the server's list of timeline switches was made. */
+  #listedFrom: readonly Promotion[] | null = null;
 
   constructor(options: SuccessorKeeperOptions) {
     this.#options = options;
@@ -65,8 +71,11 @@ export class SuccessorKeeper {
     }
     this.#pursuits = pursue(input, this.#pursuits);
     const successors = successorsOf(input, this.#pursuits);
+    const { promotions } = input.state;
+    const switches = promotions === this.#listedFrom ? null : knownSwitches(input.state);
     try {
-      const streams = await link.setSuccessors(successors);
+      const streams = await link.setSuccessors(switches === null ? successors : { ...successors, switches });
+      if (switches !== null) this.#listedFrom = promotions;
       this.#noteReliance(input, streams.isUsed ? successors.members : []);
       this.#findings = checkStreams(input, successors, streams);
     } catch (error) {

@@ -5,6 +5,7 @@
  */
 import type { Millis, NodeId } from "../../raft/types.js";
 import { type Finding, warning } from "../api/findings.js";
+import type { KnownSwitch } from "../failover/lineage/switches.js";
 import { isElectable, majorityOf } from "../membership/members.js";
 import type { ControlState, Gossip, Lsn, Member } from "../types.js";
 import { compareLsn } from "../values/lsn.js";
@@ -16,6 +17,8 @@ export interface Successors {
   readonly forConsumers: number;
   /** How many of them must have a change before a subscription confirms it, or a slot's copies move past it. */
   readonly forPublishers: number;
+  /** Tells which consumers may resume past a timeline switch. If absent, the server keeps its list. */
+  readonly switches?: readonly KnownSwitch[];
 }
 
 /** What the server reports in return. */

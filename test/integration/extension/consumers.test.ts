@@ -9,7 +9,7 @@ import { bindir } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { FakeAgentServer } from "./server.js";
 import { Attempt, backendPid } from "./standby.js";
-import { addStandby, catchUp, nameSuccessors, reopen, waitForHold } from "./successors.js";
+import { addStandby, catchUp, listSwitches, nameSuccessors, reopen, waitForHold } from "./successors.js";
 
 let server: FakeAgentServer;
 before(async () => {
@@ -112,11 +112,13 @@ describe("a consumer after a timeline switch", () => {
   let second: string;
   /** Positions on the second timeline, which a consumer can also have from the discarded end of the first. */
   let afterTwo: string;
+  let afterFour: string;
 
   it("is refused past the switch point, whether or not the new WAL has reached its position", async () => {
-    for (const slot of ["ahead", "follows", "twice", "behind", "adds_one"]) await createSlot(slot);
+    for (const slot of ["ahead", "follows", "twice", "behind", "adds_one", "late", "later"]) await createSlot(slot);
     await insert(1);
     first = await failOver();
+    await listSwitches(server, []);
     afterTwo = await insert(2);
     await assertRefused("ahead", "1/0", first);
     await assertRefused("ahead", afterTwo, first);
@@ -138,7 +140,8 @@ describe("a consumer after a timeline switch", () => {
 
   it("is checked against the first switch that it missed after a second failover", async () => {
     second = await failOver();
-    const afterFour = await insert(4);
+    await listSwitches(server, []);
+    afterFour = await insert(4);
     assert.equal(
       await server.value(`SELECT bool_and(confirmed_flush_lsn < '${first}') FROM pg_replication_slots`),
       true,
@@ -153,6 +156,31 @@ describe("a consumer after a timeline switch", () => {
     assert.deepEqual(await new Consumer("ahead", first).readUpTo(4), [2, 3, 4]);
     assert.deepEqual(await new Consumer("twice", second).readUpTo(4), [4]);
     assert.deepEqual((await nameSuccessors(server, [], 0)).refused, []);
+  });
+
+  const clean = (lsn: string) => ({ lsn, endLsn: lsn });
+
+  it("is still refused if only one of two switches is known to have discarded nothing", async () => {
+    await listSwitches(server, [clean(second)]);
+    await assertRefused("late", afterFour, first);
+    await listSwitches(server, [clean(first)]);
+    await assertRefused("late", afterFour, second);
+  });
+
+  it("is refused up to the known end of the discarded WAL, and resumes beyond it", async () => {
+    await listSwitches(server, [clean(second), { lsn: first, endLsn: afterTwo }]);
+    await assertRefused("late", afterTwo, first);
+    await insert(5);
+    assert.deepEqual(await new Consumer("late", afterFour).readUpTo(5), [5]);
+  });
+
+  it("waits for a new primary's list of switches, and resumes if none discarded anything", async () => {
+    const third = await failOver();
+    const consumer = new Consumer("later", await insert(6));
+    await insert(7);
+    await waitForHold(server, "backend_type = 'walsender'");
+    await listSwitches(server, [third, second, first].map(clean));
+    assert.deepEqual(await consumer.readUpTo(7), [7]);
   });
 
   it("does not move its slot to a position that the server has not written", async () => {
@@ -171,8 +199,8 @@ describe("a consumer after a timeline switch", () => {
     await client.end();
     await stream.ended;
     await server.waitForTrue("(SELECT NOT active FROM pg_replication_slots WHERE slot_name = 'behind')");
-    await insert(5);
-    assert.equal((await new Consumer("behind").readUpTo(5)).at(-1), 5);
+    await insert(8);
+    assert.equal((await new Consumer("behind").readUpTo(8)).at(-1), 8);
   });
 });
 

@@ -1,4 +1,5 @@
 /** Stands in for a primary's standbys: each one is a member slot, which a test advances by hand. */
+import type { KnownSwitch } from "../../../src/control/failover/lineage/switches.js";
 import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import { type FakeAgentServer, type Message, waitForMessage } from "./server.js";
 
@@ -26,6 +27,13 @@ export async function nameSuccessors(
   return waitForMessage("the report on the streams", () =>
     server.messages("streams").find((message) => message.id === id),
   );
+}
+
+/** Tells the server where the former primaries' WAL ended, and names no standbys. */
+export async function listSwitches(server: FakeAgentServer, switches: readonly KnownSwitch[]): Promise<void> {
+  const id = ++lastId;
+  await server.say({ type: "successors", id, members: [], forConsumers: 0, forPublishers: 0, switches });
+  await server.message("streams", (message) => message.id === id);
 }
 
 export async function reopen(server: FakeAgentServer): Promise<void> {

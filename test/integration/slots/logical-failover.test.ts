@@ -1,9 +1,13 @@
-// A cluster that subscribes to and publishes for another server loses its primary's host while the standbys lag.
+// Logical replication through switchovers, and through the loss of the primary's host while the standbys lag.
 // @postgres 14 18
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { join } from "node:path";
 import { after, before } from "node:test";
+import { promisify } from "node:util";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { bindir } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { findPlace, Server } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
@@ -32,6 +36,40 @@ async function waitForDoctor(cluster: DemoCluster, node: string, pattern: RegExp
   };
   await waitFor(`doctor's report of ${pattern}`, reports, deadlineMs);
 }
+
+scenario("a consumer starts at a position of the new primary after two switchovers", async (cluster) => {
+  const { primary, next } = await roles(cluster);
+  await ask(cluster, primary, "CREATE TABLE late (n int)");
+  await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('late', 'test_decoding')");
+  for (const [from, to] of [
+    [primary, next],
+    [next, primary],
+  ] as const) {
+    await waitForCopies(cluster, ["late"]);
+    await waitFor(
+      `a switchover to ${to}`,
+      async () => {
+        const { code, err } = await pgReplica(cluster, from, "switchover", "--candidate", to, "--yes");
+        return code === 0 || err;
+      },
+      deadlineMs,
+    );
+  }
+  const insert = async (n: number) => {
+    await ask(cluster, primary, `INSERT INTO late VALUES (${n})`);
+    return String((await ask(cluster, primary, "SELECT pg_current_wal_lsn() AS lsn"))[0]?.lsn);
+  };
+  const range = ["-I", await insert(1), "-E", await insert(2)];
+  const args = ["-d", cluster.nodeConnectionString(primary), "-S", "late", "--start", "--no-loop", "-f", "-", ...range];
+  const { stdout } = await promisify(execFile)(join(bindir, "pg_recvlogical"), args, { timeout: deadlineMs });
+  assert.deepEqual(stdout.match(/n\[integer\]:\d+/g), ["n[integer]:2"]);
+  await waitUntilTrue(
+    cluster,
+    primary,
+    "NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'late' AND active)",
+  );
+  await ask(cluster, primary, "SELECT pg_drop_replication_slot('late')");
+});
 
 scenario(
   "a subscription loses nothing, and a consumer that got ahead is refused until it is reset",

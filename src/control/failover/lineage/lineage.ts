@@ -173,7 +173,7 @@ interface Chain {
   readonly promotions: readonly Promotion[];
 }
 
-function chainOf(state: ControlState, from: Token): Chain {
+export function chainOf(state: ControlState, from: Token): Chain {
   const tokens: Token[] = [from];
   const promotions: Promotion[] = [];
   let promotion = promotionOf(state, from);

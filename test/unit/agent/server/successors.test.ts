@@ -50,8 +50,23 @@ class Primary {
 test("the primary tells its server which standbys logical replication waits for", async () => {
   const node = new Primary();
   await node.tickAfter(1000, [2, 3]);
-  assert.deepEqual(node.sent, [{ members: [2, 3], forConsumers: 1, forPublishers: 1 }]);
+  assert.deepEqual(node.sent, [{ members: [2, 3], forConsumers: 1, forPublishers: 1, switches: [] }]);
   assert.deepEqual(node.keeper.findings, []);
+});
+
+test("the primary lists its timeline switches again only when the promotions have changed", async () => {
+  const node = new Primary();
+  const { cluster } = node;
+  const token = cluster.failover(1, cluster.first, 3, "0/180");
+  await node.tickAfter(1000, [2, 3]);
+  await node.tickAfter(1000, [2, 3]);
+  const measured = { fromLsn: "0/180", endLsn: "0/190", transactions: 0 };
+  cluster.apply({ type: "loss", token, lost: cluster.first, node: 1, ...measured });
+  await node.tickAfter(1000, [2, 3]);
+  assert.deepEqual(
+    node.sent.map(({ switches }) => switches),
+    [[], undefined, [{ lsn: "0/180", endLsn: "0/190" }]],
+  );
 });
 
 test("the primary gossips the standbys that it has relied on lately, until another node is granted", async () => {
