@@ -155,6 +155,14 @@ refetch_wal(List *arguments, StringInfo result)
 	SpinLockRelease(&WalRcv->mutex);
 }
 
+/* Makes an idle startup process read pg_wal again. A reload does that too, but disturbs every other process. */
+static void
+wake_recovery(List *arguments, StringInfo result)
+{
+	if (RecoveryInProgress())
+		WakeupRecovery();
+}
+
 /* Terminates the client sessions that are in a transaction, any of which can block replay. Returns their number. */
 static void
 terminate_readers(List *arguments, StringInfo result)
@@ -284,6 +292,7 @@ const WorkerCommand pg_replica_control_commands[] = {
 	{"promote", 0, promote},
 	{"resume-replay", 0, resume_replay},
 	{"refetch-wal", 0, refetch_wal},
+	{"wake-recovery", 0, wake_recovery},
 	{"terminate-readers", 0, terminate_readers},
 	{"flush-record", 0, flush_record},
 	{"switch-wal", 0, switch_wal},

@@ -38,10 +38,12 @@ import {
   upstreamReusesTimeline,
 } from "./standby.js";
 import { streamsWaitForStandbys } from "./streams.js";
+import { walHandovers } from "./wal-handover.js";
 
 export const scenarios: readonly Scenario[] = [
   timelineBetweenTenures,
   exitBeforePromotion,
+  ...walHandovers,
   undialedLeader,
   strandedPrimary,
   noStreamingAnywhere,

@@ -38,6 +38,7 @@ import { Pooler } from "../world/cluster/pooler.js";
 import { clearedTags, newMember } from "../world/conditions/initial-state.js";
 import type { ClusterKnobs } from "../world/conditions/knobs.js";
 import { modelEnvironment } from "../world/environment/environment.js";
+import { withoutOffer } from "../world/environment/wal-handover.js";
 import type { AgentRunner, Layer } from "../world/machines/layer.js";
 import type { SimulatedNode } from "../world/machines/simulated-node.js";
 import { start } from "../world/machines/startup.js";
@@ -178,7 +179,8 @@ export class AgentLayer implements Layer, AgentRunner {
   message(node: SimulatedNode, from: NodeId, message: AppMessage): void {
     if (message.kind === "renew") this.#host(from).renewedAtMs = this.#world.nowMs;
     if (message.kind === "gossip") this.checker.crashes.heard(from, node);
-    this.cluster.processes[node.id]?.events?.onApp(from, message);
+    const isOlder = this.knobs.withoutHandover.includes(node.id) || this.knobs.withoutHandover.includes(from);
+    this.cluster.processes[node.id]?.events?.onApp(from, isOlder ? withoutOffer(message) : message);
   }
 
   inspect({ id }: SimulatedNode): void {

@@ -1,5 +1,6 @@
 /** Bugs that lose the commits of a primary whose host is healthy. */
-import { bug, leaseMs, type Mutant } from "./mutant.js";
+import { preferredWins, unreadHandedWal } from "../scenarios/wal-handover.js";
+import { bug, exposedBy, leaseMs, type Mutant } from "./mutant.js";
 import { failovers, never } from "./scenarios.js";
 
 const crashing = { ...failovers, profile: "crashes", crashRecoveryTimeoutMs: 10 * leaseMs, shipMeanMs: leaseMs / 5 };
@@ -34,5 +35,25 @@ export const crashes: readonly Mutant[] = [
       orphansLinger: 1,
       postmasterCrashEveryMs: leaseMs,
     },
+  ),
+  exposedBy(
+    unreadHandedWal,
+    bug(
+      "follows-with-unread-handed-wal",
+      "5",
+      "A standby follows the new primary before it has read the WAL that it was handed.",
+      "src/control/failover/node.js",
+      { "server.hasHandedWal === true": "false" },
+    ),
+  ),
+  exposedBy(
+    preferredWins,
+    bug(
+      "handover-not-awaited",
+      "3",
+      "The first standby that has the last commit is chosen, although the preferred one is about to be level.",
+      "src/control/failover/crash-wait.js",
+      { "handover !== null": "false" },
+    ),
   ),
 ];

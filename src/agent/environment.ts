@@ -6,6 +6,7 @@ import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
 import type { LocalServer, RestartProbes } from "../postgres/types.js";
+import type { WalEnd } from "../postgres/wal/wal-end.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
 import type { BackupAccess } from "./backups/access.js";
@@ -87,6 +88,10 @@ export interface Network {
   readonly whyNotCopyable: (dsn: string) => Promise<string | null>;
   /** True if peers must present a secret or a certificate. */
   isAuthenticated(): boolean;
+  /** Encodes table data for a member, so that nobody else can read or alter it. */
+  seal(subject: string, data: Uint8Array): string;
+  /** @throws unless a member sealed the text for this subject */
+  unseal(subject: string, text: string): Uint8Array;
   certificateEndMs(): number | null;
   /** The trusted CAs that pg_replica has created, as PEM text. Empty unless the HTTP endpoint uses TLS. */
   authorities?(): string;
@@ -146,8 +151,10 @@ export interface Postmaster {
   walFreeBytes(): Promise<number>;
   oldestWalLsn(): Promise<Lsn | null>;
   probeWalWrite(): Promise<void>;
-  /** Resolves with the end of the last commit in the WAL files of `timeline`, or with `from` if none ends after it. */
-  lastCommitEnd(timeline: number, from: Lsn): Promise<Lsn>;
+  /** Reads the WAL files of `timeline`. `commitLsn` is `from` if no commit ends after that. */
+  findWalEnd(timeline: number, from: Lsn): Promise<WalEnd>;
+  /** Flushes and returns a piece of WAL that begins at `from`, and ends at `to` or earlier within one segment. */
+  readWal(timeline: number, from: Lsn, to: Lsn): Promise<Uint8Array>;
 }
 
 export interface HookCall {

@@ -615,6 +615,14 @@ export interface PromotionWait {
   readonly reason: string;
 }
 
+/** WAL that the agent of the last primary hands to standbys. */
+export interface WalOffer {
+  readonly token: Token;
+  readonly timeline: number;
+  /** The end of the last complete record. */
+  readonly endLsn: Lsn;
+}
+
 /** A data node's progress with the cluster configuration. */
 export interface ConfigStatus {
   /** The last version that its agent has applied. */
@@ -671,6 +679,8 @@ export interface Gossip {
   readonly crashWaitMs?: Millis;
   /** From the last primary while it has no lease: no commit that it acknowledged under `token` ends after `lsn`. */
   readonly lastCommit?: { readonly token: Token; readonly lsn: Lsn };
+  /** Sent with `lastCommit` if the peers are authenticated. Absent before 0.5.0. */
+  readonly walOffer?: WalOffer;
   /** From the last primary: the standbys that alone may have a change that it has streamed. Absent if unknown. */
   readonly reliedOn?: readonly NodeId[];
   /** True if this primary has logical slots that its standbys should synchronize (PostgreSQL 17). */

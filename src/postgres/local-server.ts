@@ -31,6 +31,7 @@ import type { LocalServer } from "./types.js";
 import { chooseTimeline } from "./wal/chosen-timeline.js";
 import { WalDamage } from "./wal/damaged-wal.js";
 import { DivergedWal } from "./wal/diverged-wal.js";
+import { HandedWal } from "./wal/handed-wal.js";
 import { countCommits } from "./wal/lost-commits.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
 import { bringForkSegment } from "./wal/switch-segment-fetch.js";
@@ -72,8 +73,10 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
   const marker = new MarkerReader(access.sql, (message) => log("warning", message));
   const markerDatabase = new MarkerDatabase(access, marker, common.dsn);
   const startupProcess = new StartupProcess(pgdata);
-  const observer = new Observer({ access, marker, pgdata, replayEnd: () => startupProcess.end(askReplay) });
-  const divergedWal = new DivergedWal(options.stateDir ?? join(pgdata, "pg_replica"), { patienceMs: 6000 });
+  const stateDir = options.stateDir ?? join(pgdata, "pg_replica");
+  const handedWal = new HandedWal(context, pgdata, stateDir);
+  const observer = new Observer({ access, marker, handedWal, pgdata, replayEnd: () => startupProcess.end(askReplay) });
+  const divergedWal = new DivergedWal(stateDir, { patienceMs: 6000 });
   const damage = new WalDamage(access, pgdata);
   let idle = { isIdle: false, checkAtMs: 0 };
   /** Resolves when the last promotion has put standby.signal back on disk. */
@@ -90,10 +93,11 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       };
     },
     pledge: async (request) => {
-      const result = await pledge(context, marker, request);
+      const result = await pledge(context, marker, handedWal, request);
       const damagedUpTo = request.keepsDelay ? null : await damage.damagedUpTo();
       return damagedUpTo === null ? result : { ...result, damagedUpTo };
     },
+    handedWal,
     promote: async (deadlineMs, parentTimeline, newestTimeline = 1) => {
       completeForkSegments(pgdata, true);
       reserveTimelines(pgdata, newestTimeline);

@@ -14,6 +14,7 @@ import type { MemberSlots } from "./replication/slots.js";
 import type { StallProbes } from "./server/stall-probes-types.js";
 import type { UpstreamAccess } from "./standby/types.js";
 import type { Divergence } from "./wal/diverged-wal.js";
+import type { HandedWal } from "./wal/handed-wal.js";
 import type { WalPiece } from "./wal/lost-commits.js";
 
 /**
@@ -57,6 +58,8 @@ export interface ServerObservation {
   readonly replayDone: boolean;
   /** True while damaged WAL is being fetched again, and `receiveLsn` is lower than what the server has confirmed. */
   readonly isRefetching?: boolean;
+  /** True if the server may not have read all WAL that it was handed, whatever `replayDone` says. Ends with a pledge. */
+  readonly hasHandedWal?: boolean;
   /**
    * The upstream settings in force, or null if unreachable. For a server that rejects connections, `primaryConninfo`
    * comes from postgresql.auto.conf. It may contain a password, so never log it.
@@ -159,6 +162,7 @@ export interface LocalServer {
    * @throws ServerError with what was missing when `deadlineMs` passes.
    */
   pledge(options: PledgeOptions): Promise<PledgeResult>;
+  readonly handedWal: Pick<HandedWal, "write" | "wake">;
   /**
    * Repeats the promotion request until recovery ends. Returns the new timeline, numbered above `newestTimeline`, and
    * its switch point from `parentTimeline`, the timeline of the last local marker. If that is null, the switch point is

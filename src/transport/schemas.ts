@@ -119,6 +119,7 @@ const gossip: Schema<Gossip> = v.object({
   endOf: v.exactOptional(v.nullable(token)),
   crashWaitMs: v.exactOptional(integer),
   lastCommit: v.exactOptional(v.object({ token, lsn })),
+  walOffer: v.exactOptional(v.object({ token, timeline: integer, endLsn: lsn })),
   reliedOn: v.exactOptional(v.array(integer)),
   failoverSlots: v.exactOptional(v.boolean()),
   foreignSlots: v.exactOptional(
@@ -176,6 +177,8 @@ const appMessage: Schema<AppMessage> = v.variant("kind", [
   v.object({ kind: v.literal("renewed"), token, stampNs }),
   v.object({ kind: v.literal("renewRefused"), token, why: text }),
   v.object({ kind: v.literal("report"), token, report }),
+  v.object({ kind: v.literal("walRequest"), token, fromLsn: lsn }),
+  v.object({ kind: v.literal("wal"), token, fromLsn: lsn, data: v.nullable(v.string()) }),
   v.object({ kind: v.literal("propose"), requestId: integer, command }),
   v.object({ kind: v.literal("proposed"), requestId: integer, outcome }),
   v.object({ kind: v.literal("request"), requestId: integer, request: guestRequest }),

@@ -1,5 +1,5 @@
 /** The interface of the peer transport, which sends length-prefixed JSON frames over one TCP port per node. */
-import type { Command, Gossip, Outcome, Report, Token } from "../control/types.js";
+import type { Command, Gossip, Lsn, Outcome, Report, Token } from "../control/types.js";
 import type { Message, NodeId } from "../raft/types.js";
 import type { PeerCredentials } from "./credentials.js";
 
@@ -11,6 +11,10 @@ export type AppMessage =
   | { readonly kind: "renewed"; readonly token: Token; readonly stampNs: string }
   | { readonly kind: "renewRefused"; readonly token: Token; readonly why: string }
   | { readonly kind: "report"; readonly token: Token; readonly report: Report }
+  /** Sent only to a member that gossips a `walOffer`. Protocol 4. */
+  | { readonly kind: "walRequest"; readonly token: Token; readonly fromLsn: Lsn }
+  /** The answer: a sealed piece of WAL, or null if that WAL is not on offer. */
+  | { readonly kind: "wal"; readonly token: Token; readonly fromLsn: Lsn; readonly data: string | null }
   /** A command forwarded to the leader, which proposes it. */
   | { readonly kind: "propose"; readonly requestId: number; readonly command: Command }
   | { readonly kind: "proposed"; readonly requestId: number; readonly outcome: Outcome }

@@ -1,6 +1,6 @@
-// Crashes of a primary's server on a healthy host. It is chosen again if only it has a commit.
+// Crashes of a primary's server on a healthy host. Its agent hands the WAL that only it has to the standbys.
 
-import { appendFile, readFile, writeFile } from "node:fs/promises";
+import { appendFile, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { waitFor } from "../harness/wait.js";
@@ -52,12 +52,22 @@ export async function nextPrimary(
   return waitFor(`a token after ${before.token}`, isNew, deadlineMs);
 }
 
+/** Makes every node fail to write handed WAL, so that a failover has to wait for a crashed server. Returns the repair. */
+export async function blockHandover(cluster: DemoCluster): Promise<() => Promise<unknown>> {
+  const paths = cluster.nodes.map(({ pgdata }) => join(pgdata, "pg_replica", "handed-wal.new"));
+  for (const path of paths) await mkdir(path, { recursive: true });
+  return () => Promise.all(paths.map((path) => rm(path, { recursive: true, force: true })));
+}
+
 /** Crashes a server that cannot start again. Returns the repair. */
-export async function crashForGood(scene: Scene): Promise<() => Promise<void>> {
+export async function crashForGood(
+  scene: Scene,
+  crash: (scene: Scene) => unknown = killSenders,
+): Promise<() => Promise<void>> {
   const path = join(scene.old.pgdata, "pg_hba.conf");
   const rules = await readFile(path);
   await appendFile(path, "not a rule\n");
-  killSenders(scene);
+  await crash(scene);
   return () => writeFile(path, rules);
 }
 

@@ -53,7 +53,7 @@ export class CrashChecks {
     this.#shortestLeaseMs = Math.min(this.#shortestLeaseMs, before.leaseMs, this.#cluster.truth.leaseMs);
     if (command.type !== "promote" || last === null || last === this.#givenUp) return;
     const { servers, marks, world } = this.#cluster;
-    const has = (server: Server | undefined, end = server?.written ?? 0) =>
+    const has = (server: Server | undefined, end = server?.knownEnd ?? server?.written ?? 0) =>
       server !== undefined && holds(server.branch, end, last.branch, last.at);
     const old = servers[before.lastGranted?.holder ?? 0];
     const chosen = servers[command.node];

@@ -216,6 +216,12 @@ function crashes(random: Random, d: Draw): Partial<ClusterKnobs> {
     shipMeanMs: d(0.002, 0.3),
     noiseEveryMs: d(0.05, 0.5),
     orphansLinger: random.pick([0, 0.5]),
+    handoverRecords: random.pick([1000, 2, 1]),
+    damagedOfferChance: random.pick([0, 0, 0.3]),
+    withoutHandover: [1, 2, 3, 4, 5].filter(() => random.chance(0.15)),
+    rereadWalMs: random.pick([500, 5000]),
+    replayMeanMs: random.pick([0, 5, d(0.05, 0.5)]),
+    fatalStep: random.pick(["", "write handed WAL", "wake recovery"]),
   };
 }
 

@@ -155,6 +155,15 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     dataPartitionForMs: d(0.5, 5),
     /** WAL travels over the same network as the agents' messages. */
     sharedNetwork: random.chance(0.6),
+
+    /** Records in one piece of handed WAL, at most. */
+    handoverRecords: 1000,
+    /** The last record on offer cannot be replayed. */
+    damagedOfferChance: 0,
+    /** The nodes that run a release without WAL handover, and so do not see an offer. */
+    withoutHandover: [] as readonly number[],
+    /** wal_retrieve_retry_interval */
+    rereadWalMs: 500,
   };
 }
 

@@ -18,6 +18,7 @@ import { confirmedBy, endSession, listInForce, setList } from "../postgres/repli
 import { forkFrom, fromLsn, toLsn } from "../postgres/wal.js";
 import { modelSlotAccess } from "./slot-access.js";
 import { modelUpstreamAccess } from "./upstream-access.js";
+import { hasHandedWal, modelHandedWal } from "./wal-handover.js";
 
 const writeTimeoutMs = 10_000;
 const lockTimeoutMs = 250;
@@ -117,11 +118,14 @@ export function modelServer(
         reload();
         host.point(0);
       });
+      if (hasHandedWal(host)) host.wake();
       if (delayMs > 0 && keepsDelay !== true) await step("lift the delay", () => (host.replayed = host.flushed));
       if (delayMs === 0 || keepsDelay !== true) await waitFor(() => host.replayDone, deadlineMs, "PLEDGE_NOT_PROVEN");
+      host.handed = null;
       const end = await step("prove the pledge", () => ({ lsn: toLsn(host.replayed), timeline: host.timeline }));
       return { ...end, lastPrimaryLsn, markerToken: await marker.find({ ...end, inRecovery: true }, expectedMarker) };
     },
+    handedWal: modelHandedWal(cluster, process, step),
     async promote(deadlineMs, parentTimeline = null, newestTimeline = 1) {
       await step("promotion", () => {
         host.newestTimeline = Math.max(host.newestTimeline, newestTimeline);
@@ -201,7 +205,7 @@ export function modelServer(
 }
 
 function receiveLsn(host: AgentHost): Lsn | null {
-  return host.streamedInLife === host.life ? toLsn(host.flushed) : null;
+  return host.streamedInLife === host.life ? toLsn(host.streamedEnd ?? host.flushed) : null;
 }
 
 function observe(host: AgentHost): ServerObservation {
@@ -225,6 +229,7 @@ function observe(host: AgentHost): ServerObservation {
     inRecovery,
     timeline,
     replayDone,
+    hasHandedWal: hasHandedWal(host),
     primaryConninfo,
     primarySlotName: host.primarySlotName,
     replayLsn: inRecovery ? toLsn(host.replayed) : null,

@@ -8,7 +8,8 @@ import type { Process } from "../agent/process.js";
 import type { Cluster } from "../cluster/cluster.js";
 import type { DiskWrite } from "../disk/disk.js";
 import { startWrite } from "../machines/node-loop.js";
-import { fromLsn, markerAt, toLsn } from "../postgres/wal.js";
+import { markerAt, toLsn } from "../postgres/wal.js";
+import { modelWalReader } from "./wal-handover.js";
 
 export function modelSupervisor(
   cluster: Cluster,
@@ -91,12 +92,7 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
     redoLsn: () => toLsn(host.replayed),
     walFreeBytes: async () => host.retained.freeBytes,
     oldestWalLsn: async () => toLsn(0),
-    lastCommitEnd: (timeline, from) =>
-      process.call(host.outageMs("storageStall") + 0.5, "read the WAL", () => {
-        const { branch, written } = host;
-        if (branch.timeline !== timeline || written < fromLsn(from)) throw new Error("the WAL is gone");
-        return toLsn(Math.max(fromLsn(from), Math.min(written, branch.lastCommitAt)));
-      }),
+    ...modelWalReader(process),
     probeWalWrite() {
       host.stalledUntilMs = Math.max(host.stalledUntilMs, host.hungUntilMs);
       return process.call(Math.max(1, host.hungUntilMs - world.nowMs), "probe WAL", () => undefined);

@@ -55,6 +55,8 @@ export function modelNetwork(cluster: Cluster, process: AgentProcess): Network {
     whyNoPrimary,
     whyNotCopyable: whyNoPrimary,
     isAuthenticated: () => true,
+    seal: (_subject, data) => Buffer.from(data).toString("base64"),
+    unseal: (_subject, text) => Buffer.from(text, "base64"),
     certificateEndMs: () => null,
   };
 }

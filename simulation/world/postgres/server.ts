@@ -98,6 +98,14 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   orphans = false;
   /** Whether the backends of a dead postmaster exited in time; null while unknown. */
   backendsGone: boolean | null = null;
+  /** True once the supervisor of a dead postmaster has expired the lease. Its backends may still be exiting. */
+  isFenced = false;
+  /** Present while the startup process is unaware of handed WAL: where it thinks that the WAL ends. */
+  knownEnd: number | null = null;
+  /** The receive position, which handed WAL does not move; null if it is `flushed`. */
+  streamedEnd: number | null = null;
+  /** The note in the state directory: where handed WAL will end. */
+  handed: { readonly timeline: number; readonly end: number } | null = null;
   lease: SharedLease = { token: null, deadlineMs: 0, open: false };
   replayed: number;
   /** recovery_min_apply_delay. While it is set, replay proceeds in one step per delay. */
@@ -184,7 +192,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   }
 
   get replayDone(): boolean {
-    return this.phase === "recovery" && this.upstream === null && this.replayed === this.written;
+    return this.phase === "recovery" && this.upstream === null && this.replayed === (this.knownEnd ?? this.written);
   }
 
   /** Calls `run` later unless the server has died or started again in between. */
@@ -314,6 +322,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
 
   /** Replays the flushed WAL after a delay. */
   replay(): void {
+    this.knownEnd = null;
     if (this.applyDelayMs > 0 && this.phase === "recovery") {
       this.#replayLater();
       return;
@@ -327,7 +336,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.#replaying = true;
     this.later(this.cluster.delay(replayMeanMs), "replay", () => {
       this.#replaying = false;
-      this.replayed = this.flushed;
+      this.replayed = this.knownEnd ?? this.flushed;
     });
   }
 
@@ -345,11 +354,29 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     });
   }
 
+  /** WAL was written to pg_wal behind the server's back. It is read when the startup process next looks. */
+  takeWal(branch: Branch, upTo: number): void {
+    if (upTo <= this.written) return;
+    this.knownEnd ??= this.flushed;
+    this.streamedEnd ??= this.flushed;
+    this.branch = branch;
+    this.written = upTo;
+    this.flushed = upTo;
+    this.later(this.cluster.knobs.rereadWalMs, "read pg_wal again", () => this.wake());
+  }
+
+  wake(): void {
+    if (this.phase === "recovery" && this.knownEnd !== null) this.replay();
+  }
+
   promote(): void {
     const { cluster } = this;
     if (this.phase !== "recovery") return;
     this.phase = "promoting";
     this.#disconnect();
+    // A startup process that has its last page cached ends recovery there.
+    this.written = this.flushed = this.knownEnd ?? this.flushed;
+    this.knownEnd = null;
     if (this.#lacksWal()) {
       // PostgreSQL reads its last record again, does not find it, and panics.
       this.#end(true);
@@ -450,6 +477,13 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     const afterMs = linger ? cluster.delay(cluster.knobs.orphanMs) + 300 : cluster.delay(5);
     // No server, and so no agent, can start on this machine until then.
     cluster.world.effect(cluster.world.nowMs + afterMs);
+    cluster.later(this.id, afterMs / 2, "orphans are killed", () => {
+      if (this.life !== life || !this.orphans || linger) return;
+      this.expireLease();
+      this.isFenced = true;
+      // A write that had begun still completes.
+      if (cluster.chance(0.2)) this.append();
+    });
     cluster.later(this.id, afterMs, "orphans end", () => {
       if (this.life !== life || !this.orphans) return;
       this.expireLease();
@@ -500,6 +534,9 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.#reconnecting = false;
     this.#flushing = false;
     this.#replaying = false;
+    this.isFenced = false;
+    this.knownEnd = null;
+    this.streamedEnd = null;
     this.receiverWaitsSinceMs = null;
     this.backendsGone = gone ? true : null;
     if (gone) {
@@ -670,6 +707,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   receive(branch: Branch, upTo: number, then: () => void): void {
     this.branch = branch;
     this.written = Math.max(this.written, upTo);
+    if (this.streamedEnd !== null) this.streamedEnd = upTo < this.written ? upTo : null;
     this.#activeAtMs = this.cluster.world.nowMs;
     if (this.rejectingSinceMs !== null && this.cluster.random.chance(0.3)) this.rejectingSinceMs = null;
     // A receiver has the history file of a timeline on disk before it asks for WAL of it.

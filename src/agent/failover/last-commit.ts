@@ -1,34 +1,49 @@
 /**
  * The last primary's part in keeping its commits (`src/control/failover/crash-wait.ts`). Once its lease has ended, it reads where
- * its last commit ends, so that a standby that has it is promoted without waiting for crash recovery.
+ * its last commit ends, and offers its WAL to the standbys, so that one of them is promoted without waiting for crash recovery.
  */
 
 import { describeError } from "../../control/errors.js";
 import { defaultCrashRecoveryTimeoutMs, unreplicatedFrom } from "../../control/failover/crash-wait.js";
-import type { Gossip, Lsn, Token } from "../../control/types.js";
-import { tokensEqual } from "../../control/values/token.js";
+import { memberById } from "../../control/membership/members.js";
+import type { Gossip, Lsn, Token, WalOffer } from "../../control/types.js";
+import { compareLsn } from "../../control/values/lsn.js";
+import { compareTokens, tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
+import type { AppMessageOf } from "../../transport/types.js";
 import type { NodeContext } from "../context.js";
-import type { Postmaster } from "../environment.js";
+import type { Network, Postmaster } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import type { LeaseKeeper } from "./lease.js";
 import type { NodeRecord } from "./node-record.js";
+import { walSubject } from "./wal-handover.js";
 
 export interface LastCommitOptions extends NodeContext {
   readonly loop: { readonly activeMs: number };
   readonly driver: { status(): { readonly leader: NodeId } };
-  readonly postmaster: Pick<Postmaster, "lastCommitEnd" | "probeWalWrite">;
+  readonly postmaster: Pick<Postmaster, "findWalEnd" | "readWal" | "probeWalWrite">;
+  readonly network: Pick<Network, "isAuthenticated" | "seal">;
+  readonly router: { send(to: NodeId, message: AppMessageOf<"wal">): void };
   readonly lease: Pick<LeaseKeeper, "endsByMs">;
   readonly health: { unresponsive(): string | null };
-  readonly reconciler: { readonly record: Pick<NodeRecord, "promotedUnder"> };
+  readonly reconciler: { readonly record: Pick<NodeRecord, "promotedUnder" | "pointedAt"> };
+}
+
+interface Found {
+  readonly offer: WalOffer;
+  readonly commitLsn: Lsn;
+  readonly leaseEndMs: number;
 }
 
 export class LastCommit {
   readonly #options: LastCommitOptions;
   readonly #problems: Problems;
   /** Valid only while the lease still ends at `leaseEndMs`, because a renewal allows more commits. */
-  #found: { readonly token: Token; readonly lsn: Lsn; readonly leaseEndMs: number } | null = null;
+  #found: Found | null = null;
+  #reading: Promise<void> | null = null;
+  /** The members for which WAL is being read. On stalled storage, each read would occupy another thread. */
+  readonly #serving = new Set<NodeId>();
   #retryAtMs = 0;
   /** Since when a test write to the WAL volume has been pending or failing, in time that the agent ran; null if the last one succeeded. */
   #unwritableSinceMs: number | null = null;
@@ -54,9 +69,39 @@ export class LastCommit {
     return isElecting && this.#token() !== null && this.waitMs > 0;
   }
 
-  gossip(): Pick<Gossip, "crashWaitMs" | "lastCommit"> {
+  gossip(): Pick<Gossip, "crashWaitMs" | "lastCommit" | "walOffer"> {
     const found = this.#current();
-    return { crashWaitMs: this.waitMs, ...(found && { lastCommit: { token: found.token, lsn: found.lsn } }) };
+    if (found === null) return { crashWaitMs: this.waitMs };
+    const walOffer = this.#offer();
+    const lastCommit = { token: found.offer.token, lsn: found.commitLsn };
+    return { crashWaitMs: this.waitMs, lastCommit, ...(walOffer && { walOffer }) };
+  }
+
+  /** Answers a standby's request. It needs no earlier state, so the next agent can continue a handover. Never rejects. */
+  async serve(to: NodeId, { token, fromLsn }: AppMessageOf<"walRequest">): Promise<void> {
+    const { postmaster, network, router, state } = this.#options;
+    if (this.#serving.has(to)) return;
+    this.#serving.add(to);
+    const offer = memberById(state(), to)?.kind === "data" ? this.#offer() : null;
+    let data: string | null = null;
+    try {
+      if (offer !== null && tokensEqual(offer.token, token) && compareLsn(fromLsn, offer.endLsn) < 0) {
+        const bytes = await postmaster.readWal(offer.timeline, fromLsn, offer.endLsn);
+        if (this.#offer() !== null) data = network.seal(walSubject(token, fromLsn), bytes);
+      }
+    } catch (error) {
+      this.#problems.tell(`could not hand this server's last WAL to a standby: ${describeError(error)}`);
+    }
+    this.#serving.delete(to);
+    router.send(to, { kind: "wal", token, fromLsn, data });
+  }
+
+  /** Reads the WAL again, because backends that were being killed may have added to it. Never rejects. */
+  async lookAgain(): Promise<void> {
+    await this.#reading;
+    if (this.#current() !== null) this.#read();
+    else this.look();
+    await this.#reading;
   }
 
   /** Call several times per lease, and when the server's exit has ended the lease. */
@@ -77,27 +122,44 @@ export class LastCommit {
     return durability.inForce === null && tokensEqual(promotedUnder, lastGranted?.token ?? null) ? promotedUnder : null;
   }
 
-  #current(): { readonly token: Token; readonly lsn: Lsn } | null {
+  #current(): Found | null {
     const found = this.#found;
-    return found?.leaseEndMs === this.#options.lease.endsByMs && tokensEqual(found.token, this.#token()) ? found : null;
+    const isValid = found?.leaseEndMs === this.#options.lease.endsByMs && tokensEqual(found.offer.token, this.#token());
+    return isValid ? found : null;
+  }
+
+  #offer(): WalOffer | null {
+    const { network, reconciler } = this.#options;
+    const { pointedAt } = reconciler.record;
+    const offer = this.#current()?.offer;
+    if (offer === undefined || !network.isAuthenticated()) return null;
+    // The log may be outdated. The files of a node that has followed a later primary can be from another history.
+    return pointedAt !== null && compareTokens(pointedAt, offer.token) > 0 ? null : offer;
+  }
+
+  #read(): void {
+    this.#reading ??= this.#findEnd().finally(() => {
+      this.#reading = null;
+    });
   }
 
   /** A commit is written before its last check of the lease, so every acknowledged one is in the files by now. */
-  readonly #read = singleFlight(async () => {
+  async #findEnd(): Promise<void> {
     const { postmaster, lease, state, gossip, selfId, clock, leaseMs, announce } = this.#options;
     const token = this.#token();
     const from = token && unreplicatedFrom({ state: state(), gossip }, selfId, token);
     if (token === null || from === null) return;
     const leaseEndMs = lease.endsByMs;
     try {
-      this.#found = { token, leaseEndMs, lsn: await postmaster.lastCommitEnd(from.timeline, from.lsn) };
+      const { endLsn, commitLsn } = await postmaster.findWalEnd(from.timeline, from.lsn);
+      this.#found = { offer: { token, timeline: from.timeline, endLsn }, commitLsn, leaseEndMs };
     } catch (error) {
       this.#retryAtMs = clock.now() + leaseMs();
       this.#problems.tell(`could not tell whether a standby has this server's last commit: ${describeError(error)}`);
       return;
     }
     announce();
-  });
+  }
 
   /** Tells hung processes, which a restart cures, from failed storage. */
   readonly #probe = singleFlight(async () => {

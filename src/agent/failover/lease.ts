@@ -72,8 +72,8 @@ export class LeaseKeeper {
     return this.#extended.atMs + Math.max(this.#extended.byMs, longestLeaseMs(this.#options.state())) + 1;
   }
 
-  /** Call after `forget`, with proof that all backends have exited. */
-  backendsExited(): void {
+  /** Call once the postmaster has died, with proof that all backends have exited or that the lease was expired. */
+  endedForGood(): void {
     this.#extended = null;
   }
 

@@ -282,6 +282,12 @@ export class Pledger {
     this.#options.router.sendToLeader({ kind: "report", token: state.current, report });
   }
 
+  /** The standby has been handed WAL, so it must report again. */
+  positionChanged(): void {
+    this.#pledgedFor = null;
+    this.#reportedFor = null;
+  }
+
   /** Drops the report. It is still accurate, but this node cannot be promoted until its server restarts. */
   serverDied(): void {
     this.#report = null;

@@ -37,6 +37,7 @@ import { Pledger, type PledgerOptions } from "./pledge.js";
 import { Promoter, type PromoterOptions } from "./promote.js";
 import { Rejoiner, type RejoinerOptions } from "./rejoin.js";
 import { Switchover, type SwitchoverOptions } from "./switchover.js";
+import { WalTaker, type WalTakerOptions } from "./wal-handover.js";
 
 export type ReconcilerOptions = ShutdownOptions &
   NodeRecordOptions &
@@ -45,6 +46,7 @@ export type ReconcilerOptions = ShutdownOptions &
   SwitchoverOptions &
   RejoinerOptions &
   TrackerOptions &
+  WalTakerOptions &
   UpstreamOptions & {
     readonly server: LocalServer;
     readonly driver: { status(): { readonly removedAt: LogIndex } };
@@ -71,6 +73,7 @@ export class Reconciler {
   readonly #watch: ServerMonitor;
   readonly #upstream: Upstream;
   readonly pledger: Pledger;
+  readonly walTaker: WalTaker;
   readonly switchover: Switchover;
   readonly tracker: Tracker;
   readonly #promoter: Promoter;
@@ -103,6 +106,7 @@ export class Reconciler {
     this.#syncList = syncList;
     this.#upstream = new Upstream(options, { record, watch });
     this.pledger = new Pledger(options, { record, watch, reconciler: this });
+    this.walTaker = new WalTaker(options, watch, this.cancellation);
     this.#rejoiner = new Rejoiner(options, { record, watch, shutdown: this.#shutdown, reconciler: this });
     this.tracker = new Tracker(options, {
       record,
@@ -131,6 +135,11 @@ export class Reconciler {
       if (action.type === "none") return;
     }
     this.kick();
+  }
+
+  /** Called when the last primary's offer of WAL is heard. */
+  walOffered(): void {
+    if (this.walTaker.offered !== null && this.#decide().type === "takeWal") this.kick();
   }
 
   /** Starts a pass. If one is running, another follows it. */
@@ -199,9 +208,13 @@ export class Reconciler {
       case "release":
         return this.#release(action);
 
-      // 2. Each standby pledges and reports its position.
+      // 2. Each standby fetches a crashed primary's last WAL, pledges and reports its position.
+      case "takeWal":
+        if (await this.walTaker.take(action)) this.pledger.positionChanged();
+        return this.kick();
       case "pledge":
-        return this.pledger.answer(action);
+        await this.pledger.answer(action);
+        return this.walOffered();
 
       // 3. The chosen node opens. In asynchronous mode, `promote` also writes the marker and enables writes.
       case "promote":
@@ -318,10 +331,12 @@ export class Reconciler {
         standsStillForMs: this.#watch.standsStillForMs,
         upstreamLacksWal: this.#upstream.lacksWal(),
         replayDone: seen?.replayDone ?? false,
+        hasHandedWal: seen?.hasHandedWal ?? false,
         rejoining: record.rejoinUnder(seen?.markerToken ?? null) !== null,
       },
       lease: { token: lease.token, live: lease.live, open: lease.open },
       sync: this.#syncList.known(state, seen),
+      offered: this.walTaker.offered,
       pledgedFor: this.pledger.pledgedFor,
       reportedFor: this.pledger.reportedFor,
       currentForMs: this.#current.knownForMs(state, this.#options.clock.now()),

@@ -5,7 +5,7 @@ import { currentHolder } from "../../control/membership/members.js";
 import type { Token } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { Components } from "../components.js";
-import { type Clock, waitUntil } from "../runtime/clock.js";
+import { type Clock, waitUntil, withTimeout } from "../runtime/clock.js";
 import { passLeadership } from "./leadership.js";
 
 export interface ServerExitOptions {
@@ -28,6 +28,8 @@ const voteAfterCrashMs = 60_000;
 /** A little more than the supervisor takes to report the exit of all backends when there is no lease to wait for. */
 const shortestProofWaitMs = 1000;
 const proofPollMs = 2;
+/** The standbys should hear of the WAL on offer before the election begins, unless reading it is slow. */
+const readPatienceMs = 100;
 
 /** Resolves when this agent may exit. */
 export async function handleServerExit(options: ServerExitOptions): Promise<void> {
@@ -76,8 +78,8 @@ async function giveBack(options: ServerExitOptions, token: Token): Promise<void>
     log.warning("could not confirm that all backends of the crashed server have exited; the lease must expire first");
     return;
   }
-  components.lease.backendsExited();
-  components.lastCommit.look();
+  components.lease.endedForGood();
+  await withTimeout(components.clock, readPatienceMs, components.lastCommit.lookAgain());
   await components.reconciler.record.renounce(token);
   await components.exitNotice.answered();
   const outcome = await components.submit({ type: "release", token, ...proof });

@@ -9,8 +9,10 @@ import type { Proposer } from "../consensus/proposer.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { ExitNotice } from "../failover/exit-notice.js";
+import type { LastCommit } from "../failover/last-commit.js";
 import type { LeaderLoop } from "../failover/leader-loop.js";
 import type { LeaseKeeper } from "../failover/lease.js";
+import type { Reconciler } from "../failover/reconciler.js";
 import type { ConnectionHold } from "../server/connection-hold.js";
 import type { GossipTable } from "./gossip.js";
 import type { ReturnCalls } from "./return-calls.js";
@@ -24,6 +26,8 @@ export interface RouterOptions extends NodeContext {
   readonly lease: LeaseKeeper;
   readonly proposer: Proposer;
   readonly exitNotice: ExitNotice;
+  readonly lastCommit: Pick<LastCommit, "serve">;
+  readonly reconciler: Pick<Reconciler, "walOffered" | "walTaker">;
   readonly returnCalls: Pick<ReturnCalls, "serve" | "answered">;
 }
 
@@ -44,6 +48,7 @@ export class Router {
         if (isFormerMember(this.#options.state(), from)) return;
         peerStatus.note(from, message.gossip);
         connectionHold.heard(from, message.gossip);
+        if (message.gossip.walOffer) this.#options.reconciler.walOffered();
         if (message.gossip.endOf) this.#heardEnd(from, message.gossip);
         return;
       case "renew":
@@ -57,6 +62,12 @@ export class Router {
         return;
       case "report":
         leader.report(from, message.token, message.report);
+        return;
+      case "walRequest":
+        void this.#options.lastCommit.serve(from, message);
+        return;
+      case "wal":
+        this.#options.reconciler.walTaker.received(from, message);
         return;
       case "propose":
         proposer

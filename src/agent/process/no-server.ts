@@ -12,6 +12,7 @@ async function refuse(): Promise<never> {
 export const noServer: LocalServer = {
   observe: async () => unreachable(why),
   pledge: refuse,
+  handedWal: { write: refuse, wake: refuse },
   promote: refuse,
   leftTimelineAt: () => null,
   follow: refuse,

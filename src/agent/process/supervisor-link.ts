@@ -31,6 +31,8 @@ export interface SupervisorEvents {
    * exited.
    */
   onReleased(message: { readonly gone: boolean; readonly backends: number }): void;
+  /** Precedes `onReleased`, which waits for the backends to exit. Not sent by a library before 0.5.0. */
+  onFenced(): void;
   /** fd 3 closed: the worker is gone. */
   onSupervisorGone(): void;
   /** fd 4 closed: the postmaster is gone. */
@@ -144,6 +146,7 @@ const messageSchema = v.variant("type", [
   }),
   v.object({ type: v.literal("config"), config: configSchema }),
   v.object({ type: v.literal("shutdown"), mode: v.optional(v.string()) }),
+  v.object({ type: v.literal("fenced") }),
   v.object({ type: v.literal("released"), token: v.string(), backends: v.number(), gone: v.boolean() }),
   v.object({
     type: v.literal("replay"),
@@ -317,6 +320,9 @@ export class SupervisorLink {
         return;
       case "shutdown":
         this.events.onShutdown();
+        return;
+      case "fenced":
+        this.events.onFenced();
         return;
       case "released":
         this.events.onReleased(message);

@@ -14,11 +14,12 @@ import { hasCrashed, pollControlFile, readControlFile } from "../../postgres/ser
 import * as postmaster from "../../postgres/server/postmaster.js";
 import { readShutdownProgress } from "../../postgres/server/shutdown-progress.js";
 import type { LocalServer } from "../../postgres/types.js";
-import { lastCommitEnd } from "../../postgres/wal/last-commit.js";
+import { findWalEnd, readWal } from "../../postgres/wal/wal-end.js";
 import { oldestWalLsn } from "../../postgres/wal/wal-files.js";
 import { walVolumeFreeBytes } from "../../postgres/wal/wal-volume.js";
 import { probeWrite } from "../../storage/index.js";
 import { addressesOf, createTransport, guestRequest, requireFreePort } from "../../transport/index.js";
+import { seal, unseal } from "../../transport/sealed.js";
 import type { Transport } from "../../transport/types.js";
 import { HttpEndpoint } from "../api/http-endpoint.js";
 import { LocalSocket, localSocketPath } from "../api/local-socket.js";
@@ -160,7 +161,8 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     walFreeBytes: () => walVolumeFreeBytes(pgdata),
     oldestWalLsn: () => oldestWalLsn(pgdata),
     probeWalWrite: () => probeWrite(join(pgdata, "pg_wal")),
-    lastCommitEnd: (timeline, from) => lastCommitEnd(pgdata, timeline, from),
+    findWalEnd: (timeline, from) => findWalEnd(pgdata, timeline, from),
+    readWal: (timeline, from, to) => readWal(pgdata, timeline, from, to),
   };
 }
 
@@ -215,6 +217,8 @@ function sockets(
       return runTask("whyNotCopyable", { dsn, pgdata: server.pgdata, stateDir }).catch(describeError);
     },
     isAuthenticated: () => files.credentials.secrets.length > 0 || files.credentials.tls !== null,
+    seal: (subject, data) => seal(files.credentials, subject, data),
+    unseal: (subject, text) => unseal(files.credentials, subject, text),
     certificateEndMs: () => files.certificateEndMs,
     authorities: () => files.authorities,
   };

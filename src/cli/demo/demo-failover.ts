@@ -53,21 +53,24 @@ export function runCrashRound(cluster: DemoCluster): Promise<FailoverResult> {
     const faultMs = performance.now();
     const { token } = await old.view();
     const pid = old.killPostmaster();
+    const witness = cluster.nodes.find((node) => node !== old) as DemoNode;
     const isNew = async () => {
-      const view = await old.view();
-      return (view.self.writable && !tokensEqual(view.token, token)) || `the primary is ${view.primary}`;
+      const view = await witness.view();
+      return (view.phase === "steady" && !tokensEqual(view.token, token)) || `the primary is ${view.primary}`;
     };
-    await cluster.waitFor(`${old.name} to recover and become the primary again`, isNew, deadlineMs);
-    const first = await waitForWriter(cluster, writer, performance.now());
+    await cluster.waitFor("a new primary", isNew, deadlineMs);
+    const { server } = await waitForWriter(cluster, writer, performance.now());
+    const first = writer.acknowledged.find((one) => one.server === server && one.sentMs >= faultMs) as Acknowledgement;
     await cluster.waitForHealthy(deadlineMs);
-    const kept = await expectAcknowledged(old, cluster, writer, [keptId]);
+    const kept = await expectAcknowledged(cluster.node(server), cluster, writer, [keptId]);
+    const how = server === old.name ? "it recovered that row itself" : `its agent handed that row to ${server}`;
     return {
       from: old.name,
-      to: first.server,
-      checks: [`${old.name} had a row that no standby had, so the cluster waited for its recovery`, kept],
+      to: server,
+      checks: [`${old.name} had a row that no standby had, and ${how}`, kept],
       steps: [
         { what: "fault", afterMs: 0, detail: `SIGKILL of ${old.name}'s postmaster (pid ${pid})` },
-        ...historySteps((await old.view()).history, faultWallMs),
+        ...historySteps((await witness.view()).history, faultWallMs),
         { what: "first write", afterMs: first.ackedMs - faultMs, detail: `acknowledged by ${first.server}` },
       ],
     };

@@ -1,6 +1,7 @@
 /**
  * Without the quorum guarantee, commits may exist only on the last primary. While its host is up, an election does not
- * choose a node that may lack them: the server recovers as a standby, reports the highest position and is chosen again.
+ * choose a node that may lack them. Normally a standby soon has them (`wal-handover.ts`). Otherwise the server recovers
+ * as a standby, reports the highest position and is chosen again.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
 import { type Finding, warning } from "../api/findings.js";
@@ -11,6 +12,7 @@ import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
 import { type Candidate, hasAllKnown, hasReached, isRejoining, positionOf, type Recruit } from "./positions.js";
 import { holderWaitMs } from "./sufficiency.js";
+import { walOfferOf, whyHandoverIsAwaited } from "./wal-handover.js";
 
 /** Applies while the server runs a library that lacks `pg_replica.crash_recovery_timeout`. */
 export const defaultCrashRecoveryTimeoutMs: Millis = 30_000;
@@ -37,6 +39,8 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
   // Agents before 0.4.0 do not say where their commits end, so every failover would have to wait for them.
   const limitMs = heard.gossip.crashWaitMs;
   if (limitMs === undefined) return nothingAtRisk;
+  const handover = whyHandoverIsAwaited(input, recruit, chosen);
+  if (handover !== null) return { waits: true, why: handover };
   // While a lease may be running, a renewal may have outdated the gossip. The grant has to wait until then anyway.
   const end = input.mayGrant.ok ? lastCommitOf(input) : null;
   if (end !== null && hasReached(chosen.report, lastGranted.token, end)) return nothingAtRisk;
@@ -49,7 +53,8 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
   if (limitMs === 0) return giveUp("whose storage has failed or whose pg_replica.crash_recovery_timeout is 0");
   const limit = `pg_replica.crash_recovery_timeout (${limitMs / 1000} s)`;
   if (input.now - input.outageSinceMs > limitMs) return giveUp(`which did not recover within ${limit}`);
-  return { waits: true, why: `${chosen.member.name} ${lacks}; waiting for ${holder.name} to recover, up to ${limit}` };
+  const awaited = `${holder.name} to ${walOfferOf(input) === null ? "" : "hand over its WAL or "}recover`;
+  return { waits: true, why: `${chosen.member.name} ${lacks}; waiting for ${awaited}, up to ${limit}` };
 }
 
 /**
@@ -92,9 +97,19 @@ export function unreplicatedFrom(
 /** Only a small, idle server restarts and recovers in less time than this. */
 const shortestUsefulTimeoutMs = 5000;
 
-/** Warns of a time limit that delays a failover without saving anything. Zero is a deliberate choice. */
-export function checkCrashWait(state: ControlState, selfId: NodeId, timeoutMs: Millis | undefined): Finding[] {
+/** Warns if a crash of this node as the primary would be slow, or would lose commits. A time limit of zero is a deliberate choice. */
+export function checkCrashWait(
+  state: ControlState,
+  selfId: NodeId,
+  timeoutMs: Millis | undefined,
+  isAuthenticated = true,
+): Finding[] {
   if (state.durability.mode === "quorum" || !isElectable(memberById(state, selfId))) return [];
+  if (!isAuthenticated && state.members.length > 1) {
+    const problem =
+      "the nodes do not authenticate each other, so this one cannot hand its last WAL to a standby after a crash";
+    return [warning("crash", "pg_replica.secret_file", problem, "Give all nodes a shared secret or certificates.")];
+  }
   if (timeoutMs === undefined || timeoutMs === 0 || timeoutMs >= shortestUsefulTimeoutMs) return [];
   const problem = `${timeoutMs} ms is too short for crash recovery, so a crash of this server as the primary can lose commits`;
   const fix = "Raise pg_replica.crash_recovery_timeout. A number without a unit is in milliseconds.";

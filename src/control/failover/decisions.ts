@@ -5,7 +5,7 @@
  */
 import type { ConfChange, LogIndex, Millis, NodeId, Term } from "../../raft/types.js";
 import type { HeardGossip } from "../peers/heard.js";
-import type { CommandBody, ControlState, Lsn, Member, Report, SyncList, Token } from "../types.js";
+import type { CommandBody, ControlState, Lsn, Member, Report, SyncList, Token, WalOffer } from "../types.js";
 import type { LagLimits } from "./lag.js";
 import type { GrantAnswer } from "./lease.js";
 
@@ -116,6 +116,8 @@ export interface NodeInput {
     readonly upstreamLacksWal?: boolean;
     /** Replay of everything local is done (the startup process waits for more WAL). */
     readonly replayDone: boolean;
+    /** The server may not have read all WAL that it was handed, whatever `replayDone` says. A pledge settles that. */
+    readonly hasHandedWal?: boolean;
     /** A rejoin is not complete: local WAL was destroyed, and the node is not consistent past the source's marker yet. */
     readonly rejoining?: boolean;
   };
@@ -133,6 +135,16 @@ export interface NodeInput {
   };
   /** The shared-memory lease as the supervisor last reported it. */
   readonly lease: { readonly token: Token | null; readonly live: boolean; readonly open: boolean };
+  /** The last primary's WAL, if its agent can be asked for it now. */
+  readonly offered?: {
+    readonly offer: WalOffer;
+    /** True if that primary has announced the exit of its server. */
+    readonly hasExited: boolean;
+    /** How much WAL this standby has streamed or fetched, if that is known. */
+    readonly receivedLsn: Lsn | null;
+    /** True if fetching has failed or takes long, so that the election must not wait for it. */
+    readonly isSlow: boolean;
+  } | null;
   /** The token for which this agent process has stored and proven a pledge, and made its report. */
   readonly pledgedFor: Token | null;
   /** Like `pledgedFor`, with the age of the report, if the WAL receiver was left running (the pledge's `mayMove`). */
@@ -154,6 +166,14 @@ export interface LossClaim {
 }
 
 export type NodeAction =
+  /** Fetch the offered WAL from `fromLsn` on, write it to pg_wal and have it replayed. */
+  | {
+      readonly type: "takeWal";
+      readonly source: NodeId;
+      readonly offer: WalOffer;
+      readonly fromLsn: Lsn;
+      readonly text: string;
+    }
   /**
    * Store the pledge, stop the WAL receiver and report the position. With `mayMove`, the old primary's release is in
    * the log, so the position may be reported first, once all received WAL is replayed. With `keepsDelay`, nothing

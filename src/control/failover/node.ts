@@ -22,6 +22,7 @@ import { hasSet, sameSet, wantedList } from "./durability/rules.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
 import { type Branch, judgeLineage, overshot, sharedTimeline, sharesPromotion } from "./lineage/lineage.js";
 import { claimLoss } from "./lineage/loss.js";
+import { takingWal } from "./wal-handover.js";
 
 export function decideNode(input: NodeInput): NodeAction {
   const { state } = input;
@@ -46,7 +47,8 @@ export function decideNode(input: NodeInput): NodeAction {
       return whilePromoted(input);
     case "granted":
     case "steady":
-      return currentHolder(state) === input.selfId ? asHolder(input, state.current) : asStandby(input, state.current);
+      if (currentHolder(state) === input.selfId) return asHolder(input, state.current);
+      return takingWal(input) ?? asStandby(input, state.current);
   }
 }
 
@@ -59,8 +61,12 @@ function whileRecruiting(input: NodeInput, token: Token): NodeAction {
   if (server.inRecovery === false) {
     return demote(`a failover is under way (token ${formatToken(token)}): this server will restart as a standby`);
   }
-  if (!tokensEqual(input.pledgedFor, token)) return pledgeTo(input, token, state.phase.waitLsn);
-  return releaseOfOwn(input) ?? none(`pledged to ${formatToken(token)}, waiting for the choice of the new primary`);
+  const reporting = tokensEqual(input.pledgedFor, token)
+    ? (releaseOfOwn(input) ?? none(`pledged to ${formatToken(token)}, waiting for the choice of the new primary`))
+    : pledgeTo(input, token, state.phase.waitLsn);
+  // The election may need this node's report, but not its WAL.
+  if (reporting.type !== "none" && input.offered?.isSlow === true) return reporting;
+  return takingWal(input) ?? reporting;
 }
 
 /**
@@ -291,6 +297,9 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
   }
   // The record is ahead of a server that still follows an older primary.
   const isResuming = tokensEqual(server.followingToken ?? pointedAt, token);
+  // Unread WAL past the switch point would be replayed once the server follows, and corrupt it.
+  if (server.hasHandedWal === true)
+    return pledging(input, token, `replaying handed WAL before following ${primary.name}`);
   if (!isResuming && (!server.replayDone || server.replayLsn === null)) {
     // Paused, delayed or blocked replay would keep the node from following the new primary.
     if ((server.standsStillForMs ?? 0) >= startPatienceMs && !isSpare(input)) {

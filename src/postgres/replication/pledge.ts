@@ -11,6 +11,7 @@ import { ServerError } from "../errors.js";
 import { signalUnlessGone } from "../prepare/processes.js";
 import { parkedWaitEvent } from "../server/observe.js";
 import type { PledgeOptions, PledgeResult } from "../types.js";
+import type { HandedWal } from "../wal/handed-wal.js";
 import type { MarkerReader } from "./marker-reader.js";
 import {
   describeMissing,
@@ -27,6 +28,7 @@ const pollMs = 2;
 export async function pledge(
   context: ServerContext,
   marker: MarkerReader,
+  handedWal: HandedWal,
   options: PledgeOptions,
 ): Promise<PledgeResult> {
   const { access, configurator, log } = context;
@@ -50,9 +52,10 @@ export async function pledge(
   });
   await options.recorded;
   await configurator.reload();
-  const stream = new StreamEnd(context, deadline, start);
+  const stream = new StreamEnd(context, handedWal, deadline, start);
   if (applyDelayMs > 0 && !liftsDelay) await stream.stopReceiver();
   else await stream.prove({ generation, retrySleepMs: retryIntervalMs, parkedWaitEvent });
+  await handedWal.forget();
   if (liftsDelay) {
     await configurator.apply({ recovery_min_apply_delay: valueInAutoConf(files, "recovery_min_apply_delay") });
   }
@@ -78,12 +81,14 @@ async function waitForReplay(access: ServerAccess, lsn: Lsn, waitMs: number): Pr
 /** Drives a standby whose upstream has been cleared to the end of its WAL. */
 class StreamEnd {
   readonly #context: ServerContext;
+  readonly #handedWal: HandedWal;
   readonly #deadline: Deadline;
   #readerGrace = new Deadline(readerGraceMs);
   /** The primary's WAL position as the receiver last heard it. */
   lastPrimaryLsn: Lsn | null;
 
-  constructor(context: ServerContext, deadline: Deadline, start: ServerStatus) {
+  constructor(context: ServerContext, handedWal: HandedWal, deadline: Deadline, start: ServerStatus) {
+    this.#handedWal = handedWal;
     this.#context = context;
     this.#deadline = deadline;
     this.lastPrimaryLsn = start.receiver?.latestEndLsn ?? null;
@@ -120,7 +125,9 @@ class StreamEnd {
   async #poll(): Promise<PledgeLook> {
     const { access } = this.#context;
     const startupGeneration = await access.startupGeneration();
-    const { receiver, replayPaused, startupWaitEvent, settings, replayLsn, receiveLsn } = await standbyStatus(access);
+    const status = await standbyStatus(access);
+    const { receiver, replayPaused, startupWaitEvent, settings, replayLsn, receiveLsn } = status;
+    const hasHandedWal = this.#handedWal.isPending(status.timeline, replayLsn);
     this.lastPrimaryLsn = receiver?.latestEndLsn ?? this.lastPrimaryLsn;
     if (receiver !== undefined) signalUnlessGone(receiver.pid, "SIGTERM");
     if (replayPaused) await access.resumeReplay();
@@ -130,7 +137,7 @@ class StreamEnd {
       configurationCleared: settings.primaryConninfo === "" && !settings.hasRestoreCommand,
       receiverPid: receiver?.pid ?? null,
       startupWaitEvent: startupWaitEvent ?? null,
-      replayedAllReceived: !receiveLsn || compareLsn(replayLsn, receiveLsn) >= 0,
+      replayedAllReceived: !hasHandedWal && (!receiveLsn || compareLsn(replayLsn, receiveLsn) >= 0),
     };
   }
 

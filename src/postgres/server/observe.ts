@@ -12,6 +12,7 @@ import type { ExpectedMarker, MarkerReader } from "../replication/marker-reader.
 import { archiveWaitEvent } from "../replication/pledge-proof.js";
 import type { ServerObservation } from "../types.js";
 import { ReceivedTimelines } from "../wal/chosen-timeline.js";
+import type { HandedWal } from "../wal/handed-wal.js";
 import { keepReservedFromArchive } from "../wal/timeline-history.js";
 import { isInProduction } from "./control-file.js";
 import { ServerDetails } from "./details.js";
@@ -24,6 +25,7 @@ export const parkedWaitEvent = "RecoveryRetrieveRetryInterval";
 export interface ObserverOptions {
   readonly access: ServerAccess;
   readonly marker: MarkerReader;
+  readonly handedWal: Pick<HandedWal, "isPending">;
   readonly pgdata: string;
   /** Where the WAL of a server that rejects connections ends; null while more may come. */
   readonly replayEnd: () => Promise<Partial<ServerObservation> | null>;
@@ -95,6 +97,7 @@ export class Observer {
       ...(inRecovery && status.lastCommitAtUs ? { replayedCommitAtMs: status.lastCommitAtUs / 1000 } : {}),
       receiver: receiver ? { status: receiver.status, latestEndLsn: receiver.latestEndLsn ?? null } : null,
       replayDone: inRecovery && receiver === undefined && startupWaitEvent === parkedWaitEvent,
+      ...(this.#options.handedWal.isPending(status.timeline, status.replayLsn) && { hasHandedWal: true }),
       primaryConninfo: settings.primaryConninfo,
       synchronousStandbyNames: settings.synchronousStandbyNames,
       requiredStandbys: settings.requiredStandbys,
@@ -145,7 +148,7 @@ export function replayedAll(seen: ServerObservation, waitLsn: Lsn | null): "yes"
   const { inRecovery, replayLsn, receiveLsn, receiver, replayDone } = seen;
   if (inRecovery !== true || replayLsn === null || seen.isRefetching) return "never";
   if (waitLsn !== null) return compareLsn(replayLsn, waitLsn) >= 0 ? "yes" : "later";
-  if (receiver?.status === "streaming") return "later";
+  if (receiver?.status === "streaming" || seen.hasHandedWal === true) return "later";
   if (receiveLsn === null) return replayDone ? "yes" : "later";
   if (compareLsn(replayLsn, receiveLsn) >= 0) return "yes";
   return replayDone ? "never" : "later";

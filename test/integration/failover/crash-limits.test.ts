@@ -1,4 +1,5 @@
-// The slower ways in which a primary stops on a healthy host, and the ways in which the wait for it ends.
+// The slower ways in which a primary stops on a healthy host, and the ways in which the wait for it ends if its WAL
+// cannot be handed over.
 // @long
 
 import assert from "node:assert/strict";
@@ -6,7 +7,14 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
-import { commitUnreplicated, crashForGood, killSenders, nextPrimary, type Scene } from "../../support/crash.js";
+import {
+  blockHandover,
+  commitUnreplicated,
+  crashForGood,
+  killSenders,
+  nextPrimary,
+  type Scene,
+} from "../../support/crash.js";
 import { freezeBackends } from "../../support/freeze.js";
 import { configure } from "../../support/settings.js";
 
@@ -22,7 +30,7 @@ async function lastEvent(cluster: DemoCluster, node: string, kind: string): Prom
 async function waitUntilAwaited(cluster: DemoCluster, { old, standbys }: Scene): Promise<void> {
   const isAwaited = async () => {
     const { waitingFor } = await cluster.node(standbys[0] ?? "").view();
-    return waitingFor?.includes(`waiting for ${old.name} to recover`) === true || `${waitingFor}`;
+    return waitingFor?.includes(`waiting for ${old.name} to hand over its WAL or recover`) === true || `${waitingFor}`;
   };
   await waitFor(`the leader to wait for ${old.name}`, isAwaited, deadlineMs);
 }
@@ -39,6 +47,7 @@ const accidents: Record<string, (scene: Scene, cluster: DemoCluster) => unknown>
   },
   "a server that fails to start for a while, and an operator's failover": async (scene, cluster) => {
     const [standby = ""] = scene.standbys;
+    await blockHandover(cluster);
     const repair = await crashForGood(scene);
     try {
       await waitUntilAwaited(cluster, scene);
@@ -55,7 +64,7 @@ for (const [what, inflict] of Object.entries(accidents)) {
     await inflict(scene, cluster);
     const { primary } = await nextPrimary(cluster, scene.before);
     await ask(cluster, primary, "SELECT pg_replica.resume()");
-    // A standby may be chosen if it has streamed the commit from the recovered server.
+    // The new primary is a standby that was handed the commit, or the recovered server.
     assert.deepEqual(await ask(cluster, primary, `TABLE ${scene.table}`), [{ id: 1 }]);
   });
 }
@@ -84,6 +93,7 @@ for (const [what, { limit, end, says }] of Object.entries(endings)) {
     await configure(cluster, [(await standing(cluster)).primary], { "pg_replica.crash_recovery_timeout": limit });
     const scene = await commitUnreplicated(cluster);
     const log = await watchLog(cluster, scene.old.name);
+    await blockHandover(cluster);
     const repair = await crashForGood(scene);
     try {
       await waitUntilAwaited(cluster, scene);

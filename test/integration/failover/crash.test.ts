@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { useCluster } from "../../harness/scenario.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
 import { signal } from "../../signal.js";
 import { ask, expectOnePromotion, settle, standing } from "../../support/checks.js";
 import {
+  blockHandover,
   commitUnreplicated,
   crashForGood,
   killSenders,
@@ -33,14 +34,48 @@ const crashes: Record<string, (scene: Scene, cluster: DemoCluster) => Promise<vo
 };
 
 for (const [what, crash] of Object.entries(crashes)) {
-  scenario(`a commit that no standby has survives ${what}`, async (cluster) => {
+  scenario(`after ${what}, a standby takes over with an unsent commit, and no node is rewound`, async (cluster) => {
     const scene = await commitUnreplicated(cluster);
-    await crash(scene, cluster);
+    const logs = await Promise.all(cluster.nodes.map(({ name }) => watchLog(cluster, name)));
+    const repair = await crashForGood(scene, () => crash(scene, cluster));
+    try {
+      const { primary } = await nextPrimary(cluster, scene.before, [...scene.standbys]);
+      assert.deepEqual(await ask(cluster, primary, `TABLE ${scene.table}`), [{ id: 1 }]);
+    } finally {
+      await repair();
+    }
+    await cluster.waitForHealthy(60_000);
+    for (const log of logs) assert.doesNotMatch(await log(), /rewound from|rebuilt from|PANIC/);
+  });
+}
+
+scenario("a standby takes over with unsent commits in several segments", async (cluster) => {
+  const scene = await stopStreaming(cluster);
+  for (let round = 0; round < 2; round++) {
+    await ask(cluster, scene.old.name, `INSERT INTO ${scene.table} SELECT generate_series(1, 10000)`);
+    await ask(cluster, scene.old.name, "SELECT pg_switch_wal()");
+  }
+  const repair = await crashForGood(scene);
+  try {
+    const { primary } = await nextPrimary(cluster, scene.before, [...scene.standbys]);
+    assert.deepEqual(await ask(cluster, primary, `SELECT count(*)::int FROM ${scene.table}`), [{ count: 20_000 }]);
+  } finally {
+    await repair();
+  }
+});
+
+scenario("a crashed primary recovers its own commit if no standby can take its WAL", async (cluster) => {
+  const scene = await commitUnreplicated(cluster);
+  const unblock = await blockHandover(cluster);
+  try {
+    killSenders(scene);
     const { primary } = await nextPrimary(cluster, scene.before);
     assert.equal(primary, scene.old.name);
     assert.deepEqual(await ask(cluster, primary, `TABLE ${scene.table}`), [{ id: 1 }]);
-  });
-}
+  } finally {
+    await unblock();
+  }
+});
 
 underLoad("a killed backend ends the lease at once and loses no acknowledged row", async (cluster, load) => {
   const before = await standing(cluster);

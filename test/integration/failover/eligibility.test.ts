@@ -11,7 +11,7 @@ import { waitFor } from "../../harness/wait.js";
 import { knowsOf, leaveBehind, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
-import { crashWhenReplicated } from "../../support/crash.js";
+import { blockHandover, crashWhenReplicated } from "../../support/crash.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { configure, tag } from "../../support/settings.js";
 
@@ -180,18 +180,23 @@ underLoad(
   },
 );
 
-underLoad("a crashed primary is chosen again if the standbys lag too far", async (cluster, load) => {
-  const before = await standing(cluster);
-  const receivers = await leaveBehind(cluster, load, before.primary, far);
-  try {
-    cluster.node(before.primary).killPostmaster();
-  } finally {
-    receivers.end();
-  }
-  await load.waitForNewPrimary(before);
-  assert.equal((await standing(cluster)).primary, before.primary);
-  await settle(load, "none");
-});
+underLoad(
+  "a crashed primary is chosen again if the standbys lag too far and cannot take its WAL",
+  async (cluster, load) => {
+    const before = await standing(cluster);
+    const unblock = await blockHandover(cluster);
+    const receivers = await leaveBehind(cluster, load, before.primary, far);
+    try {
+      cluster.node(before.primary).killPostmaster();
+    } finally {
+      receivers.end();
+    }
+    await load.waitForNewPrimary(before);
+    await unblock();
+    assert.equal((await standing(cluster)).primary, before.primary);
+    await settle(load, "none");
+  },
+);
 
 underLoad(
   "a standby that still streams from an isolated primary is ahead, wins, and causes no delay",

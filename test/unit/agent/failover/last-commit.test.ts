@@ -18,6 +18,9 @@ class Primary extends ScriptedNode {
   readonly token: Token;
   readonly lastCommit: LastCommit;
   promotedUnder: Token | null;
+  pointedAt: Token | null = null;
+  isAuthenticated = true;
+  readonly sent: Array<[to: number, data: string | null]> = [];
   commitEnd = "0/300";
   leader = 2;
   unresponsive: string | null = null;
@@ -41,12 +44,15 @@ class Primary extends ScriptedNode {
       health: { unresponsive: () => this.unresponsive },
       loop: live(() => ({ activeMs: this.clock.nowMs - this.frozenMs })),
       reconciler: { record: this },
+      network: { isAuthenticated: () => this.isAuthenticated, seal: (subject, data) => `${subject}: ${data.length}` },
+      router: { send: (to, { data }) => void this.sent.push([to, data]) },
       postmaster: {
+        readWal: () => this.step("read WAL").then(() => new Uint8Array(16)),
         probeWalWrite: () => this.step("probe"),
-        lastCommitEnd: async (timeline, fromLsn) => {
+        findWalEnd: async (timeline, fromLsn) => {
           this.reads.push([timeline, fromLsn]);
           await this.step("read");
-          return this.commitEnd;
+          return { commitLsn: this.commitEnd, endLsn: "0/500" };
         },
       },
     });
@@ -79,9 +85,44 @@ test("once its lease has ended, the last primary reads the WAL that no standby h
   assert.deepEqual(node.lastCommit.gossip(), {
     crashWaitMs: timeoutMs,
     lastCommit: { token: node.token, lsn: "0/300" },
+    walOffer: { token: node.token, timeline: 2, endLsn: "0/500" },
   });
   assert.equal(node.announced, 1);
 });
+
+test("the WAL is read again once the backends have exited", async () => {
+  const node = new Primary();
+  await node.look();
+  node.commitEnd = "0/400";
+  await node.lastCommit.lookAgain();
+  assert.deepEqual(node.said, { token: node.token, lsn: "0/400" });
+});
+
+test("a standby's request for offered WAL is answered with a piece that is sealed for its token and position", async () => {
+  const node = new Primary();
+  await node.look();
+  await node.lastCommit.serve(2, { kind: "walRequest", token: node.token, fromLsn: "0/200" });
+  assert.deepEqual(node.sent, [[2, `wal ${node.token.term}.${node.token.index} 0/200: 16`]]);
+});
+
+const refused: Record<string, (node: Primary) => object | undefined> = {
+  "a node that is not a data member": () => ({ to: 9 }),
+  "another token": () => ({ token: { term: 9, index: 9 } }),
+  "WAL after the end of the offer": () => ({ fromLsn: "0/500" }),
+  "a peer that is not authenticated": (node) => void Object.assign(node, { isAuthenticated: false }),
+  "a node that has followed a later primary": (node) => void Object.assign(node, { pointedAt: { term: 9, index: 9 } }),
+  "a file that cannot be read": (node) => void Object.assign(node.during, { "read WAL": failWith(systemError("EIO")) }),
+  "an offer that ends during the read": (node) => void Object.assign(node.during, { "read WAL": () => node.renew() }),
+};
+for (const [what, change] of Object.entries(refused)) {
+  test(`no WAL is handed over for ${what}`, async () => {
+    const node = new Primary();
+    await node.look();
+    const { to, ...request } = { to: 2, token: node.token, fromLsn: "0/200", ...change(node) };
+    await node.lastCommit.serve(to, { kind: "walRequest", ...request });
+    assert.deepEqual(node.sent, [[to, null]]);
+  });
+}
 
 const unread: Record<string, (node: Primary) => unknown> = {
   "while the lease may be running": (node) => node.lease.endsByMs++,

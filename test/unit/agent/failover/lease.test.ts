@@ -324,7 +324,7 @@ test("the lease may run for its full duration after the last confirmation, until
   await confirm();
   lease.forget();
   assert.equal(lease.endsByMs, 500 + leaseMs + 1);
-  lease.backendsExited();
+  lease.endedForGood();
   assert.ok(lease.endsByMs <= clock.nowMs);
 });
 

@@ -105,6 +105,7 @@ export class Node {
     const unexpected = () => Promise.reject(new Error("not expected in this test"));
     this.server = {
       observe: async () => ({ ...this.seen }),
+      handedWal: { write: unexpected, wake: unexpected },
       pledge: async () => ({ lsn: "0/100", timeline: 1, markerToken: this.seen.markerToken, lastPrimaryLsn: null }),
       promote: async () => {
         this.events.push("promote");
@@ -191,6 +192,7 @@ export class Node {
       gossip: this.gossip,
       network: {
         isAuthenticated: () => true,
+        unseal: () => new Uint8Array(),
         whyNotCopyable: async () => null,
         whyNoPrimary: async () => {
           this.timesAskedForPrimary += 1;
@@ -209,7 +211,7 @@ export class Node {
         this.submitted.push(command);
         return this.outcome;
       },
-      router: { sendToLeader: ({ report }) => this.reports.push(report) },
+      router: { sendToLeader: ({ report }) => this.reports.push(report), send: () => undefined },
       nodeState: this.saved,
       rejoinGivenUp: this.rejoinGivenUp,
       config: () => configOf({ prePromoteTimeoutMs: 1000, ...(rejoining ? { standsInFor: "rejoin" } : {}) }),

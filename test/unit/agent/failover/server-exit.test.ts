@@ -101,11 +101,11 @@ class ExitedNode extends ScriptedNode {
         token: context.selfId === 1 ? token : null,
         remainingMs: () => leaseLeftMs,
         forget: step("forget"),
-        backendsExited: step("lease ended"),
+        endedForGood: step("lease ended"),
       },
       inPlace: { keepToken: async () => facts.restartsInPlace, cancel: step("cancel restart") },
       exitNotice: { token: facts.isAnnounced ? token : null, ended: step("announce"), answered: step("answers") },
-      lastCommit: { waitMs: 20_000, mayBeAwaited: facts.mayBeAwaited, look: step("last commit") },
+      lastCommit: { waitMs: 20_000, mayBeAwaited: facts.mayBeAwaited, lookAgain: async () => step("last commit")() },
       isMissed: () => facts.isMissed,
     } as unknown as Components;
     const onOnlyVotes = () => {

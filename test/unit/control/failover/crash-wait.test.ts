@@ -149,6 +149,11 @@ test("doctor warns of a crash_recovery_timeout that is too short to save anythin
   assert.deepEqual(checkCrashWait(quorumCluster().state, 1, 30), []);
 });
 
+test("doctor warns that nodes without a secret or certificates cannot hand over WAL", () => {
+  assert.match(checkCrashWait(steadyCluster().state, 1, 30_000, false)[0]?.problem ?? "", /cannot hand its last WAL/);
+  assert.deepEqual(checkCrashWait(quorumCluster().state, 1, 30_000, false), []);
+});
+
 test("a standby that has the shutdown checkpoint is promoted before the last commit is known", () => {
   const cluster = steadyCluster();
   release(cluster, "0/300");

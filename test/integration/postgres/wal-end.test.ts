@@ -1,10 +1,10 @@
-// Finding the last commit record in the WAL files.
+// Finding the last commit and the last complete record in the WAL files.
 // @postgres 13 18
 import assert from "node:assert/strict";
 import { after, before, it } from "node:test";
 import { compareLsn, formatLsn, parseLsn } from "../../../src/control/values/lsn.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
-import { lastCommitEnd } from "../../../src/postgres/wal/last-commit.js";
+import { findWalEnd } from "../../../src/postgres/wal/wal-end.js";
 import { type ControlledServer, ServerGroup } from "./servers.js";
 
 const cluster = new ServerGroup();
@@ -26,8 +26,10 @@ async function flushed(): Promise<string> {
   return server.text("SELECT pg_current_wal_flush_lsn()");
 }
 
-function scan(from: string): Promise<string> {
-  return lastCommitEnd(server.pgdata, readControlFile(server.pgdata).timeline, from);
+async function scan(from: string): Promise<string> {
+  const { commitLsn, endLsn } = await findWalEnd(server.pgdata, readControlFile(server.pgdata).timeline, from);
+  assert(compareLsn(commitLsn, endLsn) <= 0, `the last commit, at ${commitLsn}, is past the end, ${endLsn}`);
+  return commitLsn;
 }
 
 /** Runs `work` and then `end` in a transaction, and expects the scan to find the record that `end` wrote. */
@@ -75,16 +77,16 @@ it("finds a commit after a segment switch whose record crosses a page boundary",
   }
 });
 
-it("follows a record that spans segments, and refuses to start inside it", async () => {
+it("follows a record that spans segments, also from a position inside it", async () => {
   const client = await server.connect();
   try {
     const from = await flushed();
     // More than wal_buffers, so that its beginning is written at once.
     await client.query("BEGIN; SELECT pg_logical_emit_message(true, 'p', repeat('x', 17 * 1024 * 1024))");
     assert.equal(await scan(from), from);
-    await expectFound(from, "INSERT INTO t VALUES ('y')");
+    const end = await expectFound(from, "INSERT INTO t VALUES ('y')");
     const nextPage = formatLsn((parseLsn(from) / 8192n + 2n) * 8192n);
-    await assert.rejects(scan(nextPage), /is inside a record/);
+    assert.equal(await scan(nextPage), end);
   } finally {
     await client.end();
   }
@@ -111,6 +113,24 @@ it("ignores uncommitted and aborted work, and the old contents of a recycled seg
   assert.equal(await scan(from), end);
 });
 
-it("fails if the WAL to start from has been removed", async () => {
-  await assert.rejects(scan("0/1000028"), /could not read the WAL at 0\/1000028/);
+it("finds a commit that is several segments before the end, which is after a segment switch", async () => {
+  const from = await flushed();
+  const end = await expectFound(from, "INSERT INTO t VALUES ('kept')");
+  for (let round = 0; round < 2; round++) {
+    await server.query("BEGIN; INSERT INTO t VALUES ('x'); SELECT pg_switch_wal(); ROLLBACK");
+  }
+  await server.query("SELECT pg_switch_wal()");
+  assert.equal(await scan(from), end);
+  assert.equal(await scan(end), end);
+});
+
+it("gives a position after the last commit if the WAL to start from has been removed", async () => {
+  const end = await expectFound(await flushed(), "INSERT INTO t VALUES ('kept')");
+  await server.query("SELECT pg_switch_wal()");
+  await server.query("CHECKPOINT");
+  assert(compareLsn(await scan("0/1000028"), end) >= 0);
+});
+
+it("fails on a timeline that has no files", async () => {
+  await assert.rejects(findWalEnd(server.pgdata, 9, "0/1000028"), /could not read the WAL at /);
 });

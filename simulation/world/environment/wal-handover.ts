@@ -1,0 +1,91 @@
+/** Both ends of a WAL handover on the server model. A record is one byte, which names the branch that it is on. */
+
+import type { Postmaster } from "../../../src/agent/environment.js";
+import { ServerError } from "../../../src/postgres/errors.js";
+import type { LocalServer } from "../../../src/postgres/types.js";
+import type { AppMessage } from "../../../src/transport/types.js";
+import type { AgentHost } from "../agent/host.js";
+import type { Process } from "../agent/process.js";
+import type { Cluster } from "../cluster/cluster.js";
+import { type Branch, branchAt, commonEnd, fromLsn, toLsn } from "../postgres/wal.js";
+
+/** The branches that have been read, in each cluster. */
+const branchLists = new WeakMap<object, Branch[]>();
+const damaged = 255;
+
+function branchesOf(cluster: object): Branch[] {
+  const branches = branchLists.get(cluster) ?? [];
+  branchLists.set(cluster, branches);
+  return branches;
+}
+
+export function modelWalReader(process: Process): Pick<Postmaster, "findWalEnd" | "readWal"> {
+  const { host } = process;
+  const { cluster } = host;
+  const read = <T>(timeline: number, end: number, name: string, effect: () => T): Promise<T> =>
+    process.call(host.outageMs("storageStall") + 0.5, name, () => {
+      if (host.branch.timeline !== timeline || host.written < end) throw new Error("the WAL is gone");
+      return effect();
+    });
+  return {
+    findWalEnd: (timeline, from) =>
+      read(timeline, fromLsn(from), "find the end of the WAL", () => ({
+        endLsn: toLsn(host.written),
+        commitLsn: toLsn(Math.max(fromLsn(from), Math.min(host.written, host.branch.lastCommitAt))),
+      })),
+    readWal: (timeline, from, to) =>
+      read(timeline, fromLsn(to), "read WAL", () => {
+        const branches = branchesOf(cluster);
+        if (!branches.includes(host.branch)) branches.push(host.branch);
+        host.flushed = Math.max(host.flushed, fromLsn(to));
+        const length = Math.min(fromLsn(to) - fromLsn(from), cluster.knobs.handoverRecords);
+        const bytes = new Uint8Array(length).fill(branches.indexOf(host.branch));
+        const isLast = fromLsn(from) + length === fromLsn(to);
+        const { damagedOfferChance } = cluster.knobs;
+        if (isLast && damagedOfferChance > 0 && cluster.random.chance(damagedOfferChance)) bytes[length - 1] = damaged;
+        return bytes;
+      }),
+  };
+}
+
+export function modelHandedWal(
+  cluster: Cluster,
+  process: Process,
+  step: (name: string, effect: () => void) => Promise<void>,
+): LocalServer["handedWal"] {
+  const { host } = process;
+  return {
+    write: ({ timeline, fromLsn: at, bytes, endLsn }) =>
+      step("write handed WAL", () => {
+        if (host.newestTimeline > timeline) throw new ServerError("SERVER_STATE", "a later timeline is known");
+        host.handed = { timeline, end: fromLsn(endLsn) };
+        const branch = branchesOf(cluster)[bytes[0] ?? damaged];
+        const count = bytes.filter((byte) => byte !== damaged).length;
+        if (count < bytes.length) cluster.marks.handedWalDamaged++;
+        // Nothing after a gap can be replayed.
+        if (branch === undefined || fromLsn(at) > host.written) return;
+        const isItsHistory = host.written <= commonEnd(host.branch, branch);
+        const isOnIt = branchAt(host.branch, host.written) === branch;
+        process.require(host.phase === "recovery" && isItsHistory && isOnIt, "corrupt", "takes WAL of another history");
+        cluster.marks.walHandedOver++;
+        host.takeWal(branch, fromLsn(at) + count);
+      }),
+    wake: () =>
+      step("wake recovery", () => {
+        // A startup process that is busy misses the new WAL.
+        if (host.replayed === host.knownEnd) host.wake();
+        else if (host.knownEnd !== null) cluster.marks.handedWalUnread++;
+      }),
+  };
+}
+
+export function hasHandedWal({ handed, timeline, replayed }: AgentHost): boolean {
+  return handed?.timeline === timeline && replayed < handed.end;
+}
+
+/** What a release before 0.5.0 sends, or makes of a message. */
+export function withoutOffer(message: AppMessage): AppMessage {
+  if (message.kind !== "gossip" || message.gossip.walOffer === undefined) return message;
+  const { walOffer: _offer, ...gossip } = message.gossip;
+  return { ...message, gossip };
+}

@@ -1,0 +1,153 @@
+/**
+ * A standby's part in WAL handover (`src/control/failover/wal-handover.ts`). It runs as an action of the reconciler, so
+ * no write can overlap a pledge, a promotion or a change of upstream. `last-commit.ts` is the old primary's part.
+ */
+
+import { describeError } from "../../control/errors.js";
+import type { NodeAction, NodeInput } from "../../control/failover/decisions.js";
+import { handoverPatienceMs, walOfferOf } from "../../control/failover/wal-handover.js";
+import type { Lsn, Token } from "../../control/types.js";
+import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
+import { formatToken, tokensEqual } from "../../control/values/token.js";
+import type { LocalServer } from "../../postgres/types.js";
+import type { NodeId } from "../../raft/types.js";
+import type { AppMessageOf } from "../../transport/types.js";
+import type { NodeContext } from "../context.js";
+import type { Network } from "../environment.js";
+import type { Cancellation } from "../runtime/cancellation.js";
+import { sleep, withTimeout } from "../runtime/clock.js";
+import { Problems } from "../runtime/logger.js";
+import type { ServerMonitor } from "../server/monitor.js";
+
+export interface WalTakerOptions extends NodeContext {
+  readonly server: Pick<LocalServer, "handedWal">;
+  readonly network: Pick<Network, "isAuthenticated" | "unseal">;
+  readonly router: { send(to: NodeId, message: AppMessageOf<"walRequest">): void };
+}
+
+type Take = Extract<NodeAction, { type: "takeWal" }>;
+
+const replayPollMs = 3;
+/** After this many polls without progress, the pledge takes over. It ends a pause, a reader or a silent receiver. */
+const stillLooks = 8;
+
+/** Binds a piece of WAL to its place. */
+export function walSubject(token: Token, fromLsn: Lsn): string {
+  return `wal ${formatToken(token)} ${fromLsn}`;
+}
+
+export class WalTaker {
+  readonly #options: WalTakerOptions;
+  readonly #watch: ServerMonitor;
+  readonly #cancellation: Cancellation;
+  readonly #problems: Problems;
+  /** How far this agent has written the WAL of `token`. `isSlow` is set once an attempt has ended before the offer's end. */
+  #progress: { readonly token: Token; lsn: Lsn | null; isSlow: boolean } | null = null;
+  #retryAtMs = 0;
+  #awaited: { readonly source: NodeId; readonly subject: string; resolve(data: string | null): void } | null = null;
+
+  constructor(options: WalTakerOptions, watch: ServerMonitor, cancellation: Cancellation) {
+    this.#options = options;
+    this.#watch = watch;
+    this.#cancellation = cancellation;
+    this.#problems = new Problems(options.log, options.clock.now);
+  }
+
+  /** `NodeInput.offered`. */
+  get offered(): Exclude<NodeInput["offered"], undefined> {
+    const { gossip, network, clock, leaseMs } = this.#options;
+    const state = this.#options.state();
+    const offer = walOfferOf({ state, gossip });
+    const heard = offer === null ? undefined : gossip.get(state.lastGranted?.holder ?? 0);
+    if (offer === null || heard === undefined || clock.now() - heard.receivedAtMs > leaseMs()) return null;
+    // WAL from a peer that may be anybody could make this server do anything.
+    if (clock.now() < this.#retryAtMs || !network.isAuthenticated() || this.#watch.last?.readsArchive) return null;
+    const progress = tokensEqual(this.#progress?.token ?? null, offer.token) ? this.#progress : null;
+    const positions = [progress?.lsn ?? null, this.#watch.last?.receiveLsn ?? null].filter((lsn) => lsn !== null);
+    return {
+      offer,
+      hasExited: tokensEqual(heard.gossip.endOf ?? null, offer.token),
+      receivedLsn: positions.sort(compareLsn).at(-1) ?? null,
+      isSlow: progress?.isSlow ?? false,
+    };
+  }
+
+  /** Fetches for a limited time. Returns true if the standby now has all offered WAL, which it may not have replayed yet. */
+  async take(action: Take): Promise<boolean> {
+    const { state, clock, leaseMs } = this.#options;
+    const { token, endLsn } = action.offer;
+    if (this.#progress === null || !tokensEqual(this.#progress.token, token))
+      this.#progress = { token, lsn: null, isSlow: false };
+    const progress = this.#progress;
+    const isOver = () => {
+      const { phase, lastGranted } = state();
+      return !tokensEqual(lastGranted?.token ?? null, token) || phase.kind === "promoted" || this.#watch.isGone;
+    };
+    const untilMs = clock.now() + handoverPatienceMs(leaseMs());
+    try {
+      for (let from = action.fromLsn; compareLsn(from, endLsn) < 0; ) {
+        const bytes = await this.#cancellation.race(isOver, this.#request(action, from));
+        if (bytes === undefined || isOver()) return false;
+        from = await this.#write(action, from, bytes);
+        progress.lsn = from;
+        if (compareLsn(from, endLsn) < 0 && clock.now() >= untilMs) {
+          progress.isSlow = true;
+          return false;
+        }
+      }
+      await this.#awaitReplay(endLsn, isOver);
+      return true;
+    } catch (error) {
+      progress.isSlow = true;
+      this.#retryAtMs = clock.now() + handoverPatienceMs(leaseMs());
+      this.#problems.tell(`could not fetch the last primary's WAL: ${describeError(error)}`);
+      return progress.lsn !== null && compareLsn(progress.lsn, endLsn) >= 0;
+    } finally {
+      this.#awaited = null;
+    }
+  }
+
+  received(from: NodeId, { token, fromLsn, data }: AppMessageOf<"wal">): void {
+    if (this.#awaited?.source === from && this.#awaited.subject === walSubject(token, fromLsn))
+      this.#awaited.resolve(data);
+  }
+
+  async #request({ source, offer: { token } }: Take, fromLsn: Lsn): Promise<Uint8Array> {
+    const { router, network, clock, leaseMs } = this.#options;
+    const subject = walSubject(token, fromLsn);
+    const answered = new Promise<string | null>((resolve) => {
+      this.#awaited = { source, subject, resolve };
+    });
+    router.send(source, { kind: "walRequest", token, fromLsn });
+    const data = await withTimeout(clock, leaseMs() / 2, answered);
+    if (data === undefined) throw new Error("its agent does not answer");
+    const bytes = data === null ? null : network.unseal(subject, data);
+    if (bytes === null || bytes.length === 0) throw new Error(`its agent cannot supply the WAL at ${fromLsn}`);
+    return bytes;
+  }
+
+  /** Returns where the piece ends. */
+  async #write({ offer: { timeline, endLsn } }: Take, fromLsn: Lsn, piece: Uint8Array): Promise<Lsn> {
+    const { handedWal } = this.#options.server;
+    const from = parseLsn(fromLsn);
+    // The source may have found more since the offer.
+    const bytes = piece.subarray(0, Math.min(piece.length, Number(parseLsn(endLsn) - from)));
+    await handedWal.write({ timeline, fromLsn, bytes, endLsn });
+    await handedWal.wake();
+    return formatLsn(from + BigInt(bytes.length));
+  }
+
+  async #awaitReplay(endLsn: Lsn, isOver: () => boolean): Promise<void> {
+    const { server, clock, announce } = this.#options;
+    let last: Lsn | null = null;
+    for (let still = 0; still < stillLooks && !isOver(); await sleep(clock, replayPollMs)) {
+      const { replayLsn, replayDone } = await this.#watch.look();
+      if (replayLsn === null) return;
+      if (compareLsn(replayLsn, endLsn) >= 0) return announce();
+      // A startup process that was still replaying had its last page cached, and has stopped there.
+      if (replayDone) await server.handedWal.wake();
+      still = replayLsn === last ? still + 1 : 0;
+      last = replayLsn;
+    }
+  }
+}

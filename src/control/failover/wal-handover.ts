@@ -1,0 +1,65 @@
+/**
+ * WAL handover: the agent of a crashed primary offers the WAL on its disk, and the standbys fetch what they lack before
+ * one of them is chosen. docs/internals/wal-handover.md explains why that is safe.
+ */
+import type { Millis } from "../../raft/types.js";
+import { comparePreference, isElectable, memberById, nodeName } from "../membership/members.js";
+import type { WalOffer } from "../types.js";
+import { compareLsn } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+import type { LeaderInput, NodeAction, NodeInput } from "./decisions.js";
+import { type Candidate, dataVoters, positionsOf, type Recruit } from "./positions.js";
+
+/** The last primary's offer, or null. */
+export function walOfferOf({ state: { lastGranted }, gossip }: Pick<LeaderInput, "state" | "gossip">): WalOffer | null {
+  const offer = lastGranted === null ? undefined : gossip.get(lastGranted.holder)?.gossip.walOffer;
+  return offer !== undefined && tokensEqual(offer.token, lastGranted?.token ?? null) ? offer : null;
+}
+
+/** Returns the action of a standby that lacks offered WAL and may take it now, or null. */
+export function takingWal({ state, selfId, server, pointedAt, offered }: NodeInput): NodeAction | null {
+  const self = memberById(state, selfId);
+  const holder = state.lastGranted?.holder;
+  if (!offered || holder === undefined || holder === selfId || !isElectable(self)) return null;
+  const { offer, hasExited, receivedLsn } = offered;
+  // Once a node is chosen, more WAL could only put this one past the switch point.
+  if (state.phase.kind !== "recruit" && !(state.phase.kind === "steady" && hasExited)) return null;
+  // Replay accepts any continuation with the same timeline number. Only the marker shows that the history is the same.
+  const isOnItsHistory = tokensEqual(server.markerToken, offer.token) && server.timeline === offer.timeline;
+  if (!server.reachable || server.inRecovery !== true || server.rejoining === true || !isOnItsHistory) return null;
+  // A cascaded receiver outlives the primary, and could fetch the history of the next timeline meanwhile.
+  const isDetached = server.followingToken === null && server.followsUnknown !== true && !server.streaming;
+  const isDirect = tokensEqual(pointedAt, offer.token) && self?.tags.replicatefrom === undefined;
+  if (server.replayLsn === null || !(isDetached || isDirect)) return null;
+  const fromLsn =
+    receivedLsn !== null && compareLsn(receivedLsn, server.replayLsn) > 0 ? receivedLsn : server.replayLsn;
+  if (compareLsn(fromLsn, offer.endLsn) >= 0) return null;
+  const text = `fetching the last WAL of ${nodeName(state, holder)}, up to ${offer.endLsn}, from its agent`;
+  return { type: "takeWal", source: holder, offer, fromLsn, text };
+}
+
+/** How long a standby fetches before it reports its position, and an election waits for WAL that holds no commit. */
+export function handoverPatienceMs(leaseMs: Millis): Millis {
+  return Math.min(leaseMs / 10, 300);
+}
+
+/**
+ * Says why the election waits briefly for the handover, or returns null. If the chosen node has all offered WAL, the old
+ * primary needs no rewind. If a preferred node has it too, that node wins.
+ */
+export function whyHandoverIsAwaited(input: LeaderInput, recruit: Recruit, chosen: Candidate): string | null {
+  const { state, now, phaseSinceMs, roundTripMs = 0 } = input;
+  const offer = walOfferOf(input);
+  if (offer === null || recruit.allowDataLoss) return null;
+  if (now - phaseSinceMs >= handoverPatienceMs(state.leaseMs) + 2 * roundTripMs) return null;
+  const matters = ({ member }: Candidate) =>
+    member.id === chosen.member.id ||
+    member.id === recruit.target ||
+    (isElectable(member) && comparePreference(state, member, chosen.member) < 0);
+  const behind = positionsOf(input, dataVoters(input)).find((one) => matters(one) && lacks(one, offer));
+  return behind === undefined ? null : `waiting a moment for ${behind.member.name} to fetch the last primary's WAL`;
+}
+
+function lacks({ report }: Candidate, { token, endLsn }: WalOffer): boolean {
+  return tokensEqual(report.token, token) && compareLsn(report.lsn, endLsn) < 0;
+}

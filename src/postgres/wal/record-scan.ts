@@ -1,0 +1,191 @@
+/** Follows the records in WAL files, without a running server. The formats are those of xlog_internal.h and xlogrecord.h. */
+import { open } from "node:fs/promises";
+import { endianness } from "node:os";
+import { join } from "node:path";
+import { crc32c } from "../../storage/crc32c.js";
+import { absentIsNull } from "../../storage/disk.js";
+import { segmentName } from "../prepare/wal-chain.js";
+import type { ControlFileDetails } from "../server/control-file.js";
+
+const chunkBytes = 256 * 1024;
+const recordHeaderBytes = 24;
+/** The offset of xl_info, which xl_rmid follows. */
+const infoOffset = 16;
+const checksumOffset = 20;
+/** Verifying a longer record would delay a failover. */
+const longestVerifiedBytes = 1024 * 1024;
+const firstIsContinuation = 0x0001;
+const xlogManager = 0;
+const xlogSwitch = 0x40;
+const transactionManager = 1;
+const transactionOperationMask = 0x70;
+/** XLOG_XACT_COMMIT, XLOG_XACT_PREPARE, XLOG_XACT_COMMIT_PREPARED and XLOG_XACT_ABORT_PREPARED. */
+const durableOperations: ReadonlySet<number> = new Set([0x00, 0x10, 0x30, 0x40]);
+const isLittleEndian = endianness() === "LE";
+
+/** Positions are those that a standby reports after replaying the record. */
+export interface Records {
+  /** Where the first record begins; null if none does. */
+  readonly start: bigint | null;
+  /** The end of the last complete record; null if there is none. */
+  readonly end: bigint | null;
+  /** The end of the last commit or prepared transaction; null if there is none. */
+  readonly commitEnd: bigint | null;
+}
+
+/**
+ * Scans from the first record that begins in the page at `address`, or later, to the end of the WAL or past `until`.
+ * A killed process can leave its last page half written, so the records that end in the last page are verified.
+ */
+export async function scanRecords(pages: Pages, address: bigint, until?: bigint): Promise<Records> {
+  const scan = new Scan(pages, false);
+  let beforeLastPage = scan.records;
+  for (let at: bigint | null = address; at !== null; ) {
+    const before = scan.records;
+    at = await scan.through(at);
+    if (scan.records.end !== before.end) beforeLastPage = before;
+    if (until !== undefined && (scan.records.end ?? 0n) >= until) return scan.records;
+  }
+  const { start, end } = scan.records;
+  if (end === null) return scan.records;
+  const check = new Scan(pages, true);
+  for (let at = beforeLastPage.end ?? start; at !== null && (check.records.end ?? 0n) < end; ) {
+    at = await check.through(at);
+  }
+  return {
+    start,
+    end: check.records.end ?? beforeLastPage.end,
+    commitEnd: check.records.commitEnd ?? beforeLastPage.commitEnd,
+  };
+}
+
+/** A failover waits for this, so it uses no promise or bigint per record. */
+class Scan {
+  records: Records = { start: null, end: null, commitEnd: null };
+  readonly #pages: Pages;
+  readonly #verifies: boolean;
+  /** The record that continues on the next page, if `left` is not zero. */
+  #record = { length: 0, left: 0, info: 0, manager: 0 };
+  #pieces: Uint8Array[] = [];
+
+  constructor(pages: Pages, verifies: boolean) {
+    this.#pages = pages;
+    this.#verifies = verifies;
+  }
+
+  /** Reads the rest of a page from `at`, a record or the page's start. Returns where the WAL continues, or null. */
+  async through(at: bigint): Promise<bigint | null> {
+    const { pageBytes, segmentBytes } = this.#pages;
+    const address = at - (at % pageBytes);
+    const page = await this.#pages.read(address);
+    if (page === null) return null;
+    let { length, left, info, manager } = this.#record;
+    let { start, end, commitEnd } = this.records;
+    const size = page.byteLength;
+    let offset = Number(at - address) || this.#pages.headerBytes(address);
+    if (at === address && start === null) offset = (offset + continuedBytes(page) + 7) & ~7;
+    else if (at === address && continuedBytes(page) !== left) return null;
+    if (start === null && offset <= size) start = address + BigInt(offset);
+    let lastEnd = 0;
+    let lastCommitEnd = 0;
+    let isSwitch = false;
+    // Records are aligned to 8 bytes, so neither xl_tot_len nor xl_info with xl_rmid is split between pages.
+    while (offset < size && !isSwitch) {
+      if (left === 0) {
+        length = page.getUint32(offset, isLittleEndian);
+        if (length < recordHeaderBytes) break;
+        left = length;
+      }
+      const count = Math.min(left, size - offset);
+      const toInfo = infoOffset - (length - left);
+      if (toInfo >= 0 && toInfo < count) {
+        info = page.getUint8(offset + toInfo);
+        manager = page.getUint8(offset + toInfo + 1);
+      }
+      left -= count;
+      if (this.#verifies && length <= longestVerifiedBytes && !this.#mayBeSound(page, offset, count, left)) break;
+      offset = (offset + count + 7) & ~7;
+      if (left > 0) break;
+      lastEnd = offset;
+      if (manager === transactionManager && durableOperations.has(info & transactionOperationMask))
+        lastCommitEnd = offset;
+      isSwitch = manager === xlogManager && (info & 0xf0) === xlogSwitch;
+    }
+    if (lastEnd > 0) end = isSwitch ? address - (address % segmentBytes) + segmentBytes : address + BigInt(lastEnd);
+    if (lastCommitEnd > 0) commitEnd = address + BigInt(lastCommitEnd);
+    this.#record = { length, left, info, manager };
+    this.records = { start, end, commitEnd };
+    if (isSwitch) return end;
+    return offset < size ? null : address + pageBytes;
+  }
+
+  /** Takes the next piece of a record. Returns false if it is the last, and the checksum is wrong. */
+  #mayBeSound(page: DataView, offset: number, count: number, left: number): boolean {
+    this.#pieces.push(new Uint8Array(page.buffer, page.byteOffset + offset, count));
+    if (left > 0) return true;
+    const record = Buffer.concat(this.#pieces.splice(0));
+    const checksum = crc32c(record.subarray(0, checksumOffset), crc32c(record.subarray(recordHeaderBytes)));
+    return checksum === (isLittleEndian ? record.readUInt32LE(checksumOffset) : record.readUInt32BE(checksumOffset));
+  }
+}
+
+/** xlp_rem_len, if the page begins with the rest of a record. */
+function continuedBytes(page: DataView): number {
+  return page.getUint16(2, isLittleEndian) & firstIsContinuation ? page.getUint32(16, isLittleEndian) : 0;
+}
+
+/** The pages of one timeline. */
+export class Pages {
+  readonly pageBytes: bigint;
+  readonly segmentBytes: bigint;
+  readonly #directory: string;
+  readonly #timeline: number;
+  #chunk = { start: 0n, bytes: Buffer.alloc(0) };
+
+  constructor(pgdata: string, { walPageBytes, walSegmentBytes }: ControlFileDetails, timeline: number) {
+    this.#directory = join(pgdata, "pg_wal");
+    this.#timeline = timeline;
+    this.pageBytes = BigInt(walPageBytes);
+    this.segmentBytes = BigInt(walSegmentBytes);
+  }
+
+  pathOf(position: bigint): string {
+    return join(this.#directory, segmentName(this.#timeline, position / this.segmentBytes, this.segmentBytes));
+  }
+
+  headerBytes(address: bigint): number {
+    return address % this.segmentBytes === 0n ? 40 : 24;
+  }
+
+  /** Returns the page that starts at `address`, or null if it has not been written. */
+  async read(address: bigint, aheadBytes = chunkBytes): Promise<DataView | null> {
+    const size = Number(this.pageBytes);
+    const isInChunk = () =>
+      address >= this.#chunk.start && address - this.#chunk.start + this.pageBytes <= this.#chunk.bytes.length;
+    if (!isInChunk()) this.#chunk = { start: address, bytes: await this.#readChunk(address, aheadBytes) };
+    if (!isInChunk()) return null;
+    const { start, bytes } = this.#chunk;
+    const page = new DataView(bytes.buffer, bytes.byteOffset + Number(address - start), size);
+    // A recycled segment still has the pages of its previous use, with another xlp_pageaddr.
+    return page.getBigUint64(8, isLittleEndian) === address ? page : null;
+  }
+
+  /** Returns the start of the last of the written segments that follow the one containing `position`, or of that one. */
+  async lastSegment(position: bigint): Promise<bigint> {
+    let last = position - (position % this.segmentBytes);
+    while (await this.read(last + this.segmentBytes, Number(this.pageBytes))) last += this.segmentBytes;
+    return last;
+  }
+
+  async #readChunk(address: bigint, length: number): Promise<Buffer<ArrayBuffer>> {
+    const file = await absentIsNull(open(this.pathOf(address), "r"));
+    if (file === null) return Buffer.alloc(0);
+    try {
+      const bytes = Buffer.alloc(length);
+      const { bytesRead } = await file.read(bytes, 0, length, Number(address % this.segmentBytes));
+      return bytes.subarray(0, bytesRead);
+    } finally {
+      await file.close();
+    }
+  }
+}

@@ -1,0 +1,88 @@
+/** Reads the end of a former primary's WAL from its files, whether or not its server is running. */
+import { open } from "node:fs/promises";
+import type { Lsn } from "../../control/types.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
+import { ServerError } from "../errors.js";
+import { type ControlFileDetails, pollControlFile } from "../server/control-file.js";
+import { Pages, scanRecords } from "./record-scan.js";
+
+/** A standby that lacks more than this almost certainly lacks a commit. */
+const longestScanBytes = 256n * 1024n * 1024n;
+/** A piece shares its connection with Raft's heartbeats, which must not wait long for it. */
+const pieceBytes = 256n * 1024n;
+
+export interface WalEnd {
+  /** The end of the last complete record. */
+  readonly endLsn: Lsn;
+  /** No commit or prepared transaction ends after this position, which replay reaches. */
+  readonly commitLsn: Lsn;
+}
+
+/**
+ * @param from a standby's replay position on `timeline`. Commits up to there are not looked for.
+ * @throws ServerError if the WAL since the last checkpoint cannot be read
+ */
+export async function findWalEnd(pgdata: string, timeline: number, from: Lsn): Promise<WalEnd> {
+  const control = await controlFile(pgdata);
+  const pages = new Pages(pgdata, control, timeline);
+  const known = parseLsn(from);
+  const { start, end, commitEnd } = await lastRecords(pages, later(known, parseLsn(control.redoLsn)));
+  // A segment that was removed or recycled looks like the end of the WAL. A checkpoint can do that during the scan.
+  const { checkpointLsn, redoLsn } = await controlFile(pgdata);
+  if (end / pages.segmentBytes < parseLsn(redoLsn) / pages.segmentBytes || end <= parseLsn(control.checkpointLsn)) {
+    const where = `${formatLsn(end)}, which precedes the checkpoint at ${checkpointLsn}`;
+    throw new ServerError("SERVER_STATE", `could not read the WAL at ${where}`);
+  }
+  const commit = commitEnd ?? (await lastCommitBetween(pages, known, start));
+  return { endLsn: formatLsn(end), commitLsn: formatLsn(later(known, commit)) };
+}
+
+/** Scans some of the last complete records. @param position in a written segment, from which the others follow */
+export async function lastRecords(
+  pages: Pages,
+  position: bigint,
+): Promise<{ readonly start: bigint; readonly end: bigint; readonly commitEnd: bigint | null }> {
+  const { pageBytes } = pages;
+  const top = later(position, await pages.lastSegment(position));
+  // A record is shorter than 1 GB, and so is a segment.
+  for (let back = pageBytes; back <= top && back <= 1n << 32n; back *= 2n) {
+    const { start, end, commitEnd } = await scanRecords(pages, top - (top % pageBytes) + pageBytes - back);
+    if (start !== null && end !== null) return { start, end, commitEnd };
+  }
+  throw new ServerError("SERVER_STATE", `could not read the WAL at ${formatLsn(top)}`);
+}
+
+/** Returns `to` if the WAL is gone or would take too long to read. */
+async function lastCommitBetween(pages: Pages, from: bigint, to: bigint): Promise<bigint> {
+  if (to <= from) return from;
+  if (to - from > longestScanBytes) return to;
+  const { end, commitEnd } = await scanRecords(pages, from - (from % pages.pageBytes), to);
+  return end === null || end < to || (commitEnd ?? from) > to ? to : (commitEnd ?? from);
+}
+
+/** Returns a piece of WAL that begins at `from`, and ends at `to` or earlier. It is on disk, so that no standby gets ahead. */
+export async function readWal(pgdata: string, timeline: number, from: Lsn, to: Lsn): Promise<Uint8Array> {
+  const pages = new Pages(pgdata, await controlFile(pgdata), timeline);
+  const start = parseLsn(from);
+  const offset = start % pages.segmentBytes;
+  const length = Math.min(...[parseLsn(to) - start, pages.segmentBytes - offset, pieceBytes].map(Number));
+  const file = await open(pages.pathOf(start), "r");
+  try {
+    const bytes = Buffer.alloc(length);
+    const [{ bytesRead }] = await Promise.all([file.read(bytes, 0, length, Number(offset)), file.datasync()]);
+    if (bytesRead < length) throw new ServerError("SERVER_STATE", `"${pages.pathOf(start)}" is too short`);
+    return bytes;
+  } finally {
+    await file.close();
+  }
+}
+
+export function later(a: bigint, b: bigint): bigint {
+  return a > b ? a : b;
+}
+
+export async function controlFile(pgdata: string): Promise<ControlFileDetails> {
+  const control = await pollControlFile(pgdata);
+  if (control === null) throw new ServerError("SERVER_STATE", "pg_control is being written");
+  return control;
+}

@@ -1,0 +1,41 @@
+/**
+ * Encodes table data for a member. Without TLS, frames are neither encrypted nor authenticated, although replication
+ * may be. The data is then encrypted with a key derived from the cluster's secret.
+ */
+import { createCipheriv, createDecipheriv, createHmac, randomBytes } from "node:crypto";
+import type { PeerCredentials } from "./credentials.js";
+
+const cipherName = "aes-256-gcm";
+const nonceBytes = 12;
+const tagBytes = 16;
+
+/** @param subject what the data is; `unseal` must be given the same text */
+export function seal({ secrets: [secret], tls }: PeerCredentials, subject: string, data: Uint8Array): string {
+  if (tls !== null) return Buffer.from(data.buffer, data.byteOffset, data.byteLength).toString("base64");
+  if (secret === undefined) throw new Error("the nodes do not authenticate each other");
+  const nonce = randomBytes(nonceBytes);
+  const cipher = createCipheriv(cipherName, keyOf(secret, subject), nonce);
+  return Buffer.concat([nonce, cipher.update(data), cipher.final(), cipher.getAuthTag()]).toString("base64");
+}
+
+/** @throws if the text was not sealed for this subject with one of the secrets */
+export function unseal({ secrets, tls }: PeerCredentials, subject: string, text: string): Uint8Array {
+  const sealed = Buffer.from(text, "base64");
+  if (tls !== null) return sealed;
+  for (const secret of secrets) {
+    try {
+      const decipher = createDecipheriv(cipherName, keyOf(secret, subject), sealed.subarray(0, nonceBytes), {
+        authTagLength: tagBytes,
+      });
+      decipher.setAuthTag(sealed.subarray(-tagBytes));
+      return Buffer.concat([decipher.update(sealed.subarray(nonceBytes, -tagBytes)), decipher.final()]);
+    } catch {
+      // During a rotation, the sender may use another of the secrets.
+    }
+  }
+  throw new Error("the data was not encrypted with a secret of this cluster");
+}
+
+function keyOf(secret: Uint8Array, subject: string): Buffer {
+  return createHmac("sha256", secret).update(`pg_replica sealed ${subject}`).digest();
+}

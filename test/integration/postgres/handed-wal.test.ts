@@ -1,0 +1,141 @@
+// Copying a crashed primary's WAL into a running standby's pg_wal.
+// @postgres 13 18
+import assert from "node:assert/strict";
+import { closeSync, mkdirSync, openSync, rmSync, statSync, writeSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { compareLsn, formatLsn, parseLsn } from "../../../src/control/values/lsn.js";
+import { segmentName } from "../../../src/postgres/prepare/wal-chain.js";
+import type { LocalServer } from "../../../src/postgres/types.js";
+import { cutTornRecord } from "../../../src/postgres/wal/torn-record.js";
+import { findWalEnd, readWal } from "../../../src/postgres/wal/wal-end.js";
+import { own } from "../../harness/installation.js";
+import { childPids } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
+import { signal } from "../../signal.js";
+import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";
+
+const segmentBytes = 16n * 1024n * 1024n;
+const pledge = { waitLsn: null, waitMs: 0, deadlineMs: 30_000 };
+
+/** A primary, and a standby that gets no more of its WAL. */
+async function pair(t: TestContext, settings: readonly string[] = []) {
+  const group = new ServerGroup();
+  t.after(() => group.close());
+  const primary = await group.primary(["wal_keep_size=1GB", "max_wal_size=1GB", "wal_buffers=1MB"]);
+  await primary.query("CREATE TABLE t (pad text)");
+  const standby = await group.standby("standby", primary, ["wal_retrieve_retry_interval=1s", ...settings]);
+  await caughtUp(primary, standby);
+  mkdirSync(join(standby.pgdata, "pg_replica"));
+  own(join(standby.pgdata, "pg_replica"));
+  const local = standby.local();
+  const { lsn: from } = await local.pledge(pledge);
+  return { primary, standby, local, from };
+}
+
+async function handOver(
+  primary: ControlledServer,
+  local: LocalServer,
+  from: string,
+  pieces = Number.POSITIVE_INFINITY,
+) {
+  const { endLsn } = await findWalEnd(primary.pgdata, 1, from);
+  for (let fromLsn = from, count = 0; compareLsn(fromLsn, endLsn) < 0 && count < pieces; count++) {
+    const bytes = await readWal(primary.pgdata, 1, fromLsn, endLsn);
+    // The agent runs as the server's user, which must be able to open the files that it creates.
+    const user = process.geteuid?.() ?? 0;
+    process.seteuid?.(statSync(primary.pgdata).uid);
+    await local.handedWal.write({ timeline: 1, fromLsn, bytes, endLsn }).finally(() => process.seteuid?.(user));
+    fromLsn = formatLsn(parseLsn(fromLsn) + BigInt(bytes.length));
+  }
+  return endLsn;
+}
+
+const nameAt = (lsn: string) => segmentName(1, parseLsn(lsn) / segmentBytes, segmentBytes);
+
+for (const [mode, status] of [
+  ["on", "done"],
+  ["always", "ready"],
+] as const) {
+  test(`handed WAL is replayed across a segment switch, and with archive_mode = ${mode} a complete segment is .${status}`, async (t) => {
+    const { primary, standby, local, from } = await pair(t, [`archive_mode=${mode}`, "archive_command=false"]);
+    await primary.query("INSERT INTO t SELECT repeat('x', 1000) FROM generate_series(1, 1000)");
+    await primary.query("SELECT pg_switch_wal()");
+    await primary.query("INSERT INTO t VALUES ('last')");
+    await primary.killAll();
+    await standby.query("SELECT pg_wal_replay_pause()");
+    const endLsn = await handOver(primary, local, from);
+    assert.equal((await standby.local().observe()).hasHandedWal, true, "the next agent knows of unread WAL");
+    assert.equal((await local.pledge(pledge)).lsn, endLsn);
+    assert.equal((await standby.local().observe()).hasHandedWal, undefined);
+    assert.equal(await standby.text("SELECT count(*) FROM t"), "1001");
+    assert(standby.has(`pg_wal/archive_status/${nameAt(from)}.${status}`));
+    assert(!standby.has(`pg_wal/archive_status/${nameAt(endLsn)}.${status}`));
+  });
+}
+
+test("an unfinished handover ends with a pledge, and none is taken once a later timeline is known", async (t) => {
+  const { primary, standby, local, from } = await pair(t);
+  await primary.query("INSERT INTO t SELECT repeat('x', 1000) FROM generate_series(1, 1000)");
+  await primary.killAll();
+  await handOver(primary, local, from, 1);
+  await local.handedWal.wake();
+  await standby.waitForTrue(`pg_last_wal_replay_lsn() > '${from}'`);
+  assert.equal((await local.observe()).hasHandedWal, true);
+  const { lsn } = await local.pledge(pledge);
+  assert.equal((await local.observe()).hasHandedWal, undefined);
+
+  standby.write("pg_wal/00000002.history", `1\t${lsn}\tno recovery target specified\n`);
+  await assert.rejects(handOver(primary, local, lsn), /already knows of a timeline after 1/);
+  rmSync(join(standby.pgdata, "pg_wal/00000002.history"));
+  await handOver(primary, local, lsn);
+  await local.handedWal.wake();
+  await standby.waitForTrue("(SELECT count(*) FROM t) = 1000");
+});
+
+test("a record in a half-written page is not offered", async (t) => {
+  const { primary, local, from } = await pair(t);
+  await primary.query("INSERT INTO t VALUES ('kept')");
+  await primary.query("INSERT INTO t VALUES ('torn')");
+  await primary.killAll();
+  const whole = await findWalEnd(primary.pgdata, 1, from);
+  const last = parseLsn(whole.commitLsn) - 8n;
+  const file = openSync(join(primary.pgdata, "pg_wal", nameAt(formatLsn(last))), "r+");
+  writeSync(file, Buffer.alloc(8, 0xee), 0, 8, Number(last % segmentBytes));
+  closeSync(file);
+  const torn = await findWalEnd(primary.pgdata, 1, from);
+  assert(compareLsn(from, torn.commitLsn) < 0 && compareLsn(torn.endLsn, whole.commitLsn) < 0);
+  assert.equal(await handOver(primary, local, from), torn.endLsn);
+  assert.equal((await local.pledge(pledge)).lsn, torn.endLsn);
+});
+
+test("a primary that crashed within a record of several segments follows its successor once that record is cut off", async (t) => {
+  const { primary, standby, local, from } = await pair(t);
+  await primary.query("INSERT INTO t VALUES ('kept')");
+  assert.equal(await cutTornRecord(primary.pgdata), null);
+  const client = await primary.connect();
+  client.on("error", () => undefined);
+  await client.query("BEGIN; SELECT txid_current()");
+  const { rows } = await client.query("SELECT pid FROM pg_stat_activity WHERE backend_type <> 'client backend'");
+  const children = childPids(primary.postmasterPid());
+  for (const { pid } of rows) if (children.includes(pid)) signal(pid, "SIGSTOP");
+  await client.query("SELECT pg_logical_emit_message(true, 'p', repeat('x', 45 << 20))");
+  await primary.killAll();
+
+  const endLsn = await handOver(primary, local, from);
+  assert.equal((await local.pledge(pledge)).lsn, endLsn);
+  await standby.query("SELECT pg_promote()");
+  assert.notEqual(await cutTornRecord(primary.pgdata), null);
+  assert.equal(await cutTornRecord(primary.pgdata), null);
+
+  await standby.query("ALTER SYSTEM SET wal_keep_size = '1GB'");
+  await standby.query("SELECT pg_reload_conf()");
+  for (let count = 0; count < 4; count++) await standby.query("INSERT INTO t VALUES ('new'); SELECT pg_switch_wal()");
+  primary.write("standby.signal", "");
+  await primary.startWith([]);
+  await waitFor("the end of replay", async () => (await primary.local().observe()).replayDone);
+  await primary.query(`ALTER SYSTEM SET primary_conninfo = '${standby.dsn}'`);
+  await primary.query("SELECT pg_reload_conf()");
+  await primary.waitForTrue("(SELECT count(*) FROM t) = 5");
+  assert.doesNotMatch(primary.log(), /PANIC/);
+});

@@ -1,0 +1,123 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { WalTaker } from "../../../../src/agent/failover/wal-handover.js";
+import { Cancellation } from "../../../../src/agent/runtime/cancellation.js";
+import type { Heard } from "../../../../src/control/peers/heard.js";
+import type { WalOffer } from "../../../../src/control/types.js";
+import { gossip, steadyCluster } from "../../control/fixtures.js";
+import { failWith, ScriptedNode, systemError } from "./scripted-node.js";
+
+const leaseMs = 1000;
+
+/** Node 2 has replayed up to 0/200. Node 1 offers WAL up to 0/380, in pieces of 0x100 bytes. */
+class Standby extends ScriptedNode {
+  readonly offer: WalOffer;
+  readonly taker: WalTaker;
+  readonly cancellation = new Cancellation();
+  readonly heard = new Map<number, Heard>();
+  readonly written: string[] = [];
+  isAuthenticated = true;
+  /** Returns the source's answer, or undefined for none. */
+  answer: () => string | null | undefined = () => "x".repeat(0x100);
+
+  constructor(cluster = steadyCluster()) {
+    super(cluster, 2);
+    cluster.begin();
+    this.offer = { token: cluster.first, timeline: 2, endLsn: "0/380" };
+    this.heard.set(1, { receivedAtMs: this.clock.nowMs, gossip: gossip(1, { walOffer: this.offer }) });
+    this.taker = new WalTaker(
+      {
+        ...this.context,
+        gossip: this.heard,
+        leaseMs: () => leaseMs,
+        announce: () => void this.steps.push("announce"),
+        network: { isAuthenticated: () => this.isAuthenticated, unseal: (_subject, text) => Buffer.from(text) },
+        router: {
+          send: (to, { token, fromLsn }) => {
+            const data = this.answer();
+            if (data !== undefined) this.taker.received(to, { kind: "wal", token, fromLsn, data });
+          },
+        },
+        server: {
+          handedWal: {
+            write: async ({ fromLsn, bytes }) => {
+              await this.step("write");
+              this.written.push(`${fromLsn} ${bytes.length}`);
+            },
+            wake: () => this.step("wake"),
+          },
+        },
+      },
+      this.watch,
+      this.cancellation,
+    );
+  }
+
+  take(): Promise<boolean> {
+    return this.clock.finish(
+      this.taker.take({ type: "takeWal", source: 1, offer: this.offer, fromLsn: "0/200", text: "" }),
+    );
+  }
+}
+
+test("a standby writes the pieces up to the end of the offer, and announces its position after replay", async () => {
+  const node = new Standby();
+  node.atPoll = (poll) => (poll < 3 ? {} : { replayLsn: "0/380" });
+  assert.equal(await node.take(), true);
+  assert.deepEqual(node.written, ["0/200 256", "0/300 128"]);
+  assert.deepEqual(node.steps, ["write", "wake", "write", "wake", "wake", "wake", "announce"]);
+  assert.deepEqual(node.taker.offered, { offer: node.offer, hasExited: false, receivedLsn: "0/380", isSlow: false });
+});
+
+test("replay that stands still is left to the pledge", async () => {
+  const node = new Standby();
+  assert.equal(await node.take(), true);
+  assert(!node.steps.includes("announce"));
+});
+
+test("a slow handover is interrupted, so that the standby can report", async () => {
+  const node = new Standby();
+  node.during.write = () => {
+    node.clock.nowMs += leaseMs / 10;
+  };
+  assert.equal(await node.take(), false);
+  assert.deepEqual([node.taker.offered?.receivedLsn, node.taker.offered?.isSlow], ["0/300", true]);
+});
+
+test("nothing more is written once a node has been chosen", async () => {
+  const node = new Standby();
+  node.during.write = () => node.cluster.promote(3, node.offer.token);
+  assert.equal(await node.take(), false);
+  assert.deepEqual(node.written, ["0/200 256"]);
+});
+
+const failures: Record<string, [(node: Standby) => unknown, RegExp]> = {
+  "an agent that does not answer": [(node) => Object.assign(node, { answer: () => undefined }), /does not answer/],
+  "a refusal": [(node) => Object.assign(node, { answer: () => null }), /cannot supply the WAL at 0\/200/],
+  "a full volume": [(node) => Object.assign(node.during, { write: failWith(systemError("ENOSPC")) }), /ENOSPC/],
+};
+for (const [what, [cause, message]] of Object.entries(failures)) {
+  test(`after ${what}, the handover is logged as failed and tried again a little later`, async () => {
+    const node = new Standby();
+    cause(node);
+    assert.equal(await node.take(), false);
+    assert(node.log.has(message));
+    const offered = () => node.taker.offered;
+    assert.equal(offered(), null);
+    node.clock.nowMs += leaseMs / 10;
+    assert.equal(offered()?.isSlow, true);
+  });
+}
+
+const ignored: Record<string, (node: Standby) => unknown> = {
+  "from a peer that is not authenticated": (node) => Object.assign(node, { isAuthenticated: false }),
+  "from an agent that has been silent for a lease": (node) => (node.clock.nowMs += leaseMs + 1),
+  "by a standby that reads an archive": (node) => node.observe({ readsArchive: true }),
+};
+for (const [when, change] of Object.entries(ignored)) {
+  test(`an offer is ignored ${when}`, async () => {
+    const node = new Standby();
+    await change(node);
+    assert.equal(node.taker.offered, null);
+  });
+}
