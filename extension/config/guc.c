@@ -45,6 +45,7 @@ bool		pg_replica_http_protect_reads = false;
 char	   *pg_replica_node_path = NULL;
 static int	pg_replica_log_level = 1;
 int			pg_replica_maximum_lag_kb = 1024;
+int			pg_replica_maximum_lag_time_ms = 10000;
 static int	pg_replica_rebuild_max_rate_kb = 0;
 static char *pg_replica_clone_command = NULL;
 static int	pg_replica_clone_from = 0;
@@ -560,7 +561,7 @@ define_failover(void)
 	DefineCustomEnumVariable("pg_replica.synchronous",
 							 "Whether a commit waits for a quorum of standbys.",
 							 "async: the lowest latency; a failover may lose the last commits (see "
-							 "pg_replica.maximum_lag_on_failover). quorum: no acknowledged commit is lost. The primary's "
+							 "pg_replica.maximum_lag_time_on_failover). quorum: no acknowledged commit is lost. The primary's "
 							 "value applies to the cluster, which returns to async only when no member is set to quorum.",
 							 &pg_replica_synchronous, SYNCHRONOUS_ASYNC, synchronous_options,
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);
@@ -582,9 +583,17 @@ define_failover(void)
 							&pg_replica_crash_recovery_timeout_ms, 30000, 0, 86400000, PGC_SIGHUP, GUC_UNIT_MS,
 							NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.maximum_lag_on_failover",
-							"How far a standby may be behind the last known position of the primary and still be promoted.",
-							"Applies in asynchronous mode. -1 disables the limit. A number without a unit is in kilobytes.",
+							"How far a standby may be behind the last known commit of the primary and still be promoted.",
+							"Applies in asynchronous mode, if it is set. The default applies only in a cluster created before "
+							"0.5.0, unless pg_replica.maximum_lag_time_on_failover is set. -1 disables the limit. A number "
+							"without a unit is in kilobytes.",
 							&pg_replica_maximum_lag_kb, 1024, -1, MAX_KILOBYTES, PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL, NULL);
+	DefineCustomIntVariable("pg_replica.maximum_lag_time_on_failover",
+							"How old the commits that a standby lacks may be for it still to be promoted.",
+							"Applies in asynchronous mode, if it is set. The default applies only in a cluster created by 0.5.0 "
+							"or later, unless pg_replica.maximum_lag_on_failover is set. -1 disables the limit. A number "
+							"without a unit is in milliseconds.",
+							&pg_replica_maximum_lag_time_ms, 10000, -1, 86400000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.rebuild_max_rate",
 							"Maximum amount of data transferred per second when this node is re-cloned.",
 							"Read by pg_replica prepare. 0: no limit. A number without a unit is in kilobytes.",
@@ -674,7 +683,8 @@ static const char *const all_settings[] = {
 	"pg_replica.tls_ca_file", "pg_replica.http_token_file", "pg_replica.http_config_token_file", "pg_replica.http_tls_cert_file",
 	"pg_replica.http_tls_key_file", "pg_replica.http_tls_ca_file", "pg_replica.http_protect_reads", "pg_replica.synchronous", "pg_replica.failover_timeout_ms",
 	"pg_replica.clone_command", "pg_replica.clone_from",
-	"pg_replica.maximum_lag_on_failover", "pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
+	"pg_replica.maximum_lag_on_failover", "pg_replica.maximum_lag_time_on_failover",
+	"pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
 	"pg_replica.connection_wait", "pg_replica.on_role_change", "pg_replica.pre_promote",
 	"pg_replica.pre_switchover", "pg_replica.drain_timeout",
 	"pg_replica.pre_promote_timeout", "pg_replica.unresponsive_timeout", "pg_replica.crash_recovery_timeout",
@@ -727,6 +737,13 @@ const char *
 pg_replica_synchronous_name(void)
 {
 	return synchronous_options[pg_replica_synchronous].name;
+}
+
+/* A setting counts as set even if its value is the default. */
+bool
+pg_replica_is_set(const char *name)
+{
+	return pg_replica_find_setting(name)->source != PGC_S_DEFAULT;
 }
 
 bool

@@ -49,6 +49,7 @@ extern char *pg_replica_http_tls_ca_file;
 extern bool pg_replica_http_protect_reads;
 extern char *pg_replica_node_path;
 extern int	pg_replica_maximum_lag_kb;
+extern int	pg_replica_maximum_lag_time_ms;
 extern int	pg_replica_wal_space_reserve_mb;
 extern int	pg_replica_unresponsive_timeout_ms;
 extern int	pg_replica_crash_recovery_timeout_ms;
@@ -71,6 +72,7 @@ extern bool pg_replica_configured_as_started(void);
 /* Names of enum values, as the agent and pg_settings write them. */
 extern const char *pg_replica_log_level_name(void);
 extern const char *pg_replica_synchronous_name(void);
+extern bool pg_replica_is_set(const char *name);
 
 /* These parse a setting's value. On failure they return false and set *problem and *advice. */
 extern bool pg_replica_parse_peers(const char *text, List **peers, char **problem, char **advice);

@@ -405,6 +405,9 @@ agent_message_config(const char *marker_key)
 	json_append_text(&json, "logLevel", pg_replica_log_level_name());
 	json_append_number(&json, "maximumLagOnFailover",
 					   pg_replica_maximum_lag_kb < 0 ? -1 : (int64) pg_replica_maximum_lag_kb * 1024);
+	json_append_flag(&json, "hasDefaultLagSize", !pg_replica_is_set("pg_replica.maximum_lag_on_failover"));
+	if (pg_replica_is_set("pg_replica.maximum_lag_time_on_failover"))
+		json_append_number(&json, "maximumLagTimeMs", pg_replica_maximum_lag_time_ms);
 	json_append_number(&json, "walSpaceReserve", (int64) pg_replica_wal_space_reserve_mb * 1024 * 1024);
 	json_append_number(&json, "connectionWaitMs", pg_replica_connection_wait_ms);
 	json_append_flag(&json, "takesSuccessors", true);

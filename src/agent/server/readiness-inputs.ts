@@ -2,6 +2,7 @@
 
 import { type Finding, warning } from "../../control/api/findings.js";
 import { checkCrashWait } from "../../control/failover/crash-wait.js";
+import { checkLagLimit, lagLimits } from "../../control/failover/lag.js";
 import { maxRoundTripMs } from "../../control/failover/lease.js";
 import { isElectable, isReleased, memberById } from "../../control/membership/members.js";
 import type { AgentConfig, ControlState } from "../../control/types.js";
@@ -81,6 +82,7 @@ export function readinessInputs(
       ...storageWatch.findings,
       ...reconciler.tracker.findings,
       ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs),
+      ...checkLagLimit({ state: driver.state, selfId, gossip: peerStatus.gossip }, lagLimits(config(), driver.state)),
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
       ...(reconciler.observation?.usesLogin ? [loginFallback] : []),

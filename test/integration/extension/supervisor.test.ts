@@ -61,6 +61,7 @@ describe("supervisor: the protocol on fd 3", () => {
       httpProtectReads: false,
       logLevel: "info",
       maximumLagOnFailover: 1024 * 1024,
+      hasDefaultLagSize: true,
       walSpaceReserve: 64 * 1024 * 1024,
       connectionWaitMs: 1000,
       takesSuccessors: true,

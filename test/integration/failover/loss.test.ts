@@ -4,9 +4,11 @@ import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
-import { leaveBehind } from "../../support/behind.js";
+import { knowsOf, leaveBehind, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
+import { freezeReceivers } from "../../support/freeze.js";
+import { configure } from "../../support/settings.js";
 import { takeSnapshot } from "../../support/snapshot.js";
 
 /** Its transactions would be counted among the lost ones. */
@@ -69,6 +71,30 @@ underLoad(
     assert(transactions >= lost.length && transactions <= most, `${transactions} told, ${lost.length} to ${most} lost`);
   },
 );
+
+scenario("a new cluster promotes a standby that lacks many megabytes of recent commits", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const standbys = names(cluster).filter((name) => name !== primary);
+  const { self } = await cluster.node(primary).view();
+  assert.deepEqual([self.maximumLagOnFailover, self.maximumLagTimeMs], [-1, 10_000]);
+  // A slow machine must not make the commits too old.
+  await configure(cluster, standbys, { "pg_replica.maximum_lag_time_on_failover": "5min" });
+  const receivers = await freezeReceivers(cluster, standbys);
+  try {
+    await ask(cluster, primary, "CREATE TABLE public.bulk AS SELECT generate_series(1, 300000)");
+    const end = await writtenBy(cluster, primary);
+    for (const name of standbys)
+      await waitFor(`${name} to hear of it`, () => knowsOf(end, primary, cluster.node(name)));
+    await cluster.node(primary).killHost();
+  } finally {
+    receivers.end();
+  }
+  await cluster.waitForPrimary(standbys);
+  const { lost_bytes } = await lossOf(cluster, "promote", (await standing(cluster, standbys)).token);
+  assert(Number(lost_bytes) > 1024 * 1024, `${lost_bytes} bytes`);
+  cluster.node(primary).startHost();
+  await cluster.waitForHealthy();
+});
 
 underLoad("history reports no loss after a switchover", async (cluster, load) => {
   const before = await standing(cluster);
