@@ -2,7 +2,7 @@
  * Physical slots for the other members. A slot is named after its member and the newest promotion in this server's data. A
  * standby that was pointed here under another promotion therefore finds no slot. It could otherwise stream a different
  * branch with the same timeline number, which PostgreSQL does not detect. After a promotion the slots are renamed and keep
- * their positions.
+ * their WAL.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
@@ -69,6 +69,7 @@ interface SlotRow extends Row {
   serves_decoding: boolean;
   /** A new slot would retain as much WAL. */
   is_recent: boolean;
+  in_recovery: boolean;
 }
 
 /** Time allowed for a WAL sender to exit. */
@@ -171,7 +172,7 @@ class Keeper {
           s.restart_lsn::text, NOT s.active AND s.xmin IS NOT NULL AS keeps_rows,
           CASE WHEN s.active THEN 0 ELSE coalesce(s.catalog_xmin::text::float8, 0) END AS catalog_xmin,
           NOT pg_is_in_recovery() AND current_setting('server_version_num')::int >= 160000 AS serves_decoding,
-          s.restart_lsn >= (SELECT redo_lsn FROM pg_control_checkpoint()) AS is_recent
+          s.restart_lsn >= (SELECT redo_lsn FROM pg_control_checkpoint()) AS is_recent, pg_is_in_recovery() AS in_recovery
         FROM pg_replication_slots s
         WHERE s.slot_type = 'physical' AND NOT s.temporary AND starts_with(s.slot_name, $1) AND s.slot_name NOT IN ($2, $3)
         ORDER BY s.restart_lsn, s.slot_name`,
@@ -207,6 +208,7 @@ class Keeper {
   async make(name: string, from: SlotRow | null): Promise<void> {
     if (from !== null) {
       try {
+        if (from.in_recovery && from.is_recent && (await this.#makeAtRestartpoint(name, from))) return;
         await this.#statements.query("SELECT pg_copy_physical_replication_slot($1, $2)", [from.slot_name, name]);
         return;
       } catch (error) {
@@ -217,6 +219,19 @@ class Keeper {
       }
     }
     await this.#statements.query("SELECT pg_create_physical_replication_slot($1, true)", [name]);
+  }
+
+  /**
+   * After a change of primary, the member may need a rewind. That reads the WAL from the last common checkpoint on, which the
+   * member may have removed, and which the checkpoint after a promotion would remove here.
+   * @returns false if a restartpoint has meanwhile passed the old slot
+   */
+  async #makeAtRestartpoint(name: string, { restart_lsn: oldLsn }: SlotRow): Promise<boolean> {
+    const sql = "SELECT lsn <= $2::pg_lsn AS is_older FROM pg_create_physical_replication_slot($1, true)";
+    const [made] = await this.#statements.query<{ is_older: boolean }>(sql, [name, oldLsn]);
+    if (made?.is_older) return true;
+    await this.#statements.query("SELECT pg_drop_replication_slot($1)", [name]);
+    return false;
   }
 
   /** Clears a slot's horizon, which only its standby could reset. A former primary would feed it back to its successor. */

@@ -65,8 +65,9 @@ describe("member slots", () => {
     assert.deepEqual(await standby.query<SlotRow>(slotsSql), advanced);
   });
 
-  it("are renamed for the next promotion and keep their positions", async () => {
-    const before = await standby.query<SlotRow>(slotsSql);
+  it("are renamed for the next promotion, and retain the WAL from the last restartpoint on", async () => {
+    const lsn = await standby.text("SELECT redo_lsn FROM pg_control_checkpoint()");
+    const before = (await standby.query<SlotRow>(slotsSql)).map((row) => ({ ...row, lsn }));
     await onStandby.maintainSlots(wish({ 1: null, 3: null }, { term: 5, index: 1 }));
     assert.deepEqual(await slotsOf(standby), ["pg_replica_1_5_1", "pg_replica_3_5_1"]);
     await onStandby.maintainSlots(wish({ 1: null, 3: null }));

@@ -2,18 +2,20 @@
 // @tier quick
 // @postgres 13 14 installed 16 17 18
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { walGuard } from "../../../src/control/retention/slot-rules.js";
+import type { Session, Statements } from "../../../src/postgres/access/types.js";
+import { withConnection } from "../../../src/postgres/client/connection.js";
 import { isSegmentName } from "../../../src/postgres/prepare/wal-chain.js";
+import { maintainSlots } from "../../../src/postgres/replication/slots.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { caughtUp, diverge, makeStandby, RejoinServer, segmentsToArchiveAgain, startsAndStreams } from "./servers.js";
 
-const settings = "wal_keep_size = '128MB'\nmax_wal_size = '1GB'\n";
 const path = (server: RejoinServer, name = "") => join(server.pgdata, "pg_wal", name);
 
-async function startPair(t: TestContext) {
+async function startPair(t: TestContext, settings = "wal_keep_size = '128MB'\nmax_wal_size = '1GB'\n") {
   const directory = temporaryDirectory();
   const a = await RejoinServer.create("a", directory, { checksums: true });
   const b = await RejoinServer.create("b", directory, { checksums: true });
@@ -80,4 +82,34 @@ test("a rewound node keeps its own guarded segments, back to the first gap", asy
   await a.start();
   await caughtUp(b, a);
   for (const name of older) assert(readFileSync(path(a, name)).equals(readFileSync(path(b, name))), name);
+});
+
+test("a new primary retains the last common checkpoint for a member that has removed it", async (t) => {
+  const { a, b } = await startPair(t, "wal_keep_size = 0\nmax_wal_size = '1GB'\n");
+  const maintain = (index: number, confirmedLsn: string | null) =>
+    withConnection(b.dsn, {}, (client) => {
+      const query: Statements["query"] = async (text, values = []) => (await client.query(text, [...values])).rows;
+      const sql: Session = { query, run: (task) => task({ query }) };
+      return maintainSlots({ sql }, { token: { term: 2, index }, members: [{ id: 1, confirmedLsn }] }, () => {});
+    });
+  await a.query("CHECKPOINT");
+  const [common] = await writeSegments(a, 2);
+  await a.query("INSERT INTO mark VALUES ('common')");
+  await caughtUp(a, b);
+  await b.query("CHECKPOINT");
+  await b.stop();
+  await a.query("INSERT INTO mark VALUES ('lost'); CHECKPOINT");
+  await a.killPostmaster();
+  assert.equal(existsSync(path(a, common)), false);
+  await b.start();
+  // The slot of a member that was a standby until recently is at that member's replay position.
+  await maintain(1, String(await b.value("SELECT pg_last_wal_replay_lsn()::text")));
+  await maintain(5, null);
+  await b.promote();
+
+  await a.ask(b);
+  const result = await a.prepare();
+  assert.equal(result.action, "rewound", result.text);
+  assert.match(result.text, /fetched WAL from b/);
+  await startsAndStreams(a, b);
 });
