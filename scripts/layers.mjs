@@ -27,7 +27,7 @@ const pureImports = new Set([
   ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo"],
   ...["ConninfoError", "describeConninfo", "isCertifiableHost", "isCertifiableName"],
   ...["expandHosts", "serverName", "upstreamFile", "upstreamProblem"],
-  ...["isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
+  ...["describeFiles", "isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
   ...["adoptionFile", "holdFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],
 ]);
 const ambientIo =

@@ -17,7 +17,6 @@ const { action } = await prepare({
   sourceDeadlineMs: 20_000,
   giveUpAfterMs: 20_000,
   serverDeadlineMs: 10_000,
-  archiveLimitMs: 30_000,
   maxRateKb: 0,
   log: (level, message) => console.error(`${level}: ${message}`),
 });

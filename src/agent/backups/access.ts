@@ -3,6 +3,7 @@ import type { Keep } from "../../control/backups/policy.js";
 import type { BackupKind, JobResult, Range } from "../../control/backups/record.js";
 import type { RepositorySettings } from "../../control/backups/repository.js";
 import type { ConfigDocument } from "../../control/config/document.js";
+import type { ArchiveLeftovers } from "../../postgres/wal/leftover-wal.js";
 import type { Millis } from "../../raft/types.js";
 
 export interface JobRun {
@@ -32,6 +33,8 @@ export interface BackupAccess {
   /** Returns the backup of an earlier attempt with the same `name`, if that can be used. */
   backup(request: { readonly kind: BackupKind; readonly name: string }, run: JobRun): Promise<JobResult>;
   verify(request: { readonly directory: string | null }, run: JobRun): Promise<JobResult>;
+  /** Present if `prepare` has kept unarchived WAL, whatever the archive_command is. */
+  readonly archiveLeftovers?: ArchiveLeftovers | undefined;
   /** What commands ask of this node. Absent in the simulator. */
   readonly queries?: BackupQueries;
 }

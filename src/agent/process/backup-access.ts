@@ -5,6 +5,7 @@ import { configFileName } from "../../control/backups/commands.js";
 import type { AgentConfig } from "../../control/types.js";
 import { renderNodeConfig } from "../../postgres/backups/config-file.js";
 import type { LocalServer } from "../../postgres/types.js";
+import { LeftoverWal } from "../../postgres/wal/leftover-wal.js";
 import { writeFileAtomically } from "../../storage/disk.js";
 import { readText } from "../../storage/limited-read.js";
 import type { BackupAccess, JobRun } from "../backups/access.js";
@@ -43,6 +44,9 @@ export function createBackupAccess(
     sync: (request, signal) => runTask("syncRepository", { ...node(), ...request }, { signal }),
     backup: (request, run) => runTask("takeBackup", { ...node(), ...request }, following(run)),
     verify: (request, run) => runTask("verifyBackup", { ...node(), ...request }, following(run)),
+    archiveLeftovers: new LeftoverWal(config().server.pgdata).exists
+      ? (request, signal) => runTask("archiveLeftovers", { server: config().server, request }, { signal })
+      : undefined,
     queries: {
       inspect: () => runTask("inspectArchiving", node()),
       probe: (probe) => runTask("probeRepository", { ...node(), ...probe }),

@@ -21,6 +21,7 @@ import type { SlotListing } from "../../postgres/replication/slot-access-types.j
 import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { Queue } from "../../storage/queue.js";
+import type { BackupAccess } from "../backups/access.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
@@ -28,18 +29,23 @@ import { ArchiveKeeper } from "./archive-keeper.js";
 import { CatalogAudit } from "./catalog-audit.js";
 import { type Obstacle, obstacles } from "./copy-validity.js";
 import { DeclaredSlots } from "./declared-slots.js";
+import { LeftoverArchiver } from "./leftover-archiver.js";
 import { LocalSlots, type RetentionContext } from "./local-slots.js";
 import { RoomKeeper, type RoomKeeperOptions } from "./room-keeper.js";
 import { SlotCopier } from "./slot-copier.js";
 import { isCopied, replicationDelayMs, SlotRecorder } from "./slot-recorder.js";
 
 export interface RetentionOptions extends RetentionContext, RoomKeeperOptions {
+  readonly backupAccess?: Pick<BackupAccess, "archiveLeftovers"> | undefined;
   readonly server: Pick<LocalServer, "slotAccess">;
-  readonly slots: { readonly found: SlotsFound; isCascaded(id: NodeId): boolean };
-  readonly peerStatus: { isAlive(id: NodeId): boolean };
+  readonly slots: { readonly found: SlotsFound; readonly oldestLsn: Lsn | null; isCascaded(id: NodeId): boolean };
+  readonly peerStatus: { isAlive(id: NodeId): boolean; oldestLsn(id: NodeId | undefined): Lsn | null };
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly reconciler: {
-    readonly observation: Pick<ServerObservation, "reachable" | "inRecovery" | "markerToken" | "receiver"> | null;
+    readonly observation: Pick<
+      ServerObservation,
+      "reachable" | "inRecovery" | "markerToken" | "receiver" | "timeline"
+    > | null;
     readonly leaving: boolean;
   };
 }
@@ -76,6 +82,7 @@ export class Retention {
   readonly #problems: Problems;
   /** Null on a node without a server. */
   readonly #parts: Parts | null;
+  readonly #leftovers: LeftoverArchiver;
   #findings: readonly Finding[] = [];
   #listing: SlotListing | null = null;
   /** The record's version at the time of that listing. */
@@ -92,6 +99,7 @@ export class Retention {
     this.#options = options;
     this.#problems = new Problems(options.log, options.clock.now);
     this.#parts = local ? partsOn(local, options) : null;
+    this.#leftovers = new LeftoverArchiver(options);
   }
 
   get findings(): readonly Finding[] {
@@ -116,6 +124,7 @@ export class Retention {
 
   /** Call this every few seconds. */
   readonly tick = singleFlight(async () => {
+    this.#leftovers.tick();
     if (this.#isInUse() || this.#parts?.room.isLow) await this.#round();
   });
 

@@ -49,6 +49,8 @@ export class Shutdown {
   #mode: "fast" | "immediate" | null = null;
   #remindAtMs = 0;
   #lookAtMs = 0;
+  /** True if this node was the latest primary when the shutdown began. */
+  #wasPrimary = false;
   readonly #terminated = new Set<number>();
 
   constructor(options: ShutdownOptions) {
@@ -192,10 +194,12 @@ export class Shutdown {
     if (watch === null || nowMs < this.#lookAtMs) return;
     this.#lookAtMs = nowMs + lookEveryMs;
     this.#observe(watch);
+    if (this.#wasPrimary && !this.#isLatestPrimary()) watch.primaryReplaced(nowMs);
     if (this.#mode !== "immediate" && watch.isOverdue(nowMs)) {
       const seconds = Math.round(watch.stalledForMs(nowMs) / 1000);
+      const how = seconds > 0 ? `has made no progress for ${seconds} s` : "is taking too long";
       const kept = watch.isClean ? "; its checkpoint is complete, and unarchived WAL stays queued" : "";
-      this.#force(`the shutdown has made no progress for ${seconds} s, waiting for ${watch.awaited}${kept}`);
+      this.#force(`the shutdown ${how}, waiting for ${watch.awaited}${kept}`);
       return;
     }
     const late = watch.dispensable(nowMs).filter(({ pid }) => !this.#terminated.has(pid));
@@ -218,6 +222,7 @@ export class Shutdown {
   ): ShutdownWatch {
     const { clock } = this.#options;
     this.#watch = new ShutdownWatch(purpose, clock.now());
+    this.#wasPrimary = this.#isLatestPrimary();
     this.#lookAtMs = clock.now() + lookEveryMs;
     this.#request(mode);
     if (consumers.length > 0) {
@@ -226,6 +231,10 @@ export class Shutdown {
       clock.after(consumerPatienceMs, () => void this.#terminate(consumers, text));
     }
     return this.#watch;
+  }
+
+  #isLatestPrimary(): boolean {
+    return this.#options.state().lastGranted?.holder === this.#options.selfId;
   }
 
   #observe(watch: ShutdownWatch): void {

@@ -133,11 +133,7 @@ async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boo
     if (outcome.action !== "none") terminal.note(describeOutcome(outcome));
     await voteAfterFailure(pgdata, { stateDir, warn });
     const hasClaimed = wasHeld && hasStartTicket(stateDir);
-    if (!hasClaimed && (await preparePrimaryStart(pgdata, stateDir, terminal))) {
-      // The server starts as a standby after all, which would not archive its queue.
-      const { archiveLeftovers } = await import("../../postgres/prepare/archive.js");
-      await archiveLeftovers({ pgdata, bindir, configFile, log: (level, text) => terminal.note(`${level}: ${text}`) });
-    }
+    if (!hasClaimed) await preparePrimaryStart(pgdata, stateDir, terminal);
     await noteTablespaces(pgdata, stateDir, warn);
     // The vote-only agents of the last two steps accept "reinit", and may have learned of a restore or upgrade.
     return isRejoinPending(stateDir) || isHeld(stateDir) ? "again" : "start";

@@ -49,8 +49,10 @@ const limits: Readonly<Record<ShutdownPurpose, Limits>> = {
   external: { sendersMs: 60_000, checkpointMs: 300_000, exitMs: 60_000 },
 };
 
-/** After its checkpoint, a restart works off backlogs for this long. The server continues with them when it is back. */
+/** After the checkpoint, backlogs are worked off for this long, if this server or another will continue with them. */
 const backlogMs = 3000;
+/** The archiver may then finish its file within these limits, because an interrupted command can leave a part of it behind. */
+const lastFile = { idleMs: 3000, totalMs: 15_000 };
 const namedProcesses = 3;
 
 export class ShutdownWatch {
@@ -61,9 +63,12 @@ export class ShutdownWatch {
   #advancedAtMs: Millis;
   #checkpointerAdvancedAtMs: Millis | null = null;
   #checkpointedAtMs: Millis | null = null;
+  /** Since when it is known that the unarchived WAL will be archived even if this shutdown does not do it. */
+  #mayLeaveWalAtMs: Millis | null;
 
   constructor(purpose: ShutdownPurpose, nowMs: Millis) {
     this.#purpose = purpose;
+    this.#mayLeaveWalAtMs = purpose === "external" ? null : nowMs;
     this.#advancedAtMs = nowMs;
   }
 
@@ -92,6 +97,17 @@ export class ShutdownWatch {
     this.#advancedAtMs = nowMs;
   }
 
+  /** Call this if the server was the primary and another one has taken over, which inherits its unarchived WAL. */
+  primaryReplaced(nowMs: Millis): void {
+    this.#mayLeaveWalAtMs ??= nowMs;
+  }
+
+  /** How long the server has been working off a backlog that it could leave. Null if it has to finish. */
+  #lingeredMs(nowMs: Millis): Millis | null {
+    if (this.#checkpointedAtMs === null || this.#mayLeaveWalAtMs === null) return null;
+    return nowMs - Math.max(this.#checkpointedAtMs, this.#mayLeaveWalAtMs);
+  }
+
   get isClean(): boolean {
     return this.#checkpointedAtMs !== null;
   }
@@ -107,14 +123,19 @@ export class ShutdownWatch {
   /** True if only an immediate shutdown can help. */
   isOverdue(nowMs: Millis): boolean {
     const { checkpointMs, exitMs } = limits[this.#purpose];
-    return this.stalledForMs(nowMs) >= (this.isClean ? exitMs : checkpointMs);
+    const stalledMs = this.stalledForMs(nowMs);
+    if (this.#checkpointedAtMs === null) return stalledMs >= checkpointMs;
+    const [first, ...others] = this.#obstacles();
+    const lingeredMs = this.#lingeredMs(nowMs);
+    if (lingeredMs === null || first?.kind !== "archiver" || others.length > 0) return stalledMs >= exitMs;
+    return stalledMs >= lastFile.idleMs || lingeredMs >= lastFile.totalMs;
   }
 
   /** The processes to terminate. A WAL sender then disconnects, and the archiver exits after its current file. */
   dispensable(nowMs: Millis): ServerProcess[] {
     if (this.#checkpointedAtMs !== null) {
-      const isLate = this.#purpose === "restart" && nowMs - this.#checkpointedAtMs >= backlogMs;
-      return isLate ? this.#all("archiver", "walsender") : [];
+      if ((this.#lingeredMs(nowMs) ?? 0) < backlogMs) return [];
+      return this.#purpose === "restart" ? this.#all("archiver", "walsender") : this.#all("archiver");
     }
     if (this.stalledForMs(nowMs) < limits[this.#purpose].sendersMs) return [];
     return this.#obstacles().filter(({ kind }) => kind === "walsender");

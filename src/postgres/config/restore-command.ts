@@ -7,11 +7,11 @@
 import { statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { replaceFileDurably, restrictFile } from "../../storage/durable-file.js";
+import { readFileIfThere, replaceFileDurably, restrictFile } from "../../storage/durable-file.js";
 import type { FileSetting, SettingChanges } from "../access/types.js";
 import { type ServerContext, valueInFiles } from "./configure.js";
-import { isAutoConf, quoteSetting } from "./parser.js";
-import { writeIncludedSettings } from "./settings.js";
+import { changeSettingsFile, isAutoConf, parseSettings, quoteSetting } from "./parser.js";
+import { type Configured, lastConfigFile, readSetting, writeIncludedSettings } from "./settings.js";
 
 /** PostgreSQL 13 reads restore_command only at server start, where the extension clears it. */
 export const firstWithReloadableArchive = 140_000;
@@ -37,7 +37,27 @@ export function leaveArchive(
   return isArchiveConfigured(files) ? { restore_command: "" } : {};
 }
 
-function save({ value, file }: FileSetting, configFile: string, log: ServerContext["log"]): void {
+type Warn = (level: "warning", message: string) => void;
+
+/**
+ * Turns the archive off on a stopped server that is about to rejoin, which gets all the WAL that it needs beforehand. It would
+ * otherwise ask the archive for each of those files first. A failure is only logged.
+ */
+export async function leaveArchiveBeforeStart(server: Configured & { readonly log: Warn }): Promise<void> {
+  const { pgdata, bindir, log } = server;
+  const file = join(pgdata, "postgresql.auto.conf");
+  try {
+    const configFile = server.configFile ?? lastConfigFile(pgdata) ?? join(pgdata, "postgresql.conf");
+    const own = parseSettings(readFileIfThere(file) ?? "").get("restore_command");
+    if (!(own ?? (await readSetting({ pgdata, bindir, configFile, name: "restore_command" })))) return;
+    if (own !== undefined && !own.startsWith(upstreamArchivePrefix)) save({ value: own, file }, configFile, log);
+    changeSettingsFile(file, { restore_command: "" });
+  } catch (error) {
+    log("warning", `could not turn off restore_command: ${describeError(error)}`);
+  }
+}
+
+function save({ value, file }: Pick<FileSetting, "value" | "file">, configFile: string, log: Warn): void {
   try {
     restrictFile(join(dirname(configFile), "pg_replica.conf"), statSync(file).mode);
     writeIncludedSettings({ restore_command: value }, configFile);

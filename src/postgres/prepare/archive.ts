@@ -3,30 +3,47 @@
  * lack some of the files, or run version 0.1.0.
  */
 import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join, relative } from "node:path";
+import { describeError } from "../../control/errors.js";
+import { parseLsn } from "../../control/values/lsn.js";
 import { type Configured, lastConfigFile, readOwnSetting, readSetting } from "../config/settings.js";
 import { Deadline } from "../deadline.js";
+import { readControlFile } from "../server/control-file.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
-import { describeFiles, filesToArchive, noteArchived, requeueDeferred } from "../wal/archive-status.js";
+import { changeStatus, describeFiles, filesToArchive, noteArchived, requeueDeferred } from "../wal/archive-status.js";
 import { chosenTimeline } from "../wal/chosen-timeline.js";
+import { type LeftoverRequest, type LeftoverResult, LeftoverWal } from "../wal/leftover-wal.js";
+import { readHistory } from "../wal/timeline-history.js";
+import { walVolumeFreeBytes } from "../wal/wal-volume.js";
+import { readLayout } from "./state.js";
 import type { PrepareOptions } from "./types.js";
-import { timelineOf } from "./wal-chain.js";
+import { chainSegments, isInHistory, isSegmentName, segmentOf, timelineOf } from "./wal-chain.js";
 
-/** Runs archive_command for a stopped server. A failure is logged and does not prevent the start. */
-export async function archiveLeftovers(options: PrepareOptions): Promise<void> {
-  const { pgdata, bindir, log } = options;
+type Place = Pick<PrepareOptions, "pgdata" | "log">;
+
+/** For one file, while something waits for the archive and while nothing does. */
+const fileLimitMs = { urgent: 10_000, background: 300_000 };
+const queueLimitMs = 30_000;
+/** A command that rejects existing files never accepts one that the primary has archived. */
+const maxAgeMs = 7 * 86_400_000;
+const spareBytes = 2 ** 30;
+
+/** Keeps a stopped server's queue for `archiveLeftovers`. A failure is logged and does not prevent the start. */
+export async function keepLeftovers({ pgdata, log }: Place): Promise<void> {
   requeueDeferred(pgdata);
   const names = chosenFiles(pgdata);
-  const configFile = options.configFile ?? lastConfigFile(pgdata);
-  if (names.length === 0 || (configFile === undefined && !existsSync(join(pgdata, "postgresql.conf")))) return;
-  const configured = { pgdata, bindir, configFile };
-  // With "always" each standby archives what it receives.
-  if ((await readSetting({ ...configured, name: "archive_mode" })) !== "on") return;
-  log("info", `archiving WAL left over from when this server was the primary: ${describeFiles(names)}`);
-  const problem = await runArchiveCommand(options, configured, names);
-  if (problem === null) return;
-  const message = `the archive lacks ${describeFiles(chosenFiles(pgdata))} from this server. Take a new base backup unless the current primary archives them. Cause: ${problem}`;
-  log("warning", message);
+  if (names.length === 0) return;
+  await new LeftoverWal(pgdata).keep(names).then(
+    () => log("info", `keeping ${describeFiles(names)} that this server has not archived yet`),
+    (error: unknown) =>
+      log("warning", `could not keep ${describeFiles(names)} for the archive: ${describeError(error)}`),
+  );
+}
+
+/** Frees their space, for a rejoin that has run out of it. */
+export function releaseLeftovers({ pgdata, stateDir, log }: Place & { readonly stateDir: string }): void {
+  const names = new LeftoverWal(pgdata, readLayout(stateDir)?.walDirectory).discard();
+  if (names.length > 0) log("warning", `gave up archiving ${describeFiles(names)} to make room for the rejoin`);
 }
 
 /** Leaves out what a promotion has queued that the cluster never chose: its timeline, and the partial segment before it. */
@@ -37,36 +54,125 @@ function chosenFiles(pgdata: string): string[] {
   return chosen.length === queued.length ? chosen : chosen.filter((name) => !name.endsWith(".partial"));
 }
 
+/** Archives the kept files while the server runs. Ends at the second failure in a row. */
+export async function archiveLeftovers(
+  server: Configured,
+  request: LeftoverRequest,
+  signal?: AbortSignal,
+): Promise<LeftoverResult> {
+  const { pgdata } = server;
+  const kept = new LeftoverWal(pgdata);
+  const names = await selectLeftovers(kept, server, request);
+  const [archived, lost]: [string[], string[]] = [[], []];
+  let failure: LeftoverResult["failure"] = null;
+  let failures = 0;
+  const limitMs = request.needsRoom ? fileLimitMs.urgent : fileLimitMs.background;
+  const isLater = (name: string) => name > request.failedOn;
+  for (const name of [...names.filter(isLater), ...names.filter((name) => !isLater(name))]) {
+    try {
+      const isIntact = await kept.detach(name);
+      if (isIntact) await runArchiveCommand(server, join(kept.path, name), { limitMs, signal });
+      if (isIntact) changeStatus(pgdata, name, "ready", "done");
+      kept.remove(name);
+      (isIntact ? archived : lost).push(name);
+      failures = 0;
+    } catch (error) {
+      signal?.throwIfAborted();
+      failure = { name, text: describeError(error) };
+      if (++failures === 2) break;
+    }
+  }
+  if (failure !== null && !request.needsRoom && kept.ageMs < maxAgeMs) return { archived, lost, failure };
+  return { archived, lost: [...lost, ...kept.discard()].sort(), failure: null };
+}
+
+/** Removes the files that a server's archiver takes care of, and returns the rest. */
+async function selectLeftovers(kept: LeftoverWal, server: Configured, request: LeftoverRequest): Promise<string[]> {
+  const { pgdata } = server;
+  const mode = await readSetting({ ...server, name: "archive_mode" });
+  // With "always" each standby archives what it receives.
+  if (mode !== "on" || !kept.isOfThisDatabase) kept.discard();
+  const ownQueue = new Set(request.isPrimary ? filesToArchive(pgdata) : []);
+  const isInherited = inheritedBy(pgdata, request);
+  for (const name of kept.names()) {
+    if (ownQueue.has(name)) kept.remove(name);
+    else if (isInherited(name)) {
+      // From now on it is like any file that a standby has received.
+      if (!request.isPrimary) changeStatus(pgdata, name, "ready", "done");
+      kept.remove(name);
+    }
+  }
+  const names = kept.names();
+  const sharedBytes = names.reduce((sum, name) => sum + kept.sharedBytes(name), 0);
+  if (sharedBytes > 0 && 2 * sharedBytes + spareBytes < (await walVolumeFreeBytes(pgdata))) {
+    for (const name of names) await kept.detach(name);
+  }
+  return names;
+}
+
+/** Tells which files the primary archives: those of its own history, as far back as it has WAL. */
+function inheritedBy(pgdata: string, { primaryFromLsn, timeline }: LeftoverRequest): (name: string) => boolean {
+  if (primaryFromLsn === null) return () => false;
+  const history = readHistory(pgdata, timeline);
+  const segmentBytes = readControlFile(pgdata).walSegmentBytes;
+  return (name) => {
+    if (!isSegmentName(name)) return name.endsWith(".history") && isInHistory(history, timeline, timelineOf(name));
+    const startLsn = segmentOf(name, BigInt(segmentBytes)) * BigInt(segmentBytes);
+    const [segment] = chainSegments({ startLsn, endLsn: startLsn, timeline, history, segmentBytes });
+    return startLsn >= parseLsn(primaryFromLsn) && segment?.names[0] === name;
+  };
+}
+
+/** Archives a stopped server's queue, for an operation that cannot go on without that. A failure is only logged. */
+export async function archiveQueue({ pgdata, bindir, log, configFile: named }: Configured & Place): Promise<void> {
+  requeueDeferred(pgdata);
+  const names = chosenFiles(pgdata);
+  const configFile = named ?? lastConfigFile(pgdata);
+  if (names.length === 0 || (configFile === undefined && !existsSync(join(pgdata, "postgresql.conf")))) return;
+  const server = { pgdata, bindir, configFile };
+  if ((await readSetting({ ...server, name: "archive_mode" })) !== "on") return;
+  log("info", `archiving WAL left over from when this server was the primary: ${describeFiles(names)}`);
+  const problem = await archiveInOrder(server, names);
+  if (problem !== null) log("warning", `the archive lacks ${describeFiles(chosenFiles(pgdata))}. Cause: ${problem}`);
+}
+
 /**
  * Returns the problem, or null. A failure on the first file does not end the run: the killed archiver's command may have
  * completed it, and some commands reject existing files.
  */
-async function runArchiveCommand(
-  { pgdata, archiveLimitMs = 30_000 }: PrepareOptions,
-  configured: Configured,
-  names: readonly string[],
-): Promise<string | null> {
-  if ((await readOwnSetting({ ...configured, name: "archive_library" })) !== "") {
-    return "archive_library can only be used by a running server";
-  }
-  const command = await readSetting({ ...configured, name: "archive_command" });
-  if (command === "") return "archive_command is not set";
-  const deadline = new Deadline(archiveLimitMs);
-  const fileLimitMs = archiveLimitMs / 3;
+async function archiveInOrder(server: Configured, names: readonly string[]): Promise<string | null> {
+  const deadline = new Deadline(queueLimitMs);
+  const limitMs = fileLimitMs.urgent;
   let refusal: string | null = null;
   for (const name of names) {
     // Start a file only if it gets its full time, because a killed command may leave a partial file in the archive.
-    if (deadline.leftMs < fileLimitMs) return `archiving did not finish within ${archiveLimitMs / 1000} s`;
-    const text = expandCommand(command, { p: `pg_wal/${name}`, f: name });
+    if (deadline.leftMs < limitMs) return `archiving did not finish within ${queueLimitMs / 1000} s`;
     try {
-      await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], cwd: pgdata, limitMs: fileLimitMs });
+      await runArchiveCommand(server, join(server.pgdata, "pg_wal", name), { limitMs });
     } catch (error) {
-      if (!(error instanceof ToolError)) throw error;
+      if (!(error instanceof ToolError)) return describeError(error);
       if (name !== names[0] || error.code !== "TOOL_FAILED") return `archive_command failed: ${error.message}`;
       refusal = `archive_command failed, possibly because the file is already archived: ${error.message}`;
       continue;
     }
-    noteArchived(pgdata, name);
+    noteArchived(server.pgdata, name);
   }
   return refusal;
+}
+
+async function runArchiveCommand(
+  server: Configured,
+  path: string,
+  { limitMs, signal }: { limitMs: number; signal?: AbortSignal | undefined },
+): Promise<void> {
+  if ((await readOwnSetting({ ...server, name: "archive_library" })) !== "")
+    throw new Error("archive_library can only be used by the server's archiver");
+  const command = await readSetting({ ...server, name: "archive_command" });
+  if (command === "") throw new Error("archive_command is not set");
+  // As in PostgreSQL, the path is relative, so that it needs no quoting.
+  const text = expandCommand(command, { p: relative(server.pgdata, path), f: basename(path) });
+  // pgBackRest's background process would look for a queue beside the file.
+  const environment = { PGBACKREST_ARCHIVE_ASYNC: "n" };
+  const run = { cwd: server.pgdata, environment, limitMs, ...(signal && { signal }) };
+  await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], ...run });
 }

@@ -8,6 +8,7 @@ import { isFullDisk } from "../../storage/errors.js";
 import type { RejoinIntent } from "../types.js";
 import { DivergedWal, writtenSegments } from "../wal/diverged-wal.js";
 import { readHistory, withoutUnreached } from "../wal/timeline-history.js";
+import { releaseLeftovers } from "./archive.js";
 import { findDivergence } from "./divergence.js";
 import type { Rejoin } from "./rejoin.js";
 import { readSourceWal, type Source } from "./source.js";
@@ -42,8 +43,9 @@ export function pruneDivergedWal({ stateDir, log }: Place): Promise<void> {
 }
 
 /** Gives the space back if the rejoin failed for lack of it, so that the next attempt can succeed. */
-export async function releaseDivergedWal(cause: unknown, { pgdata, stateDir, log }: Place): Promise<void> {
+export async function releaseKeptWal(cause: unknown, { pgdata, stateDir, log }: Place): Promise<void> {
   if (!isFullDisk(cause) && !/No space left|quota exceeded/i.test(describeError(cause))) return;
+  releaseLeftovers({ pgdata, stateDir, log });
   await logRemoval(new DivergedWal(stateDir).makeRoomOn(pgdata), "to make room for the rejoin", log);
 }
 

@@ -19,18 +19,18 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isUserSlot } from "../../control/retention/slot-rules.js";
 import { readFileIfThere, removeFileDurably } from "../../storage/durable-file.js";
 import { isFullDisk } from "../../storage/errors.js";
+import { leaveArchiveBeforeStart } from "../config/restore-command.js";
 import { ControlFileError } from "../server/control-file.js";
 import { isServerRunning } from "../server/postmaster.js";
-import { awaitsRestartPermit } from "../server/primary-start.js";
 import type { RejoinIntent } from "../types.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
 import { makeRoomToStart } from "../wal/room-to-start.js";
 import { completeForkSegments } from "../wal/switch-segment.js";
 import { correctHistory } from "../wal/timeline-history.js";
-import { archiveLeftovers } from "./archive.js";
+import { keepLeftovers } from "./archive.js";
 import { fixedEntry } from "./entries.js";
 import { PrepareError } from "./errors.js";
-import { keepDivergedWal, pruneDivergedWal, releaseDivergedWal } from "./keep-wal.js";
+import { keepDivergedWal, pruneDivergedWal, releaseKeptWal } from "./keep-wal.js";
 import { acquireToolLock } from "./lock.js";
 import { endOrphans } from "./orphans.js";
 import { serversIn } from "./processes.js";
@@ -55,9 +55,7 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
   completeForks(pgdata, options.log);
   if (!isRejoinPending(stateDir)) {
     checkDataDirectory(pgdata);
-    // A primary that restarts in place archives its own WAL, without keeping its clients waiting.
-    const archivesItself = isServerRunning(pgdata) || (await awaitsRestartPermit(pgdata, stateDir));
-    if (!archivesItself) await archiveLeftovers({ ...options, pgdata });
+    if (!isServerRunning(pgdata)) await keepLeftovers({ ...options, pgdata });
     return { action: "none", why: "no rejoin is pending", sourceNode: null };
   }
   const lock = await acquireToolLock(stateDir, (message) => options.log("warning", message));
@@ -71,7 +69,7 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
     };
     return await runPhases(new Rejoin({ ...options, onProgress }, pgdata, stateDir, lock));
   } catch (error) {
-    await releaseDivergedWal(error, { pgdata, stateDir, log: options.log });
+    await releaseKeptWal(error, { pgdata, stateDir, log: options.log });
     if (!isFullDisk(error)) throw error;
     const message = `no space left to record the progress of the rejoin in ${stateDir} or ${pgdata}: free a few kilobytes so that it can continue`;
     throw new PrepareError("PREPARE_DISK_FULL", message, { cause: error });
@@ -171,9 +169,10 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
     refuseFixedEntries(rejoin.pgdata);
     rejoin.info(`rejoin: ${intent.method} (${intent.why})`);
     logSlots(rejoin);
+    const server = { ...rejoin.options, pgdata: rejoin.pgdata };
     // After an upgrade, the archive is that of another database.
-    if ((intent.major ?? rejoin.major()) === rejoin.major())
-      await archiveLeftovers({ ...rejoin.options, pgdata: rejoin.pgdata });
+    if ((intent.major ?? rejoin.major()) === rejoin.major()) await keepLeftovers(server);
+    await leaveArchiveBeforeStart(server);
   } else {
     rejoin.phase = found;
     rejoin.info(`rejoin: continuing in phase "${found.phase}" (${intent.why})`);

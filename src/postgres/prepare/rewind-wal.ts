@@ -8,6 +8,7 @@ import { readBytesSync } from "../../storage/limited-read.js";
 import { type ControlFileDetails, changeControlFile, readControlFile } from "../server/control-file.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
+import { releaseLeftovers } from "./archive.js";
 import { isThere } from "./entries.js";
 import type { Rejoin } from "./rejoin.js";
 import { connected, readSourceWal, type Source, type SourceWal } from "./source.js";
@@ -107,6 +108,7 @@ export async function completeRewoundWal(rejoin: Rejoin, source: Source, diverge
     if (!isFullDisk(error)) throw error;
     // The old WAL is kept only so that the rewind can be repeated.
     removeJournal(rejoin.stateDir);
+    releaseLeftovers({ ...rejoin.options, pgdata: rejoin.pgdata, stateDir: rejoin.stateDir });
     const old = join(rejoin.staging, "pg_wal");
     for (const name of readdirSync(old).filter(isSegmentName)) rmSync(join(old, name));
     return fetch();

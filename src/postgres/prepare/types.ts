@@ -35,8 +35,6 @@ export interface PrepareOptions {
   readonly giveUpAfterMs?: number;
   /** How long to wait for processes of the stopped server to end. Default 10 000. */
   readonly serverDeadlineMs?: number;
-  /** Time limit for archiving a former primary's remaining WAL; each file gets a third of it. Default 30 000. */
-  readonly archiveLimitMs?: number;
   /** Called after each durable step, by name; tests end the process here. */
   readonly onStep?: (name: string) => void;
 }

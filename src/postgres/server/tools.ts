@@ -129,6 +129,7 @@ export async function runTool(run: ToolRun): Promise<string[]> {
     child.on("exit", (code, killedBy) => resolve([code, killedBy]));
   }).finally(async () => {
     clearTimeout(limit);
+    if (run.signal?.aborted && run.limitMs !== undefined && child.pid !== undefined) endAtOnce(-child.pid);
     hasStalled = (await guard?.end()) ?? false;
   });
   let timer: NodeJS.Timeout | undefined;

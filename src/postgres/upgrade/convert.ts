@@ -7,7 +7,7 @@ import type { Lsn } from "../../control/types.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { askForStandby } from "../config/standby-signal.js";
-import { archiveLeftovers } from "../prepare/archive.js";
+import { archiveQueue } from "../prepare/archive.js";
 import { stagingPlace } from "../prepare/mounts.js";
 import { newestTimeline, timelineName } from "../prepare/wal-chain.js";
 import { readControlFile } from "../server/control-file.js";
@@ -108,7 +108,7 @@ async function finishArchiving(pgdata: string, { old }: Brief): Promise<void> {
   const log = (level: string, message: string) => {
     if (level === "warning") problem = message.replace(/^.*Cause: /s, "");
   };
-  await archiveLeftovers({ ...old, pgdata, log });
+  await archiveQueue({ ...old, pgdata, log });
   const left = filesToArchive(pgdata);
   if (problem === "" || left.length === 0) return;
   // The command's output can contain its credentials.

@@ -158,24 +158,30 @@ export class DivergedWal {
   }
 }
 
-/** The segments that hold WAL, in its order. A file that waits to be reused begins with another position, or with zeros. */
+/** The segments that hold WAL, in its order. */
 export async function writtenSegments(walDirectory: string): Promise<Segment[]> {
   const segments: Segment[] = [];
   for (const name of (await readdir(walDirectory)).filter(isSegmentName).sort()) {
-    const file = await absentIsNull(open(join(walDirectory, name)));
-    if (file === null) continue;
-    try {
-      const { size } = await file.stat();
-      // xlp_pageaddr of the first page header.
-      const { buffer, bytesRead } = await file.read(Buffer.alloc(8), 0, 8, 8);
-      const startLsn = endianness() === "LE" ? buffer.readBigUInt64LE() : buffer.readBigUInt64BE();
-      if (bytesRead === 8 && startLsn === segmentOf(name, BigInt(size)) * BigInt(size))
-        segments.push({ name, startLsn, bytes: size });
-    } finally {
-      await file.close();
-    }
+    const segment = await writtenSegment(walDirectory, name);
+    if (segment !== null) segments.push(segment);
   }
   return segments.sort((a, b) => Number(a.startLsn - b.startLsn));
+}
+
+/** Null if the file is missing, or begins with another position or with zeros, as one does that is reused. */
+export async function writtenSegment(directory: string, name: string): Promise<Segment | null> {
+  const file = await absentIsNull(open(join(directory, name)));
+  if (file === null) return null;
+  try {
+    const { size } = await file.stat();
+    // xlp_pageaddr of the first page header.
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(8), 0, 8, 8);
+    const startLsn = endianness() === "LE" ? buffer.readBigUInt64LE() : buffer.readBigUInt64BE();
+    const isOwn = bytesRead === 8 && startLsn === segmentOf(name, BigInt(size)) * BigInt(size);
+    return isOwn ? { name, startLsn, bytes: size } : null;
+  } finally {
+    await file.close();
+  }
 }
 
 function remove(path: string): Promise<void> {

@@ -13,6 +13,8 @@ import { compareLsn, formatLsn } from "../../control/values/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { type ControlFileDetails, readControlFile } from "../server/control-file.js";
 import { isServerRunning } from "../server/postmaster.js";
+import { describeFiles } from "./archive-status.js";
+import { LeftoverWal } from "./leftover-wal.js";
 import { dropStoredSlot, storedSlots } from "./stored-slots.js";
 import { removeWal, segmentFiles } from "./wal-removal.js";
 import { walVolumeFreeBytes } from "./wal-volume.js";
@@ -32,7 +34,11 @@ export async function makeRoomToStart(place: Place): Promise<void> {
   const control = stoppedStandby(pgdata);
   if (control === null) return;
   try {
-    if ((await walVolumeFreeBytes(pgdata)) < control.walSegmentBytes) await giveUpOldestWal(place, control);
+    const isFull = async () => (await walVolumeFreeBytes(pgdata)) < control.walSegmentBytes;
+    if (!(await isFull())) return;
+    const names = new LeftoverWal(pgdata).discard();
+    if (names.length > 0) log("warning", `gave up archiving ${describeFiles(names)}, because the WAL volume is full`);
+    if (await isFull()) await giveUpOldestWal(place, control);
   } catch (error) {
     log("warning", `could not free space in pg_wal: ${describeError(error)}`);
   }

@@ -78,7 +78,7 @@ scenario(
   },
 );
 
-scenario("history and doctor report WAL that a new primary could not inherit", async (cluster) => {
+scenario("WAL that a new primary could not inherit is reported, and archived by the old one", async (cluster) => {
   const { primary, next } = await roles(cluster);
   const segment = await failToArchive(cluster, primary);
   await exceedLimit(cluster, primary);
@@ -86,4 +86,7 @@ scenario("history and doctor report WAL that a new primary could not inherit", a
   await switchOver(cluster, next);
   await waitForOutput(cluster, next, "history", new RegExp(`Node ${next} does not have \\d+ WAL files?`));
   await waitForOutput(cluster, next, "doctor", /the archive may have a gap/);
+  await waitForRemoval(cluster, next, primary, segment);
+  rmSync(fullFile(cluster));
+  await waitForFiles(sharedArchive(cluster), [segment]);
 });

@@ -4,9 +4,13 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
+import { formatLsn } from "../../../src/control/values/lsn.js";
+import { archiveLeftovers } from "../../../src/postgres/prepare/archive.js";
 import { startTimeOf } from "../../../src/postgres/prepare/processes.js";
+import { segmentOf } from "../../../src/postgres/prepare/wal-chain.js";
 import { filesToArchive } from "../../../src/postgres/wal/archive-status.js";
-import { major, own, temporaryDirectory } from "../../harness/installation.js";
+import { type LeftoverRequest, LeftoverWal } from "../../../src/postgres/wal/leftover-wal.js";
+import { bindir, major, own, temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { caughtUp, diverge, makeStandby, RejoinServer, segmentsToArchiveAgain, startsAndStreams } from "./servers.js";
 
@@ -31,7 +35,7 @@ before(async () => {
   unreachable = join(directory, "unreachable");
   a = await RejoinServer.create("a", directory);
   b = await RejoinServer.create("b", directory);
-  await a.initialise(undefined, settings());
+  await a.initialise(join(directory, "wal-a"), settings());
   await a.start();
   await a.createContent();
   await a.mark(2, 5);
@@ -44,6 +48,14 @@ after(async () => {
 });
 
 const isArchived = (name: string) => existsSync(join(archive, name));
+const isSame = (one: string, other: string) => readFileSync(one).equals(readFileSync(other));
+const kept = ({ pgdata }: RejoinServer) => new LeftoverWal(pgdata).names();
+
+/** What the agent does once the server is back. */
+function archiveKept({ pgdata }: RejoinServer, change: Partial<LeftoverRequest> = {}, signal?: AbortSignal) {
+  const request = { primaryFromLsn: null, timeline: 1, isPrimary: false, needsRoom: false, failedOn: "", ...change };
+  return archiveLeftovers({ pgdata, bindir }, request, signal);
+}
 
 async function fillSegments(server: RejoinServer, count: number): Promise<void> {
   for (let n = 0; n < count; n += 1) {
@@ -60,7 +72,7 @@ describe("a primary's unarchived WAL", () => {
     await a.start();
   });
 
-  it("is archived before it follows the next primary, in order", async () => {
+  it("is kept while it follows the next primary, and archived when the archive is back", async () => {
     writeFileSync(unreachable, "");
     await fillSegments(a, 3);
     await caughtUp(a, b);
@@ -69,57 +81,56 @@ describe("a primary's unarchived WAL", () => {
     const waiting = filesToArchive(a.pgdata);
     assert.ok(waiting.length >= 3, waiting.join());
     await b.promote();
-    assert.deepEqual(
-      filesToArchive(b.pgdata).filter((name) => waiting.includes(name)),
-      [],
-      "the next primary leaves them to this one",
-    );
-    const failed = await a.prepare();
-    assert.equal(failed.action, "none", failed.text);
-    const range = `${waiting.length} WAL files \\(${waiting[0]} to ${waiting.at(-1)}\\)`;
-    assert.match(failed.text, new RegExp(`warning: the archive lacks ${range}.*Take a new base backup`));
-    assert.match(failed.text, /archive_command failed: sh exited with status 1/);
-    assert.deepEqual(filesToArchive(a.pgdata), waiting);
+    const { action, text } = await a.prepare();
+    assert.equal(action, "none", text);
+    assert.deepEqual(kept(a), waiting);
+    a.standAlone();
+    await startsAndStreams(a, b);
+    const failed = await archiveKept(a);
+    assert.match(failed.failure?.text ?? "", /sh exited with status 1/);
+    assert.deepEqual(kept(a), waiting);
+
     rmSync(unreachable);
-    // The killed server's archiver was at the first one, and its command has gone on without it.
-    const [first = ""] = waiting;
+    // The stopped server's archiver was at the first one, and its command has gone on without it.
+    const [first = "", ...others] = waiting;
     writeFileSync(join(archive, first), "");
     own(join(archive, first));
     a.writeConfiguration(settings().replace("cp", `test ! -f ${archive}/%f && cp`));
-    assert.match(
-      (await a.prepare()).text,
-      new RegExp(`lacks 1 WAL file \\(${first}\\).* possibly because the file is already archived`),
-    );
-    assert.deepEqual(filesToArchive(a.pgdata), [first]);
+    assert.deepEqual((await archiveKept(a)).archived, others);
     a.writeConfiguration(settings());
-    const { text } = await a.prepare();
-    assert.doesNotMatch(text, /warning/);
-    assert.deepEqual(
-      waiting.filter((name) => !isArchived(name)),
-      [],
-    );
+    assert.deepEqual(await archiveKept(a), { archived: [first], lost: [], failure: null });
+    for (const name of waiting) assert(isSame(join(archive, name), join(a.pgdata, "pg_wal", name)), name);
     assert.deepEqual(filesToArchive(a.pgdata), []);
-    a.standAlone();
-    await startsAndStreams(a, b);
+    assert.equal(new LeftoverWal(a.pgdata).exists, false);
   });
 
-  it("is archived before a rewind removes it", async () => {
+  it("outlasts a rewind that calls neither archive_command nor restore_command", async () => {
+    await fillSegments(b, 1);
+    await waitFor("all WAL to be archived", async () => filesToArchive(b.pgdata).length === 0);
     writeFileSync(unreachable, "");
     await fillSegments(b, 2);
     await diverge(b, a, "archive");
     const waiting = filesToArchive(b.pgdata);
     assert.ok(waiting.length >= 2, waiting.join());
-    rmSync(unreachable);
+    const called = join(directory, "called");
+    const command = `'touch ${called}; false'`;
+    b.writeConfiguration(`${settings()}archive_command = ${command}\nrestore_command = ${command}\n`);
     await b.ask(a);
     const { action, text } = await b.prepare();
     assert.equal(action, "rewound", text);
-    assert.deepEqual(
-      waiting.filter((name) => !isArchived(name)),
-      [],
-      text,
-    );
     assert.deepEqual(segmentsToArchiveAgain(b.pgdata), [], "what it has fetched is the next primary's to archive");
+    assert.match(readFileSync(join(b.pgdata, "postgresql.auto.conf"), "utf8"), /^restore_command = ''$/m);
+    assert.equal(existsSync(called), false);
+    b.writeConfiguration(settings());
     await startsAndStreams(b, a);
+
+    rmSync(unreachable);
+    // The primary has only the last one, and archives that itself.
+    const primaryFromLsn = formatLsn(segmentOf(waiting.at(-1) ?? "", 1n << 24n) << 24n);
+    const { archived } = await archiveKept(b, { primaryFromLsn, timeline: 3 });
+    assert.deepEqual(archived, waiting.slice(0, -1));
+    assert.deepEqual(waiting.filter(isArchived), archived);
+    assert.deepEqual(kept(b), []);
   });
 });
 
@@ -144,43 +155,59 @@ describe("WAL that came with a full copy", () => {
 });
 
 describe("WAL that cannot be archived", () => {
-  it("does not block the rejoin if archive_command hangs", async () => {
+  let waiting: string[];
+
+  it("does not delay the start if archive_command hangs", async () => {
     const pidFile = join(directory, "hanging");
     await b.stop();
+    new LeftoverWal(b.pgdata).discard();
     b.writeConfiguration(
       settings().replace(/archive_command.*/, `archive_command = 'sleep 600 & echo $! >> ${pidFile}; wait'`),
     );
     await b.start();
-    await fillSegments(b, 1);
+    await fillSegments(b, 3);
+    const pids = () => readFileSync(pidFile, "utf8").trim().split("\n").map(Number);
     await waitFor("the archiver to run the command", () => readFileSync(pidFile, "utf8") !== "");
     await b.killPostmaster();
-    const { action, text } = await b.prepare({ archiveLimitMs: 3000 });
-    assert.equal(action, "none", text);
-    assert.match(text, /warning: the archive lacks 1 WAL file .* archive_command failed: sh was killed after 1 s/);
-    // Of the dead server's archiver, and of this run.
-    const pids = readFileSync(pidFile, "utf8").trim().split("\n").map(Number);
-    assert.equal(pids.length, 2);
-    await waitFor("the command's children to exit", async () => pids.every((pid) => startTimeOf(pid) === null));
-  });
-
-  it("is abandoned at the time limit", async () => {
-    const files = Array.from({ length: 9 }, (_, n) => `0000000100000FFF0000000${n}`);
-    for (const name of files) {
-      for (const path of [name, `archive_status/${name}.ready`]) {
-        writeFileSync(join(b.pgdata, "pg_wal", path), "");
-        own(join(b.pgdata, "pg_wal", path));
-      }
-    }
-    b.writeConfiguration(settings().replace(/archive_command.*/, "archive_command = 'sleep 1'"));
-    const { action, text } = await b.prepare({ archiveLimitMs: 9000 });
-    assert.equal(action, "none", text);
-    assert.match(text, /lacks \d+ WAL files \(.*\).* archiving did not finish within 9 s/);
-  });
-
-  it("is reported if archive_library is in use", { skip: major < 15 }, async () => {
-    b.writeConfiguration(settings().replace(/archive_command.*/, "archive_library = 'basic_archive'"));
+    waiting = filesToArchive(b.pgdata);
     const { action, text } = await b.prepare();
     assert.equal(action, "none", text);
-    assert.match(text, /the archive lacks .* archive_library can only be used by a running server/);
+    assert.equal(pids().length, 1);
+    assert.deepEqual(kept(b), waiting);
+
+    const abort = new AbortController();
+    const archiving = archiveKept(b, {}, abort.signal);
+    await waitFor("the command to run again", () => pids().length === 2);
+    abort.abort();
+    await assert.rejects(archiving, { name: "AbortError" });
+    await waitFor("the command's children to exit", async () => pids().every((pid) => startTimeOf(pid) === null));
+  });
+
+  it("is kept if archive_library is in use", { skip: major < 15 }, async () => {
+    b.writeConfiguration(settings().replace(/archive_command.*/, "archive_library = 'basic_archive'"));
+    assert.match((await archiveKept(b)).failure?.text ?? "", /archive_library can only be used by the server/);
+    assert.deepEqual(kept(b), waiting);
+  });
+
+  it("is given up if the volume is nearly full", async () => {
+    b.writeConfiguration(settings());
+    writeFileSync(unreachable, "");
+    assert.deepEqual(await archiveKept(b, { needsRoom: true }), { archived: [], lost: waiting, failure: null });
+    rmSync(unreachable);
+  });
+
+  it("does not reach the archive once PostgreSQL has reused its file", async () => {
+    await b.prepare();
+    const [first = "", second = "", ...others] = waiting;
+    writeFileSync(join(b.pgdata, "pg_wal", first), readFileSync(join(b.pgdata, "pg_wal", second)));
+    assert.deepEqual(await archiveKept(b), { archived: [second, ...others], lost: [first], failure: null });
+    assert.equal(isArchived(first), false);
+  });
+
+  it("does not reach the archive of another database", async () => {
+    await b.prepare();
+    assert.deepEqual(kept(b), waiting.slice(0, 1));
+    writeFileSync(join(new LeftoverWal(b.pgdata).path, "system_identifier"), "1");
+    assert.deepEqual(await archiveKept(b), { archived: [], lost: [], failure: null });
   });
 });

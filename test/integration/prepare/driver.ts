@@ -9,7 +9,6 @@ export interface DriverInput {
   readonly user: { readonly uid: number; readonly gid: number } | null;
   readonly sourceDeadlineMs: number;
   readonly serverDeadlineMs: number;
-  readonly archiveLimitMs: number;
   /** Ends the whole process group right after this step. */
   readonly killAt: string | null;
   /** The same after so many steps, counted from 1. */
@@ -53,7 +52,6 @@ try {
     sourceDeadlineMs: input.sourceDeadlineMs,
     giveUpAfterMs: input.sourceDeadlineMs,
     serverDeadlineMs: input.serverDeadlineMs,
-    archiveLimitMs: input.archiveLimitMs,
     maxRateKb: input.killInCopy === null ? 0 : 16_384,
     log: (level, message) => console.error(`${level}: ${message}`),
     onProgress: (step) => {

@@ -166,7 +166,6 @@ export class RejoinServer extends Server {
     const input: DriverInput = {
       sourceDeadlineMs: 20_000,
       serverDeadlineMs: 10_000,
-      archiveLimitMs: 30_000,
       killAt: null,
       killAtStep: null,
       killInRewind: null,

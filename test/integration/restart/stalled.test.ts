@@ -47,7 +47,6 @@ scenario("a restart in place ends a hanging archive_command, and the WAL is arch
   try {
     const log = await restartInPlace(cluster);
     assert.match(log, /no progress for \d+ s, waiting for process \d+ \(archiver.*its checkpoint is complete/);
-    assert.doesNotMatch(log, /archiving WAL left over/, "prepare must not wait for the archive too");
     assert.equal(existsSync(archived), false);
   } finally {
     rmSync(away);

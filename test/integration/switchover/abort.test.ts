@@ -100,8 +100,8 @@ underLoad("a switchover aborts a long transaction and does not wait for a hung a
     await ask(cluster, primary, "SELECT pg_switch_wal()");
     await ask(cluster, primary, `SELECT pg_replica.failover('${candidate}')`);
     await load.waitForNewPrimary(before);
-    assert.notEqual(cluster.node(primary).postmasterPid(), null, "the old server is still waiting for its archiver");
     await assert.rejects(long.query("COMMIT"));
+    await cluster.waitForHealthy();
   } finally {
     await rm(archiveHangs, { force: true });
     await long.end().catch(() => {});

@@ -4,10 +4,13 @@
  */
 
 import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-server.js";
+import type { Configured } from "../../../postgres/config/settings.js";
+import { archiveLeftovers } from "../../../postgres/prepare/archive.js";
 import { whyNotCopyable } from "../../../postgres/prepare/copy-check.js";
 import { type NodeDirectories, whyNoRoom } from "../../../postgres/prepare/reclone-room.js";
 import { checkUpgrade } from "../../../postgres/upgrade/check.js";
 import type { CheckRequest } from "../../../postgres/upgrade/types.js";
+import type { LeftoverRequest } from "../../../postgres/wal/leftover-wal.js";
 import { backupTasks } from "./backups.js";
 import { checkCopying } from "./copying.js";
 import { generationTasks } from "./generation.js";
@@ -27,6 +30,8 @@ export type Task = (input: never, context: TaskContext) => Promise<unknown>;
 
 export const tasks = {
   ...backupTasks,
+  archiveLeftovers: ({ server, request }: { server: Configured; request: LeftoverRequest }, { signal }: TaskContext) =>
+    archiveLeftovers(server, request, signal),
   askCandidate: ({ dsn, command, args }: { dsn: string; command: string; args: object }) =>
     askCandidate(dsn, command, args),
   checkCopying,

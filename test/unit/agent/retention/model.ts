@@ -86,6 +86,7 @@ export class Node {
       server: { slotAccess: this.access },
       slots: live(() => ({
         isCascaded: () => this.isCascaded,
+        oldestLsn: null,
         found: {
           hasFailoverSlots: false,
           foreign: this.userSlots.map((name) => ({ name, kind: "logical" as const, isIdle: true })),
@@ -93,13 +94,14 @@ export class Node {
         },
       })),
       health: live(() => ({ walSpace: this.isFull ? noSpace : this.walSpace })),
-      peerStatus: { isAlive: () => this.hearsPrimary },
+      peerStatus: { isAlive: () => this.hearsPrimary, oldestLsn: () => null },
       readBarrier: live(() => ({ caughtUp: this.isCaughtUp })),
       reconciler: live(() => ({
         observation: {
           reachable: this.isReachable,
           inRecovery: this.model.primary !== this,
           markerToken: this.data.marker,
+          timeline: null,
           receiver: this.model.primary !== this && this.isStreaming ? streaming : null,
         },
         leaving: this.isLeaving,

@@ -64,24 +64,47 @@ function stopping(checkpoint: ShutdownProgress["checkpoint"], describe: (second:
 
 const megabyte = 1024 * 1024;
 
-test("a restart gives up on a hanging archiver 10 s after the checkpoint, and names it", async () => {
+test("a restart gives up on a hanging archiver 3 s after the checkpoint, and names it", async () => {
   const { shutdown, pass, log } = stopping("complete", () => [
     running(7, "archiver", { title: "archiver archiving 1" }),
   ]);
   shutdown.restart();
-  assert.deepEqual(await pass(30), ["end 7 at 4", "immediate at 11"]);
-  assert.ok(
-    log.has(/no progress for 10 s, waiting for process 7 \(archiver archiving 1\); its checkpoint is complete/),
-  );
+  assert.deepEqual(await pass(4), ["immediate at 4"]);
+  assert.ok(log.has(/no progress for 3 s, waiting for process 7 \(archiver archiving 1\); its checkpoint is complete/));
 });
 
-test("a restart does not wait for a standby's backlog, but lets a slow archiver finish its file", async () => {
+test("a restart does not wait for a standby's backlog, and gives a slow archiver 15 s for its file", async () => {
   const { shutdown, pass } = stopping("complete", (second) => [
-    running(7, "archiver", { bytes: second * 20_000 }),
+    running(7, "archiver", { bytes: second * 100_000 }),
     running(8, "walsender", { step: String(second) }),
   ]);
   shutdown.restart();
-  assert.deepEqual(await pass(600), ["end 7 8 at 4"]);
+  assert.deepEqual(await pass(60), ["end 7 8 at 4", "immediate at 16"]);
+});
+
+test("a switchover waits for a standby's backlog, but not for a hanging archiver", async () => {
+  const { switchOver, pass } = stopping("complete", (second) => [
+    running(7, "archiver"),
+    ...(second < 30 ? [running(8, "walsender", { step: String(second) })] : []),
+  ]);
+  void switchOver();
+  assert.deepEqual(await pass(60), ["end 7 at 4", "immediate at 30"]);
+});
+
+test("a switchover does not wait for the archiver's backlog", async () => {
+  const { switchOver, pass } = stopping("complete", (second) =>
+    second < 6 ? [running(7, "archiver", { step: String(second) })] : [],
+  );
+  void switchOver();
+  assert.deepEqual(await pass(30), ["end 7 at 4"]);
+});
+
+test("a stop gives up on a hanging archiver once another node is the primary", async () => {
+  const { shutdown, pass, cluster } = stopping("complete", () => [running(7, "archiver")]);
+  shutdown.serverStopping();
+  assert.deepEqual(await pass(20), []);
+  cluster.failover(2, cluster.first, 3, "0/300");
+  assert.deepEqual(await pass(1), ["immediate at 21"]);
 });
 
 test("a restart disconnects consumers after 2 s", async () => {

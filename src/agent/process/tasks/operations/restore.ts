@@ -11,7 +11,7 @@ import { endServersIn } from "../../../../postgres/backups/restore.js";
 import { readOwnSetting } from "../../../../postgres/config/settings.js";
 import { stagingDirectory, stagingNotes } from "../../../../postgres/generation/places.js";
 import { requireSwappable } from "../../../../postgres/generation/swap.js";
-import { archiveLeftovers } from "../../../../postgres/prepare/archive.js";
+import { archiveQueue } from "../../../../postgres/prepare/archive.js";
 import { requireRoomToStage, stageBackup } from "../../../../postgres/restore/stage.js";
 import { cleanShutdownLsn } from "../../../../postgres/server/primary-start.js";
 import { describeFiles, filesToArchive } from "../../../../postgres/wal/archive-status.js";
@@ -46,7 +46,7 @@ export const restore: StepTasks = {
   },
 
   async archive({ config: { server }, log }) {
-    await archiveLeftovers({ ...server, log });
+    await archiveQueue({ ...server, log });
     const left = filesToArchive(server.pgdata);
     return { problem: left.length === 0 ? null : `it could not archive ${describeFiles(left)}` };
   },

@@ -1,0 +1,110 @@
+/** Archives the WAL that `prepare` has kept from this node's time as the primary, while the server is back in service. */
+
+import { describeError } from "../../control/errors.js";
+import { currentHolder } from "../../control/membership/members.js";
+import { mustLetGo, type WalSpace } from "../../control/server/health.js";
+import { tokensEqual } from "../../control/values/token.js";
+import type { ServerObservation } from "../../postgres/types.js";
+import { describeFiles } from "../../postgres/wal/archive-status.js";
+import type { ArchiveLeftovers, LeftoverRequest, LeftoverResult } from "../../postgres/wal/leftover-wal.js";
+import type { NodeContext } from "../context.js";
+import type { GossipTable } from "../peers/gossip.js";
+import { Problems } from "../runtime/logger.js";
+
+export interface LeftoverArchiverOptions
+  extends Pick<NodeContext, "selfId" | "selfName" | "state" | "clock" | "log" | "submit"> {
+  readonly backupAccess?: { readonly archiveLeftovers?: ArchiveLeftovers | undefined } | undefined;
+  readonly peerStatus: Pick<GossipTable, "oldestLsn">;
+  readonly slots: { readonly oldestLsn: LeftoverRequest["primaryFromLsn"] };
+  readonly health: { readonly walSpace: WalSpace | null };
+  readonly reconciler: {
+    readonly observation: Pick<ServerObservation, "inRecovery" | "markerToken" | "timeline"> | null;
+    readonly leaving: boolean;
+  };
+}
+
+/** A new primary takes this long to report its oldest WAL again. */
+const settleMs = 5000;
+/** Without a primary, every file is archived after this time. */
+const primaryPatienceMs = 30_000;
+const retryMs = { first: 5000, longest: 300_000 };
+
+export class LeftoverArchiver {
+  readonly #options: LeftoverArchiverOptions;
+  readonly #problems: Problems;
+  readonly #startedAtMs: number;
+  #followsSinceMs: number | null = null;
+  #running: { readonly needsRoom: boolean; readonly abort: AbortController } | null = null;
+  #retry = { atMs: 0, delayMs: retryMs.first, failedOn: "" };
+  #isDone = false;
+
+  constructor(options: LeftoverArchiverOptions) {
+    this.#options = options;
+    this.#problems = new Problems(options.log, options.clock.now);
+    this.#startedAtMs = options.clock.now();
+  }
+
+  /** Call this every few seconds. */
+  tick(): void {
+    const archive = this.#options.backupAccess?.archiveLeftovers;
+    if (archive === undefined || this.#isDone) return;
+    const { clock, health, reconciler, state } = this.#options;
+    const nowMs = clock.now();
+    const needsRoom = health.walSpace !== null && mustLetGo(health.walSpace);
+    const follows =
+      state().phase.kind === "steady" && tokensEqual(reconciler.observation?.markerToken ?? null, state().current);
+    this.#followsSinceMs = follows ? (this.#followsSinceMs ?? nowMs) : null;
+    if (this.#running !== null) {
+      if (needsRoom && !this.#running.needsRoom) this.#running.abort.abort();
+      return;
+    }
+    const isSettled = nowMs - (this.#followsSinceMs ?? nowMs) >= settleMs;
+    const isDue = nowMs >= this.#retry.atMs && (isSettled || nowMs - this.#startedAtMs >= primaryPatienceMs);
+    if ((isDue || needsRoom) && !reconciler.leaving) void this.#run(archive, isSettled, needsRoom);
+  }
+
+  async #run(archive: ArchiveLeftovers, isSettled: boolean, needsRoom: boolean): Promise<void> {
+    const { clock, log, peerStatus, reconciler, selfId, slots, state } = this.#options;
+    const holder = currentHolder(state()) ?? undefined;
+    const oldestLsn = holder === selfId ? slots.oldestLsn : peerStatus.oldestLsn(holder);
+    const timeline = reconciler.observation?.timeline ?? null;
+    const isInherited = isSettled && timeline !== null && state().archive !== undefined && !state().standby;
+    const request: LeftoverRequest = {
+      primaryFromLsn: isInherited ? oldestLsn : null,
+      timeline: timeline ?? 0,
+      isPrimary: reconciler.observation?.inRecovery === false,
+      needsRoom,
+      failedOn: this.#retry.failedOn,
+    };
+    const abort = new AbortController();
+    this.#running = { needsRoom, abort };
+    const { archived, lost, failure } = await archive(request, abort.signal).catch(
+      (error: unknown): LeftoverResult => ({
+        archived: [],
+        lost: [],
+        failure: { name: "", text: describeError(error) },
+      }),
+    );
+    this.#running = null;
+    if (archived.length > 0) log.info(`archived ${describeFiles(archived)} from this node's time as the primary`);
+    if (lost.length > 0) this.#reportLost(lost, needsRoom);
+    this.#isDone = failure === null;
+    if (failure === null || abort.signal.aborted) return;
+    const subject = "could not archive WAL from this node's time as the primary";
+    this.#problems.tell(`${subject}, and will try again: ${failure.text}`, subject);
+    const { delayMs } = this.#retry;
+    this.#retry = {
+      atMs: clock.now() + delayMs,
+      delayMs: Math.min(2 * delayMs, retryMs.longest),
+      failedOn: failure.name,
+    };
+  }
+
+  #reportLost(names: readonly string[], needsRoom: boolean): void {
+    const { log, submit, selfName } = this.#options;
+    const why = needsRoom ? "its WAL volume is nearly full" : "the archive did not accept them in time";
+    const what = `gave up ${describeFiles(names)} from its time as the primary, because ${why}`;
+    log.warning(`this node ${what}`);
+    void submit({ type: "notice", text: `Node ${selfName} ${what}.` });
+  }
+}
