@@ -513,27 +513,26 @@ typedef struct Orphans
 } Orphans;
 
 /*
- * Kills the server's other processes. `only_writers` selects those connected to a database, which may be about to
- * acknowledge a commit.
+ * Kills the server's other processes. `writers` receives those connected to a database, which may be about to
+ * acknowledge a commit. The others can only add WAL, and would block the next start.
  */
-static Orphans
-kill_orphans(bool only_writers)
+static void
+kill_orphans(Orphans *writers, Orphans *others)
 {
-	Orphans		orphans = {palloc(sizeof(pid_t) * ProcGlobal->allProcCount), 0};
+	*writers = (Orphans) {palloc(sizeof(pid_t) * ProcGlobal->allProcCount), 0};
+	*others = (Orphans) {palloc(sizeof(pid_t) * ProcGlobal->allProcCount), 0};
 
 	for (uint32 i = 0; i < ProcGlobal->allProcCount; i++)
 	{
 		volatile PGPROC *proc = &ProcGlobal->allProcs[i];
 		pid_t		pid = proc->pid;
+		Orphans    *orphans = OidIsValid(proc->databaseId) ? writers : others;
 
-		if (only_writers && !OidIsValid(proc->databaseId))
-			continue;
 		/* Before PostgreSQL 17, a free entry keeps its last process ID, which may now belong to another server. */
 		if (pid <= 0 || pid == MyProcPid || !runs_our_program(pid) || !is_in_our_directory(pid) || kill(pid, SIGKILL) != 0)
 			continue;
-		orphans.pids[orphans.left++] = pid;
+		orphans->pids[orphans->left++] = pid;
 	}
-	return orphans;
 }
 
 static bool
@@ -603,13 +602,15 @@ postmaster_died(Supervisor *supervisor)
 	bool		gone;
 
 	pg_replica_lease_expire();
-	writers = kill_orphans(true);
+	kill_orphans(&writers, &others);
 	killed = writers.left;
+	agent_process_send(&supervisor->agent, agent_message_fenced());
+	agent_process_flush(&supervisor->agent);
 	gone = have_ended_within(&writers, Min(wait_ms, ORPHAN_WAIT_MAX_MS));
 	agent_process_send(&supervisor->agent, agent_message_released(lease.token, killed, gone));
 	flush_within(&supervisor->agent, ORPHAN_WAIT_MS);
-	/* The remaining processes cannot commit, but they would block the next start. */
-	others = kill_orphans(false);
+	/* A backend that was just starting may have been missed. */
+	kill_orphans(&writers, &others);
 	(void) have_ended_within(&others, ORPHAN_WAIT_MS);
 	hang_up_gently(&supervisor->agent, ORPHAN_WAIT_MS);
 	/* Skip the exit handlers, because the killed processes may have left shared memory inconsistent. */

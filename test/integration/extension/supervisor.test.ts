@@ -316,6 +316,7 @@ describe("supervisor: process exits", () => {
       await server.waitForTrue(`EXISTS (${busy})`);
       process.kill(server.postmasterPid(), "SIGKILL");
       const released = await server.message("released");
+      assert.equal(server.messages("fenced").length, 1, "the agent may read the WAL before the backends have exited");
       assert.equal(released.token, "2.5");
       assert.equal(released.gone, true);
       // Idle ones notice by themselves, and may be gone already; the busy one never would.
