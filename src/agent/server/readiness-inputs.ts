@@ -28,6 +28,7 @@ export function readinessInputs(
     selfId,
     config,
     driver,
+    network,
     peerStatus,
     reconciler,
     lastingHang,
@@ -47,6 +48,7 @@ export function readinessInputs(
     selfId: NodeId;
     config: () => AgentConfig;
     driver: RaftDriver;
+    network: { isAuthenticated(): boolean };
     peerStatus: GossipTable;
     reconciler: Reconciler;
     lastingHang: Reporter;
@@ -81,7 +83,7 @@ export function readinessInputs(
       ...reachability.findings,
       ...storageWatch.findings,
       ...reconciler.tracker.findings,
-      ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs),
+      ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs, network.isAuthenticated()),
       ...checkLagLimit({ state: driver.state, selfId, gossip: peerStatus.gossip }, lagLimits(config(), driver.state)),
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
