@@ -51,6 +51,11 @@ export const handedOver: Scenario = {
   async run(script) {
     for (let round = 0; round < 2; round++) await standbyTakesOver(script, await crashWithUnsentWal(script), 300);
     expectNoRewind(script);
+    const losses = script.state.promotions.slice(-3, -1).map(({ loss }) => loss);
+    script.expect(
+      losses.every((loss) => loss?.exact === true && loss.bytes === 0),
+      "history to say that nothing was lost",
+    );
   },
 };
 

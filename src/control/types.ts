@@ -621,6 +621,8 @@ export interface WalOffer {
   readonly timeline: number;
   /** The end of the last complete record. */
   readonly endLsn: Lsn;
+  /** True if it was read after all backends had exited. */
+  readonly isFinal?: true;
 }
 
 /** A data node's progress with the cluster configuration. */

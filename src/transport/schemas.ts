@@ -119,7 +119,9 @@ const gossip: Schema<Gossip> = v.object({
   endOf: v.exactOptional(v.nullable(token)),
   crashWaitMs: v.exactOptional(integer),
   lastCommit: v.exactOptional(v.object({ token, lsn })),
-  walOffer: v.exactOptional(v.object({ token, timeline: integer, endLsn: lsn })),
+  walOffer: v.exactOptional(
+    v.object({ token, timeline: integer, endLsn: lsn, isFinal: v.exactOptional(v.literal(true)) }),
+  ),
   reliedOn: v.exactOptional(v.array(integer)),
   failoverSlots: v.exactOptional(v.boolean()),
   foreignSlots: v.exactOptional(

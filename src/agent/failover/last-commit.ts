@@ -41,6 +41,7 @@ export class LastCommit {
   readonly #problems: Problems;
   /** Valid only while the lease still ends at `leaseEndMs`, because a renewal allows more commits. */
   #found: Found | null = null;
+  #haveBackendsExited = false;
   #reading: Promise<void> | null = null;
   /** The members for which WAL is being read. On stalled storage, each read would occupy another thread. */
   readonly #serving = new Set<NodeId>();
@@ -96,9 +97,10 @@ export class LastCommit {
     router.send(to, { kind: "wal", token, fromLsn, data });
   }
 
-  /** Reads the WAL again, because backends that were being killed may have added to it. Never rejects. */
+  /** Call once all backends have exited. Reads the WAL again, because they may have added to it. Never rejects. */
   async lookAgain(): Promise<void> {
     await this.#reading;
+    this.#haveBackendsExited = true;
     if (this.#current() !== null) this.#read();
     else this.look();
     await this.#reading;
@@ -150,9 +152,10 @@ export class LastCommit {
     const from = token && unreplicatedFrom({ state: state(), gossip }, selfId, token);
     if (token === null || from === null) return;
     const leaseEndMs = lease.endsByMs;
+    const finality = this.#haveBackendsExited ? ({ isFinal: true } as const) : {};
     try {
       const { endLsn, commitLsn } = await postmaster.findWalEnd(from.timeline, from.lsn);
-      this.#found = { offer: { token, timeline: from.timeline, endLsn }, commitLsn, leaseEndMs };
+      this.#found = { offer: { token, timeline: from.timeline, endLsn, ...finality }, commitLsn, leaseEndMs };
     } catch (error) {
       this.#retryAtMs = clock.now() + leaseMs();
       this.#problems.tell(`could not tell whether a standby has this server's last commit: ${describeError(error)}`);

@@ -39,6 +39,7 @@ import {
 } from "./positions.js";
 import { isReserve } from "./sites/sync-set.js";
 import { absent, holderAfterRestart, holderWaitMs, isBeyondCompare, stragglers, tooFew } from "./sufficiency.js";
+import { hasFinalOffer } from "./wal-handover.js";
 
 export type Election =
   | { readonly ready: true; readonly best: Candidate; readonly text: string; readonly loss: Loss | undefined }
@@ -303,13 +304,14 @@ function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Cand
 /** Returns how much of the old primary's WAL is lost up to its last known commit, or undefined if there was no primary. */
 function lossBy(input: LeaderInput, recruit: Recruit, chosen: Candidate): Loss | undefined {
   if (input.state.lastGranted === null) return undefined;
-  if (hasAllKnown(input, chosen)) return nothingLost;
+  if (hasAllKnown(input, chosen) || hasFinalOffer(input, chosen)) return nothingLost;
   const end = endOf(input, recruit);
   return estimateLoss(end.lsn, sharedUpTo(input.state, end, chosen.report));
 }
 
 function lagOf(input: LeaderInput, recruit: Recruit, chosen: Candidate, end = endOf(input, recruit)): LagVerdict {
-  if (input.state.lastGranted === null || hasAllKnown(input, chosen)) return { tooFar: false, text: "" };
+  if (input.state.lastGranted === null || hasAllKnown(input, chosen) || hasFinalOffer(input, chosen))
+    return { tooFar: false, text: "" };
   return judgeLag(input, end, sharedUpTo(input.state, end, chosen.report));
 }
 

@@ -8,7 +8,7 @@ import type { WalOffer } from "../types.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput, NodeAction, NodeInput } from "./decisions.js";
-import { type Candidate, dataVoters, positionsOf, type Recruit } from "./positions.js";
+import { type Candidate, dataVoters, hasReached, positionsOf, type Recruit } from "./positions.js";
 
 /** The last primary's offer, or null. */
 export function walOfferOf({ state: { lastGranted }, gossip }: Pick<LeaderInput, "state" | "gossip">): WalOffer | null {
@@ -58,6 +58,12 @@ export function whyHandoverIsAwaited(input: LeaderInput, recruit: Recruit, chose
     (isElectable(member) && comparePreference(state, member, chosen.member) < 0);
   const behind = positionsOf(input, dataVoters(input)).find((one) => matters(one) && lacks(one, offer));
   return behind === undefined ? null : `waiting a moment for ${behind.member.name} to fetch the last primary's WAL`;
+}
+
+/** True if the node has all WAL that the last primary ever wrote. */
+export function hasFinalOffer(input: LeaderInput, { report }: Candidate): boolean {
+  const offer = walOfferOf(input);
+  return offer?.isFinal === true && report.timeline === offer.timeline && hasReached(report, offer.token, offer.endLsn);
 }
 
 function lacks({ report }: Candidate, { token, endLsn }: WalOffer): boolean {

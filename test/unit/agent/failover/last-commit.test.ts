@@ -95,6 +95,7 @@ test("the WAL is read again once the backends have exited", async () => {
   await node.look();
   node.commitEnd = "0/400";
   await node.lastCommit.lookAgain();
+  assert.equal(node.lastCommit.gossip().walOffer?.isFinal, true);
   assert.deepEqual(node.said, { token: node.token, lsn: "0/400" });
 });
 

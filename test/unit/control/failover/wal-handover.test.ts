@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { NodeInput } from "../../../../src/control/failover/decisions.js";
 import { decideNode } from "../../../../src/control/failover/node.js";
 import { nodeInput, position, steadyCluster } from "../fixtures.js";
-import { elect, heard, retag } from "../leader-fixtures.js";
+import { elect, heard, promotion, retag } from "../leader-fixtures.js";
 
 type Steady = ReturnType<typeof steadyCluster>;
 interface Change extends Partial<Omit<NodeInput, "server" | "offered">> {
@@ -118,6 +118,21 @@ test("the election waits briefly for the end of the offered WAL, and longer for 
   assert.match(choose(recruiting(), "0/300", "0/200", 99), /waiting a moment for b to fetch/);
   assert.equal(choose(recruiting(), "0/300", "0/200", 100), "promote 2");
   assert.match(choose(recruiting(), "0/280", "0/200", 100), /waiting for a to hand over its WAL or recover/);
+});
+
+test("a promotion records that nothing is lost only if the node has reached the end of a final offer", () => {
+  const isExact = (lsn: string, finality: { isFinal?: true }) => {
+    const cluster = recruiting();
+    const token = cluster.first;
+    const walOffer = { token, timeline: 2, endLsn: "0/400", ...finality };
+    const gossip = heard({ 1: { role: "stopped", crashWaitMs: 0, walOffer } });
+    const report = position({ token, timeline: 2, lsn });
+    return promotion(cluster, { 2: report, 3: report }, { selfId: 2, gossip, phaseSinceMs: 99_000 }).loss?.exact;
+  };
+  assert.deepEqual(
+    [isExact("0/400", { isFinal: true }), isExact("0/3F8", { isFinal: true }), isExact("0/400", {})],
+    [true, false, false],
+  );
 });
 
 test("the election waits briefly for a preferred standby to become level", () => {
