@@ -5,7 +5,7 @@
 import type { Millis, NodeId } from "../../raft/types.js";
 import { type Finding, warning } from "../api/findings.js";
 import { isElectable, promotionOf } from "../membership/members.js";
-import { ageOfMissing, type CommitHistory } from "../peers/commit-history.js";
+import { ageOfMissing, type CommitHistory, type CommitMark } from "../peers/commit-history.js";
 import { type HeardGossip, writtenUnder } from "../peers/heard.js";
 import type { AgentConfig, ControlState, Lsn, Token } from "../types.js";
 import { compareLsn, lsnDifference } from "../values/lsn.js";
@@ -133,15 +133,23 @@ export function checkLagLimit(
   const hasSuccessor = state.members.some((member) => member.id !== selfId && isElectable(member));
   if (limit <= 0 || hasSet(state.durability) || !hasSuccessor) return [];
   if (own?.gossip.role !== "primary" || own.commits === undefined) return [];
-  const { marks, workedMs } = own.commits;
-  let busyMs = 0;
-  for (const [at, { lsn, afterMs, byMs }] of marks.entries()) {
-    const bytes = lsnDifference(lsn, marks[at - 1]?.lsn ?? lsn);
-    if (workedMs - afterMs <= recentMs && bytes * ordinaryLagMs > limit * (byMs - afterMs)) busyMs += byMs - afterMs;
-  }
-  if (busyMs < oftenMs) return [];
+  if (busyMs(own.commits, limit) < oftenMs) return [];
   const setting = "pg_replica.maximum_lag_on_failover";
   const problem = `${setting} (${Math.ceil(limit / 1024)} kB) is less than one second of this server's recent WAL, so ordinary lag can block a failover`;
   const fix = `Limit the loss by age instead: run "pg_replica config set pg_replica.maximum_lag_time_on_failover=10s ${setting}=-1". Start a witness with --maximum-lag-time-on-failover 10s.`;
   return [warning("lag", setting, problem, fix)];
+}
+
+/** For how long the primary has recently committed more than `limit` per second. Single reports are too short to show a rate. */
+function busyMs({ marks, workedMs }: CommitHistory, limit: number): Millis {
+  let total = 0;
+  let from: CommitMark | undefined;
+  for (const mark of marks.filter(({ byMs }) => workedMs - byMs <= recentMs)) {
+    from ??= mark;
+    const spanMs = mark.byMs - from.byMs;
+    if (spanMs < ordinaryLagMs) continue;
+    if (lsnDifference(mark.lsn, from.lsn) * ordinaryLagMs > limit * spanMs) total += spanMs;
+    from = mark;
+  }
+  return total;
 }

@@ -143,6 +143,8 @@ test("doctor warns of a size limit only if the primary has often committed that 
       { maximumLagOnFailover: limit },
     );
   assert.match(warnings(busy(12), megabyte)[0]?.fix ?? "", /maximum_lag_time_on_failover=10s/);
+  const inBursts = repeat(20, (second) => [100 * (1 + (second >> 2)), 600]);
+  assert.equal(warnings(inBursts, megabyte).length, 1);
   assert.deepEqual(warnings(busy(5), megabyte), []);
   assert.deepEqual(warnings([...busy(12), ...repeat(60, () => [1200, 1200])], megabyte), []);
   for (const limit of [-1, 0, 200 * megabyte]) assert.deepEqual(warnings(busy(12), limit), []);
