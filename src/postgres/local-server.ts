@@ -13,7 +13,7 @@ import { Configurator, type ServerContext } from "./config/configure.js";
 import type { DisabledLine } from "./config/rejected-lines.js";
 import { askForStandbyMeanwhile } from "./config/standby-signal.js";
 import { ServerError } from "./errors.js";
-import { follow, followUnasked, receiverConninfo } from "./replication/follow.js";
+import { follow, followUnasked } from "./replication/follow.js";
 import { keepLogicalSlots } from "./replication/logical-slots.js";
 import { writeMarker } from "./replication/marker.js";
 import { MarkerDatabase } from "./replication/marker-database.js";
@@ -28,13 +28,13 @@ import { ServerStallProbes } from "./server/stall-probes.js";
 import { type ReplayEnd, StartupProcess } from "./server/startup-process.js";
 import { createUpstreamAccess } from "./standby/access.js";
 import type { LocalServer } from "./types.js";
+import { endAbandonedRecord } from "./wal/abandoned-record.js";
 import { chooseTimeline } from "./wal/chosen-timeline.js";
 import { WalDamage } from "./wal/damaged-wal.js";
 import { DivergedWal } from "./wal/diverged-wal.js";
 import { HandedWal } from "./wal/handed-wal.js";
 import { countCommits } from "./wal/lost-commits.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
-import { bringForkSegment } from "./wal/switch-segment-fetch.js";
 import { leftTimelineAt, reserveTimelines } from "./wal/timeline-history.js";
 
 export interface LocalServerOptions {
@@ -109,11 +109,11 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     },
     leftTimelineAt: (timeline, earlier) => leftTimelineAt(pgdata, timeline, earlier),
     follow: async (target) => {
-      await bringForkSegment(options, target.forks ?? [], receiverConninfo(target));
+      await endAbandonedRecord(pgdata, target.forks ?? []);
       await follow(context, target);
     },
     followUnasked: async (target) => {
-      if (target !== null) await bringForkSegment(options, target.forks ?? [], receiverConninfo(target));
+      if (target !== null) await endAbandonedRecord(pgdata, target.forks ?? []);
       startupProcess.disturbed();
       return followUnasked(context, target).finally(() => startupProcess.disturbed());
     },

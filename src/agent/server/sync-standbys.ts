@@ -89,8 +89,8 @@ export class SyncStandbys {
   }
 
   /**
-   * A standby that received the start of a long record from the old primary requests the segment in which that record
-   * would have ended. Without a WAL switch, this server might not reach that segment until writes are enabled.
+   * A standby before 0.5.0 that received the start of a long record from the old primary requests the segment in which
+   * that record would have ended. Without a WAL switch, this server might not reach that segment until writes are enabled.
    */
   async #switchOnce(): Promise<void> {
     if (this.#hasSwitched) return;

@@ -27,7 +27,6 @@ import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
 import { makeRoomToStart } from "../wal/room-to-start.js";
 import { completeForkSegments } from "../wal/switch-segment.js";
 import { correctHistory } from "../wal/timeline-history.js";
-import { cutTornRecord } from "../wal/torn-record.js";
 import { keepLeftovers } from "./archive.js";
 import { fixedEntry } from "./entries.js";
 import { PrepareError } from "./errors.js";
@@ -54,7 +53,6 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
   if (!isRejoinPending(stateDir)) await makeRoomToStart({ pgdata, stateDir, log: options.log });
   await pruneDivergedWal({ pgdata, stateDir, log: options.log });
   completeForks(pgdata, options.log);
-  await cutOffTornRecord(pgdata, options.log);
   if (!isRejoinPending(stateDir)) {
     checkDataDirectory(pgdata);
     if (!isServerRunning(pgdata)) await keepLeftovers({ ...options, pgdata });
@@ -92,14 +90,6 @@ function completeForks(pgdata: string, log: PrepareOptions["log"]): void {
     // PostgreSQL reports a damaged control file at startup, and a rejoin replaces it.
     if (!(error instanceof ControlFileError)) throw error;
   }
-}
-
-/** The server can start without this, and reports damaged files better. */
-async function cutOffTornRecord(pgdata: string, log: PrepareOptions["log"]): Promise<void> {
-  if (isServerRunning(pgdata)) return;
-  const lsn = await cutTornRecord(pgdata).catch(() => null);
-  if (lsn !== null)
-    log("info", `removed the incomplete WAL record at ${lsn}, which the server was writing when it crashed`);
 }
 
 function checkOwner(pgdata: string): void {

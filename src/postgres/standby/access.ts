@@ -8,7 +8,7 @@ import { leaveArchive, upstreamArchivePrefix } from "../config/restore-command.j
 import type { Configured } from "../config/settings.js";
 import { newestTimeline } from "../prepare/wal-chain.js";
 import { receiverConninfo } from "../replication/follow.js";
-import { bringForkSegment } from "../wal/switch-segment-fetch.js";
+import { endAbandonedRecord } from "../wal/abandoned-record.js";
 import { readHistory } from "../wal/timeline-history.js";
 import { hasSameWal } from "./compare-wal.js";
 import { askRole, dropSlot, inspectServer, keepSlot, parseHistory } from "./remote.js";
@@ -43,7 +43,7 @@ async function attach(
   const { dsn, applicationName, slotName, restoreCommand, forks } = source;
   const conninfo = dsn === null ? "" : receiverConninfo({ dsn, applicationName });
   const { versionNum, settings } = await access.status();
-  await bringForkSegment(server, forks, conninfo);
+  await endAbandonedRecord(server.pgdata, forks);
   const target_session_attrs = versionNum >= 140_000 ? "primary" : "read-write";
   // The node's own archive holds this cluster's former history, which it may have left.
   const archive = leaveArchive(await configurator.fileSettings(), settings.configFile, log);

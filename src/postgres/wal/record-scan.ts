@@ -130,7 +130,7 @@ class Scan {
 }
 
 /** xlp_rem_len, if the page begins with the rest of a record. */
-function continuedBytes(page: DataView): number {
+export function continuedBytes(page: DataView): number {
   return page.getUint16(2, isLittleEndian) & firstIsContinuation ? page.getUint32(16, isLittleEndian) : 0;
 }
 
@@ -173,8 +173,12 @@ export class Pages {
   /** Returns the start of the last of the written segments that follow the one containing `position`, or of that one. */
   async lastSegment(position: bigint): Promise<bigint> {
     let last = position - (position % this.segmentBytes);
-    while (await this.read(last + this.segmentBytes, Number(this.pageBytes))) last += this.segmentBytes;
-    return last;
+    for (;;) {
+      const page = await this.read(last + this.segmentBytes, Number(this.pageBytes));
+      // A promotion recycles the parent timeline's later segments, possibly to the same addresses. xlp_tli tells.
+      if (page?.getUint32(4, isLittleEndian) !== this.#timeline) return last;
+      last += this.segmentBytes;
+    }
   }
 
   async #readChunk(address: bigint, length: number): Promise<Buffer<ArrayBuffer>> {

@@ -38,16 +38,23 @@ export async function findWalEnd(pgdata: string, timeline: number, from: Lsn): P
 }
 
 /** Scans some of the last complete records. @param position in a written segment, from which the others follow */
-export async function lastRecords(
+async function lastRecords(
   pages: Pages,
   position: bigint,
 ): Promise<{ readonly start: bigint; readonly end: bigint; readonly commitEnd: bigint | null }> {
-  const { pageBytes } = pages;
+  const { pageBytes, segmentBytes } = pages;
   const top = later(position, await pages.lastSegment(position));
-  // A record is shorter than 1 GB, and so is a segment.
-  for (let back = pageBytes; back <= top && back <= 1n << 32n; back *= 2n) {
-    const { start, end, commitEnd } = await scanRecords(pages, top - (top % pageBytes) + pageBytes - back);
+  const segmentAt = (address: bigint) => address - (address % segmentBytes);
+  for (let back = pageBytes, isOldest = false; !isOldest; back *= 2n) {
+    let address = later(0n, top - (top % pageBytes) + pageBytes - back);
+    // A long record can begin in the oldest segment.
+    while (address < segmentAt(top) && (await pages.read(segmentAt(address), Number(pageBytes))) === null) {
+      address = segmentAt(address) + segmentBytes;
+      isOldest = true;
+    }
+    const { start, end, commitEnd } = await scanRecords(pages, address);
     if (start !== null && end !== null) return { start, end, commitEnd };
+    isOldest ||= address === 0n;
   }
   throw new ServerError("SERVER_STATE", `could not read the WAL at ${formatLsn(top)}`);
 }

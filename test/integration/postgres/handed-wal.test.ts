@@ -7,7 +7,6 @@ import { type TestContext, test } from "node:test";
 import { compareLsn, formatLsn, parseLsn } from "../../../src/control/values/lsn.js";
 import { segmentName } from "../../../src/postgres/prepare/wal-chain.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
-import { cutTornRecord } from "../../../src/postgres/wal/torn-record.js";
 import { findWalEnd, readWal } from "../../../src/postgres/wal/wal-end.js";
 import { own } from "../../harness/installation.js";
 import { childPids } from "../../harness/server.js";
@@ -109,10 +108,9 @@ test("a record in a half-written page is not offered", async (t) => {
   assert.equal((await local.pledge(pledge)).lsn, torn.endLsn);
 });
 
-test("a primary that crashed within a record of several segments follows its successor once that record is cut off", async (t) => {
+test("a primary that crashed within a record of several segments follows its successor", async (t) => {
   const { primary, standby, local, from } = await pair(t);
   await primary.query("INSERT INTO t VALUES ('kept')");
-  assert.equal(await cutTornRecord(primary.pgdata), null);
   const client = await primary.connect();
   client.on("error", () => undefined);
   await client.query("BEGIN; SELECT txid_current()");
@@ -120,13 +118,14 @@ test("a primary that crashed within a record of several segments follows its suc
   const children = childPids(primary.postmasterPid());
   for (const { pid } of rows) if (children.includes(pid)) signal(pid, "SIGSTOP");
   await client.query("SELECT pg_logical_emit_message(true, 'p', repeat('x', 45 << 20))");
+  const last = await primary.text("SELECT pg_walfile_name(pg_current_wal_lsn())");
   await primary.killAll();
+  // Only at the start of a segment does recovery keep waiting for the rest.
+  rmSync(join(primary.pgdata, "pg_wal", last));
 
   const endLsn = await handOver(primary, local, from);
   assert.equal((await local.pledge(pledge)).lsn, endLsn);
   await standby.query("SELECT pg_promote()");
-  assert.notEqual(await cutTornRecord(primary.pgdata), null);
-  assert.equal(await cutTornRecord(primary.pgdata), null);
 
   await standby.query("ALTER SYSTEM SET wal_keep_size = '1GB'");
   await standby.query("SELECT pg_reload_conf()");
@@ -134,8 +133,8 @@ test("a primary that crashed within a record of several segments follows its suc
   primary.write("standby.signal", "");
   await primary.startWith([]);
   await waitFor("the end of replay", async () => (await primary.local().observe()).replayDone);
-  await primary.query(`ALTER SYSTEM SET primary_conninfo = '${standby.dsn}'`);
-  await primary.query("SELECT pg_reload_conf()");
+  const target = { token: { term: 1, index: 1 }, dsn: standby.dsn, applicationName: "old", slotName: "" };
+  await primary.local().follow({ ...target, forks: [{ lsn: endLsn, from: 1, to: 2 }] });
   await primary.waitForTrue("(SELECT count(*) FROM t) = 5");
   assert.doesNotMatch(primary.log(), /PANIC/);
 });

@@ -2,12 +2,15 @@
 // @tier quick
 // @postgres 13 installed 18
 import assert from "node:assert/strict";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
+import { compareLsn } from "../../../src/control/values/lsn.js";
 import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import { stopServer, waitForShutdownCheckpoint } from "../../../src/postgres/server/postmaster.js";
 import { filesToArchive } from "../../../src/postgres/wal/archive-status.js";
+import { findWalEnd } from "../../../src/postgres/wal/wal-end.js";
+import { own } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";
 
@@ -182,43 +185,50 @@ describe("shutdown for a switchover", () => {
 });
 
 describe("promotion after the primary failed inside a record that spans segments", () => {
-  const cluster = new ServerGroup();
-  after(() => cluster.close());
-
-  it("is followed by a standby that also received the whole first segment", async () => {
-    const primary = await cluster.primary(["wal_keep_size=1GB"]);
-    const next = await cluster.standby("next", primary);
-    const third = await cluster.standby("third", primary);
-    for (const standby of [next, third]) await standby.terminate();
-    const emit = (bytes: number) => primary.query(`SELECT pg_logical_emit_message(true, '', repeat('x', ${bytes}))`);
-    const size = 16 << 20;
-    const left = async () => size - Number(await primary.text(`SELECT (pg_current_wal_lsn() - '0/0') % ${size}`));
-    // Page headers take a part of it.
-    for (let bytes = await left(); bytes > 200_000; bytes = await left()) await emit(Math.floor(bytes * 0.99));
-    const segment = await primary.text("SELECT pg_walfile_name(pg_current_wal_lsn())");
-    await emit(300_000);
-    await primary.killAll();
-    for (const standby of [next, third]) {
-      const received = join(standby.pgdata, "pg_wal", segment);
-      writeFileSync(received, readFileSync(join(primary.pgdata, "pg_wal", segment)));
-      await standby.start();
-    }
-    const nextLocal = next.local();
-    const thirdLocal = third.local();
-    for (const local of [nextLocal, thirdLocal]) {
-      await waitFor("replay to finish", async () => (await local.observe()).replayDone);
-    }
-    await nextLocal.maintainSlots({ token: { term: 1, index: 3 }, members: [{ id: 3, confirmedLsn: null }] });
-    const { forkLsn: lsn, timeline: to } = await nextLocal.promote(10_000, 1);
-    await next.query("CREATE TABLE after_fork AS SELECT 1 AS i");
-    const postmasterPid = third.postmasterPid();
-    // The record was to end in a segment that the new primary has not come to.
-    await thirdLocal.follow({ ...member(next.dsn, 3), forks: [{ lsn, from: 1, to }] });
-    await next.query("INSERT INTO after_fork VALUES (2)");
-    // PostgreSQL 13 goes on only when a whole page of the next segment is there.
-    await next.query("SELECT pg_logical_emit_message(true, '', repeat('x', 8192))");
-    await caughtUp(next, third);
-    assert.equal(await third.text("SELECT count(*) FROM after_fork"), "2");
-    assert.equal(third.postmasterPid(), postmasterPid);
-  });
+  for (const [what, megabytes, beginsSegment] of [
+    ["the whole first segment", 17, false],
+    ["two segments that hold nothing else", 33, true],
+  ] as const) {
+    it(`is followed by a standby that also received ${what}`, async (t) => {
+      const cluster = new ServerGroup();
+      t.after(() => cluster.close());
+      const primary = await cluster.primary(["wal_keep_size=1GB"]);
+      const next = await cluster.standby("next", primary);
+      const third = await cluster.standby("third", primary);
+      for (const standby of [next, third]) await standby.terminate();
+      await primary.query("SELECT pg_switch_wal()");
+      if (!beginsSegment) await primary.query("CREATE TABLE before_fork ()");
+      await primary.query(`SELECT pg_logical_emit_message(true, '', repeat('x', ${megabytes} << 20))`);
+      const last = await primary.text("SELECT pg_walfile_name(pg_current_wal_lsn())");
+      await primary.killAll();
+      const directory = join(primary.pgdata, "pg_wal");
+      const received = readdirSync(directory).filter((name) => name.length === last.length && name < last);
+      for (const standby of [next, third]) {
+        for (const name of received) {
+          const path = join(standby.pgdata, "pg_wal", name);
+          writeFileSync(path, readFileSync(join(directory, name)));
+          own(path);
+        }
+        await standby.start();
+      }
+      const nextLocal = next.local();
+      const thirdLocal = third.local();
+      for (const local of [nextLocal, thirdLocal]) {
+        await waitFor("replay to finish", async () => (await local.observe()).replayDone);
+      }
+      await nextLocal.maintainSlots({ token: { term: 1, index: 3 }, members: [{ id: 3, confirmedLsn: null }] });
+      const { forkLsn: lsn, timeline: to } = await nextLocal.promote(10_000, 1);
+      await next.query("CREATE TABLE after_fork AS SELECT 1 AS i");
+      // The promotion has recycled the record's segments.
+      const { endLsn } = await findWalEnd(next.pgdata, to, lsn);
+      assert(compareLsn(endLsn, await next.text("SELECT pg_current_wal_insert_lsn()")) <= 0);
+      const postmasterPid = third.postmasterPid();
+      // The record was to end in a segment that the new primary has not come to.
+      await thirdLocal.follow({ ...member(next.dsn, 3), forks: [{ lsn, from: 1, to }] });
+      await next.query("INSERT INTO after_fork VALUES (2)");
+      await caughtUp(next, third);
+      assert.equal(await third.text("SELECT count(*) FROM after_fork"), "2");
+      assert.equal(third.postmasterPid(), postmasterPid);
+    });
+  }
 });

@@ -92,6 +92,19 @@ it("follows a record that spans segments, also from a position inside it", async
   }
 });
 
+it("finds the end before an incomplete record that begins in the oldest segment", async () => {
+  const client = await server.connect();
+  try {
+    await server.query("SELECT pg_switch_wal()");
+    await server.query("CHECKPOINT");
+    const from = await flushed();
+    await client.query("BEGIN; SELECT pg_logical_emit_message(true, 'p', repeat('x', 33 * 1024 * 1024))");
+    assert.equal(await scan(from), from);
+  } finally {
+    await client.end();
+  }
+});
+
 it("finds a commit after a segment switch, and a prepared transaction", async () => {
   const from = await flushed();
   await server.query("SELECT pg_switch_wal()");
