@@ -15,7 +15,7 @@ SOURCES = \
 		slot_lookup catalog_horizon slot_copies) \
 	$(addprefix log/,log_filter log_throttle log_relay) \
 	$(addprefix workers/,status worker_control worker_sql worker) \
-	$(addprefix supervisor/,agent_process agent_message supervisor) \
+	$(addprefix supervisor/,agent_process agent_message orphans supervisor) \
 	socket_call primary_start shared_memory hooks pg_replica
 OWN_HEADERS = $(wildcard *.h */*.h)
 

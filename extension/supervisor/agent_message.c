@@ -484,12 +484,6 @@ agent_message_shutdown(void)
 }
 
 char *
-agent_message_fenced(void)
-{
-	return pstrdup("{\"type\":\"fenced\"}");
-}
-
-char *
 agent_message_released(PgReplicaToken token, int backends, bool gone)
 {
 	StringInfoData json;

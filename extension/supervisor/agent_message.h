@@ -53,7 +53,6 @@ extern char *agent_message_replay(int64 id, uint64 lsn, uint32 timeline, bool at
 extern char *agent_message_status(int64 id);
 extern char *agent_message_streams(int64 id);
 extern char *agent_message_shutdown(void);
-extern char *agent_message_fenced(void);
 extern char *agent_message_released(PgReplicaToken token, int backends, bool gone);
 
 #pragma GCC visibility pop

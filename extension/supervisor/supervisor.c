@@ -10,7 +10,6 @@
 #include <poll.h>
 #include <signal.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -44,6 +43,7 @@
 #include "log/log_relay.h"
 #include "supervisor/agent_message.h"
 #include "supervisor/agent_process.h"
+#include "supervisor/orphans.h"
 #include "supervisor/supervisor.h"
 #include "wal/resume_check.h"
 #include "wal/successors.h"
@@ -452,104 +452,6 @@ reap_agent(Supervisor *supervisor)
 
 /* ---- the postmaster died ---- */
 
-/* True if the process runs the same executable as this one. This guards against PID reuse. */
-static bool
-runs_our_program(pid_t pid)
-{
-	char		path[64];
-	char		ours[MAXPGPATH];
-	char		theirs[MAXPGPATH];
-	ssize_t		our_length;
-	ssize_t		their_length;
-
-	snprintf(path, sizeof(path), "/proc/%d/exe", (int) pid);
-	our_length = readlink("/proc/self/exe", ours, sizeof(ours));
-	their_length = readlink(path, theirs, sizeof(theirs));
-	if (their_length < 0)
-		return errno != ENOENT;
-	return our_length == their_length && memcmp(ours, theirs, our_length) == 0;
-}
-
-/* Every server process has the data directory as its working directory, like this one. */
-static bool
-is_in_our_directory(pid_t pid)
-{
-	char		path[64];
-	struct stat ours;
-	struct stat theirs;
-
-	snprintf(path, sizeof(path), "/proc/%d/cwd", (int) pid);
-	return stat(".", &ours) == 0 && stat(path, &theirs) == 0 && ours.st_dev == theirs.st_dev &&
-		ours.st_ino == theirs.st_ino;
-}
-
-/* True if the process is gone or is a zombie. */
-static bool
-has_ended(pid_t pid)
-{
-	char		path[64];
-	char		text[512];
-	char	   *state;
-	FILE	   *file;
-	size_t		length;
-
-	snprintf(path, sizeof(path), "/proc/%d/stat", (int) pid);
-	file = fopen(path, "r");
-	if (file == NULL)
-		return errno == ENOENT;
-	length = fread(text, 1, sizeof(text) - 1, file);
-	fclose(file);
-	text[length] = '\0';
-	/* The format is "pid (name) state ...", and the name can contain any character. */
-	state = strrchr(text, ')');
-	return length == 0 || (state != NULL && (state[2] == 'Z' || state[2] == 'X'));
-}
-
-/* Killed processes whose exit has not been observed yet. */
-typedef struct Orphans
-{
-	pid_t	   *pids;
-	int			left;
-} Orphans;
-
-/*
- * Kills the server's other processes. `writers` receives those connected to a database, which may be about to
- * acknowledge a commit. The others can only add WAL, and would block the next start.
- */
-static void
-kill_orphans(Orphans *writers, Orphans *others)
-{
-	*writers = (Orphans) {palloc(sizeof(pid_t) * ProcGlobal->allProcCount), 0};
-	*others = (Orphans) {palloc(sizeof(pid_t) * ProcGlobal->allProcCount), 0};
-
-	for (uint32 i = 0; i < ProcGlobal->allProcCount; i++)
-	{
-		volatile PGPROC *proc = &ProcGlobal->allProcs[i];
-		pid_t		pid = proc->pid;
-		Orphans    *orphans = OidIsValid(proc->databaseId) ? writers : others;
-
-		/* Before PostgreSQL 17, a free entry keeps its last process ID, which may now belong to another server. */
-		if (pid <= 0 || pid == MyProcPid || !runs_our_program(pid) || !is_in_our_directory(pid) || kill(pid, SIGKILL) != 0)
-			continue;
-		orphans->pids[orphans->left++] = pid;
-	}
-}
-
-static bool
-have_ended_within(Orphans *orphans, uint64 wait_ms)
-{
-	uint64		deadline = pg_replica_boottime_ns() + wait_ms * NANOS_PER_MILLI;
-
-	for (;;)
-	{
-		while (orphans->left > 0 && has_ended(orphans->pids[orphans->left - 1]))
-			orphans->left--;
-		if (orphans->left == 0 || pg_replica_boottime_ns() >= deadline)
-			return orphans->left == 0;
-		pg_usleep(1000);
-	}
-}
-
 /* Writes the queued output, waiting up to `ms` for the agent. */
 static void
 flush_within(AgentProcess *agent, int ms)
@@ -594,24 +496,19 @@ static void
 postmaster_died(Supervisor *supervisor)
 {
 	PgReplicaLease lease = pg_replica_lease_read();
-	/* Unless these processes exit, the other nodes wait for lease expiry, so there is no reason to give up sooner. */
+	/* Unless the backends halt, the other nodes wait for lease expiry, so there is no reason to give up sooner. */
 	uint64		wait_ms = Max(ORPHAN_WAIT_MS, pg_replica_lease_remaining_ms(&lease));
-	Orphans		writers;
-	Orphans		others;
-	int			killed;
+	Orphans		backends;
 	bool		gone;
 
 	pg_replica_lease_expire();
-	kill_orphans(&writers, &others);
-	killed = writers.left;
-	agent_process_send(&supervisor->agent, agent_message_fenced());
-	agent_process_flush(&supervisor->agent);
-	gone = have_ended_within(&writers, Min(wait_ms, ORPHAN_WAIT_MAX_MS));
-	agent_process_send(&supervisor->agent, agent_message_released(lease.token, killed, gone));
+	gone = orphans_halt(&backends, Min(wait_ms, ORPHAN_WAIT_MAX_MS));
+	agent_process_send(&supervisor->agent, agent_message_released(lease.token, backends.count, gone));
 	flush_within(&supervisor->agent, ORPHAN_WAIT_MS);
-	/* A backend that was just starting may have been missed. */
-	kill_orphans(&writers, &others);
-	(void) have_ended_within(&others, ORPHAN_WAIT_MS);
+	/* From now on the agent writes to the log itself. */
+	if (supervisor->agent.fd >= 0)
+		(void) shutdown(supervisor->agent.fd, SHUT_WR);
+	orphans_remove(&backends);
 	hang_up_gently(&supervisor->agent, ORPHAN_WAIT_MS);
 	/* Skip the exit handlers, because the killed processes may have left shared memory inconsistent. */
 	_exit(1);
@@ -774,4 +671,5 @@ pg_replica_register_supervisor(void)
 	strlcpy(worker.bgw_library_name, "pg_replica", BGW_MAXLEN);
 	strlcpy(worker.bgw_function_name, "pg_replica_supervisor_main", BGW_MAXLEN);
 	RegisterBackgroundWorker(&worker);
+	orphans_install_handler();
 }

@@ -203,12 +203,6 @@ export class Agent implements Owner {
     if (this.#surrendersVote()) this.#components?.announce();
   }
 
-  /** The supervisor has expired the lease and killed the backends. Handing over WAL need not wait for their exit. */
-  backendsKilled(): void {
-    this.#components?.lease.endedForGood();
-    this.#components?.lastCommit.look();
-  }
-
   backendsEnded(gone: boolean): void {
     this.#backendsGone = gone;
   }

@@ -621,7 +621,7 @@ export interface WalOffer {
   readonly timeline: number;
   /** The end of the last complete record. */
   readonly endLsn: Lsn;
-  /** True if it was read after all backends had exited. */
+  /** True if it was read when no backend could run again. */
   readonly isFinal?: true;
 }
 

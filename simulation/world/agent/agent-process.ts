@@ -85,7 +85,6 @@ export class AgentProcess extends Process {
         agent.supervisorGone();
         agent.postmasterGone();
       });
-      if (host.isFenced) this.#once("backends killed", () => agent.backendsKilled());
       if (backendsGone !== null) this.#once("backends exit", () => agent.backendsEnded(backendsGone));
     } else if (host.phase === "stopping") this.#once("shutdown", () => agent.serverStopping());
   }

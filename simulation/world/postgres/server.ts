@@ -98,8 +98,6 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   orphans = false;
   /** Whether the backends of a dead postmaster exited in time; null while unknown. */
   backendsGone: boolean | null = null;
-  /** True once the supervisor of a dead postmaster has expired the lease. Its backends may still be exiting. */
-  isFenced = false;
   /** Present while the startup process is unaware of handed WAL: where it thinks that the WAL ends. */
   knownEnd: number | null = null;
   /** The receive position, which handed WAL does not move; null if it is `flushed`. */
@@ -477,13 +475,6 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     const afterMs = linger ? cluster.delay(cluster.knobs.orphanMs) + 300 : cluster.delay(5);
     // No server, and so no agent, can start on this machine until then.
     cluster.world.effect(cluster.world.nowMs + afterMs);
-    cluster.later(this.id, afterMs / 2, "orphans are killed", () => {
-      if (this.life !== life || !this.orphans || linger) return;
-      this.expireLease();
-      this.isFenced = true;
-      // A write that had begun still completes.
-      if (cluster.chance(0.2)) this.append();
-    });
     cluster.later(this.id, afterMs, "orphans end", () => {
       if (this.life !== life || !this.orphans) return;
       this.expireLease();
@@ -534,7 +525,6 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.#reconnecting = false;
     this.#flushing = false;
     this.#replaying = false;
-    this.isFenced = false;
     this.knownEnd = null;
     this.streamedEnd = null;
     this.receiverWaitsSinceMs = null;

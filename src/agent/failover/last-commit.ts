@@ -97,7 +97,7 @@ export class LastCommit {
     router.send(to, { kind: "wal", token, fromLsn, data });
   }
 
-  /** Call once all backends have exited. Reads the WAL again, because they may have added to it. Never rejects. */
+  /** Call once no backend can run again. Reads the WAL even if it was read before, because they may have added to it. Never rejects. */
   async lookAgain(): Promise<void> {
     await this.#reading;
     this.#haveBackendsExited = true;

@@ -72,7 +72,7 @@ export class LeaseKeeper {
     return this.#extended.atMs + Math.max(this.#extended.byMs, longestLeaseMs(this.#options.state())) + 1;
   }
 
-  /** Call once the postmaster has died, with proof that all backends have exited or that the lease was expired. */
+  /** Call after `forget`, with proof that no backend can run again. */
   endedForGood(): void {
     this.#extended = null;
   }

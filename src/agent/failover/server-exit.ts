@@ -13,7 +13,7 @@ export interface ServerExitOptions {
   readonly lock: { readonly wanted: boolean } | null;
   /** True if the server was asked to stop, as opposed to crashing. */
   readonly wasStopping: () => boolean;
-  /** Whether the supervisor saw all backends exit, or null if it has not reported yet. */
+  /** Whether the supervisor found that no backend can run again, or null if it has not reported yet. */
   readonly backendsGone: () => boolean | null;
   /** Called when the only remaining task is to vote until the next agent starts. */
   readonly onOnlyVotes: () => void;
@@ -104,7 +104,7 @@ async function nobodyWrites(
   if (!(await provenEnd(clock, haveEnded, leaseRemainingMs))) return null;
   return {
     shutdownLsn: null,
-    text: `The server of ${nodeName} died, and all of its backends have exited.`,
+    text: `The server of ${nodeName} died, and all of its backends have stopped.`,
   };
 }
 

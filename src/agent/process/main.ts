@@ -25,7 +25,6 @@ export async function runAgent(openParts: () => Parts): Promise<void> {
       } else agent?.configChanged(config);
     },
     onShutdown: () => (agent === null ? process.exit(0) : agent.serverStopping()),
-    onFenced: () => agent?.backendsKilled(),
     onReleased: (message) => agent?.backendsEnded(message.gone),
     onSupervisorGone: () => (agent === null ? process.exit(0) : agent.supervisorGone()),
     onPostmasterGone: () => (agent === null ? process.exit(0) : agent.postmasterGone()),

@@ -27,12 +27,10 @@ export interface SupervisorEvents {
   /** The server has begun a clean shutdown. */
   onShutdown(): void;
   /**
-   * The postmaster died, and the supervisor expired the lease and killed the backends. `gone` is true if all have
-   * exited.
+   * The postmaster died, and the supervisor expired the lease. `gone` is true if no backend can run
+   * again.
    */
   onReleased(message: { readonly gone: boolean; readonly backends: number }): void;
-  /** Precedes `onReleased`, which waits for the backends to exit. Not sent by a library before 0.5.0. */
-  onFenced(): void;
   /** fd 3 closed: the worker is gone. */
   onSupervisorGone(): void;
   /** fd 4 closed: the postmaster is gone. */
@@ -146,7 +144,6 @@ const messageSchema = v.variant("type", [
   }),
   v.object({ type: v.literal("config"), config: configSchema }),
   v.object({ type: v.literal("shutdown"), mode: v.optional(v.string()) }),
-  v.object({ type: v.literal("fenced") }),
   v.object({ type: v.literal("released"), token: v.string(), backends: v.number(), gone: v.boolean() }),
   v.object({
     type: v.literal("replay"),
@@ -320,9 +317,6 @@ export class SupervisorLink {
         return;
       case "shutdown":
         this.events.onShutdown();
-        return;
-      case "fenced":
-        this.events.onFenced();
         return;
       case "released":
         this.events.onReleased(message);

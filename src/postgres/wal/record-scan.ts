@@ -129,6 +129,11 @@ class Scan {
   }
 }
 
+/** A recycled segment still has the pages of its previous use, with another xlp_pageaddr. */
+function isPageAt(page: DataView, address: bigint): boolean {
+  return page.getBigUint64(8, isLittleEndian) === address;
+}
+
 /** xlp_rem_len, if the page begins with the rest of a record. */
 export function continuedBytes(page: DataView): number {
   return page.getUint16(2, isLittleEndian) & firstIsContinuation ? page.getUint32(16, isLittleEndian) : 0;
@@ -166,8 +171,7 @@ export class Pages {
     if (!isInChunk()) return null;
     const { start, bytes } = this.#chunk;
     const page = new DataView(bytes.buffer, bytes.byteOffset + Number(address - start), size);
-    // A recycled segment still has the pages of its previous use, with another xlp_pageaddr.
-    return page.getBigUint64(8, isLittleEndian) === address ? page : null;
+    return isPageAt(page, address) ? page : null;
   }
 
   /** Returns the start of the last of the written segments that follow the one containing `position`, or of that one. */
@@ -178,6 +182,27 @@ export class Pages {
       // A promotion recycles the parent timeline's later segments, possibly to the same addresses. xlp_tli tells.
       if (page?.getUint32(4, isLittleEndian) !== this.#timeline) return last;
       last += this.segmentBytes;
+    }
+  }
+
+  /** Returns the start of the last written page, given a position on this timeline that has been written. */
+  async lastPage(position: bigint): Promise<bigint> {
+    const { pageBytes, segmentBytes } = this;
+    let low = await this.lastSegment(position);
+    const file = await absentIsNull(open(this.pathOf(low), "r"));
+    if (file === null) return low;
+    try {
+      const header = new DataView(new ArrayBuffer(16));
+      for (let high = low + segmentBytes; high - low > pageBytes; ) {
+        const middle = (low + high) / 2n;
+        await file.read(header, 0, header.byteLength, Number(middle % segmentBytes));
+        const isOurs = middle <= position || header.getUint32(4, isLittleEndian) === this.#timeline;
+        if (isOurs && isPageAt(header, middle)) low = middle;
+        else high = middle;
+      }
+      return low;
+    } finally {
+      await file.close();
     }
   }
 

@@ -43,10 +43,10 @@ async function lastRecords(
   position: bigint,
 ): Promise<{ readonly start: bigint; readonly end: bigint; readonly commitEnd: bigint | null }> {
   const { pageBytes, segmentBytes } = pages;
-  const top = later(position, await pages.lastSegment(position));
+  const top = await pages.lastPage(position);
   const segmentAt = (address: bigint) => address - (address % segmentBytes);
   for (let back = pageBytes, isOldest = false; !isOldest; back *= 2n) {
-    let address = later(0n, top - (top % pageBytes) + pageBytes - back);
+    let address = later(0n, top + pageBytes - back);
     // A long record can begin in the oldest segment.
     while (address < segmentAt(top) && (await pages.read(segmentAt(address), Number(pageBytes))) === null) {
       address = segmentAt(address) + segmentBytes;

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { processIsAlive } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
+import { signal } from "../../signal.js";
 import { agentPid, FakeAgentServer, type Message, workerOf } from "./server.js";
 
 async function started(settings: Record<string, string | null> = {}): Promise<FakeAgentServer> {
@@ -316,15 +317,43 @@ describe("supervisor: process exits", () => {
       await server.waitForTrue(`EXISTS (${busy})`);
       process.kill(server.postmasterPid(), "SIGKILL");
       const released = await server.message("released");
-      assert.equal(server.messages("fenced").length, 1, "the agent may read the WAL before the backends have exited");
       assert.equal(released.token, "2.5");
       assert.equal(released.gone, true);
       // Idle ones notice by themselves, and may be gone already; the busy one never would.
       assert.ok((released.backends as number) >= 1);
-      assert.equal(processIsAlive(backend), false);
+      await waitFor("the backend to exit", () => !processIsAlive(backend));
       assert.equal(await endless, "broken");
       await server.message("eof", (message) => message.name === "postmaster");
     } finally {
+      await server.destroy();
+    }
+  });
+
+  it("no backend can run again after the agent was notified, even if the supervisor dies and it is continued", async () => {
+    const server = await started({ max_connections: "100" });
+    const backends: number[] = [];
+    try {
+      const supervisor = workerOf(agentPid(server));
+      const outcomes: Promise<unknown>[] = [];
+      while (backends.length < 30) {
+        const client = await server.connect();
+        const pid = (await client.query("SELECT pg_backend_pid() AS pid")).rows[0].pid as number;
+        // Such a backend never notices the postmaster's death. It is stopped only to spare the CPU.
+        outcomes.push(client.query("DO $$ BEGIN LOOP END LOOP; END $$").catch(() => "broken"));
+        await server.waitForTrue(`EXISTS (SELECT FROM pg_stat_activity WHERE pid = ${pid} AND query LIKE 'DO%')`);
+        signal(pid, "SIGSTOP");
+        backends.push(pid);
+      }
+      process.kill(server.postmasterPid(), "SIGKILL");
+      await waitFor("the notification", () => server.messages("released").length > 0, 30_000, 1);
+      signal(supervisor, "SIGKILL");
+      assert.equal(server.messages("released")[0]?.gone, true);
+      for (const pid of backends) signal(pid, "SIGCONT");
+      assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(["broken"]));
+      const isHalted = (pid: number) => !processIsAlive(pid) || / T /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
+      await waitFor("the backends to stop again", () => backends.every(isHalted));
+    } finally {
+      for (const pid of backends) signal(pid, "SIGKILL");
       await server.destroy();
     }
   });

@@ -12,7 +12,6 @@ const busyAgent = `
   const events = [];
   const link = new SupervisorLink({
     onShutdown: () => events.push("shutdown"),
-    onFenced: () => events.push("fenced"),
     onReleased: ({ gone }) => events.push("released " + gone),
     onSupervisorGone: () => process.stdout.write([...events, "supervisor gone"].join(), () => process.exit(0)),
   });
@@ -34,7 +33,6 @@ async function eventsAfter(last: object): Promise<string[]> {
 
 test("the supervisor's last message is delivered although a write to it has failed", async () => {
   assert.deepEqual(await eventsAfter({ type: "shutdown" }), ["shutdown", "supervisor gone"]);
-  assert.deepEqual(await eventsAfter({ type: "fenced" }), ["fenced", "supervisor gone"]);
   const released = { type: "released", token: "1.1", backends: 0, gone: true };
   assert.deepEqual(await eventsAfter(released), ["released true", "supervisor gone"]);
 });
