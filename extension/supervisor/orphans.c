@@ -3,7 +3,7 @@
  *		Ends the processes of a dead postmaster.
  *
  * A backend takes milliseconds of CPU time to exit, so hundreds that exit together would hold up the failover. Each one
- * therefore first disconnects its client and halts for good. They are then killed a few at a time.
+ * therefore first disconnects its client and halts for good. They are killed a little later.
  */
 #include "postgres.h"
 
@@ -25,13 +25,20 @@
 #define HALT_SIGNAL SIGVTALRM
 /* A backend that has not halted by then is probably waiting for a disk. */
 #define STOP_WAIT_MS 250
-/* After this, the remaining backends are killed at once, so that the server can start again. */
-#define PACED_MS 1000
+/* The kill is delayed by about as long as the exit takes, but not beyond a service manager's restart. */
+#define EXIT_COST_MS 3
+#define LONGEST_DELAY_MS 500
 #define EXIT_WAIT_MS 400
 
 /* States in /proc/PID/stat. */
 #define ENDED "ZX"
 #define STOPPED_OR_ENDED "TZX"
+
+typedef struct Orphans
+{
+	pid_t	   *pids;
+	int			count;
+} Orphans;
 
 /* While the postmaster is alive, the signal is not ours and has its default effect. */
 static void
@@ -107,23 +114,18 @@ is_in_state(pid_t pid, const char *states)
 }
 
 static bool
-reach_state_by(const pid_t *pids, int count, const char *states, uint64 deadline_ns)
+reach_state_by(const Orphans *orphans, const char *states, uint64 deadline_ns)
 {
+	int			count = orphans->count;
+
 	for (;;)
 	{
-		while (count > 0 && is_in_state(pids[count - 1], states))
+		while (count > 0 && is_in_state(orphans->pids[count - 1], states))
 			count--;
 		if (count == 0 || pg_replica_boottime_ns() >= deadline_ns)
 			return count == 0;
-		pg_usleep(500);
+		pg_usleep(1000);
 	}
-}
-
-static void
-signal_each(const pid_t *pids, int count, int signo)
-{
-	for (int i = 0; i < count; i++)
-		(void) kill(pids[i], signo);
 }
 
 /*
@@ -158,38 +160,32 @@ signal_backends(int signo, Orphans *others)
 
 /* Returns true once no backend can run again, or false if that is not certain after `wait_ms`. */
 bool
-orphans_halt(Orphans *backends, uint64 wait_ms)
+orphans_halt(uint64 wait_ms, int *count)
 {
 	uint64		deadline_ns = deadline_in(wait_ms);
 	Orphans		others;
+	Orphans		backends = signal_backends(HALT_SIGNAL, &others);
 
-	*backends = signal_backends(HALT_SIGNAL, &others);
+	*count = backends.count;
 	/* One that somebody else has stopped runs the handler as soon as it is continued. */
-	if (reach_state_by(backends->pids, backends->count, STOPPED_OR_ENDED, deadline_in(STOP_WAIT_MS)))
+	if (reach_state_by(&backends, STOPPED_OR_ENDED, deadline_in(STOP_WAIT_MS)))
 		return true;
-	signal_each(backends->pids, backends->count, SIGKILL);
-	return reach_state_by(backends->pids, backends->count, ENDED, deadline_ns);
+	for (int i = 0; i < backends.count; i++)
+		(void) kill(backends.pids[i], SIGKILL);
+	return reach_state_by(&backends, ENDED, deadline_ns);
 }
 
-/* Kills the halted backends, leaving half of the CPUs to the failover. Any process that remains would block the next start. */
+/* Kills the halted backends once the failover has had a head start. Any process that remains would block the next start. */
 void
-orphans_remove(const Orphans *backends)
+orphans_remove(int halted)
 {
-	uint64		deadline_ns = deadline_in(PACED_MS);
-	int			at_once = (int) Max(1, sysconf(_SC_NPROCESSORS_ONLN) / 2);
-	Orphans		rest;
+	uint64		deadline_ns;
+	Orphans		backends;
 	Orphans		others;
 
-	for (int done = 0; done < backends->count; done += at_once)
-	{
-		int			count = Min(at_once, backends->count - done);
-
-		signal_each(backends->pids + done, count, SIGKILL);
-		if (!reach_state_by(backends->pids + done, count, ENDED, deadline_ns))
-			break;
-	}
-	rest = signal_backends(SIGKILL, &others);
+	pg_usleep(Min(halted * EXIT_COST_MS, LONGEST_DELAY_MS) * 1000L);
+	backends = signal_backends(SIGKILL, &others);
 	deadline_ns = deadline_in(EXIT_WAIT_MS);
-	(void) reach_state_by(rest.pids, rest.count, ENDED, deadline_ns);
-	(void) reach_state_by(others.pids, others.count, ENDED, deadline_ns);
+	(void) reach_state_by(&backends, ENDED, deadline_ns);
+	(void) reach_state_by(&others, ENDED, deadline_ns);
 }

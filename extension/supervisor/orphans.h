@@ -7,15 +7,9 @@
 
 #pragma GCC visibility push(hidden)
 
-typedef struct Orphans
-{
-	pid_t	   *pids;
-	int			count;
-} Orphans;
-
 extern void orphans_install_handler(void);
-extern bool orphans_halt(Orphans *backends, uint64 wait_ms);
-extern void orphans_remove(const Orphans *backends);
+extern bool orphans_halt(uint64 wait_ms, int *count);
+extern void orphans_remove(int halted);
 
 #pragma GCC visibility pop
 

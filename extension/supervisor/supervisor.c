@@ -498,17 +498,17 @@ postmaster_died(Supervisor *supervisor)
 	PgReplicaLease lease = pg_replica_lease_read();
 	/* Unless the backends halt, the other nodes wait for lease expiry, so there is no reason to give up sooner. */
 	uint64		wait_ms = Max(ORPHAN_WAIT_MS, pg_replica_lease_remaining_ms(&lease));
-	Orphans		backends;
+	int			backends;
 	bool		gone;
 
 	pg_replica_lease_expire();
-	gone = orphans_halt(&backends, Min(wait_ms, ORPHAN_WAIT_MAX_MS));
-	agent_process_send(&supervisor->agent, agent_message_released(lease.token, backends.count, gone));
+	gone = orphans_halt(Min(wait_ms, ORPHAN_WAIT_MAX_MS), &backends);
+	agent_process_send(&supervisor->agent, agent_message_released(lease.token, backends, gone));
 	flush_within(&supervisor->agent, ORPHAN_WAIT_MS);
 	/* From now on the agent writes to the log itself. */
 	if (supervisor->agent.fd >= 0)
 		(void) shutdown(supervisor->agent.fd, SHUT_WR);
-	orphans_remove(&backends);
+	orphans_remove(backends);
 	hang_up_gently(&supervisor->agent, ORPHAN_WAIT_MS);
 	/* Skip the exit handlers, because the killed processes may have left shared memory inconsistent. */
 	_exit(1);

@@ -162,12 +162,16 @@ export class Pages {
     return address % this.segmentBytes === 0n ? 40 : 24;
   }
 
-  /** Returns the page that starts at `address`, or null if it has not been written. */
-  async read(address: bigint, aheadBytes = chunkBytes): Promise<DataView | null> {
+  /** Returns the page that starts at `address`, or null if it has not been written. A long scan reads further ahead. */
+  async read(
+    address: bigint,
+    aheadBytes = Math.min(chunkBytes, 2 * this.#chunk.bytes.length),
+  ): Promise<DataView | null> {
     const size = Number(this.pageBytes);
     const isInChunk = () =>
       address >= this.#chunk.start && address - this.#chunk.start + this.pageBytes <= this.#chunk.bytes.length;
-    if (!isInChunk()) this.#chunk = { start: address, bytes: await this.#readChunk(address, aheadBytes) };
+    if (!isInChunk())
+      this.#chunk = { start: address, bytes: await this.#readChunk(address, Math.max(size, aheadBytes)) };
     if (!isInChunk()) return null;
     const { start, bytes } = this.#chunk;
     const page = new DataView(bytes.buffer, bytes.byteOffset + Number(address - start), size);
