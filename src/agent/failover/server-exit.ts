@@ -37,17 +37,18 @@ export async function handleServerExit(options: ServerExitOptions): Promise<void
   const { clock, postmaster, reconciler, driver, lease, lastCommit, selfId } = components;
   const endedAtMs = clock.now();
   if (lease.token !== null) await giveBack(options, lease.token);
+  // If the data directory was removed, free the ports for another node. A new directory may soon take its place.
+  const isFinished = () => isReplaced(components) || !postmaster.hasDataDirectory();
   // During a rejoin, keep voting until the vote-only agent takes over.
   await stayOn(
     clock,
     lock,
     reconciler.rejoining
       ? { isDone: () => false, patienceMs: voteOnMs }
-      : { isDone: () => isReplaced(components), patienceMs: endedAtMs + lingerMs - clock.now() },
+      : { isDone: isFinished, patienceMs: endedAtMs + lingerMs - clock.now() },
   );
   // A fault that keeps one standby from starting may affect all of them, and the primary would lose its majority.
   const crashed = postmaster.hasCrashed();
-  // If the data directory was removed, free the ports for another node.
   const isNeeded = () =>
     (crashed || lastCommit.mayBeAwaited || components.isMissed(endedAtMs)) && postmaster.hasDataDirectory();
   if (!reconciler.rejoining && isNeeded()) {

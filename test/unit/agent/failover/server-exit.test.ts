@@ -219,6 +219,13 @@ test("the agent of a stopped primary stays until another node has opened, or for
   assert.equal(await node.exit(), 1000);
 });
 
+test("the agent of a stopped primary exits as soon as its data directory is moved away", async () => {
+  const node = new ExitedNode(1);
+  node.clock.after(490, () => Object.assign(node.facts, { hasDataDirectory: false }));
+  node.clock.after(990, () => Object.assign(node.facts, { ...crash, hasDataDirectory: true }));
+  assert.equal(await node.exit(), 500);
+});
+
 test("the agent of a stopped primary stays for as long as an election may wait for its server", async () => {
   assert.equal(await new ExitedNode(1, { mayBeAwaited: true }).exit(), 3000 + 20_000);
 });
