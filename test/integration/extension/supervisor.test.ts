@@ -333,6 +333,7 @@ describe("supervisor: process exits", () => {
     const server = await started({ max_connections: "100" });
     const backends: number[] = [];
     try {
+      await server.makeWritable("2.5");
       const supervisor = workerOf(agentPid(server));
       const outcomes: Promise<unknown>[] = [];
       while (backends.length < 30) {
