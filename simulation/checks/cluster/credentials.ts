@@ -1,5 +1,6 @@
 /** Members always share credentials, new ones reach only members, and a finished rotation leaves no old one (I50). */
 import { activeRotation } from "../../../src/control/credentials/rotation.js";
+import { activeOperation } from "../../../src/control/operations/progress.js";
 import type { Command, ControlState } from "../../../src/control/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentHost } from "../../world/agent/host.js";
@@ -75,6 +76,9 @@ export class CredentialChecks {
     }
     // A server that is being rewound or copied accepts nobody.
     if (host.absent || host.rejoin !== null) return false;
+    // A rotation does not wait for a delayed standby, but must name it in a warning.
+    const warnings = activeOperation(this.#cluster.truth)?.reports.flatMap((report) => report.warnings) ?? [];
+    if (warnings.some((text) => text.startsWith(`node "n${host.id}" accepts the old password`))) return false;
     const whole = { branch: host.branch, replayed: host.written };
     return (activeRotation(this.#cluster.truth)?.plan.roles ?? []).some((role) =>
       before.some(({ passwords }) => verifierOf(passwords[role] ?? "") === model.loginOn(whole, role).verifier),
