@@ -27,9 +27,14 @@ const causeNames: Readonly<Record<string, string>> = {
   bareSwitchover: "bare: fast shutdown, pg_promote",
 };
 
-const crashWaitNote = `A killed postmaster has two outcomes in asynchronous mode. If a standby has its last commit, that standby is promoted at once. Otherwise the
-cluster [waits for the server to recover](../operating/failure-modes.md#a-crash-on-a-healthy-host), which gives the upper end of the range. The bare
-pair loses that commit instead.`;
+/** Explains the longest outages of a result that was measured without the WAL handover. */
+export function crashWaitNote({ release }: Kept<unknown>): string {
+  if (release !== "0.4.0") return "";
+  return `These figures are those of release 0.4.0, which has no WAL handover: if no standby has a killed server's last commit, the outage lasts until that
+server has recovered. For the current release, see [failover under load](#failover-under-load).
+
+`;
+}
 
 export function failoverSection(kept: Kept<FailoverResult>, plots: Map<string, string>): string {
   const { result } = kept;
@@ -42,9 +47,7 @@ The write outage seen by a multi-host client, with \`failover_timeout_ms = ${res
 failover manager, measured in the same run. When a host is lost, the cluster must wait for its lease to expire.
 For the hung server, \`unresponsive_timeout\` is set to one lease instead of its default of 15 s.
 
-${crashWaitNote}
-
-![${title}](../images/failover.svg)
+${crashWaitNote(kept)}![${title}](../images/failover.svg)
 
 ${causeTable(kept)}`;
 }

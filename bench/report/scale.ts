@@ -1,5 +1,6 @@
 /** The section of docs/reference/performance.md about large databases. */
 import { type ScaleResult, tablesOf } from "../scale/result.js";
+import { crashWaitNote } from "./failover.js";
 import { describeRun, type Kept, table } from "./parts.js";
 
 export function scaleSection(kept: Kept<ScaleResult>): string {
@@ -14,7 +15,7 @@ with their range. The old primary's return is compared with crash recovery, \`pg
 
 ${tablesOf(sizes).map(table).join("\n\n")}
 
-A write gap of seconds is the [wait for a crashed primary's last commit](#failover). The other gaps exceed bare PostgreSQL's by the time that
+${crashWaitNote(kept)}A failover's write gap exceeds bare PostgreSQL's by the time that
 the agents take to agree. A rejoin starts \`prepare\`, the server and the agent twice, and adding a node starts them once. That cost is fixed, so it
 matters most at the smaller size. \`doctor\` lists the directory of every database.
 
