@@ -15,7 +15,9 @@ import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { deadlineMs, roles, waitForCopies, waitUntilTrue } from "../../support/slots.js";
 
-const { scenario } = useCluster({ failoverTimeoutMs: 5000, settings: { wal_level: "logical" } });
+// A consumer gets ahead only of standbys that lag for longer than a failover allows by default.
+const settings = { wal_level: "logical", "pg_replica.maximum_lag_time_on_failover": "10min" };
+const { scenario } = useCluster({ failoverTimeoutMs: 5000, settings });
 
 let outside: Server;
 before(async () => {
