@@ -1,5 +1,5 @@
 /** The changes that an upgrade makes outside its workspace before the commit, and their undoing. */
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import pg from "pg";
@@ -10,6 +10,7 @@ import {
   removeFileDurably,
   replaceFileDurably,
 } from "../../storage/durable-file.js";
+import { readTextSync } from "../../storage/limited-read.js";
 import { askForStandby } from "../config/standby-signal.js";
 import { dataMajor } from "./binaries.js";
 import { UpgradeError } from "./errors.js";
@@ -49,7 +50,7 @@ export function recordFailure(space: Workspace, error: unknown): void {
 /** Why the run that began the changes did not finish. */
 export function earlierFailure(space: Workspace): UpgradeError {
   if (!existsSync(failureNote(space))) return new UpgradeError("pg-upgrade", "pg_upgrade was interrupted");
-  const { code, message, hint } = JSON.parse(readFileSync(failureNote(space), "utf8")) as UpgradeError;
+  const { code, message, hint } = JSON.parse(readTextSync(failureNote(space))) as UpgradeError;
   return new UpgradeError(code, message, hint);
 }
 
