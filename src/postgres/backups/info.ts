@@ -1,11 +1,10 @@
 /** The result of `pgbackrest info`. */
 import * as v from "valibot";
 import type { BackupSet } from "../../control/backups/contents.js";
-import { BackupError } from "../../control/backups/errors.js";
 import { backupKinds } from "../../control/backups/record.js";
 import { timelineOf } from "../prepare/wal-chain.js";
 import type { Repository } from "./config-file.js";
-import { pgbackrest, type RunOptions, withoutSecrets } from "./pgbackrest.js";
+import { failure, pgbackrest, type RunOptions } from "./pgbackrest.js";
 
 /** The annotation that names the job which took a backup. */
 export const jobAnnotation = "pg_replica-job";
@@ -45,14 +44,11 @@ export async function readInfo(
   run?: RunOptions & { readonly isStrict?: boolean },
 ): Promise<DatabaseInfo[]> {
   const text = await pgbackrest(repository, ["info", "--output=json"], run);
-  // A system identifier does not fit into a JavaScript number.
-  const [stanza] = v.parse(v.array(stanzaSchema), JSON.parse(text.replace(/("system-id":)(\d+)/g, '$1"$2"')));
+  // A system identifier does not fit into a JavaScript number, and an error can quote a file's bytes without escapes.
+  const json = text.replace(/("system-id":)(\d+)/g, '$1"$2"').replace(/\p{Cc}/gu, " ");
+  const [stanza] = v.parse(v.array(stanzaSchema), JSON.parse(json));
   const problem = stanza?.repo.find(({ status }) => status.code === unreadableStatus)?.status.message;
-  if (problem !== undefined) {
-    const cause = withoutSecrets(repository, problem.split(/\n(?:\*\*\*|HINT)/)[0] ?? "").replaceAll("\n", " ");
-    const hint = "Check its location, its credentials and the passphrase.";
-    throw new BackupError("backup-failed", `could not read the repository: ${cause}`, hint);
-  }
+  if (problem !== undefined) throw failure(repository, "could not read the repository", problem);
   return (stanza?.db ?? [])
     .toSorted((a, b) => a.id - b.id)
     .map(({ id, version, "system-id": systemIdentifier }) => ({

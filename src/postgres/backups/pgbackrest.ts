@@ -1,9 +1,13 @@
-/** Runs pgBackRest. Secrets reach it only through its configuration file. */
+/**
+ * Runs pgBackRest. Secrets reach it only through its configuration file. A command may take any time while it makes progress,
+ * so callers set no deadlines. Those that must fail quickly call `requireAnswer` first.
+ */
 import { accessSync, constants } from "node:fs";
 import { delimiter, isAbsolute, join } from "node:path";
 import { BackupError } from "../../control/backups/errors.js";
 import { isSecretOption } from "../../control/backups/repository.js";
 import { hidden } from "../../control/config/secrets.js";
+import { stallVariable } from "../server/stall-guard.js";
 import { runTool, ToolError } from "../server/tools.js";
 import { type Repository, readConfig } from "./config-file.js";
 
@@ -11,12 +15,16 @@ export interface RunOptions {
   readonly signal?: AbortSignal | undefined;
   /** See `ToolOptions`. */
   readonly lockFd?: number | undefined;
+  /** Receives each of pgBackRest's warnings, also if the command then fails. */
+  readonly onWarning?: ((warning: string) => void) | undefined;
 }
 
 interface Run extends RunOptions {
   readonly environment?: Readonly<Record<string, string | undefined>>;
   /** Fails on an option in the configuration file that pgBackRest would only warn of. */
   readonly isStrict?: boolean;
+  /** Replaces the usual limit on time without progress. */
+  readonly stallLimitMs?: number;
   /** Receives the percentage of the files' bytes that has been copied. */
   readonly onPercent?: ((percent: number) => void) | undefined;
 }
@@ -70,48 +78,107 @@ export function commonArguments(repository: Repository): string[] {
   return [`--config=${repository.configFile}`, `--stanza=${readConfig(repository).stanza}`];
 }
 
-/** Returns the standard output, unless the command reports progress there. @throws BackupError */
-export async function pgbackrest(repository: Repository, args: readonly string[], run: Run = {}): Promise<string> {
-  const { signal, lockFd, onPercent } = run;
-  const output: string[] = [];
-  const onOutput = (line: string) => {
-    const percent = /, (\d+\.\d+)%\)/.exec(line)?.[1];
-    if (onPercent === undefined) output.push(line);
-    else if (percent !== undefined) onPercent(Number(percent));
-  };
-  const logging = [`--log-level-console=${onPercent ? "detail" : "off"}`, "--log-level-stderr=warn"];
-  try {
-    const lines = await runTool({
-      bindir: programDirectory(),
-      tool,
-      args: [...commonArguments(repository), ...logging, "--no-log-timestamp", ...args],
-      // A background process would work on the queue of the node's own server.
-      environment: { PGBACKREST_ARCHIVE_ASYNC: "n", ...run.environment },
-      cwd: "/",
-      onOutput,
-      ...(signal && { signal }),
-      ...(lockFd !== undefined && { lockFd }),
-    });
-    const ignored = lines.map((line) => /WARN: configuration file contains (.*)/.exec(line)?.[1]).find(Boolean);
-    if (run.isStrict && ignored) throw new BackupError("bad-repository", `pgBackRest rejects an option: ${ignored}`);
-    return output.join("\n");
-  } catch (error) {
-    if (!(error instanceof ToolError)) throw error;
-    const command = args.find((one) => !one.startsWith("-"));
-    throw new BackupError(
-      "backup-failed",
-      withoutSecrets(repository, `pgbackrest ${command} failed: ${causeOf(error)}`),
-    );
-  }
+/** Unsets the inherited variables that would override the configuration file, or redirect the login. */
+export function cleanEnvironment(): Record<string, undefined> {
+  const inherited = Object.keys(process.env).filter((name) => /^PG(?!PASSFILE$)[A-Z]/.test(name));
+  return Object.fromEntries(inherited.map((name) => [name, undefined]));
 }
 
-/** pgBackRest follows an error with hints and, for a cloud service, with the whole request. */
-function causeOf({ lastLines, message }: ToolError): string {
-  const first = lastLines.findIndex((line) => /ERROR: /.test(line));
-  if (first < 0) return message.split("; last output")[0] ?? "";
-  const lines = lastLines.slice(first, first + 4).map((line) => line.replace(/^(.*ERROR: \[\d+\]:)?\s*/, ""));
-  const end = lines.findIndex((line) => /^\*\*\*|^P\d+ /.test(line));
-  return (end < 0 ? lines : lines.slice(0, end)).join(" ");
+/** Returns the standard output, unless the command reports progress there. @throws BackupError */
+export async function pgbackrest(repository: Repository, args: readonly string[], run: Run = {}): Promise<string> {
+  const { signal, lockFd, onPercent, onWarning, stallLimitMs } = run;
+  const output: string[] = [];
+  const warnings = new Set<string>();
+  const noteWarning = (line: string) => {
+    const warning = /^(?:P\d+ +)?WARN: (.*)/.exec(line)?.[1];
+    if (warning === undefined || warnings.has(warning)) return;
+    warnings.add(warning);
+    onWarning?.(withoutSecrets(repository, warning));
+  };
+  const onOutput = (line: string) => {
+    if (onPercent === undefined) return void output.push(line);
+    const percent = /, (\d+\.\d+)%\)/.exec(line)?.[1];
+    if (percent === undefined) noteWarning(line);
+    else onPercent(Number(percent));
+  };
+  // Only the last lines of standard error are kept, so a command with a line for each file warns on standard output.
+  const [console, stderr] = onPercent ? ["detail", "error"] : ["off", "warn"];
+  const logging = [`--log-level-console=${console}`, `--log-level-stderr=${stderr}`, "--no-log-timestamp"];
+  const outcome = await runTool({
+    bindir: programDirectory(),
+    tool,
+    args: [...commonArguments(repository), ...logging, ...args],
+    // A background process would work on the queue of the node's own server.
+    environment: { ...cleanEnvironment(), PGBACKREST_ARCHIVE_ASYNC: "n", ...run.environment },
+    cwd: "/",
+    onOutput,
+    ...(signal && { signal }),
+    ...(lockFd !== undefined && { lockFd }),
+    ...(stallLimitMs !== undefined && { stallLimitMs }),
+  }).catch((error: unknown) => (error instanceof ToolError ? error : Promise.reject(error)));
+  for (const line of outcome instanceof ToolError ? outcome.lastLines : outcome) noteWarning(line);
+  const ignored = [...warnings].map((line) => /^configuration file contains (.*)/.exec(line)?.[1]).find(Boolean);
+  if (run.isStrict && ignored) throw new BackupError("bad-repository", `pgBackRest rejects an option: ${ignored}`);
+  if (outcome instanceof ToolError) throw commandFailure(repository, args, outcome);
+  return output.join("\n");
+}
+
+/**
+ * Makes one small request. pgBackRest would retry for minutes before it reports, for example, an untrusted certificate.
+ * @throws BackupError if the repository refuses, or is silent for `answerMs`
+ */
+export async function requireAnswer(repository: Repository, answerMs = 15_000, run: RunOptions = {}): Promise<void> {
+  const path = `backup/${readConfig(repository).stanza}/backup.info`;
+  const args = ["repo-get", "--raw", "--ignore-missing", `--io-timeout=${Math.ceil(answerMs / 3000)}`, path];
+  await pgbackrest(repository, args, { ...run, stallLimitMs: answerMs }).catch((error: unknown) => {
+    // This is the answer that there is no such file.
+    if (!(error instanceof BackupError && /exited with status 1\b/.test(error.message))) throw error;
+  });
+}
+
+function commandFailure(repository: Repository, args: readonly string[], error: ToolError): BackupError {
+  const [command = "", file] = args.filter((one) => !one.startsWith("-"));
+  const [ending = ""] = error.message.split("; last output");
+  const idle = /after (\S+ s) without progress/.exec(ending)?.[1];
+  if (idle === undefined) {
+    const first = error.lastLines.findIndex((line) => /ERROR: /.test(line));
+    const said = first < 0 ? ending : error.lastLines.slice(first).join("\n");
+    return failure(repository, `pgbackrest ${command} failed`, said);
+  }
+  const { options } = readConfig(repository);
+  const place = `the backup repository at ${options.get("repo1-s3-endpoint") ?? options.get("repo1-path")}`;
+  const message = ["backup", "restore"].includes(command)
+    ? `pgbackrest ${command} has copied nothing between this node and ${place} for ${idle}`
+    : `${place} has not answered for ${idle} (pgbackrest ${[command, file].join(" ").trim()})`;
+  const hint = `Check the storage, and the network between this node and it. ${stallVariable} changes the limit.`;
+  return new BackupError("backup-failed", message, hint);
+}
+
+const hints: ReadonlyArray<readonly [RegExp, string]> = [
+  [/unable to verify certificate/, "For a private CA, add --option repo1-storage-ca-file=FILE."],
+  [/NoSuchBucket/, "Create the bucket, or correct --repo."],
+  [/failed with 40[13]/, "Check the access key, its secret and its permissions."],
+  [/No space left|quota exceeded/, 'If it is the repository that is full, enlarge it or lower "backup.keep".'],
+];
+
+/** Condenses an error of pgBackRest, which for a cloud service includes the whole request and response. */
+export function failure(repository: Repository, what: string, said: string): BackupError {
+  // A wrong passphrase yields random bytes, which pgBackRest would quote.
+  if (/unable to load info file/.test(said) && /FormatError|CryptoError: (cipher header|unable to flush)/.test(said)) {
+    const cause = !readConfig(repository).options.has("repo1-cipher-pass")
+      ? "it is encrypted and no passphrase was given"
+      : /cipher header invalid/.test(said)
+        ? "a passphrase was given but it is not encrypted"
+        : "the passphrase is wrong";
+    const hint = "Use --passphrase-file as when the repository was created. Quotes count as part of the passphrase.";
+    const message = `could not read the repository: ${cause}, or else its info files are damaged`;
+    return new BackupError("backup-failed", message, hint);
+  }
+  const [head = ""] = said.replace(/^.*ERROR: \[\d+\]:/, "").split(/\n\s*(?:\*\*\*|P\d+ |ERROR: |\[RETRY)/);
+  const answer = ["Code", "Message"].flatMap((tag) => new RegExp(`<${tag}>([^<]+)<`).exec(said)?.[1] ?? []).join(": ");
+  const cause = [...head.split("\n").slice(0, 4), answer].join(" ").replace(/\s+/g, " ").trim();
+  const hint = hints.find(([pattern]) => pattern.test(cause))?.[1];
+  return new BackupError("backup-failed", withoutSecrets(repository, `${what}: ${cause}`), hint);
 }
 
 export function withoutSecrets(repository: Repository, text: string): string {
