@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Unpacks programs of Debian 13 that older releases lack into the tests' cache, and prints the directory that has them.
-#   scripts/debian-programs.sh PROGRAM...   any of: patroni (with patronictl), check_patroni, vip-manager, pgbouncer
+#   scripts/debian-programs.sh PROGRAM...   any of: patroni (with patronictl), check_patroni, vip-manager, pgbouncer, pgbackrest
 #   scripts/debian-programs.sh --where      only prints the directory, which need not exist
 # They come from the Debian mirror that is configured in apt, which checks their signatures. Their packages are not
 # installed, so no service starts. The Python libraries that they need are installed from this machine's own release.
-# PgBouncer needs newer C libraries, which are unpacked with it.
+# PgBouncer and pgBackRest need newer C libraries, which are unpacked with them.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
@@ -16,12 +16,14 @@ declare -A packages=(
   [check_patroni]=check-patroni
   [vip-manager]=vip-manager2
   [pgbouncer]="pgbouncer libaudit1 libc6 libcap-ng0 libcap2 libcares2 libevent-2.1-7t64 libpam0g libssl3t64 libsystemd0 libzstd1 zlib1g"
+  [pgbackrest]="pgbackrest libc6 libssh2-1t64 libssl3t64 libzstd1 zlib1g"
 )
 declare -A libraries=(
   [patroni]="python3-click python3-dateutil python3-etcd python3-prettytable python3-psutil python3-psycopg2 python3-urllib3 python3-yaml"
   [check_patroni]="python3-attr python3-click python3-nagiosplugin python3-requests"
   [vip-manager]=iproute2
   [pgbouncer]=""
+  [pgbackrest]="libbz2-1.0 liblz4-1 libpq5 libxml2"
 )
 
 # Runs apt-get with package lists of its own, in $work.
@@ -51,13 +53,17 @@ wrap() {
   done
 }
 
-# The dynamic loader is copied under the program's name, because the process is named after it.
+# The dynamic loader is copied under the program's name, because the process is named after it. pgBackRest starts
+# its workers through argv[0]. The directory "path" puts just this program in PATH.
 wrap_with_loader() {
-  local root=$directory/$1 loaders
+  local root=$directory/$1 loaders programs
+  programs=("$root"/usr/*bin/"$1")
   loaders=("$root"/usr/lib/*/ld-linux*)
   cp "${loaders[0]}" "$root/$1"
-  printf '#!/usr/bin/env bash\nexec %q --library-path %q %q "$@"\n' "$root/$1" "${loaders[0]%/*}" "$root/usr/sbin/$1" >"$directory/bin/$1"
+  printf '#!/usr/bin/env bash\nexec %q --library-path %q --argv0 %q %q "$@"\n' \
+    "$root/$1" "${loaders[0]%/*}" "$directory/bin/$1" "${programs[0]}" >"$directory/bin/$1"
   chmod 755 "$directory/bin/$1"
+  install -D "$directory/bin/$1" "$root/path/$1"
 }
 
 unpack() {
