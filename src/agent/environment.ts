@@ -137,6 +137,7 @@ export interface Postmaster {
   hasCrashed(): boolean;
   /** True if the postmaster removed its pid file, which it does only after all of its children have exited. */
   hasEndedWhole(): boolean;
+  /** False if the data directory was removed, even if another has taken its place. */
   hasDataDirectory(): boolean;
   /** Resolves with the end of the shutdown checkpoint. */
   waitForShutdownCheckpoint(timeoutMs: number): Promise<Lsn>;

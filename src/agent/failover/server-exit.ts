@@ -30,14 +30,27 @@ const shortestProofWaitMs = 1000;
 const proofPollMs = 2;
 /** The standbys should hear of the WAL on offer before the election begins, unless reading it is slow. */
 const readPatienceMs = 100;
+/** Enough for a release and a transfer of leadership, if the other nodes answer. */
+const withoutDataMs = 250;
+const dataPollMs = 100;
 
-/** Resolves when this agent may exit. */
+/** Resolves when this agent may exit. If the data directory was removed, no wait keeps the ports from another node. */
 export async function handleServerExit(options: ServerExitOptions): Promise<void> {
+  const { clock, postmaster, reconciler } = options.components;
+  let isOver = false;
+  const work = handOver(options).finally(() => {
+    isOver = true;
+  });
+  const isRemoved = () => !reconciler.rejoining && !postmaster.hasDataDirectory();
+  await Promise.race([work, waitUntil(clock, () => isOver || isRemoved(), Number.POSITIVE_INFINITY, dataPollMs)]);
+  await withTimeout(clock, withoutDataMs, work);
+}
+
+async function handOver(options: ServerExitOptions): Promise<void> {
   const { components, lock, onOnlyVotes } = options;
   const { clock, postmaster, reconciler, driver, lease, lastCommit, selfId } = components;
   const endedAtMs = clock.now();
   if (lease.token !== null) await giveBack(options, lease.token);
-  // If the data directory was removed, free the ports for another node. A new directory may soon take its place.
   const isFinished = () => isReplaced(components) || !postmaster.hasDataDirectory();
   // During a rejoin, keep voting until the vote-only agent takes over.
   await stayOn(

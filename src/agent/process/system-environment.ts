@@ -1,7 +1,7 @@
 /** The production environment: real clocks, sockets, files and processes. */
 
 import { randomUUID } from "node:crypto";
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { isIP } from "node:net";
 import { hostname } from "node:os";
 import { join } from "node:path";
@@ -130,6 +130,8 @@ function localServer(agent: AgentHandle, link: Link): LocalServer {
 
 function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
   const { pgdata, postmasterPid } = config().server;
+  const inode = () => existsSync(join(pgdata, "PG_VERSION")) && statSync(pgdata, { throwIfNoEntry: false })?.ino;
+  const ownInode = inode();
   return {
     stop(mode) {
       link.stopServer(mode);
@@ -152,7 +154,7 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     isAsleep: () => postmaster.isAsleep(postmasterPid),
     hasCrashed: () => hasCrashed(pgdata),
     hasEndedWhole: () => postmaster.hasEndedWhole(pgdata),
-    hasDataDirectory: () => existsSync(join(pgdata, "PG_VERSION")),
+    hasDataDirectory: () => ownInode !== false && inode() === ownInode,
     waitForShutdownCheckpoint: (timeoutMs) => postmaster.waitForShutdownCheckpoint(pgdata, timeoutMs),
     shutdownProgress: () => readShutdownProgress(pgdata, postmasterPid),
     endBackends: (pids) => postmaster.endBackends(pgdata, pids),

@@ -3,22 +3,17 @@ import { test } from "node:test";
 import type { Components } from "../../../../src/agent/components.js";
 import { controlMachine } from "../../../../src/agent/consensus/state-machine.js";
 import { handleServerExit } from "../../../../src/agent/failover/server-exit.js";
-import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { Lsn, Token } from "../../../../src/control/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { bodyOfType } from "../fakes.js";
-import { failWith, ScriptedNode } from "./scripted-node.js";
+import { SteppedClock } from "../stepped-clock.js";
+import { failWith, hang, ScriptedNode } from "./scripted-node.js";
 
 /** Returns for how many seconds the agent outlives a crashed server that has a time limit of 300 s. */
 async function secondsOutlived(isAwaitedAt: (seconds: number) => boolean): Promise<number> {
-  let seconds = 0;
-  const after = (_ms: number, run: () => void) => {
-    seconds += 1;
-    queueMicrotask(run);
-    return () => {};
-  };
+  const clock = new SteppedClock();
   const components = {
-    clock: { ...systemClock, now: () => seconds * 1000, after },
+    clock,
     postmaster: { hasCrashed: () => true, hasDataDirectory: () => true },
     reconciler: { rejoining: false },
     driver: { state: controlMachine.empty, status: () => ({ role: "follower" }) },
@@ -27,13 +22,14 @@ async function secondsOutlived(isAwaitedAt: (seconds: number) => boolean): Promi
     lastCommit: {
       waitMs: 300_000,
       get mayBeAwaited() {
-        return isAwaitedAt(seconds);
+        return isAwaitedAt(clock.nowMs / 1000);
       },
     },
   } as unknown as Components;
   const lock = { wanted: false };
-  await handleServerExit({ components, lock, wasStopping: () => false, backendsGone: () => null, onOnlyVotes() {} });
-  return seconds;
+  const options = { components, lock, wasStopping: () => false, backendsGone: () => null, onOnlyVotes() {} };
+  await clock.finish(handleServerExit(options), 400_000);
+  return clock.nowMs / 1000;
 }
 
 test("the agent outlives a crashed server for as long as an election waits, even one that begins late", async () => {
@@ -178,6 +174,13 @@ test("the lease is not released unless the renunciation of its token is durable"
   node.during.record = failWith(new Error("no space left on device"));
   await assert.rejects(node.exit(), /no space/);
   assert.deepEqual(node.submitted, []);
+});
+
+test("a release without a majority does not keep the agent of a removed data directory running", async () => {
+  const node = exitedPrimary();
+  node.during.release = hang;
+  node.clock.after(490, () => Object.assign(node.facts, { hasDataDirectory: false }));
+  assert.equal(await node.exit(), 750);
 });
 
 test("a release that fails is logged", async () => {
