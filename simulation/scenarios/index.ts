@@ -38,10 +38,12 @@ import {
   upstreamReusesTimeline,
 } from "./standby.js";
 import { streamsWaitForStandbys } from "./streams.js";
+import { bypassedTimeline } from "./timelines.js";
 import { walHandovers } from "./wal-handover.js";
 
 export const scenarios: readonly Scenario[] = [
   timelineBetweenTenures,
+  bypassedTimeline,
   exitBeforePromotion,
   ...walHandovers,
   undialedLeader,

@@ -1,6 +1,8 @@
 /** Bugs in the failover protocol, found by schedules that run the real agent. */
+
+import { bypassedTimeline } from "../scenarios/timelines.js";
 import { foreverMs } from "../world/conditions/knobs.js";
-import { bug, type Mutant } from "./mutant.js";
+import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { contested, crashesAt, failovers, forks, isolated, lagging, never, setChanges, slowHook } from "./scenarios.js";
 
 /** Extreme clock drift, and no delays that would hide an early grant. */
@@ -367,6 +369,16 @@ export const failover: readonly Mutant[] = [
     { "if (left < 0) return history;": "return history;" },
     { ...forks, quorum: false, shipRecords: 3, shipMeanMs: 300, hostCrashEveryMs: never, operatorEveryMs: 1500 },
     { nodes: 5 },
+  ),
+  exposedBy(
+    bypassedTimeline,
+    bug(
+      "bypassed-parent",
+      "I39",
+      "A history file names a timeline whose switch point its server replayed past.",
+      "src/postgres/wal/timeline-history.js",
+      { "return (forkOf(history, timeline) ?? lsn) < lsn;": "return false;" },
+    ),
   ),
   bug(
     "stranded-at-fork",

@@ -35,7 +35,7 @@ import { DivergedWal } from "./wal/diverged-wal.js";
 import { HandedWal } from "./wal/handed-wal.js";
 import { countCommits } from "./wal/lost-commits.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
-import { leftTimelineAt, reserveTimelines } from "./wal/timeline-history.js";
+import { forgetBypassedTimelines, leftTimelineAt, reserveTimelines } from "./wal/timeline-history.js";
 
 export interface LocalServerOptions {
   readonly socketDirectory: string;
@@ -100,6 +100,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     handedWal,
     promote: async (deadlineMs, parentTimeline, newestTimeline = 1) => {
       completeForkSegments(pgdata, true);
+      await forgetBypassedTimelines(pgdata, parentTimeline ?? 1, () => observer.observe(true));
       reserveTimelines(pgdata, newestTimeline);
       const fork = await promote(access, pgdata, deadlineMs, parentTimeline);
       standbyAsked = askForStandbyMeanwhile(pgdata);

@@ -129,7 +129,10 @@ export function modelServer(
     async promote(deadlineMs, parentTimeline = null, newestTimeline = 1) {
       await step("promotion", () => {
         host.newestTimeline = Math.max(host.newestTimeline, newestTimeline);
-        if (host.phase === "recovery") host.files?.reserve(newestTimeline);
+        if (host.phase === "recovery") {
+          host.files?.forgetBypassed(host.timeline, host.replayed);
+          host.files?.reserve(newestTimeline);
+        }
         host.promote();
       });
       await waitFor(() => host.phase === "primary", deadlineMs, "PROMOTION_NOT_DONE");

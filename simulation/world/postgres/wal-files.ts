@@ -5,7 +5,7 @@
 
 import { historyForks, segmentName, timelineName, timelineOf } from "../../../src/postgres/prepare/wal-chain.js";
 import { forkSegments } from "../../../src/postgres/wal/switch-segment.js";
-import { withoutUnreached } from "../../../src/postgres/wal/timeline-history.js";
+import { isBypassed, placeholderHistory, withoutUnreached } from "../../../src/postgres/wal/timeline-history.js";
 import { type Branch, toLsn } from "./wal.js";
 
 export class WalFiles {
@@ -74,10 +74,18 @@ export class WalFiles {
     if (left !== undefined && left.lsn >= position) this.#aim = newest;
   }
 
+  /** Models `forgetBypassedTimelines`. */
+  forgetBypassed(timeline: number, position: number): void {
+    const unreached = placeholderHistory(this.historyOf(timeline), timeline);
+    for (const [later, history] of this.#histories) {
+      if (isBypassed(history, timeline, BigInt(position))) this.#histories.set(later, unreached);
+    }
+  }
+
   /** Models `reserveTimelines`, which keeps a promotion from reusing a number up to `newest`. */
   reserve(newest: number): void {
     const own = Math.max(1, ...this.#histories.keys());
-    const unreached = `${this.historyOf(own)}${own}\tFFFFFFFF/FFFFFFFF\treserved\n`;
+    const unreached = placeholderHistory(this.historyOf(own), own);
     for (let timeline = own + 1; timeline <= newest; timeline++) this.#histories.set(timeline, unreached);
   }
 

@@ -5,16 +5,20 @@
  * primary knows that primary's timeline even before it reaches the switch point. If it is promoted then, its history
  * claims that the older timeline continues to that switch point, past where this server left it. Nodes with different
  * WAL in that range would appear able to follow, to the cluster, PostgreSQL and pg_rewind alike.
+ *
+ * The standby keeps that target even if another primary then sends it the older timeline beyond the switch point. Its
+ * history would claim that the older timeline ends there, and nodes with the same WAL could not follow.
  */
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { Lsn } from "../../control/types.js";
-import { formatLsn } from "../../control/values/lsn.js";
+import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { ServerError } from "../errors.js";
 import { forkOf, historyForks, newestTimeline, timelineName } from "../prepare/wal-chain.js";
 import { readControlFile } from "../server/control-file.js";
+import type { ServerObservation } from "../types.js";
 import { filesToArchive, noteArchived } from "./archive-status.js";
 
 /**
@@ -61,6 +65,32 @@ const nowhere = "FFFFFFFF/FFFFFFFF";
 /** The history of a timeline that is never reached, so that a server which targets it stays on `parent`. */
 export function placeholderHistory(parentHistory: string, parent: number): string {
   return `${parentHistory}${parent}\t${nowhere}\tits successor is not known here\n`;
+}
+
+/** True if a server that has replayed `timeline` up to `lsn` has passed the point where `history` leaves it. */
+export function isBypassed(history: string, timeline: number, lsn: bigint): boolean {
+  return (forkOf(history, timeline) ?? lsn) < lsn;
+}
+
+/**
+ * Records the timelines that a standby has bypassed as never reached, before a promotion copies one of their histories.
+ * @param reached a timeline that the standby is known to have reached; it is observed only if it knows a later one
+ */
+export async function forgetBypassedTimelines(
+  pgdata: string,
+  reached: number,
+  observe: () => Promise<Pick<ServerObservation, "inRecovery" | "timeline" | "replayLsn">>,
+): Promise<void> {
+  const directory = join(pgdata, "pg_wal");
+  const newest = newestTimeline(readdirSync(directory));
+  if (newest <= reached) return;
+  const { inRecovery, timeline, replayLsn } = await observe();
+  if (inRecovery !== true || timeline === null || replayLsn === null) return;
+  const unreached = placeholderHistory(readHistory(pgdata, timeline), timeline);
+  for (let later = timeline + 1; later <= newest; later += 1) {
+    if (!isBypassed(readHistory(pgdata, later), timeline, parseLsn(replayLsn))) continue;
+    replaceFileDurably(join(directory, `${timelineName(later)}.history`), unreached);
+  }
 }
 
 /**

@@ -151,6 +151,39 @@ describe("promotion after the primary fails", () => {
   });
 });
 
+describe("promotion of a standby that replayed past the switch point of its target timeline", () => {
+  const cluster = new ServerGroup();
+  after(() => cluster.close());
+
+  it("leaves that timeline out of the history, so that a standby with the same WAL can follow", async () => {
+    const primary = await cluster.primary();
+    await primary.query("SELECT pg_create_physical_replication_slot('pg_replica_2_1_2', true)");
+    const next = await cluster.standby("next", primary);
+    const third = await cluster.standby("third", primary);
+    const [nextLocal, thirdLocal] = [next.local(), third.local()];
+    await nextLocal.pledge(request);
+    await primary.query("CREATE TABLE t (i int)");
+    const abandoned = `1\t${await primary.text("SELECT pg_current_wal_lsn()")}\tabandoned\n`;
+    writeFileSync(join(next.pgdata, "pg_wal", "00000002.history"), abandoned, { mode: 0o644 });
+    await nextLocal.pledge(request);
+    await waitFor("the new target timeline", () => next.log().includes("target timeline is 2"));
+
+    await primary.query("INSERT INTO t VALUES (1)");
+    await nextLocal.follow(member(primary.dsn, 2));
+    await caughtUp(primary, third);
+    await thirdLocal.pledge(request);
+    await caughtUp(primary, next);
+    await primary.killAll();
+    const { lsn } = await nextLocal.pledge(request);
+    await nextLocal.maintainSlots({ token: { term: 1, index: 3 }, members: [{ id: 3, confirmedLsn: null }] });
+    assert.deepEqual(await nextLocal.promote(10_000, 1), { timeline: 3, forkLsn: lsn });
+
+    await next.query("INSERT INTO t VALUES (2)");
+    await thirdLocal.follow(member(next.dsn, 3));
+    await third.waitForTrue("(SELECT count(*) = 2 FROM t)");
+  });
+});
+
 describe("shutdown for a switchover", () => {
   const cluster = new ServerGroup();
   after(() => cluster.close());

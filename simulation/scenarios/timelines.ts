@@ -1,0 +1,29 @@
+import { Branch } from "../world/postgres/wal.js";
+import type { Scenario } from "./script.js";
+
+export const bypassedTimeline: Scenario = {
+  name: "bypassed-timeline",
+  text: "Other nodes can follow a standby that was promoted after it replayed past the switch point of its target timeline.",
+  knobs: { segmentRecords: 1000 },
+  async run(script) {
+    const first = await script.steady();
+    const [next, other] = script.hosts.filter((host) => host !== first);
+    if (!next?.files || !other) return script.expect(false, "two standbys");
+    await script.tag(other.id, { nofailover: true });
+    await script.until("the standby to reach the primary's timeline", () => next.timeline === first.timeline);
+
+    // This is what a short connection to a primary that never opened leaves behind.
+    const forkAt = first.written + 1;
+    const abandoned = next.files.copy();
+    abandoned.promoted(new Branch(first.branch, forkAt, first.timeline + 1, 0));
+    next.files.fetchHistories(abandoned);
+    next.files.retarget(next.written);
+
+    await script.until("both standbys to pass that switch point", () =>
+      [next, other].every(({ replayed }) => replayed > forkAt && replayed === first.written),
+    );
+    script.crashMachine(first.id, Number.POSITIVE_INFINITY);
+    await script.until("a new primary", () => script.cluster.writable === next);
+    await script.until("the other standby to reach its timeline", () => other.timeline === next.timeline);
+  },
+};
