@@ -16,9 +16,12 @@ SELECT relname, query_to_xml(format('SELECT count(*), md5(string_agg(t::text, ''
 const configure = (cluster: DemoCluster, node: string, ...settings: string[]) =>
   succeed(cluster, node, "config", "set", ...settings.map((one) => `backup.${one}`), "--yes");
 
+/** Returns when the schedule has started a backup, so that even a short run has one during its faults. */
 export async function startBackups(cluster: DemoCluster): Promise<void> {
   await setUpBackups(cluster);
+  const { jobs } = await backupsOf(cluster, "a");
   await configure(cluster, "a", "incremental_every=15s", "full_every=2min");
+  await waitFor("a scheduled backup to start", async () => (await backupsOf(cluster, "a")).jobs > jobs);
 }
 
 /** No backup is taken for the occasion, so the restore may cross the last faults. @returns the number of jobs */

@@ -72,7 +72,9 @@ function summarize(outcomes: readonly Outcome[], noSkips: boolean, seconds: numb
   const [failed, skipped] = [withStatus("failed"), unexpectedSkips(outcomes)];
   for (const { job, test, detail } of skipped) console.log(`skipped: ${describeJob(job)}: ${test} (${detail})`);
   for (const { job, test, detail } of failed) {
-    console.log(`failed: ${describeJob(job)}: ${test}\n    ${detail.split("\n").slice(0, 12).join("\n    ")}`);
+    const [error = ""] = detail.split("\n---- the end of ");
+    const lines = error.split("\n").filter((line) => line.trim() !== "" && !/^\s+at .*node:/.test(line));
+    console.log(`failed: ${describeJob(job)}: ${test}\n    ${lines.slice(0, 6).join("\n    ").slice(0, 500)}`);
   }
   console.log(
     `${withStatus("passed").length} passed, ${failed.length} failed, ${withStatus("skipped").length} skipped ` +

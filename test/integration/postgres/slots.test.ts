@@ -233,8 +233,9 @@ describe("a standby without an agent, whose upstream was rebuilt on another bran
     assert.equal(await b.text("SELECT pg_last_wal_replay_lsn()"), before);
     assert.equal(await b.text("SELECT string_agg(DISTINCT branch, '') FROM t"), "a");
 
-    // PostgreSQL itself would let it in: both say timeline 2.
+    // PostgreSQL itself would let it in: both say timeline 2. Such a stream ends too soon for a query to see it.
+    const refusedUpTo = b.log().length;
     await a.query(`SELECT pg_create_physical_replication_slot('${slotName}', true)`);
-    await b.waitForStreaming();
+    await waitFor("b to start streaming", () => b.log().slice(refusedUpTo).includes("started streaming WAL"));
   });
 });
