@@ -13,6 +13,9 @@ import type { Server } from "../../world/postgres/server.js";
 import { segmentAt, segmentSize, segmentsBetween, snapshotAt } from "../../world/postgres/slots.js";
 import { type Branch, branchAt, fromLsn } from "../../world/postgres/wal.js";
 
+/** Five of the agent's rounds. */
+const guardWithinMs = 10_000;
+
 export class RetentionChecks implements RetentionObserver {
   readonly #cluster: Cluster;
   /** For each slot, every position that its consumer has confirmed. Names are not reused. */
@@ -26,6 +29,8 @@ export class RetentionChecks implements RetentionObserver {
   #protectedFrom = Number.POSITIVE_INFINITY;
   /** The members that have had no WAL guard with an archive record since the cluster was demoted. */
   readonly #unguarded = new Set<number>();
+  /** Since when nothing has kept each of them from creating the guard, and in which situation. */
+  readonly #unhindered = new Map<number, { readonly situation: string; readonly sinceMs: number }>();
   /** The primary's position when the rest of the cluster had recovered. */
   #recoveredAt: number | undefined;
 
@@ -55,10 +60,23 @@ export class RetentionChecks implements RetentionObserver {
     const { retained, branch, id } = server;
     // A promoted cluster begins like a new one; see `Retained.isGuarded`.
     if (truth.archive !== undefined && retained.slots.has(walGuard)) this.#unguarded.delete(id);
-    if (this.#unguarded.has(id)) return;
+    if (this.#unguarded.has(id) && this.#unhinderedMs(server) < guardWithinMs) return;
     const [segment] = this.#unarchived(server, Math.max(retained.walStart, retained.givenUpTo), retained.keptFrom);
     if (segment !== undefined && writable && hasRecord(writable, { branch, at: segment + segmentSize }))
       throw new Violation("unarchived-wal-removed", `node ${id} removes segment ${segment}, which is not archived`);
+  }
+
+  /** How long this node has been following one primary, or been it, with an archive record and without new faults. */
+  #unhinderedMs(server: Server): number {
+    const { writable, truth, world } = this.#cluster;
+    const isConnected = writable !== undefined && (server === writable || server.upstream !== null);
+    const isAble =
+      isConnected && truth.archive !== undefined && world.faultsPaused && world.nowMs > world.latestEffectMs;
+    const situation = String([isAble, truth.current?.index, server.machine.life]);
+    const known = this.#unhindered.get(server.id);
+    if (isAble && known?.situation === situation) return world.nowMs - known.sinceMs;
+    this.#unhindered.set(server.id, { situation, sinceMs: world.nowMs });
+    return 0;
   }
 
   #unarchived({ branch }: Server, from: number, to: number): number[] {
