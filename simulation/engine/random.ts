@@ -22,11 +22,15 @@ export class Random {
     this.#a = word();
     this.#b = word();
     this.#c = word() ^ seed;
-    for (let i = 0; i < 12; i++) this.next();
+    for (let i = 0; i < 12; i++) this.#step();
   }
 
   /** 32 random bits as a signed integer. */
   next(): number {
+    return this.#step();
+  }
+
+  #step(): number {
     const result = (((this.#a + this.#b) | 0) + this.#counter) | 0;
     this.#counter = (this.#counter + 1) | 0;
     this.#a = this.#b ^ (this.#b >>> 9);

@@ -4,7 +4,7 @@ import { RolledBackError } from "../../src/raft/errors.js";
 import type { Message, NodeId, RaftNode } from "../../src/raft/types.js";
 import type { AppMessage } from "../../src/transport/types.js";
 import { checkLeaseHold, checkStall } from "../checks/raft/leaders.js";
-import { EventKind } from "../engine/event-kind.js";
+import { EventKind, eventNames } from "../engine/event-kind.js";
 import { mix } from "../engine/random.js";
 import { endIfUnproven } from "../faults/raft/rollback.js";
 import type { DiskWrite } from "../world/disk/disk.js";
@@ -20,6 +20,7 @@ export function dispatch(world: World): void {
   const { kind, life, payload, node: id, timeMs } = world.queue;
   world.hash = mix(mix(world.hash, (timeMs * 1000) | 0), (kind << 8) | id);
   world.trace?.add(eventLine(world, kind, id, payload));
+  world.eventRandom.enter(id, kind >= EventKind.layer ? (payload as Job).name : (eventNames[kind] as string));
   if (id === 0) {
     (payload as Job).run();
     return;

@@ -70,6 +70,7 @@ export class ScheduleRun {
       injector: options.injector ?? new Injector(),
       trace: options.trace ?? null,
       isScripted: options.scenario !== undefined,
+      hasAgents: (options.stack ?? "raft") !== "raft",
       marks,
       disks,
       observer: this.#checker,

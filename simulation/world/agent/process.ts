@@ -28,7 +28,11 @@ export class Process {
         let isStopped = false;
         const isLate = ms > 5 && !world.faultsPaused;
         const lateMs = isLate ? world.clockRandom.exponential((world.knobs.tickJitter * world.knobs.leaseMs) / 40) : 0;
-        this.later(machine.trueMs(ms) + lateMs + 0.01, "timer", () => isStopped || run());
+        this.later(machine.trueMs(ms) + lateMs + 0.01, "timer", () => {
+          if (isStopped) return;
+          world.work?.count("timers");
+          run();
+        });
         return () => {
           isStopped = true;
         };
@@ -74,14 +78,16 @@ export class Process {
   }
 
   /** A call before which the agent, the server or the machine may crash. */
-  step<T>(ms: number, name: string, effect: () => T): Promise<T> {
+  step<T>(ms: number, name: string, effect: () => T, cost: "queries" | "syncs" = "queries"): Promise<T> {
+    this.world.work?.count(cost);
     if (this.isAlive) this.host.cluster.faults.beforeStep(this.machine, name);
     return this.call(ms, name, effect);
   }
 
   /** The supervisor answers requests in order. */
   askSupervisor<T>(name: string, effect: () => T): Promise<T> {
-    const { nowMs } = this.world;
+    const { nowMs, work } = this.world;
+    work?.count("queries");
     const dueMs = nowMs + this.host.cluster.delay(this.knobs.supervisorMeanMs);
     this.#supervisorBusyUntilMs = Math.max(dueMs, this.#supervisorBusyUntilMs + 0.001);
     return this.call(this.#supervisorBusyUntilMs - nowMs, name, effect);

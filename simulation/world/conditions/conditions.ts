@@ -2,7 +2,7 @@
 
 import type { ControlState } from "../../../src/control/types.js";
 import type { NodeId } from "../../../src/raft/types.js";
-import { Random } from "../../engine/random.js";
+import type { Random } from "../../engine/random.js";
 import type { World } from "../machines/world.js";
 import { initialState } from "./initial-state.js";
 import type { ClusterKnobs } from "./knobs.js";
@@ -23,7 +23,7 @@ export class Conditions {
     readonly world: World,
     readonly knobs: ClusterKnobs,
   ) {
-    this.random = new Random(world.seed, 21);
+    this.random = world.eventRandom;
     this.marks = Object.assign(world.marks, clusterMarks());
     this.truth = initialState(world.knobs.initialVoters, world.knobs.leaseMs, knobs);
     this.voters = Array.from({ length: world.knobs.initialVoters }, (_, index) => index + 1);

@@ -94,6 +94,7 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
     oldestWalLsn: async () => toLsn(0),
     ...modelWalReader(process),
     probeWalWrite() {
+      world.work?.count("syncs");
       host.stalledUntilMs = Math.max(host.stalledUntilMs, host.hungUntilMs);
       return process.call(Math.max(1, host.hungUntilMs - world.nowMs), "probe WAL", () => undefined);
     },
@@ -103,7 +104,12 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
 export function modelStore(cluster: Cluster, process: Process): StateStore {
   const { host, world, machine } = process;
   const write = (name: string, effect: () => unknown) =>
-    process.step(host.outageMs("storageStall") + cluster.delay(world.knobs.syncMeanMs), name, () => void effect());
+    process.step(
+      host.outageMs("storageStall") + cluster.delay(world.knobs.syncMeanMs),
+      name,
+      () => void effect(),
+      "syncs",
+    );
   const writeMeta: StateStore["writeMeta"] = (meta) => write("meta", () => Object.assign(host, { meta }));
   const persist = (batch: DiskWrite) =>
     new Promise<void>((done) => {

@@ -82,6 +82,7 @@ export function synced(world: World, node: SimulatedNode): void {
     return;
   }
   node.disk.sync();
+  world.work?.count("syncs");
   jobDone(world, node);
 }
 

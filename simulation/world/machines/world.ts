@@ -5,6 +5,7 @@ import type { AppMessage } from "../../../src/transport/types.js";
 import { copyMessage } from "../../engine/copy.js";
 import { EventKind } from "../../engine/event-kind.js";
 import { EventQueue } from "../../engine/event-queue.js";
+import { EventRandom, streamOf } from "../../engine/event-random.js";
 import { Firewall } from "../../engine/firewall.js";
 import type { FaultKind, Injector } from "../../engine/injector.js";
 import type { Knobs } from "../../engine/knobs.js";
@@ -14,6 +15,7 @@ import { mix, Random } from "../../engine/random.js";
 import type { Scope } from "../../engine/scope.js";
 import type { Trace } from "../../engine/trace.js";
 import { threw, Violation } from "../../engine/violation.js";
+import type { Work } from "../../engine/work.js";
 import type { Disk } from "../disk/disk.js";
 import type { AgentRunner, Layer } from "./layer.js";
 import type { RaftObserver } from "./observer.js";
@@ -35,6 +37,8 @@ export interface WorldOptions {
   readonly injector: Injector;
   readonly trace: Trace | null;
   readonly isScripted: boolean;
+  /** False in the Raft-only stack. */
+  readonly hasAgents: boolean;
   readonly marks: Marks;
   /** The world adds each machine's disk at the index of its ID. */
   readonly disks: Array<Disk | undefined>;
@@ -58,6 +62,7 @@ export class World {
   readonly firewall = new Firewall();
   readonly observer: RaftObserver;
   readonly readDisk: WorldOptions["readDisk"];
+  readonly eventRandom: EventRandom;
   readonly diskRandom: Random;
   readonly clockRandom: Random;
   readonly operationsRandom: Random;
@@ -83,6 +88,9 @@ export class World {
   hash = 0;
   isOver = false;
   violation: Violation | null = null;
+  /** Set this to count the agents' work. */
+  work: Work | null = null;
+  readonly #hasAgents: boolean;
 
   constructor(options: WorldOptions) {
     const { seed } = options;
@@ -96,11 +104,15 @@ export class World {
     this.observer = options.observer;
     this.readDisk = options.readDisk;
     this.maxNodes = options.nodes + spareNodes;
-    this.diskRandom = new Random(seed, 2);
-    this.clockRandom = new Random(seed, 3);
-    this.operationsRandom = new Random(seed, 4);
-    this.crashRandom = new Random(seed, 5);
-    this.network = new Network(this.knobs, new Random(seed, 6), this.marks, this.injector, this.maxNodes);
+    this.#hasAgents = options.hasAgents;
+    this.eventRandom = new EventRandom(seed);
+    // No change to the agent affects the Raft-only stack, so its recorded seeds keep one stream for each purpose.
+    const stream = (purpose: number): Random => (options.hasAgents ? this.eventRandom : new Random(seed, purpose));
+    this.diskRandom = stream(2);
+    this.clockRandom = stream(3);
+    this.operationsRandom = stream(4);
+    this.crashRandom = stream(5);
+    this.network = new Network(this.knobs, stream(6), this.marks, this.injector, this.maxNodes);
     this.layer = options.createLayer(this);
   }
 
@@ -153,6 +165,7 @@ export class World {
 
   #route(from: NodeId, to: NodeId, kind: number, life: number, payload: unknown): void {
     const { network } = this;
+    this.work?.send(payload);
     if (!this.firewall.delivers(from, to)) return;
     network.route(from, to, this.nowMs, this.nowMs < this.faultsPausedUntilMs);
     if (network.arrivalMs < 0) return;
@@ -187,10 +200,13 @@ export class World {
   /** Calls `run` at random intervals with the given mean, which may be infinite. */
   repeat(name: string, everyMs: number, run: () => void): void {
     if (!Number.isFinite(everyMs)) return;
-    this.after(this.operationsRandom.exponential(everyMs), name, () => {
-      this.repeat(name, everyMs, run);
-      run();
-    });
+    const random = this.#hasAgents ? streamOf(this.seed, 0, `times of ${name}`) : this.operationsRandom;
+    const later = (): void =>
+      this.after(random.exponential(everyMs), name, () => {
+        later();
+        run();
+      });
+    later();
   }
 
   /** A job of a node is dropped if its agent or machine crashes first. A paused agent runs it when it resumes. */

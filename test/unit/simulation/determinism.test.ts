@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { clusterSize } from "../../../simulation/runner/worker.js";
+import type { Scenario } from "../../../simulation/scenarios/script.js";
 import { simulate } from "../../../simulation/schedule/simulate.js";
 import type { Stack } from "../../../simulation/stacks/options.js";
 
@@ -48,4 +49,20 @@ test("the seed chooses the size of the cluster, the first of a list most often",
   const share = (size: number): number => (counts.get(size) ?? 0) / 2000;
   assert.ok(Math.abs(share(3) - 0.6) < 0.05 && Math.abs(share(5) - 0.3) < 0.05 && Math.abs(share(7) - 0.1) < 0.05);
   assert.equal(clusterSize(5, [9]), 9);
+});
+
+test("more draws in one kind of event change neither the times nor the choices of a fault", async () => {
+  async function faultsWith(pollEveryMs: number): Promise<number[][]> {
+    const faults: number[][] = [];
+    const run: Scenario["run"] = async ({ world, cluster }) => {
+      world.repeat("a poll", pollEveryMs, () => cluster.delay(1));
+      world.repeat("a fault", 200, () => faults.push([world.nowMs, cluster.random.next(), world.crashRandom.next()]));
+      await new Promise<void>((resolve) => world.after(5000, "end", resolve));
+    };
+    await simulate({ seed: 1, nodes: 3, scenario: { name: "", text: "", run } });
+    return faults.slice(0, 10);
+  }
+  const faults = await faultsWith(300);
+  assert.equal(faults.length, 10);
+  assert.deepEqual(await faultsWith(250), faults);
 });
