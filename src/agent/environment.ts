@@ -86,6 +86,8 @@ export interface Network {
   readonly whyNoPrimary: (dsn: string) => Promise<string | null>;
   /** Returns why a base backup of that server would fail, or null. */
   readonly whyNotCopyable: (dsn: string) => Promise<string | null>;
+  /** Returns why this node cannot read the backup repository, or null. */
+  readonly whyNoRepository?: () => Promise<string | null>;
   /** True if peers must present a secret or a certificate. */
   isAuthenticated(): boolean;
   /** Encodes table data for a member, so that nobody else can read or alter it. */

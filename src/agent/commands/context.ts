@@ -48,6 +48,8 @@ export interface CommandContext {
   readonly rejoining: () => boolean;
   /** Returns why this node could not take a base backup of `source`, or null. */
   readonly whyNotCopyable: (source: Member) => Promise<string | null>;
+  /** Returns why this node cannot read the backup repository, or null. */
+  readonly whyNoRepository?: (() => Promise<string | null>) | undefined;
   /** Shuts the local server down cleanly so that its service manager restarts it. */
   readonly restartServer: () => void;
   /** See `Switchover.drainForRestart`. */

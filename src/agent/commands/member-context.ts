@@ -31,6 +31,7 @@ export function contextOf(components: Components): CommandContext {
     selfId: components.selfId,
     rejoining: () => components.reconciler.rejoining,
     whyNotCopyable: (source) => components.network.whyNotCopyable(source.dsn),
+    whyNoRepository: components.network.whyNoRepository,
     restartServer: () => {
       components.log.info("an operator asked for a restart of this server");
       components.reconciler.restartServer();

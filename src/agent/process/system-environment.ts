@@ -218,6 +218,7 @@ function sockets(
       const { server, stateDir } = config();
       return runTask("whyNotCopyable", { dsn, pgdata: server.pgdata, stateDir }).catch(describeError);
     },
+    whyNoRepository: () => runTask("whyNoRepository", config().server.pgdata).catch(describeError),
     isAuthenticated: () => files.credentials.secrets.length > 0 || files.credentials.tls !== null,
     seal: (subject, data) => seal(files.credentials, subject, data),
     unseal: (subject, text) => unseal(files.credentials, subject, text),

@@ -5,8 +5,10 @@
 
 import { randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
+import { healthyPrimary } from "../../control/api/progress.js";
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
+import { nodeRepository } from "../../postgres/backups/config-file.js";
 import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
 import { readMeta } from "../../storage/index.js";
 import { Agent } from "../agent.js";
@@ -36,7 +38,8 @@ export async function runVoteOnlyAgent(
   for (const event of ["end", "close", "error"]) process.stdin.on(event, () => process.exit(0));
   const input = createInterface({ input: process.stdin });
   try {
-    const agent = new Agent(await memberConfig(stateDir, task), systemEnvironment(link, builtInParts, process.exit));
+    const config = await memberConfig(stateDir, task);
+    const agent = new Agent(config, systemEnvironment(link, builtInParts, process.exit));
     // Each line is the progress of the rewind or clone, in percent.
     input.on("line", (line) => {
       agent.rejoinPercent = Math.trunc(Number(line));
@@ -45,7 +48,7 @@ export async function runVoteOnlyAgent(
     process.on("SIGHUP", () => agent.filesMayHaveChanged());
     await agent.start();
     if (claimFor !== undefined) await claimRestart(agent, claimFor, stateDir);
-    else if (task === "start") endUnlessMissed(agent);
+    else if (task === "start") endUnlessMissed(agent, nodeRepository(config.server.pgdata) !== null);
   } catch (error) {
     link.log("warning", `this node does not vote while its server is down: ${describeError(error)}`);
     process.exit(error instanceof AgentError && finalCodes.has(error.code) ? refused : 1);
@@ -61,11 +64,12 @@ async function claimRestart(agent: Agent, pgdata: string, stateDir: string): Pro
   agent.terminate();
 }
 
-/** Exits if this node's vote is not needed, so that the server's start can be retried. */
-function endUnlessMissed(agent: Agent): void {
+/** Exits if this node's vote is not needed, so that the server's start can be retried. A restore needs it if no server starts. */
+function endUnlessMissed(agent: Agent, hasBackups: boolean): void {
   const sinceMs = performance.now();
   setInterval(() => {
-    if (!agent.isMissed && performance.now() - sinceMs >= firstWordMs) agent.terminate();
+    const isNeeded = agent.isMissed || (hasBackups && agent.components !== null && !healthyPrimary(agent.view()));
+    if (!isNeeded && performance.now() - sinceMs >= firstWordMs) agent.terminate();
   }, lookEveryMs);
 }
 

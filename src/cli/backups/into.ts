@@ -1,8 +1,9 @@
 /** `restore --into`: starts a read-only copy beside the cluster, which it does not touch. */
-import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+
+import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { describePlan, type RestorePlan } from "../../control/backups/plan.js";
-import { describeTarget, parseTarget } from "../../control/backups/target.js";
+import { describeTarget, parseWish, type Wish } from "../../control/backups/target.js";
 import { withRepository } from "../../postgres/backups/archive-files.js";
 import { nodeRepository, type Repository } from "../../postgres/backups/config-file.js";
 import { librariesIn, makeCopy } from "../../postgres/backups/copy.js";
@@ -22,13 +23,15 @@ import type { Terminal } from "../output/terminal.js";
 import type { ChangeFlags } from "../program/options.js";
 import { becomeServerUser, serverAccount } from "../setup/host.js";
 import { createServerDirectory } from "../setup/server-directory.js";
-import { completePlan, planRoughly, requireBinaries, type Wish } from "./plan.js";
+import { archiveNow } from "./archive-present.js";
+import { completePlan, planRoughly, requireBinaries } from "./plan.js";
 import { type RepositoryFlags, readSettings } from "./settings.js";
 
 export interface IntoFlags extends ChangeFlags, RepositoryFlags {
   readonly into: string;
   readonly to?: string;
   readonly timeline?: number;
+  readonly backup?: string;
   readonly bindir?: string;
 }
 
@@ -38,7 +41,7 @@ const unfinishedFile = "restore.unfinished";
 const maxDirectoryBytes = 93;
 
 export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Promise<void> {
-  const wish = { target: parseTarget(flags.to ?? "latest"), timeline: flags.timeline };
+  const wish = parseWish(flags);
   const settings = await readSettings(flags);
   const home = resolve(flags.into);
   requireUsable(home);
@@ -72,7 +75,9 @@ function requireUsable(home: string): void {
 async function archivePresent(flags: IntoFlags, terminal: Terminal): Promise<void> {
   try {
     const agent = await findAgent(flags);
-    await agent.call("archiveNow", { node: (await readView(agent)).primary });
+    const { primary } = await readView(agent);
+    const problem = primary === null ? "the cluster has no primary" : await archiveNow(agent, primary);
+    if (problem !== null) throw new Error(problem);
   } catch (error) {
     terminal.note(`warning: the primary's newest WAL may not be archived: ${describeError(error)}`);
   }
@@ -140,7 +145,11 @@ async function startReadOnly(home: string, bindir: string, libraries: string): P
   // With its original's pg_replica.conf, the copy could be taken for that node.
   for (const name of readdirSync(directory).filter((one) => /^pg_replica($|\.c)/.test(one)))
     rmSync(join(directory, name), { recursive: true });
-  for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text, { mode: 0o600 });
+  for (const [name, text] of Object.entries(files)) {
+    const path = join(directory, name);
+    if (existsSync(path)) renameSync(path, `${path}.original`);
+    writeFileSync(path, text, { mode: 0o600 });
+  }
   await runTool({ bindir, tool: "pg_ctl", args: ["-D", directory, "-l", join(home, "server.log"), "-w", "start"] });
 }
 

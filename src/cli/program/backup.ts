@@ -23,7 +23,11 @@ export function withRepository(command: Command): Command {
 
 export function withRestoreTarget(command: Command): Command {
   return command
-    .option("--to <target>", 'what to restore: a time with its UTC offset, a WAL position, a restore point or "latest"')
+    .option(
+      "--to <target>",
+      'what to restore: a time with its UTC offset, a WAL position, a restore point, a backup or "latest"',
+    )
+    .option("--backup <label>", "backup to start from (default: the last one before the target)")
     .option(
       "--timeline <number>",
       "timeline to follow (default: the cluster's at the target)",

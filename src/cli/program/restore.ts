@@ -25,6 +25,6 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
         throw new CliError("bad-usage", "--repo requires --into", "A cluster is restored from its own repository.");
       const { runClusterRestore } = await import("../restore/cluster.js");
       const options = { ...flags, ...changeOf(flags), to, timeoutMs: Math.ceil(flags.timeout * 1000) };
-      await runClusterRestore(await agentOf(flags), options, terminal);
+      await runClusterRestore(() => agentOf(flags), options, terminal);
     });
 }

@@ -1,45 +1,53 @@
 /** `restore --to`: shows what a restore of the whole cluster would discard, and starts it. */
+
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isAgentAlive } from "../../control/api/outlook.js";
 import { healthyPrimary, whyNotPromoted } from "../../control/api/progress.js";
 import type { RestorePlan } from "../../control/backups/plan.js";
-import { describeTarget, parseTarget, type RestoreTarget } from "../../control/backups/target.js";
+import {
+  describeTarget,
+  parseWish,
+  type RestoreTarget,
+  type Wish,
+  type WishFlags,
+} from "../../control/backups/target.js";
 import { describeError } from "../../control/errors.js";
 import { exclusionOf } from "../../control/operations/conflict.js";
 import { type ClusterRestorePlan, planClusterRestore } from "../../control/operations/kinds/restore.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import { archiveNow } from "../backups/archive-present.js";
 import { type AgentClient, readInformedView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { runOperation } from "../operations/run.js";
 import { printable } from "../output/formats.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 
-export interface RestoreOptions extends ChangeOptions {
-  readonly to: string;
-  readonly timeline?: number | undefined;
+export interface RestoreOptions extends ChangeOptions, WishFlags {
   readonly node?: string | undefined;
   readonly timeoutMs: number;
 }
 
-/** How long the primary's archiver may make no progress. */
-const archivePatienceMs = 30_000;
-const archivePollMs = 50;
+/** A node is briefly without an agent when it rejoins, and whenever it tries to start a damaged server. */
 const majorityWaitMs = 15_000;
+const absences: readonly string[] = ["not-running", "no-agent", "no-answer", "unreachable", "starting"];
 
 export async function runClusterRestore(
-  agent: AgentClient,
+  findAgent: () => Promise<AgentClient>,
   options: RestoreOptions,
   terminal: Terminal,
 ): Promise<void> {
-  const target = parseTarget(options.to);
-  const view = await viewWithMajority(agent);
+  const wish = parseWish(options);
+  const { target } = wish;
+  const { agent, view } = await reachMajority(findAgent);
   requireRestorable(view);
   const { name: node } = chooseNode(view, options.node);
   const primary = healthyPrimary(view)?.name ?? null;
   const unsent = primary === null ? "the cluster has no primary" : await archiveNow(agent, primary);
-  const source = await findSource(agent, node, target, options.timeline);
+  const source = await findSource(agent, node, wish);
+  if (wish.backup !== undefined && source.backup.label !== wish.backup)
+    throw new CliError("old-member", `node "${node}" does not support --backup`, "Upgrade pg_replica on every node.");
   if (source.systemIdentifier !== view.systemIdentifier) {
     const message = `cannot restore to ${describeTarget(target)}: the database was on PostgreSQL ${source.major} then`;
     throw new CliError(
@@ -58,11 +66,25 @@ export async function runClusterRestore(
   await runOperation(agent, plan, terminal);
 }
 
-/** After a restore, each rejoining node is briefly without an agent. */
-async function viewWithMajority(agent: AgentClient): Promise<NodeView> {
+async function reachMajority(findAgent: () => Promise<AgentClient>): Promise<{ agent: AgentClient; view: NodeView }> {
   for (const untilMs = performance.now() + majorityWaitMs; ; await sleep(200)) {
-    const view = await readInformedView(agent);
-    if (view.quorum || performance.now() > untilMs) return view;
+    const agent = await patiently(findAgent);
+    const view = await patiently(() => readInformedView(agent));
+    if (view.quorum || performance.now() > untilMs) return { agent, view };
+  }
+}
+
+/** Repeats a request while an agent is away. */
+async function patiently<T>(request: () => Promise<T>): Promise<T> {
+  for (const untilMs = performance.now() + majorityWaitMs; ; await sleep(200)) {
+    try {
+      return await request();
+    } catch (error) {
+      if (!(error instanceof CliError) || !absences.includes(error.code)) throw error;
+      if (performance.now() < untilMs) continue;
+      const hint = `${error.hint ?? ""} If the nodes cannot be started, rebuild the cluster with pg_replica setup --restore.`;
+      throw new CliError(error.code, error.message, hint.trim(), error.exitCode);
+    }
   }
 }
 
@@ -102,23 +124,6 @@ function chooseNode(view: NodeView, wanted: string | undefined): MemberView {
   throw new CliError("no-candidate", "no reachable node may become the primary", "See pg_replica list.");
 }
 
-/** Returns null once everything up to now is in the archive, or why it is not. */
-async function archiveNow(agent: AgentClient, node: string): Promise<string | null> {
-  try {
-    let { segment, files } = await agent.call("archiveWal", { node });
-    for (let untilMs = performance.now() + archivePatienceMs; files > 0; await sleep(archivePollMs)) {
-      const before = files;
-      ({ files } = await agent.call("archiveWal", { node, segment }));
-      if (files < before) untilMs = performance.now() + archivePatienceMs;
-      if (files > 0 && performance.now() > untilMs) return `${node} has not archived ${segment}`;
-    }
-    return null;
-  } catch (error) {
-    if (error instanceof CliError && error.code === "unknown-command") throw error;
-    return describeError(error);
-  }
-}
-
 /**
  * An archiver also reports success if its command has been replaced, for example with "true".
  * @param view from before `archiveNow`
@@ -129,7 +134,7 @@ async function whyNotInRepository(agent: AgentClient, node: string, view: NodeVi
   try {
     const reaches = (plan: RestorePlan) => plan.timeline === timeline && compareLsn(plan.archivedToLsn, lsn) >= 0;
     // An earlier backup's WAL may have a gap that does not matter for the newest commits.
-    const newest = reaches(source) ? source : await findSource(agent, node, { kind: "latest" }, timeline);
+    const newest = reaches(source) ? source : await findSource(agent, node, { target: { kind: "latest" }, timeline });
     if (reaches(newest)) return null;
     return `the repository lacks WAL after ${newest.archivedToLsn} that ${name} has archived; check its archive_command`;
   } catch (error) {
@@ -137,15 +142,10 @@ async function whyNotInRepository(agent: AgentClient, node: string, view: NodeVi
   }
 }
 
-async function findSource(
-  agent: AgentClient,
-  node: string,
-  target: RestoreTarget,
-  timeline: number | undefined,
-): Promise<RestorePlan> {
-  const request = { node, id: randomUUID(), target, timeline };
+async function findSource(agent: AgentClient, node: string, wish: Wish): Promise<RestorePlan> {
+  const request = { node, id: randomUUID(), ...wish };
   for (;;) {
-    const found = await agent.call("planRestore", request);
+    const found = await patiently(() => agent.call("planRestore", request));
     if (found === null) continue;
     if ("plan" in found) return found.plan;
     const { code, message, hint } = found.failure;

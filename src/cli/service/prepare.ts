@@ -166,7 +166,7 @@ async function voteAfterFailure(pgdata: string, options: VoteOnlyAgentOptions): 
   const { failedStartAgoMs, noteStart } = await import("../../postgres/prepare/index.js");
   try {
     const failedAgoMs = failedStartAgoMs(pgdata, options.stateDir);
-    if (failedAgoMs !== null) await vote(options, failedAgoMs);
+    if (failedAgoMs !== null) await vote(options, failedAgoMs, () => existsSync(join(pgdata, "global", "pg_control")));
     noteStart(pgdata, options.stateDir);
   } catch (error) {
     // The server may still start, for example on a full disk.
@@ -174,10 +174,10 @@ async function voteAfterFailure(pgdata: string, options: VoteOnlyAgentOptions): 
   }
 }
 
-async function vote(options: VoteOnlyAgentOptions, failedAgoMs: number): Promise<void> {
+async function vote(options: VoteOnlyAgentOptions, failedAgoMs: number, mayStart?: () => boolean): Promise<void> {
   const { voteOnlyFile } = await import("../../postgres/prepare/index.js");
   // The file exists only on a member.
-  if (existsSync(join(options.stateDir, voteOnlyFile))) await voteWhileMissed(options, failedAgoMs);
+  if (existsSync(join(options.stateDir, voteOnlyFile))) await voteWhileMissed(options, failedAgoMs, mayStart);
 }
 
 /** `configured` is null if there is no configuration file. */

@@ -106,15 +106,17 @@ const mostPauseMs = 20_000;
 /**
  * Votes for a node whose server failed to start `failedAgoMs` ago. Resolves when the vote is no longer needed or the
  * next attempt is due.
+ * @param mayStart false while an attempt is certain to fail
  */
 export async function voteWhileMissed(
   options: Omit<VoteOnlyAgentOptions, "whileMissed">,
   failedAgoMs: number,
+  mayStart = () => true,
 ): Promise<void> {
   const pauseMs = leastPauseMs + Math.random() * (mostPauseMs - leastPauseMs) - failedAgoMs;
   if (pauseMs <= 0) return;
   const standIn = new VoteOnlyAgent({ ...options, whileMissed: true });
-  const timer = setTimeout(() => void standIn.end(), pauseMs);
+  const timer = setTimeout(() => void (mayStart() ? standIn.end() : timer.refresh()), pauseMs);
   await standIn.finished;
   clearTimeout(timer);
 }

@@ -10,6 +10,7 @@ export interface SetupFlags extends RepositoryFlags {
   readonly restore?: boolean;
   readonly to?: string;
   readonly timeline?: number;
+  readonly backup?: string;
   readonly withoutBackups?: boolean;
   readonly fromRepository?: boolean;
   readonly replaceCertificate?: boolean;

@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { archiveCommand, configFileName, isOwnCommand, restoreCommand } from "../../control/backups/commands.js";
 import { describePlan, type RestorePlan } from "../../control/backups/plan.js";
 import type { RepositorySettings } from "../../control/backups/repository.js";
-import { describeTarget, parseTarget } from "../../control/backups/target.js";
+import { describeTarget, parseWish, type Wish } from "../../control/backups/target.js";
 import { type ConfigDocument, nodeConfig } from "../../control/config/document.js";
 import { parseDocument, patchDocument } from "../../control/config/input.js";
 import { withRepository } from "../../postgres/backups/archive-files.js";
@@ -22,7 +22,7 @@ import { changeSettings, changeSettingsFile, parseSettings } from "../../postgre
 import { writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { parkingPlace } from "../../postgres/replication/marker.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
-import { completePlan, planRoughly, requireBinaries, type Wish } from "../backups/plan.js";
+import { completePlan, planRoughly, requireBinaries } from "../backups/plan.js";
 import { readSettings } from "../backups/settings.js";
 import { findAgent } from "../client/agent-client.js";
 import { CliError, describeError } from "../errors.js";
@@ -47,7 +47,7 @@ interface Handover {
 const handoverFile = "pg_replica/restored.json";
 /** These named the original node, its files and its place in the old cluster. */
 const nodeSettings =
-  /^(pg_replica\.(node_id|peers|bootstrap|site|tags|state_dir|advertise_dsn|replication_user|listen_addresses|required_standbys|reload_generation|\w+_(port|file))|port|data_directory|(hba|ident|external_pid)_file|unix_socket_directories|primary_(conninfo|slot_name)|synchron(ous_standby_names|ized_standby_slots)|recovery_min_apply_delay|ssl_(cert|key|ca|crl)_file|ssl_crl_dir|archive_(mode|command|library))$/;
+  /^(pg_replica\.(node_id|peers|bootstrap|site|tags|state_dir|advertise_dsn|replication_user|listen_addresses|required_standbys|reload_generation|\w+_(port|file))|port|(data|stats_temp)_directory|(hba|ident|external_pid)_file|unix_socket_directories|primary_(conninfo|slot_name)|synchron(ous_standby_names|ized_standby_slots)|recovery_min_apply_delay|ssl_(cert|key|ca|crl)_file|ssl_crl_dir|archive_(mode|command|library))$/;
 
 /** Returns null if this run restores nothing. @throws CliError */
 export async function readRestoreRequest(
@@ -59,8 +59,12 @@ export async function readRestoreRequest(
   if (flags.fromRepository && plan.role !== "standby")
     throw new CliError("bad-usage", "--from-repository requires --join", "For a first node, use --restore.");
   if (flags.restore !== true) {
-    if ([settings ?? undefined, flags.to, flags.timeline, flags.withoutBackups].some((one) => one !== undefined))
-      throw new CliError("bad-usage", "--repo, --to, --timeline and --without-backups require --restore");
+    if (
+      [settings ?? undefined, flags.to, flags.timeline, flags.backup, flags.withoutBackups].some(
+        (one) => one !== undefined,
+      )
+    )
+      throw new CliError("bad-usage", "--repo, --to, --timeline, --backup and --without-backups require --restore");
     if (plan.restored !== true || isFinal) return null;
     throw new CliError("bad-usage", "an earlier run began a restore", "Repeat --restore and the repository's options.");
   }
@@ -69,7 +73,7 @@ export async function readRestoreRequest(
     const hint = 'To take its cluster back in time, use "pg_replica restore".';
     throw new CliError("is-node", `this machine is already set up as node "${plan.nodeId}"`, hint);
   }
-  const wish = { target: parseTarget(flags.to ?? "latest"), timeline: flags.timeline };
+  const wish = parseWish(flags);
   return isFinal ? null : { ...wish, settings, continuesBackups: flags.withoutBackups !== true };
 }
 
@@ -163,7 +167,7 @@ function newDocument(stored: unknown, request: RestoreRequest, major: number, te
   return patchDocument(document, { postgresql: { parameters } });
 }
 
-/** A backup lacks the configuration files if they were outside the data directory, as on Debian. */
+/** A backup that was taken with pgBackRest alone lacks any configuration files outside the data directory. */
 async function configure({ bindir, port }: Plan, directory: string): Promise<void> {
   for (const name of ["pg_replica", "pg_replica.cluster.conf", "pg_replica.cluster.state"])
     rmSync(join(directory, name), { recursive: true, force: true });

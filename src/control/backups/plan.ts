@@ -8,6 +8,7 @@ import * as c from "../values/check.js";
 import { compareLsn, type Lsn } from "../values/lsn.js";
 import {
   type BackupSet,
+  type Branch,
   backupsOn,
   type History,
   type RepositoryContents,
@@ -21,8 +22,8 @@ import { backupKinds } from "./record.js";
 import { checkTarget, describeTarget, type RestoreTarget } from "./target.js";
 import { formatTime } from "./time.js";
 
-/** Where recovery stops. A restore point has been replaced by its position. */
-export type Stop = Exclude<RestoreTarget, { kind: "name" }>;
+/** Where recovery stops. A restore point or a backup has been replaced by its position. */
+export type Stop = Exclude<RestoreTarget, { kind: "name" | "backup" }>;
 
 export interface RestorePlan {
   readonly backup: BackupSet;
@@ -51,7 +52,11 @@ export const checkRestorePlan = c.object<RestorePlan>({
     job: c.nullable(c.text),
   }),
   timeline: c.integer(1),
-  stop: c.where(checkTarget, ({ kind }) => kind !== "name", "a time, a position or the end") as c.Check<Stop>,
+  stop: c.where(
+    checkTarget,
+    ({ kind }) => kind !== "name" && kind !== "backup",
+    "a time, a position or the end",
+  ) as c.Check<Stop>,
   archivedToLsn: c.name,
   major: c.integer(1),
   systemIdentifier: c.name,
@@ -62,14 +67,28 @@ export const checkRestorePlan = c.object<RestorePlan>({
 /** The archive's file times come from the storage's clock. */
 const clockToleranceMs = 60_000;
 const listHint = '"pg_replica backup list" shows what can be restored.';
+export const earlierBackupHint =
+  'If that backup is damaged, a restore can start from an earlier one with --backup; see "pg_replica backup list".';
 
-/** @param chosen the history of the timeline that the operator named, if any @throws BackupError */
-export function choosePlan(contents: RepositoryContents, stop: Stop, nowMs: Millis, chosen?: History): RestorePlan {
+/**
+ * @param chosen the history of the timeline that the operator named, if any
+ * @param label the backup that the operator named, if any
+ * @throws BackupError
+ */
+export function choosePlan(
+  contents: RepositoryContents,
+  stop: Stop,
+  nowMs: Millis,
+  chosen?: History,
+  label?: string,
+): RestorePlan {
   if (stop.kind === "time" && stop.atMs > nowMs) throw unreachable(stop, "that time is in the future", "");
-  const history = chosen ?? historyFor(contents, stop);
+  const history = chosen ?? undisputed(historyFor(contents, stop));
   if (history === undefined) throw unreachable(stop, "the repository has no backup");
   const backups = backupsOn(history);
-  const backup = backups.findLast((one) => precedes(one, stop));
+  const backup = backups.findLast((one) => precedes(one, stop) && one.label === (label ?? one.label));
+  if (backup === undefined && label !== undefined)
+    throw unreachable(stop, `the history of timeline ${history.timeline} has no backup "${label}" before it`);
   if (backup === undefined) {
     const [oldest] = backups;
     if (oldest === undefined) throw unreachable(stop, `timeline ${history.timeline} has no backup`);
@@ -88,7 +107,13 @@ export function planFrom(
   return { backup, timeline, major, systemIdentifier, superuser, ...rest };
 }
 
-function historyFor({ branches }: RepositoryContents, stop: Stop): History | undefined {
+function undisputed(branch: Branch | undefined): History | undefined {
+  if (branch?.rival === undefined) return branch;
+  const message = `two clusters have written to this repository: the original on timeline ${branch.rival}, and one that was made from it on timeline ${branch.timeline}`;
+  throw new BackupError("ambiguous-target", message, "Choose one with --timeline.");
+}
+
+function historyFor({ branches }: RepositoryContents, stop: Stop): Branch | undefined {
   if (stop.kind === "latest") return branches.at(-1);
   if (stop.kind === "time") return branches.findLast(({ startedAtMs }) => startedAtMs <= stop.atMs) ?? branches[0];
   const reaching = branches.filter((branch) => {

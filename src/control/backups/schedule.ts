@@ -5,6 +5,7 @@ import { definitionOf } from "../operations/kinds.js";
 import { activeOperation } from "../operations/progress.js";
 import type { ControlState } from "../types.js";
 import { tokensEqual } from "../values/token.js";
+import { clusterTag } from "./ownership.js";
 import { scheduleOf } from "./policy.js";
 import { isSameSort, type JobKind, type Success } from "./record.js";
 
@@ -13,9 +14,7 @@ const repairPauseMs = 600_000;
 
 /** Changes whenever the database stops continuing its own history, or the archive may have missed a part of it. */
 export function branchOf({ clusterId, generation, origin }: ControlState): string {
-  return [clusterId.replace(/[^a-z0-9]/gi, "").slice(0, 12), generation?.number ?? 1, origin?.token.index ?? 0].join(
-    "_",
-  );
+  return [clusterTag(clusterId), generation?.number ?? 1, origin?.token.index ?? 0].join("_");
 }
 
 /** True while an operation may stop the primary, or need a backup that retention would remove. */

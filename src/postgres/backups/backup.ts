@@ -1,4 +1,5 @@
 /** Takes a backup of the primary. */
+
 import { readdirSync } from "node:fs";
 import { relative, resolve } from "node:path";
 import { type BackupSet, isOnHistory } from "../../control/backups/contents.js";
@@ -10,6 +11,7 @@ import { readHistory } from "../wal/timeline-history.js";
 import type { Repository } from "./config-file.js";
 import { jobAnnotation, readInfo } from "./info.js";
 import { type BackupNode, forksOf, localDsn, loginEnvironment, timelineSql } from "./node.js";
+import { saveOutsideFiles } from "./outside-files.js";
 import { pgbackrest, requireSupported } from "./pgbackrest.js";
 
 interface Request {
@@ -40,6 +42,7 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
   if (taken === undefined) {
     // pgBackRest builds on the newest backup, which would tie this one to an abandoned history.
     const hasBase = isUsable(before.at(-1)) && isUsable(before.findLast(({ kind }) => kind === "full"));
+    await saveOutsideFiles(repository, node.server, timeline, { signal });
     const args = [
       "backup",
       `--type=${hasBase ? request.kind : "full"}`,

@@ -1,19 +1,22 @@
 /** Makes a standby's data from the repository, which spares the primary and can be resumed. */
+
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { backupsOn, type History, reachOf, segmentAt, timelineOfSegment } from "../../control/backups/contents.js";
 import { BackupError } from "../../control/backups/errors.js";
 import { planFrom, type RestorePlan } from "../../control/backups/plan.js";
+import { describeError } from "../../control/errors.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { readWalOf } from "../prepare/source.js";
 import { findMissingSegment, segmentName } from "../prepare/wal-chain.js";
 import { runTool } from "../server/tools.js";
 import { writeHistories } from "../wal/timeline-history.js";
-import { type Repository, readConfig } from "./config-file.js";
+import { objectsIn } from "./backup-set.js";
+import { nodeRepository, type Repository } from "./config-file.js";
 import { readContents } from "./contents.js";
 import { forksOf, timelineSql } from "./node.js";
-import { pgbackrest } from "./pgbackrest.js";
+import { pgbackrest, requireAnswer } from "./pgbackrest.js";
 import { type RestoreOptions, restoreFiles } from "./restore.js";
 
 export interface RepositoryClone extends Omit<RestoreOptions, "tablespaces" | "places"> {
@@ -37,7 +40,8 @@ export async function cloneFromRepository(repository: Repository, options: Repos
   const backup = newestBackup(history);
   const plan = planFrom(history, backup, { stop: { kind: "latest" }, archivedToLsn: backup.stopLsn, newestTimeline });
   log(`restoring backup ${backup.label}`);
-  const oids = spaces === undefined ? [] : await tablespacesOf(repository, plan);
+  // pgBackRest refuses to map a tablespace that the backup does not have.
+  const oids = spaces === undefined ? [] : Object.keys((await objectsIn(repository, plan, options)).tablespaces);
   const places = Object.fromEntries(Object.entries(spaces?.own ?? {}).filter(([oid]) => oids.includes(oid)));
   await restoreFiles(repository, plan, { ...options, tablespaces: spaces?.others ?? null, places });
   options.beforeWal?.();
@@ -46,10 +50,21 @@ export async function cloneFromRepository(repository: Repository, options: Repos
   return parseLsn(backup.startLsn);
 }
 
+/** Less than the time for which a member waits for another's answer. */
+const answerMs = 6000;
+
+/** Returns null if the node's repository answers. */
+export async function whyNoRepository(pgdata: string): Promise<string | null> {
+  const repository = nodeRepository(pgdata);
+  if (repository === null) return "this node does not have its settings yet";
+  return requireAnswer(repository, answerMs).then(() => null, describeError);
+}
+
 type Primary = Pick<RepositoryClone, "sourceDsn" | "systemIdentifier">;
 
 /** The bytes of WAL that such a copy would hold. @throws BackupError */
 export async function walSinceBackup(repository: Repository, primary: Primary): Promise<number> {
+  await requireAnswer(repository);
   const { history, wal } = await survey(repository, primary);
   return Number(wal.currentLsn - parseLsn(newestBackup(history).startLsn));
 }
@@ -76,13 +91,6 @@ async function survey(repository: Repository, { sourceDsn, systemIdentifier }: P
     const history: History = { database, timeline, forks: forksOf(wal.history) };
     return { history, wal, newestTimeline };
   });
-}
-
-/** pgBackRest refuses to map a tablespace that the backup does not have. */
-async function tablespacesOf(repository: Repository, { backup }: RestorePlan): Promise<string[]> {
-  const path = `backup/${readConfig(repository).stanza}/${backup.label}/backup.manifest`;
-  const manifest = await pgbackrest(repository, ["repo-get", path]);
-  return [...manifest.matchAll(/^pg_tblspc\/(\d+)=\{.*"tablespace-id"/gm)].map(([, oid = ""]) => oid);
 }
 
 /** The primary removes WAL meanwhile, so this repeats until the rest is there. */

@@ -1,4 +1,5 @@
 /** Reads what a repository holds. Nothing here writes to it. */
+
 import {
   type Branch,
   groupPeriods,
@@ -7,6 +8,7 @@ import {
   type RepositoryContents,
   type StoredDatabase,
 } from "../../control/backups/contents.js";
+import { clusterTag, isForeign, rivalOf, writerOf } from "../../control/backups/ownership.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { segmentName, segmentOf, timelineName, timelineOf } from "../prepare/wal-chain.js";
 import { type ArchivedFile, listArchive, readArchived } from "./archive-files.js";
@@ -19,12 +21,23 @@ import type { RunOptions } from "./pgbackrest.js";
 export interface Contents extends RepositoryContents {
   /** What the cluster recorded last, or null. */
   readonly catalog: CatalogEntry | null;
+  /** The timelines that were left out, because another cluster wrote them. */
+  readonly foreignTimelines: ReadonlySet<number>;
   /** The history of any timeline with WAL, including one that is not the last of its branch. */
   historyOf(timeline: number): Promise<History | undefined>;
 }
 
+export interface ReadOptions extends RunOptions {
+  /** Read only this cluster's history. */
+  readonly clusterId?: string | undefined;
+}
+
 /** @throws BackupError */
-export async function readContents(repository: Repository, run: RunOptions = {}): Promise<Contents> {
+export async function readContents(
+  repository: Repository,
+  { clusterId = "", ...run }: ReadOptions = {},
+): Promise<Contents> {
+  const foreignTimelines = new Set<number>();
   const databases: StoredDatabase[] = [];
   const branches: Branch[] = [];
   const historyFiles = new Set<string>();
@@ -41,15 +54,28 @@ export async function readContents(repository: Repository, run: RunOptions = {})
 
   for (const info of await readInfo(repository, run)) {
     const files = await listArchive(repository, info.archiveId, { ...run, recurse: true });
-    const entry = await readNewestEntry(repository, info.archiveId, files, run);
-    const database = storedDatabase(info, files, entry);
+    const recorded = recordedPeriods(files);
+    const written = new Set([
+      ...files.map(({ name }) => timelineOf(name)),
+      ...recorded.map(({ timeline }) => timeline),
+    ]);
+    const foreign = [...written].filter((timeline) => isForeign(recorded, timeline, clusterId));
+    for (const timeline of foreign) foreignTimelines.add(timeline);
+    const own = files.filter(
+      (file) => !foreign.includes(recordedPeriods([file])[0]?.timeline ?? timelineOf(file.name)),
+    );
+    const backups = info.backups.filter(({ timeline }) => !foreign.includes(timeline));
+    const entry = await readNewestEntry(repository, info.archiveId, own, run);
+    const database = storedDatabase({ ...info, backups }, own, entry);
     for (const { name } of files) {
       if (name.endsWith(".history")) historyFiles.add(`${info.archiveId}/${name}`);
       newestTimeline = Math.max(newestTimeline, timelineOf(name));
     }
     const hasWal = (timeline: number) => database.segments.has(timeline);
-    for (const { timeline, startedAtMs } of groupPeriods(periodsOf(database, files), hasWal)) {
-      branches.push({ ...(await readHistory(database, timeline)), startedAtMs });
+    for (const { timeline, startedAtMs } of groupPeriods(periodsOf(database, own), hasWal)) {
+      const branch = { ...(await readHistory(database, timeline)), startedAtMs };
+      const isOwn = writerOf(recorded, timeline) === clusterTag(clusterId);
+      branches.push({ ...branch, rival: isOwn ? undefined : rivalOf(recorded, branch) });
       newestTimeline = Math.max(newestTimeline, timeline);
     }
     databases.push(database);
@@ -59,7 +85,7 @@ export async function readContents(repository: Repository, run: RunOptions = {})
     const database = databases.findLast(({ segments }) => segments.has(timeline));
     return database && readHistory(database, timeline);
   };
-  return { databases, branches, newestTimeline, catalog, historyOf };
+  return { databases, branches, newestTimeline, catalog, foreignTimelines, historyOf };
 }
 
 function storedDatabase(

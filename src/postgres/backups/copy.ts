@@ -1,9 +1,11 @@
 /** Makes a database of its own from the repository. */
+
 import type { RestorePlan } from "../../control/backups/plan.js";
 import { parseList, readStartSettings } from "../checks/settings.js";
 import { formatLibraries, namesLibrary } from "../config/settings.js";
 import type { Bytes } from "../server/tools.js";
 import type { Repository } from "./config-file.js";
+import { restoreOutsideFiles } from "./outside-files.js";
 import { type RecoveredCopy, type RecoveryOptions, recoverCopy } from "./recovery.js";
 import type { Reached } from "./replay.js";
 import { restoreFiles } from "./restore.js";
@@ -18,6 +20,7 @@ export interface CopyOptions extends Omit<RecoveryOptions, "onProgress"> {
 export async function makeCopy(repository: Repository, plan: RestorePlan, options: CopyOptions): Promise<Reached> {
   const { onProgress, change } = options;
   await restoreFiles(repository, plan, { ...options, onProgress: (progress) => onProgress?.("restore", progress) });
+  await restoreOutsideFiles(repository, plan, options.directory, { signal: options.signal });
   const copy = await recoverCopy(repository, plan, {
     ...options,
     libraries: options.libraries ?? (await librariesIn(options.directory)),

@@ -1,7 +1,9 @@
 /** The local server, as backups use it. */
+
 import type { History } from "../../control/backups/contents.js";
 import type { AgentConfig } from "../../control/types.js";
 import { formatLsn } from "../../control/values/lsn.js";
+import { readMeta } from "../../storage/index.js";
 import { roleOf } from "../access/session-settings.js";
 import { databaseOf, findPassword, withParameters } from "../client/conninfo.js";
 import { historyForks } from "../prepare/wal-chain.js";
@@ -12,6 +14,10 @@ export interface BackupNode {
   /** `pg_replica.advertise_dsn`, which names a superuser. */
   readonly dsn: string;
   readonly stateDir: string;
+}
+
+export async function clusterIdOf({ stateDir }: Pick<BackupNode, "stateDir">): Promise<string | undefined> {
+  return (await readMeta(stateDir))?.clusterId;
 }
 
 /** pgBackRest connects only through the Unix socket. */

@@ -1,22 +1,24 @@
 /** Turns an operator's target into a plan. This only reads the repository. */
+
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { backupsOn, type History, segmentAt, segmentStart, timelineOfSegment } from "../../control/backups/contents.js";
-import { choosePlan, type RestorePlan, unreachable } from "../../control/backups/plan.js";
-import type { RestoreTarget } from "../../control/backups/target.js";
+import { choosePlan, type RestorePlan, type Stop, unreachable } from "../../control/backups/plan.js";
+import type { RestoreTarget, Wish } from "../../control/backups/target.js";
+import { describeError } from "../../control/errors.js";
 import type { Lsn } from "../../control/types.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { segmentName } from "../prepare/wal-chain.js";
 import { readControlFile } from "../server/control-file.js";
 import { withScratch } from "./archive-files.js";
 import type { Repository } from "./config-file.js";
-import { readContents } from "./contents.js";
-import { pgbackrest, type RunOptions } from "./pgbackrest.js";
+import { type ReadOptions, readContents } from "./contents.js";
+import { pgbackrest, requireAnswer } from "./pgbackrest.js";
 import { dumpRecords } from "./wal-records.js";
 
-export interface PlanOptions extends RunOptions {
-  /** Follow this timeline, instead of the one that was the cluster's at the target. */
-  readonly timeline?: number | undefined;
+export interface PlanOptions extends ReadOptions, Omit<Wish, "target"> {
+  /** The timeline of the cluster's last primary. */
+  readonly presentTimeline?: number | undefined;
   /** Any copy of the database, and its binaries. Only the search for a restore point needs them. */
   readonly pgdata: string;
   readonly bindir: string;
@@ -28,19 +30,36 @@ export async function planRestore(
   target: RestoreTarget,
   options: PlanOptions,
 ): Promise<RestorePlan> {
-  const { timeline, signal } = options;
-  const contents = await readContents(repository, { signal });
+  const { signal, clusterId, presentTimeline } = options;
+  await requireAnswer(repository, undefined, { signal });
+  const contents = await readContents(repository, { signal, clusterId });
+  const label = options.backup ?? (target.kind === "backup" ? target.label : undefined);
+  const named = contents.databases
+    .flatMap(({ backups }) => backups)
+    .find((one) => target.kind === "backup" && one.label === target.label);
+  const timeline = options.timeline ?? named?.timeline;
+  const followed = timeline ?? (target.kind === "latest" ? presentTimeline : undefined);
+  if (followed !== undefined && contents.foreignTimelines.has(followed)) {
+    const hint =
+      'Choose a timeline from "pg_replica backup list" with --timeline, and give this cluster a --stanza of its own with "pg_replica backup setup".';
+    throw unreachable(target, `timeline ${followed} in the repository may have been written by another cluster`, hint);
+  }
   const chosen = timeline === undefined ? undefined : await contents.historyOf(timeline);
   if (timeline !== undefined && chosen === undefined) {
     throw unreachable(target, `the archive has no WAL of timeline ${timeline}`);
   }
-  if (target.kind !== "name") return choosePlan(contents, target, Date.now(), chosen);
-  const { systemIdentifier } = readControlFile(options.pgdata);
+  const planTo = (stop: Stop, history = chosen) => choosePlan(contents, stop, Date.now(), history, label);
+  if (target.kind === "backup") {
+    if (named === undefined) throw unreachable(target, "there is no such backup");
+    return planTo({ kind: "lsn", lsn: named.stopLsn });
+  }
+  if (target.kind !== "name") return planTo(target);
+  const systemIdentifier = identifierIn(options.pgdata, target);
   const searched = new Set<string>();
   for (const history of chosen === undefined ? contents.branches.toReversed() : [chosen]) {
     if (history.database.systemIdentifier !== systemIdentifier) continue;
     const lsn = await findRestorePoint(repository, history, target.name, searched, options);
-    if (lsn !== null) return choosePlan(contents, { kind: "lsn", lsn }, Date.now(), history);
+    if (lsn !== null) return planTo({ kind: "lsn", lsn }, history);
   }
   const hint =
     'Check the name that was given to pg_create_restore_point(). A time needs the form "2030-01-31 14:05+01".';
@@ -48,6 +67,17 @@ export async function planRestore(
     throw unreachable(target, "it is not in the WAL that was archived since the oldest backup", hint);
   const earlier = "For a point before a major upgrade, give restore --into a time instead.";
   throw unreachable(target, "it is not in the WAL of this major version", `${hint} ${earlier}`);
+}
+
+/** pgBackRest fetches WAL only for a data directory that has its control file. */
+function identifierIn(pgdata: string, target: RestoreTarget): string {
+  try {
+    return readControlFile(pgdata).systemIdentifier;
+  } catch (error) {
+    const hint =
+      'Specify a time or a WAL position. "restore --into" with --repo prints the position of a restore point.';
+    throw unreachable(target, describeError(error), hint);
+  }
 }
 
 /**

@@ -13,6 +13,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
 import { BackupError } from "../../control/backups/errors.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
+import { errorCode } from "../../storage/errors.js";
 import { plainLoginOptions, withConnection } from "../client/connection.js";
 import { withParameters } from "../client/conninfo.js";
 import { changeSettings } from "../config/parser.js";
@@ -27,6 +28,8 @@ export interface ServerOptions extends RunOptions {
   readonly directory: string;
   readonly bindir: string;
   readonly superuser: string;
+  /** The databases to try for a login if the usual ones are closed or missing. */
+  readonly databases: readonly string[];
   readonly settings: Settings;
   readonly onLine?: (line: string) => void;
 }
@@ -62,6 +65,10 @@ export async function recordedSettings(directory: string, bindir: string): Promi
   return { ...Object.fromEntries(recorded), [origins]: originSlots };
 }
 
+export function isRefusedLogin(error: unknown): boolean {
+  return /^(28|3D|55)/.test(errorCode(error) ?? "");
+}
+
 export class PrivateServer {
   readonly #options: ServerOptions;
   readonly #home = mkdtempSync(join(tmpdir(), "pg_replica-"));
@@ -70,6 +77,7 @@ export class PrivateServer {
   readonly #lines: string[] = [];
   #isRunning = true;
   #isReady = false;
+  #database = "template1";
 
   constructor(options: ServerOptions) {
     const { directory, bindir, signal, lockFd } = options;
@@ -136,7 +144,23 @@ export class PrivateServer {
     return plainLoginOptions(majorOf(this.#options.directory));
   }
 
-  dsn(database = "template1"): string {
+  /** Finds a database that accepts a login, which becomes the default. Replay can close, rename or drop any of them. */
+  async chooseDatabase(): Promise<void> {
+    let refusal: unknown;
+    for (const name of new Set([this.#database, "template1", "postgres", ...this.#options.databases])) {
+      try {
+        await this.query("SELECT", [], name);
+        this.#database = name;
+        return;
+      } catch (error) {
+        if (!isRefusedLogin(error)) throw error;
+        refusal ??= error;
+      }
+    }
+    throw refusal;
+  }
+
+  dsn(database = this.#database): string {
     const login = { user: this.#options.superuser, dbname: database, options: this.loginOptions };
     return withParameters("", { host: this.#home, port: "5432", ...login });
   }
@@ -151,6 +175,7 @@ export class PrivateServer {
       while (this.#isRunning && !this.#isReady) await sleep(20);
     });
     if (!this.#isRunning) throw new BackupError("backup-failed", `the restored server did not start: ${this.problem}`);
+    await this.chooseDatabase();
   }
 
   /** Kills the server if it stops reading and writing for too long before `wait` resolves. */
@@ -178,6 +203,8 @@ export class PrivateServer {
   #note(line: string): void {
     if (/^LOG: +database system is ready to accept/.test(line)) this.#isReady = true;
     this.#options.onLine?.(line);
+    // A refused login is not the server's problem.
+    if (/^FATAL: +(database "|role "|cannot connect to invalid database)/.test(line)) return;
     this.#lines.push(line);
     if (this.#lines.length > keptLines) this.#lines.shift();
   }

@@ -1,4 +1,5 @@
 /** Replays the archive in a restored copy, up to the target of a plan. */
+
 import { renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -13,11 +14,12 @@ import { segmentOf } from "../prepare/wal-chain.js";
 import { readControlFile } from "../server/control-file.js";
 import { stallLimitOf, stallVariable } from "../server/stall-guard.js";
 import type { Bytes } from "../server/tools.js";
+import { objectsIn } from "./backup-set.js";
 import type { Repository } from "./config-file.js";
 import { requireNoPartialDrop } from "./dropped-database.js";
 import { fetchingPrefix, heldPrefix, installFetchScript, workDirectory } from "./fetch-script.js";
 import { type RunOptions, withoutSecrets } from "./pgbackrest.js";
-import { PrivateServer, recordedSettings, type Settings } from "./private-server.js";
+import { isRefusedLogin, PrivateServer, recordedSettings, type Settings } from "./private-server.js";
 import { redirectTablespaces } from "./wal-records.js";
 
 export interface ReplayOptions extends RunOptions {
@@ -57,6 +59,7 @@ export class Replay {
   #libraries = "";
   #segment = "";
   #requests = 0;
+  #isPaused = false;
   #held: string | null = null;
 
   constructor(repository: Repository, plan: RestorePlan, options: ReplayOptions) {
@@ -68,11 +71,12 @@ export class Replay {
   /** Leaves the server waiting at the target. Starts it again whenever the WAL calls for other settings. @throws BackupError */
   async run(): Promise<{ readonly server: PrivateServer; readonly reached: Reached }> {
     const { directory, bindir, signal } = this.#options;
+    const { databases } = await objectsIn(this.#repository, this.#plan, { signal });
     const command = installFetchScript(this.#repository, directory, bindir);
     // Without a target, only a standby waits at the end of the archive.
     writeFileSync(join(directory, this.#plan.stop.kind === "latest" ? "standby.signal" : "recovery.signal"), "");
     for (let recorded = await recordedSettings(directory, bindir); ; ) {
-      const server = this.#start({ ...recorded, restore_command: command });
+      const server = this.#start({ ...recorded, restore_command: command }, databases);
       try {
         const reached = await this.#follow(server);
         signal?.throwIfAborted();
@@ -92,7 +96,7 @@ export class Replay {
     }
   }
 
-  #start(base: Settings): PrivateServer {
+  #start(base: Settings, databases: readonly string[]): PrivateServer {
     const { backup, timeline, stop, superuser } = this.#plan;
     const settings = {
       ...this.#options.settings,
@@ -107,10 +111,18 @@ export class Replay {
       ...(stop.kind === "lsn" && { recovery_target_lsn: stop.lsn, recovery_target_inclusive: "off" }),
     };
     this.#requests = 0;
-    return new PrivateServer({ ...this.#options, superuser, settings, onLine: (line) => this.#noteLine(line) });
+    this.#isPaused = false;
+    return new PrivateServer({
+      ...this.#options,
+      superuser,
+      databases,
+      settings,
+      onLine: (line) => this.#noteLine(line),
+    });
   }
 
   #noteLine(line: string): void {
+    if (/^LOG: +(recovery has paused|pausing at the end of recovery)/.test(line)) this.#isPaused = true;
     if (line.startsWith(heldPrefix)) this.#held = line.slice(heldPrefix.length);
     if (!line.startsWith(fetchingPrefix)) return;
     // The same segment is requested from each timeline.
@@ -130,29 +142,39 @@ export class Replay {
     const pause = async (lsn: Lsn) => {
       if (mark !== `${this.#segment} ${lsn}`) [deadline, mark] = [new Deadline(limitMs), `${this.#segment} ${lsn}`];
       if (deadline.passed) {
-        const message = `recovery made no progress for ${limitMs / 1000} s (${stallVariable} changes this limit)`;
+        const where =
+          this.#segment === ""
+            ? "before its first WAL segment"
+            : `while fetching or replaying WAL segment ${this.#segment}`;
+        const message = `recovery made no progress for ${limitMs / 1000} s ${where} (${stallVariable} changes this limit)`;
         throw new BackupError("backup-failed", message);
       }
       if (this.#segment !== "") this.#report(segmentOf(this.#segment, segmentBytes) * segmentBytes);
       await sleep(pollMs);
     };
-    while (server.isRunning && !server.isReady) {
-      if (this.#requests > mostRequests) throw this.#damaged();
-      await pause("");
-    }
+    // Until then the server reports no position, and it first flushes all of the copy's files.
+    await server.whileWorking(async () => {
+      while (server.isRunning && !server.isReady) {
+        if (this.#requests > mostRequests) throw this.#damaged();
+        deadline = new Deadline(limitMs);
+        await pause("");
+      }
+    });
     while (server.isRunning) {
+      const hasEnded = this.#isPaused || this.#requests > mostRequests;
       try {
+        await server.chooseDatabase();
         return await withConnection(server.dsn(), { query_timeout: 60_000 }, async (client) => {
           for (;;) {
             const { isWaiting, ...reached } = await oneRow<Reached & { isWaiting: boolean }>(client, stateSql);
-            if (isWaiting) return reached;
+            if (isWaiting) return server.chooseDatabase().then(() => reached);
             await pause(reached.lsn);
           }
         });
       } catch (error) {
         if (error instanceof BackupError) throw error;
-        // Replay ends sessions that are in its way. A refused login would not get better.
-        if (/^(28|3D|55)/.test(String((error as { code?: unknown }).code))) {
+        // Replay ends sessions that are in its way. It may also create the role, or open a database.
+        if (hasEnded && isRefusedLogin(error)) {
           throw new BackupError("backup-failed", `could not log in to the restored server: ${describeError(error)}`);
         }
         await pause(mark.split(" ")[1] ?? "");
@@ -200,7 +222,13 @@ export class Replay {
   #failure({ problem }: PrivateServer): BackupError {
     const { stop } = this.#plan;
     if (!/recovery ended before configured recovery target/.test(problem)) {
-      return new BackupError("backup-failed", withoutSecrets(this.#repository, `recovery failed: ${problem}`));
+      return new BackupError(
+        "backup-failed",
+        withoutSecrets(
+          this.#repository,
+          `recovery failed${this.#segment && ` at WAL segment ${this.#segment}`}: ${problem}`,
+        ),
+      );
     }
     const cause = stop.kind === "time" ? "the archive has no commit after that time" : "the archive ends before it";
     const hint = `Choose an earlier target, or "latest" with --timeline ${this.#plan.timeline}.`;

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, rmSync, statfsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { BackupError } from "../../control/backups/errors.js";
-import type { RestorePlan } from "../../control/backups/plan.js";
+import { earlierBackupHint, type RestorePlan } from "../../control/backups/plan.js";
 import { changeSettingsFile } from "../config/parser.js";
 import { Deadline } from "../deadline.js";
 import { emptyDirectory } from "../prepare/entries.js";
@@ -52,6 +52,10 @@ export async function restoreFiles(repository: Repository, plan: RestorePlan, op
   await withScratch((scratch) => {
     const environment = { PGBACKREST_LOCK_PATH: scratch, PGBACKREST_SPOOL_PATH: scratch };
     return pgbackrest(repository, args, { signal, lockFd, onPercent, environment });
+  }).catch((error: unknown) => {
+    if (!(error instanceof BackupError)) throw error;
+    const message = `could not restore backup ${plan.backup.label}: ${error.message}`;
+    throw new BackupError(error.code, message, error.hint || earlierBackupHint);
   });
   for (const name of ["recovery.signal", "standby.signal"]) rmSync(join(directory, name), { force: true });
   const written = { restore_command: null, recovery_target: null, recovery_target_timeline: null };

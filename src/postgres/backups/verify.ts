@@ -1,15 +1,18 @@
 /** Proves that the newest backup can be restored: restores it, replays the archive, and reads the result. */
+
 import { createHash } from "node:crypto";
 import { existsSync, lstatSync, mkdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { BackupError } from "../../control/backups/errors.js";
 import type { JobResult } from "../../control/backups/record.js";
+import { withParameters } from "../client/conninfo.js";
 import { readControlFile } from "../server/control-file.js";
 import { runTool, ToolError } from "../server/tools.js";
+import { objectsIn } from "./backup-set.js";
 import type { Repository } from "./config-file.js";
 import { librariesIn, makeCopy } from "./copy.js";
-import type { BackupNode } from "./node.js";
+import { type BackupNode, clusterIdOf } from "./node.js";
 import { planRestore } from "./plan-restore.js";
 import { PrivateServer, recordedSettings } from "./private-server.js";
 import { endServersIn, requireRoom } from "./restore.js";
@@ -27,12 +30,13 @@ const shares = { restore: [0, 50], replay: [50, 25] } as const;
 /** The copy has archive_mode = off, so nothing is written to the repository. @throws BackupError */
 export async function verifyBackup(
   repository: Repository,
-  { server }: BackupNode,
+  { server, stateDir }: BackupNode,
   request: Request,
 ): Promise<JobResult> {
   const { pgdata, bindir } = server;
   const { signal, onPercent } = request;
-  const plan = await planRestore(repository, { kind: "latest" }, { pgdata, bindir, signal });
+  const clusterId = await clusterIdOf({ stateDir });
+  const plan = await planRestore(repository, { kind: "latest" }, { pgdata, bindir, signal, clusterId });
   if (plan.systemIdentifier !== server.systemIdentifier) {
     throw new BackupError("unreachable-target", "there is no backup since the last major upgrade");
   }
@@ -49,7 +53,8 @@ export async function verifyBackup(
       onProgress: (step, { doneBytes, totalBytes }) =>
         onPercent(shares[step][0] + (shares[step][1] * doneBytes) / Math.max(1, totalBytes)),
     });
-    const checks = await checkCopy({ directory, bindir, signal, libraries, superuser: plan.superuser });
+    const { databases } = await objectsIn(repository, plan, { signal });
+    const checks = await checkCopy({ directory, bindir, signal, libraries, databases, superuser: plan.superuser });
     const { label, kind, bytes } = plan.backup;
     return { label, kind, bytes, text: `replayed to ${lsn}, and checked with ${checks.join(" and ")}` };
   } finally {
@@ -75,6 +80,7 @@ interface Copy {
   readonly signal: AbortSignal;
   readonly libraries: string;
   readonly superuser: string;
+  readonly databases: readonly string[];
 }
 
 /** Returns the programs that have checked it. */
@@ -100,10 +106,12 @@ async function checkCopy(copy: Copy): Promise<string[]> {
       existsSync(join(bindir, "pg_amcheck")) &&
       (await server.query("SELECT FROM pg_available_extensions WHERE name = 'amcheck'")).length > 0;
     const login = ["-h", server.socketDirectory, "-p", "5432", "-U", superuser];
+    const first = withParameters(server.dsn(), { options: null });
     const PGOPTIONS = `${server.loginOptions} -c statement_timeout=0 -c default_transaction_read_only=off -c role=none`;
     const more = { environment: { PGOPTIONS }, remoteProgress: async () => server.activity() };
-    if (hasAmcheck) await check("pg_amcheck", [...login, "--all", "--install-missing"], more);
-    else await check("pg_dumpall", [...login, "--no-sync", "-f", "/dev/null"], more);
+    if (hasAmcheck)
+      await check("pg_amcheck", [...login, `--maintenance-db=${first}`, "--all", "--install-missing"], more);
+    else await check("pg_dumpall", [...login, `--database=${first}`, "--no-sync", "-f", "/dev/null"], more);
   } finally {
     await server.stop("immediate");
   }

@@ -123,8 +123,14 @@ function inheritedBy(pgdata: string, { primaryFromLsn, timeline }: LeftoverReque
   };
 }
 
-/** Archives a stopped server's queue, for an operation that cannot go on without that. A failure is only logged. */
-export async function archiveQueue({ pgdata, bindir, log, configFile: named }: Configured & Place): Promise<void> {
+/**
+ * Archives a stopped server's queue, for an operation that cannot go on without that. A failure is only logged.
+ * @param until replaces the limit on the whole queue, which suits an operation that keeps clients waiting
+ */
+export async function archiveQueue(
+  { pgdata, bindir, log, configFile: named }: Configured & Place,
+  until?: AbortSignal,
+): Promise<void> {
   requeueDeferred(pgdata);
   const names = chosenFiles(pgdata);
   const configFile = named ?? lastConfigFile(pgdata);
@@ -132,7 +138,7 @@ export async function archiveQueue({ pgdata, bindir, log, configFile: named }: C
   const server = { pgdata, bindir, configFile };
   if ((await readSetting({ ...server, name: "archive_mode" })) !== "on") return;
   log("info", `archiving WAL left over from when this server was the primary: ${describeFiles(names)}`);
-  const problem = await archiveInOrder(server, names);
+  const problem = await archiveInOrder(server, names, until);
   if (problem !== null) log("warning", `the archive lacks ${describeFiles(chosenFiles(pgdata))}. Cause: ${problem}`);
 }
 
@@ -140,15 +146,20 @@ export async function archiveQueue({ pgdata, bindir, log, configFile: named }: C
  * Returns the problem, or null. A failure on the first file does not end the run: the killed archiver's command may have
  * completed it, and some commands reject existing files.
  */
-async function archiveInOrder(server: Configured, names: readonly string[]): Promise<string | null> {
+async function archiveInOrder(
+  server: Configured,
+  names: readonly string[],
+  signal?: AbortSignal,
+): Promise<string | null> {
   const deadline = new Deadline(queueLimitMs);
-  const limitMs = fileLimitMs.urgent;
+  const limitMs = signal === undefined ? fileLimitMs.urgent : fileLimitMs.background;
   let refusal: string | null = null;
   for (const name of names) {
     // Start a file only if it gets its full time, because a killed command may leave a partial file in the archive.
-    if (deadline.leftMs < limitMs) return `archiving did not finish within ${queueLimitMs / 1000} s`;
+    if (signal === undefined && deadline.leftMs < limitMs)
+      return `archiving did not finish within ${queueLimitMs / 1000} s`;
     try {
-      await runArchiveCommand(server, join(server.pgdata, "pg_wal", name), { limitMs });
+      await runArchiveCommand(server, join(server.pgdata, "pg_wal", name), { limitMs, signal });
     } catch (error) {
       if (!(error instanceof ToolError)) return describeError(error);
       if (name !== names[0] || error.code !== "TOOL_FAILED") return `archive_command failed: ${error.message}`;

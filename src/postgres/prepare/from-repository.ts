@@ -2,24 +2,13 @@
 import { mkdirSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { cloneFromRepository } from "../backups/clone.js";
-import { type Repository, readConfig } from "../backups/config-file.js";
-import { pgbackrest } from "../backups/pgbackrest.js";
+import type { Repository } from "../backups/config-file.js";
 import type { RejoinIntent } from "../types.js";
 import { catchUp } from "./other-sources.js";
 import type { Rejoin } from "./rejoin.js";
 import type { Source } from "./source.js";
 import { incoming } from "./spaces.js";
 import type { Layout } from "./state.js";
-
-/** @throws if the repository does not answer in time. pgBackRest would wait for minutes, although a server could be copied. */
-export async function requireAnswer(repository: Repository, answerMs = 15_000): Promise<void> {
-  const signal = AbortSignal.timeout(answerMs);
-  const path = `backup/${readConfig(repository).stanza}/backup.info`;
-  await pgbackrest(repository, ["repo-get", "--ignore-missing", path], { signal }).catch(() => {
-    // The copy reports any other failure in its own terms.
-    if (signal.aborted) throw new Error(`the backup repository has not answered for ${answerMs / 1000} s`);
-  });
-}
 
 /** Works in a directory that a killed `prepare` leaves for the next. A failure removes it, so that another source is tried. */
 export async function restoreFromRepository(

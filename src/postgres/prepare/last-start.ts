@@ -23,5 +23,5 @@ export function failedStartAgoMs(pgdata: string, stateDir: string): number | nul
 }
 
 function stamp(pgdata: string): string {
-  return String(statSync(join(pgdata, "global", "pg_control"), { bigint: true }).mtimeNs);
+  return String(statSync(join(pgdata, "global", "pg_control"), { bigint: true, throwIfNoEntry: false })?.mtimeNs);
 }

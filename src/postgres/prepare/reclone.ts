@@ -25,7 +25,7 @@ import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { runTrialBackup, whyNotCopyable } from "./copy-check.js";
 import { deleteEntries, moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";
-import { requireAnswer, restoreFromRepository } from "./from-repository.js";
+import { restoreFromRepository } from "./from-repository.js";
 import { keepDivergedWal } from "./keep-wal.js";
 import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
 import { replacedByCopy } from "./reclone-room.js";
@@ -137,10 +137,7 @@ function methodOf(
     const run = () => restoreFromRepository(rejoin, intent, { primary, layout, repository });
     const isInPlace = Object.keys(layout.tablespaces).length > 0;
     const { systemIdentifier } = intent;
-    const walBytes = async () => {
-      await requireAnswer(repository);
-      return walSinceBackup(repository, { sourceDsn: primary.dsn, systemIdentifier });
-    };
+    const walBytes = () => walSinceBackup(repository, { sourceDsn: primary.dsn, systemIdentifier });
     return { name: "the backup repository", server: primary, isInPlace, isResumable: true, walBytes, run };
   }
   const server = choice.kind === "standby" ? choice.standby : primary;

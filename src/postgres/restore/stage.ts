@@ -2,11 +2,10 @@
 import { existsSync, mkdirSync, readdirSync, statfsSync, statSync } from "node:fs";
 import { cp, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import * as v from "valibot";
 import { BackupError } from "../../control/backups/errors.js";
 import type { RestorePlan } from "../../control/backups/plan.js";
+import { objectsIn } from "../backups/backup-set.js";
 import type { Repository } from "../backups/config-file.js";
-import { pgbackrest } from "../backups/pgbackrest.js";
 import { recoverCopy, type Tablespace } from "../backups/recovery.js";
 import { restoreFiles } from "../backups/restore.js";
 import { pathProblem } from "../checks/system.js";
@@ -100,25 +99,12 @@ export async function requireRoomToStage(repository: Repository, plan: RestorePl
   throw new BackupError("no-space", message, moreRoomHint);
 }
 
-const backupSchema = v.pipe(
-  v.string(),
-  v.parseJson(),
-  v.array(
-    v.object({
-      backup: v.array(
-        v.object({ tablespace: v.nullish(v.array(v.object({ oid: v.number(), destination: v.string() }))) }),
-      ),
-    }),
-  ),
-);
-
 /** The directory that each of the backup's tablespaces will have on this node, by OID. */
 async function volumesOf(repository: Repository, plan: RestorePlan, place: Place): Promise<Record<string, string>> {
-  const args = ["info", `--set=${plan.backup.label}`, "--output=json"];
-  const stanzas = v.parse(backupSchema, await pgbackrest(repository, args, { signal: place.signal }));
+  const { tablespaces } = await objectsIn(repository, plan, place);
   const volumes: Record<string, string> = {};
-  for (const { oid, destination } of stanzas.flatMap(({ backup }) => backup.flatMap((one) => one.tablespace ?? []))) {
-    volumes[oid] = await volumeOf(String(oid), destination, plan.major, place);
+  for (const [oid, destination] of Object.entries(tablespaces)) {
+    volumes[oid] = await volumeOf(oid, destination, plan.major, place);
   }
   return volumes;
 }

@@ -30,6 +30,9 @@ withMachines("setup --restore", () => {
     const [a, b, c] = await Promise.all([install("a"), install("b"), install("c")]);
     await a.run("pg_replica setup --yes --name shop --set pg_replica.failover_timeout_ms=8000");
     await a.run(`echo sesame > ${shared}/passphrase; pg_replica config set work_mem=7MB --yes`);
+    await a.run(
+      `echo "lock_timeout = 77s" > /etc/tuning.conf; echo "include '/etc/tuning.conf'" >> ${await a.sql("SHOW config_file")}`,
+    );
     await a.run(`pg_replica backup setup ${repository} --yes`);
     await a.sql(`CREATE TABLE orders AS SELECT 42 AS id; CREATE VIEW own AS TABLE pg_replica.token;
       SELECT pg_create_restore_point('before the mistake')`);
@@ -43,6 +46,7 @@ withMachines("setup --restore", () => {
     await b.run("test ! -e /etc/pg_replica");
     const token = tokenIn(await b.run(`${restore} --to 'before the mistake'`));
     assert.equal(await b.sql("TABLE orders; SHOW work_mem; SELECT count(*) FROM own"), "42\n7MB\n1");
+    assert.equal(await b.sql("SHOW lock_timeout"), "77s");
     assert.match(await b.run("pg_replica config show"), /name: shop/);
     await b.waitForCommand("pg_replica backup list", /(full.*){2}/s);
 

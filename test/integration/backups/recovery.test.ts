@@ -1,16 +1,21 @@
 // @postgres 13 15
 // Restores from a repository that plain PostgreSQL and pgBackRest have filled.
+
 import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { parseTarget } from "../../../src/control/backups/target.js";
+import { writeArchived } from "../../../src/postgres/backups/archive-files.js";
 import { archiveNow } from "../../../src/postgres/backups/archive-now.js";
+import { catalogName } from "../../../src/postgres/backups/catalog.js";
 import { renderConfig } from "../../../src/postgres/backups/config-file.js";
 import { pgbackrest } from "../../../src/postgres/backups/pgbackrest.js";
 import { planRestore } from "../../../src/postgres/backups/plan-restore.js";
 import { type RecoveredCopy, recoverCopy } from "../../../src/postgres/backups/recovery.js";
 import { restoreFiles } from "../../../src/postgres/backups/restore.js";
+import { withConnection } from "../../../src/postgres/client/connection.js";
+import { withParameters } from "../../../src/postgres/client/conninfo.js";
 import { useLibpqOf } from "../../../src/postgres/client/libpq.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { account, bindir, temporaryDirectory } from "../../harness/installation.js";
@@ -41,11 +46,16 @@ async function createTablespace(name: string): Promise<void> {
   await server.query(`CREATE TABLE ${name} TABLESPACE ${name} AS SELECT 1 AS id`);
 }
 
-const plan = (target = "", timeline?: number) =>
-  planRestore(repository, parseTarget(target), { timeline, bindir, pgdata: server.pgdata });
+const plan = (target = "", timeline?: number, backup?: string) =>
+  planRestore(repository, parseTarget(target), { timeline, backup, bindir, pgdata: server.pgdata });
 
-async function restore<T>(target = "", use: (copy: RecoveredCopy) => Promise<T>, timeline?: number): Promise<T> {
-  const planned = await plan(target, timeline);
+async function restore<T>(
+  target = "",
+  use: (copy: RecoveredCopy) => Promise<T>,
+  timeline?: number,
+  backup?: string,
+): Promise<T> {
+  const planned = await plan(target, timeline, backup);
   await restoreFiles(repository, planned, { directory, tablespaces });
   const options = { directory, tablespaces, bindir, willArchive: true, settings: { fsync: "off" } };
   const copy = await recoverCopy(repository, planned, options);
@@ -64,6 +74,7 @@ before(async () => {
     "repo1-path": join(root, "repo"),
     "repo1-cipher-type": "aes-256-cbc",
     "repo1-cipher-pass": "sesame",
+    "job-retry": "0",
   };
   const place = { pgdata: server.pgdata, port: server.port, socketDirectory: root };
   const config = renderConfig({ location: "", stanza: "main", options }, place, join(root, "work"));
@@ -73,6 +84,7 @@ before(async () => {
   await pgbackrest(repository, ["stanza-create", "--no-online"]);
   await server.start();
   await server.query("CREATE TABLE rows (id int)");
+  await server.query("ALTER DATABASE template1 ALLOW_CONNECTIONS false");
   await createTablespace("early");
   await pgbackrest(repository, ["backup", "--type=full"]);
   // A backup's time is known only to the second.
@@ -188,6 +200,47 @@ test("a CREATE TABLESPACE record that spans two segments is not replayed into th
   await insert(6);
   await archiveNow(server.dsn);
   assert.deepEqual(await restore("latest", rowsOf), [1, 4, 5, 6]);
+});
+
+test("a backup's label is a target, and an earlier backup replaces a damaged one", async () => {
+  const earlier = (await plan("latest")).backup.label;
+  assert.deepEqual(await restore(earlier, rowsOf), [1, 4, 5]);
+  await pgbackrest(repository, ["backup", "--type=full"]);
+  const { label } = (await plan("latest")).backup;
+  const bundles = join(root, "repo/backup/main", label, "bundle");
+  renameSync(bundles, `${bundles}.lost`);
+  await assert.rejects(restore("latest", rowsOf), { message: new RegExp(`backup ${label}`), hint: /--backup/ });
+  assert.deepEqual(await restore("latest", rowsOf, undefined, earlier), [1, 4, 5, 6]);
+  renameSync(`${bundles}.lost`, bundles);
+});
+
+test("a cluster's plan ignores the timelines of another cluster", async () => {
+  const entry = JSON.stringify({ clusterId: "", segmentBytes: 2 ** 20, superuser: "postgres", document: {} });
+  for (const [timeline, branch] of [
+    [1, "original_1_0"],
+    [4, "drill_1_0"],
+  ] as const)
+    await writeArchived(repository, catalogName({ timeline, branch, startedAtMs: Date.now() }), entry);
+  const planOn = (presentTimeline: number) =>
+    planRestore(
+      repository,
+      { kind: "latest" },
+      { bindir, pgdata: server.pgdata, clusterId: "original", presentTimeline },
+    );
+  const { timeline, newestTimeline } = await planOn(1);
+  assert.deepEqual({ timeline, newestTimeline }, { timeline: 1, newestTimeline: 4 });
+  await assert.rejects(planOn(4), /written by another cluster/);
+});
+
+test("a backup is recovered if neither template1 nor postgres accepts connections", async () => {
+  await server.query("CREATE DATABASE app");
+  const run = (sql: string) =>
+    withConnection(withParameters(server.dsn, { dbname: "app" }), {}, (client) => client.query(sql));
+  await run("ALTER DATABASE postgres ALLOW_CONNECTIONS false");
+  await pgbackrest(repository, ["backup", "--type=incr", "--pg1-database=app"]);
+  assert.deepEqual(await restore("latest", (copy) => copy.query("SELECT current_database() AS name")), [
+    { name: "app" },
+  ]);
 });
 
 test("a repository that fails during replay is not taken for the end of the archive", async () => {

@@ -2,15 +2,18 @@
 // @tier release
 // @long
 // Restores of one cluster in a row, across failovers, with clients whose settings never change.
+
 import assert from "node:assert/strict";
-import { readdirSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { readdirSync, renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
 import { after } from "node:test";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
-import { readyToArchive, succeed } from "../../support/backups.js";
+import { backupsOf, readyToArchive, succeed } from "../../support/backups.js";
 import { names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import {
@@ -128,4 +131,34 @@ scenario("a cluster without a primary is restored to the end of its archive", as
     cluster.nodes.flatMap(({ pgdata }) => readdirSync(pgdata, { recursive: true, encoding: "utf8" }));
   const isTidy = async () => !remains().some((path) => /pgsql_tmp\.(staged|retired|swap)$|rejoin\.hold$/.test(path));
   await waitFor("the replaced data to be deleted", isTidy);
+});
+
+scenario("a cluster whose servers have all lost their control files is restored", async (cluster) => {
+  const rows = await rowsEverywhere(cluster);
+  await succeed(cluster, "a", "restore", "--to", "latest", "--dry-run");
+  await Promise.all(cluster.nodes.map((node) => node.killHost()));
+  for (const node of cluster.nodes) {
+    rmSync(join(node.pgdata, "global/pg_control"));
+    node.startHost();
+  }
+  const canPlan = async () => (await pgReplica(cluster, "a", "restore", "--to", "latest", "--dry-run")).code === 0;
+  await waitFor("the agents to form a majority", canPlan, 90_000);
+  await succeed(cluster, "a", "restore", "--to", "latest", "--yes");
+  assert.deepEqual(await rowsEverywhere(cluster), rows);
+});
+
+scenario("reinit does not stop a standby for a repository that hangs", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const standby = cluster.nodes.find(({ name }) => name !== primary) ?? assert.fail();
+  const pid = standby.postmasterPid();
+  await succeed(cluster, primary, "config", "set", "backup.full_every=off", "backup.incremental_every=off", "--yes");
+  await waitFor("the running backup to end", async () => !(await backupsOf(cluster, primary)).running, 90_000);
+  const info = join(cluster.directory, "repository/backup/main/backup.info");
+  // Opening a named pipe blocks until it has a writer.
+  execFileSync("mkfifo", [`${info}.pipe`]);
+  renameSync(`${info}.pipe`, info);
+  const { err } = await pgReplica(cluster, standby.name, "reinit", standby.name, "--source", "repository", "--yes");
+  rmSync(info);
+  assert.match(err, /cannot copy from the backup repository: .* has not answered/);
+  assert.equal(standby.postmasterPid(), pid);
 });

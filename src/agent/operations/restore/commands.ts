@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { poolerRoleName } from "../../../control/api/pooler-keys.js";
 import type { RestorePlan } from "../../../control/backups/plan.js";
-import { checkTarget, type RestoreTarget } from "../../../control/backups/target.js";
+import { checkTarget, type RestoreTarget, type Wish } from "../../../control/backups/target.js";
 import { describeError } from "../../../control/errors.js";
 import type { Failure } from "../../../control/operations/record.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";
@@ -16,7 +16,7 @@ import { withTimeout } from "../../runtime/clock.js";
 import { failureOf } from "../step.js";
 
 export type PlanRestore = (
-  request: { readonly target: RestoreTarget; readonly timeline?: number | undefined },
+  request: Wish & { readonly clusterId: string; readonly presentTimeline: number | undefined },
   signal: AbortSignal,
 ) => Promise<RestorePlan>;
 
@@ -51,13 +51,17 @@ export const planRestore = command({
     id: v.string(),
     target: v.custom<RestoreTarget>((value) => isTarget(value)),
     timeline: v.optional(v.pipe(v.number(), v.safeInteger(), v.minValue(1))),
+    backup: v.optional(v.string()),
   }),
   result: outline<Planned | null>(v.nullable(v.object({}))),
   permission: "admin",
   runsOn: "namedNode",
   protocol: 3,
-  async run({ clock }, { id, target, timeline }, { restoreSearch }: { readonly restoreSearch: RestoreSearch }) {
-    return (await withTimeout(clock, longPollMs, restoreSearch.result(id, { target, timeline }))) ?? null;
+  async run({ clock, state }, { id, node: _, ...wish }, { restoreSearch }: { readonly restoreSearch: RestoreSearch }) {
+    const { clusterId, promotions } = state();
+    const presentTimeline = promotions.findLast(({ hasOpened }) => hasOpened)?.timeline ?? undefined;
+    const request = { ...wish, clusterId, presentTimeline };
+    return (await withTimeout(clock, longPollMs, restoreSearch.result(id, request))) ?? null;
   },
 });
 

@@ -8,7 +8,7 @@ import { parseBoolean } from "../../../control/config/parameters.js";
 import { archiveNow } from "../../../postgres/backups/archive-now.js";
 import { takeBackup } from "../../../postgres/backups/backup.js";
 import { readContents } from "../../../postgres/backups/contents.js";
-import { type BackupNode, localDsn } from "../../../postgres/backups/node.js";
+import { type BackupNode, clusterIdOf, localDsn } from "../../../postgres/backups/node.js";
 import { requireSupported } from "../../../postgres/backups/pgbackrest.js";
 import { probeRepository } from "../../../postgres/backups/probe.js";
 import { checkRepository, syncRepository } from "../../../postgres/backups/sync.js";
@@ -42,7 +42,7 @@ export const backupTasks = {
   checkRepository: (node: BackupNode, { signal }: Context) => checkRepository(repositoryOf(node), node, signal),
   inspectArchiving,
   listBackups: async (node: BackupNode, { signal }: Context): Promise<Listing> =>
-    listContents(await readContents(repositoryOf(node), { signal })),
+    listContents(await readContents(repositoryOf(node), { signal, clusterId: await clusterIdOf(node) })),
   async probeRepository(input: BackupNode & Probe): Promise<void> {
     const signal = AbortSignal.timeout(probeLimitMs);
     await probeRepository(input, input, signal).catch((error: unknown) => {

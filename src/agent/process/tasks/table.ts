@@ -3,6 +3,7 @@
  * See docs/contributing/tasks.md.
  */
 
+import { whyNoRepository } from "../../../postgres/backups/clone.js";
 import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-server.js";
 import type { Configured } from "../../../postgres/config/settings.js";
 import { archiveLeftovers } from "../../../postgres/prepare/archive.js";
@@ -42,6 +43,7 @@ export const tasks = {
   operationTask,
   planClusterRestore,
   ...generationTasks,
+  whyNoRepository,
   whyNotCopyable: async ({ dsn, ...node }: NodeDirectories & { dsn: string }) =>
     (await whyNotCopyable(dsn, { isStopped: false, files: true })) ?? whyNoRoom(dsn, node),
 } satisfies Record<string, Task>;

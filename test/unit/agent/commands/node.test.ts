@@ -98,6 +98,12 @@ describe("reinit", () => {
       { args: { source: "c" }, members: { c: { state: "starting" } } },
       "not-copyable",
     ],
+    [
+      "if the named standby cannot be copied",
+      { whyNotCopyable: async () => "no", args: { source: "c" } },
+      "not-copyable",
+    ],
+    ["if no standby can be copied", { whyNotCopyable: async () => "no", args: { source: "standby" } }, "not-copyable"],
     ["if the primary cannot be copied", unreadablePrimary, "not-copyable"],
     [
       "if the primary is the requested source and cannot be copied",

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type BackupSet, groupPeriods, type StoredDatabase } from "../../../../src/control/backups/contents.js";
 import { fullBackupsToKeep, rangeOf } from "../../../../src/control/backups/listing.js";
+import { isForeign, rivalOf } from "../../../../src/control/backups/ownership.js";
 import { choosePlan, type Stop } from "../../../../src/control/backups/plan.js";
 import { parseTarget } from "../../../../src/control/backups/target.js";
 import { whyTooOld } from "../../../../src/postgres/backups/pgbackrest.js";
@@ -102,6 +103,70 @@ test("a target is a time only with an offset from UTC", () => {
   assert.deepEqual(parseTarget("a/00b"), { kind: "lsn", lsn: "A/B" });
   assert.deepEqual(parseTarget("name:latest"), { kind: "name", name: "latest" });
   assert.throws(() => parseTarget(""), /invalid restore target/);
+});
+
+test("a time is read as logs and programs print it", () => {
+  for (const text of [
+    "2030-01-31 13:05:00.000 GMT",
+    "2030-01-31T13:05:00.000000999Z",
+    "2030-01-31T14:05:00,000+01:00",
+    "2030-01-31 14:05:00 +0100 CET",
+    "2030-01-31 14:05+1",
+    "2030-01-31 18:35 Asia/Kolkata",
+    "2030-01-31 13:05 Europe/London",
+    "Thu 2030-01-31 13:05:00 UTC",
+    "Thu Jan 31 01:05:00 PM UTC 2030",
+    "Thu Jan 31 08:05:00 2030 -0500",
+    "Thu, 31 Jan 2030 13:05:00 GMT",
+  ]) {
+    const target = parseTarget(text);
+    assert.equal(target.kind === "time" && target.atMs, Date.UTC(2030, 0, 31, 13, 5), text);
+  }
+  for (const text of [
+    "2030-10-27 02:30 Europe/Berlin",
+    "2030-01-31 14:05 UTC+1",
+    "2030-01-31 14:05+130",
+    "Jan 31 14:05:00",
+    "31 January 2030",
+  ])
+    assert.throws(() => parseTarget(text), /is ambiguous/, text);
+  assert.throws(() => parseTarget("2030-03-31 02:30 Europe/Berlin"), /does not exist/);
+  assert.throws(() => parseTarget("2030-01-31 02:30 Europe/Atlantis"), /not recognized/);
+  for (const name of ["may release", "friday deploy", "before 14:05"])
+    assert.deepEqual(parseTarget(name), { kind: "name", name });
+});
+
+test("a named backup is used only if it precedes the target on its history", () => {
+  const from = (label: string, stop: Stop) => choosePlan(repository(), stop, 100 * hourMs, undefined, label);
+  assert.equal(from("first", { kind: "latest" }).backup.label, "first");
+  assert.throws(() => from("lost", at(9)), /has no backup "lost" before it/);
+  assert.throws(() => from("second", at(6)), /has no backup "second" before it/);
+});
+
+const recordsOf = (writers: Record<number, string>) =>
+  Object.entries(writers).map(([timeline, writer]) => ({
+    timeline: Number(timeline),
+    startedAtMs: 0,
+    branch: `${writer}_1_0`,
+  }));
+
+test("a cluster's history includes its predecessor's timelines, but not those of a cluster made from it", () => {
+  const recorded = recordsOf({ 1: "former", 3: "own", 5: "drill", 7: "own" });
+  const foreignTo = (id: string) => [1, 2, 3, 4, 5, 6, 7, 8].filter((timeline) => isForeign(recorded, timeline, id));
+  assert.deepEqual(foreignTo("own"), [4, 5]);
+  assert.deepEqual(foreignTo("unrecorded"), []);
+});
+
+test("a branch needs --timeline if the cluster that it was made from has gone on archiving", () => {
+  const contents = repository();
+  const branch = contents.branches[1] ?? assert.fail();
+  const recorded = recordsOf({ 2: "original", 3: "drill" });
+  assert.equal(rivalOf(recorded, branch), undefined);
+  const overlapping = { ...branch, startedAtMs: 9 * hourMs };
+  assert.equal(rivalOf(recordsOf({ 2: "original", 3: "original" }), overlapping), undefined);
+  const branches = [contents.abandoned, { ...overlapping, rival: rivalOf(recorded, overlapping) }];
+  assert.throws(() => chosen({ kind: "latest" }, { ...contents, branches }), /the original on timeline 2/);
+  assert.equal(chosen(at(8), { ...contents, branches }), "second on 2");
 });
 
 test("pgBackRest must be new enough for the server", () => {

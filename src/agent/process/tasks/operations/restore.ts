@@ -45,8 +45,8 @@ export const restore: StepTasks = {
     });
   },
 
-  async archive({ config: { server }, log }) {
-    await archiveQueue({ ...server, log });
+  async archive({ config: { server }, log, signal }) {
+    await archiveQueue({ ...server, log }, signal);
     const left = filesToArchive(server.pgdata);
     return { problem: left.length === 0 ? null : `it could not archive ${describeFiles(left)}` };
   },
@@ -68,13 +68,13 @@ export async function planClusterRestore(
   {
     config,
     target,
-    timeline,
+    ...request
   }: Parameters<PlanRestore>[0] & { readonly config: Pick<AgentConfig, "server" | "stateDir"> },
   { signal }: { readonly signal: AbortSignal },
 ): Promise<RestorePlan> {
   const { pgdata, bindir } = config.server;
   const repository = repositoryOf(pgdata);
-  const plan = await planRestore(repository, target, { timeline, pgdata, bindir, signal });
+  const plan = await planRestore(repository, target, { ...request, pgdata, bindir, signal });
   await requireSupported(plan.major);
   requireSwappable(pgdata);
   await requireRoomToStage(repository, plan, { pgdata, stateDir: config.stateDir, signal });

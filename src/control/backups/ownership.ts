@@ -1,0 +1,38 @@
+/**
+ * Which cluster wrote each timeline of an archive. A cluster that is rebuilt from a repository continues its archive, and so
+ * does a rehearsal of that, although the original cluster goes on.
+ */
+import { type Branch, type Period, segmentAt } from "./contents.js";
+
+/** How a branch's name begins. */
+export function clusterTag(clusterId: string): string {
+  return clusterId.replace(/[^a-z0-9]/gi, "").slice(0, 12);
+}
+
+/**
+ * A timeline without a record led up to the next recorded one, or else continues the last.
+ * @param recorded oldest first
+ */
+export function writerOf(recorded: readonly Period[], timeline: number): string | undefined {
+  return (recorded.find((period) => period.timeline >= timeline) ?? recorded.at(-1))?.branch?.split("_")[0];
+}
+
+/** What precedes a cluster's first timeline is the history that it was built from. */
+export function isForeign(recorded: readonly Period[], timeline: number, clusterId: string): boolean {
+  const isOwn = (one: number) => writerOf(recorded, one) === clusterTag(clusterId);
+  return !isOwn(timeline) && recorded.some((period) => period.timeline < timeline && isOwn(period.timeline));
+}
+
+/** Returns a timeline on which an older cluster went on after `branch` had begun. */
+export function rivalOf(recorded: readonly Period[], branch: Branch): number | undefined {
+  const writer = writerOf(recorded, branch.timeline);
+  const writers = recorded.map(({ timeline }) => writerOf(recorded, timeline));
+  const older = writers.slice(0, writers.indexOf(writer));
+  return recorded.findLast(({ timeline }, index) => {
+    if (!older.includes(writers[index])) return false;
+    // A successor may archive the WAL that it has inherited.
+    const left = segmentAt(branch, branch.forks.find((fork) => fork.timeline === timeline)?.lsn ?? "0/0");
+    const segments = [...(branch.database.segments.get(timeline) ?? [])];
+    return segments.some(([segment, atMs]) => segment >= left && atMs > branch.startedAtMs);
+  })?.timeline;
+}
