@@ -9,7 +9,6 @@ import {
   seconds,
   systemNames,
   systems,
-  verdictTable,
 } from "../busy/result.js";
 import { describeRun, type Kept, table } from "./parts.js";
 import { barPlot } from "./plot.js";
@@ -48,8 +47,6 @@ The clients of the baselines need no proxy, because they are told of the fault. 
 ${table(figureTable(result))}
 
 "All nodes back" is the median time from the fault until both standbys stream.${wal.length === 0 ? "" : ` "Long after a checkpoint" means at least ${Math.min(...wal)} MB of WAL.`}
-
-${table(verdictTable(result))}
 
 ${describeRun(kept)}`;
 }

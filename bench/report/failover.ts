@@ -30,8 +30,8 @@ const causeNames: Readonly<Record<string, string>> = {
 /** Explains the longest outages of a result that was measured without the WAL handover. */
 export function crashWaitNote({ release }: Kept<unknown>): string {
   if (release !== "0.4.0") return "";
-  return `These figures are those of release 0.4.0, which has no WAL handover: if no standby has a killed server's last commit, the outage lasts until that
-server has recovered. For the current release, see [failover under load](#failover-under-load).
+  return `These figures were measured without the WAL handover: if no standby had a killed server's last commit, the outage lasted until that
+server had recovered. [Failover under load](#failover-under-load) includes the handover.
 
 `;
 }

@@ -21,8 +21,8 @@ export function upgradesSection(kept: Kept<LifecycleResult>): string {
   ]);
   return `## Major upgrades
 
-Three nodes in quorum mode, under pgbench through PgBouncer. The target is a pause within 3 s of \`pg_upgrade --link\` on a single server.
-The rest of the pause goes to upgrading the standbys, and to starting the agents and electing a Raft leader twice: once without the
+Three nodes in quorum mode, under pgbench through PgBouncer. The pause is compared with \`pg_upgrade --link\` on a single server.
+The rest of it goes to upgrading the standbys, and to starting the agents and electing a Raft leader twice: once without the
 servers, and once with them.
 
 ${table([["Versions", "Size", "Pause", "`pg_upgrade` alone", "Client errors", "Rows lost"], ...rows])}
@@ -36,8 +36,8 @@ export function restoresSection(kept: Kept<LifecycleResult>): string {
   ]);
   return `## Restores
 
-Three restores of three nodes in a row, with a failover between them. The target for the first write is 1.2 times pgBackRest's own
-restore and recovery, plus 5 s.
+Three restores of three nodes in a row, with a failover between them. The time until the first write is compared with pgBackRest's own
+restore and recovery.
 
 ${table([["Size", "Restore", "First write", "pgBackRest alone", "Wrong rows"], ...rows])}
 

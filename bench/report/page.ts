@@ -86,7 +86,6 @@ export function report(results: Results): Report {
   const plots = new Map<string, string>();
   const sections = [
     intro,
-    ...releases(results),
     ...(results.overhead === undefined ? [] : [overheadSection(results.overhead, plots)]),
     ...(results.control === undefined ? [] : [overheadControlParagraph(results.control)]),
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
@@ -104,6 +103,7 @@ export function report(results: Results): Report {
     ...(results.saturated === undefined ? [] : [saturatedSection(results.saturated)]),
     ...(results.soak === undefined ? [] : [soakSection(results.soak)]),
     again,
+    ...releases(results),
   ];
   return { page: `${sections.join("\n\n")}\n`, plots };
 }
@@ -112,7 +112,7 @@ const intro = `# Performance
 
 This page reports overhead, footprint and failover times, with the command for each measurement. The methods are described in [Benchmarking](../contributing/benchmarking.md).
 
-This page is written by \`bench/report.sh\` from the results in \`bench/results/\`.`;
+This page is written by \`bench/report.sh\` from the results in \`bench/results/\`. Its [last section](#repeating-the-measurements) names the release that each was measured with.`;
 
 /** One sentence for each release, naming the results that were measured with it. */
 function releases(results: Results): string[] {

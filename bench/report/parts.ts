@@ -6,7 +6,7 @@ export interface Kept<T> {
   readonly measuredOn: string;
   readonly release?: string;
   readonly result: T;
-  /** Added after the run: the conditions, or the cause of a missed target. */
+  /** Added after the run: the conditions, or an explanation of the figures. */
   readonly remark?: string;
 }
 

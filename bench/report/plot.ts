@@ -30,17 +30,17 @@ const right = 90;
 const style = `<style>
 text { font: 13px system-ui, sans-serif; fill: #1f2328 }
 .small { font-size: 11px; fill: #59636e }
-.grid { stroke: #d1d9e0 } .limit { stroke: #bc4c00; stroke-dasharray: 4 3 } .limit-text { font-size: 11px; fill: #bc4c00 }
+.grid { stroke: #d1d9e0 }
 .dot { fill: #0969da; fill-opacity: .35 } .bar { fill: #0969da } .median { stroke: #0969da; stroke-width: 3 }
 @media (prefers-color-scheme: dark) {
-text { fill: #e6edf3 } .small { fill: #9198a1 } .grid { stroke: #3d444d } .limit { stroke: #f0883e } .limit-text { fill: #f0883e }
+text { fill: #e6edf3 } .small { fill: #9198a1 } .grid { stroke: #3d444d }
 .dot, .bar { fill: #4493f8 } .median { stroke: #4493f8 }
 }
 </style>`;
 
 /** One row a series: every value as a dot, the interval as a line, the median as a stroke. */
-export function dotPlot(title: string, rows: readonly Dots[], limit: number): string {
-  const scale = scaleOf([limit, ...rows.flatMap(({ values }) => values)]);
+export function dotPlot(title: string, rows: readonly Dots[]): string {
+  const scale = scaleOf([1, ...rows.flatMap(({ values }) => values)]);
   const x = place(scale);
   const marks = rows.map(({ values, median, interval }, index) => {
     const y = middle(index);
@@ -49,12 +49,12 @@ export function dotPlot(title: string, rows: readonly Dots[], limit: number): st
     const stroke = `<line class="median" x1="${x(median)}" x2="${x(median)}" y1="${y - 9}" y2="${y + 9}"/>`;
     return `${dots}${line}${stroke}<text x="${width - right + 8}" y="${y + 4}">${escaped(median.toFixed(3))}</text>`;
   });
-  return frame(title, rows, scale, limit, marks);
+  return frame(title, rows, scale, marks);
 }
 
 /** From 0 on. */
-export function barPlot(title: string, bars: readonly Bar[], limit: number | null = null): string {
-  const scale = scaleOf([0, ...(limit === null ? [] : [limit]), ...bars.map(({ value }) => value)]);
+export function barPlot(title: string, bars: readonly Bar[]): string {
+  const scale = scaleOf([0, ...bars.map(({ value }) => value)]);
   const x = place(scale);
   const marks = bars.map(({ value, text }, index) => {
     const y = middle(index);
@@ -64,14 +64,13 @@ export function barPlot(title: string, bars: readonly Bar[], limit: number | nul
       `<text x="${x(value) + 6}" y="${y + 4}">${escaped(text)}</text>`
     );
   });
-  return frame(title, bars, scale, limit, marks);
+  return frame(title, bars, scale, marks);
 }
 
 function frame(
   title: string,
   rows: ReadonlyArray<{ readonly label: string }>,
   scale: Scale,
-  limit: number | null,
   marks: readonly string[],
 ): string {
   const x = place(scale);
@@ -82,13 +81,6 @@ function frame(
       `<line class="grid" x1="${x(tick)}" x2="${x(tick)}" y1="${top}" y2="${bottom}"/>` +
       `<text class="small" x="${x(tick)}" y="${bottom + 15}" text-anchor="middle">${tick.toFixed(digits)}</text>`,
   );
-  const line =
-    limit === null
-      ? []
-      : [
-          `<line class="limit" x1="${x(limit)}" x2="${x(limit)}" y1="${top - 4}" y2="${bottom}"/>`,
-          `<text class="limit-text" x="${x(limit)}" y="${top - 8}" text-anchor="middle">limit ${limit}</text>`,
-        ];
   const labels = rows.map(
     ({ label }, index) =>
       `<text x="${labelWidth - 10}" y="${middle(index) + 4}" text-anchor="end">${escaped(label)}</text>`,
@@ -98,7 +90,6 @@ function frame(
     style,
     `<title>${escaped(title)}</title>`,
     ...grid,
-    ...line,
     ...labels,
     ...marks,
     "</svg>",

@@ -8,12 +8,14 @@ export function scaleSection(kept: Kept<ScaleResult>): string {
   const { rounds, clients, sizes } = result;
   const databases = sizes.map(({ size }) => size.databases).join(" and ");
   const load = clients === 0 ? "" : ` While the old primary returns, ${clients} pgbench clients run on the new one.`;
+  // The last column has the budgets, which are for contributors.
+  const tables = tablesOf(sizes).map((rows) => table(rows.map((cells) => cells.slice(0, -1))));
   return `## Large databases
 
 Three nodes beside PostgreSQL's own tools, with ${databases} databases, half of them in a tablespace. The failover times are medians of ${rounds} rounds,
 with their range. The old primary's return is compared with crash recovery, \`pg_rewind\` and a start, and adding a node with \`pg_basebackup\` alone.${load}
 
-${tablesOf(sizes).map(table).join("\n\n")}
+${tables.join("\n\n")}
 
 ${crashWaitNote(kept)}A failover's write gap exceeds bare PostgreSQL's by the time that
 the agents take to agree. A rejoin starts \`prepare\`, the server and the agent twice, and adding a node starts them once. That cost is fixed, so it

@@ -20,10 +20,9 @@ export interface SitesResult {
 export function sitesSection(kept: Kept<SitesResult>): string {
   const { result } = kept;
   const { rounds, roundTripMs, leaseMs, latency, siteLoss, swap } = result;
-  const row = (event: string, { gapsMs, limitMs, lost, acknowledged, overlaps }: SiteLossResult) => [
+  const row = (event: string, { gapsMs, lost, acknowledged, overlaps }: SiteLossResult) => [
     event,
     describeRange(gapsMs),
-    String(limitMs),
     `${lost} of ${acknowledged}`,
     String(overlaps),
   ];
@@ -32,7 +31,7 @@ export function sitesSection(kept: Kept<SitesResult>): string {
 The sites are ${roundTripMs} ms apart, the lease is ${leaseMs} ms, and each event is repeated ${rounds} times under load.
 
 ${table([
-  ["Event", "Write gap, ms", "Target, ms", "Commits lost", "Overlapping writes"],
+  ["Event", "Write gap, ms", "Commits lost", "Overlapping writes"],
   row("The primary's site is lost; 2 + 2 nodes and a witness", siteLoss),
   row("Two clusters of three nodes swap roles, and swap back", swap),
 ])}

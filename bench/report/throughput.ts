@@ -18,11 +18,7 @@ export function overheadSection(kept: Kept<OverheadResult>, plots: Map<string, s
   const { result } = kept;
   plots.set(
     "overhead.svg",
-    throughputPlot(
-      "Throughput with pg_replica, relative to stock PostgreSQL",
-      measured(result, kinds, kindNames),
-      result.floor,
-    ),
+    throughputPlot("Throughput with pg_replica, relative to stock PostgreSQL", measured(result, kinds, kindNames)),
   );
   return `## Throughput
 
@@ -38,12 +34,13 @@ ${describeRun(kept)}`;
 
 export function instructionsSection(kept: Kept<InstructionsResult>): string {
   const { result } = kept;
+  const { "0.1.0": _older, ...counts } = result.counts;
   return `## Instructions per transaction
 
 What one backend executes in user space, counted with callgrind over ${result.transactions} prepared transactions. Time in the kernel, waits for
-the client or a standby, and other processes are not counted. The target is at most 1% more than stock PostgreSQL.
+the client or a standby, and other processes are not counted.
 
-${table(rowsOf(result.counts))}
+${table(rowsOf(counts))}
 
 ${describeRun(kept)}`;
 }
@@ -62,7 +59,7 @@ export function quorumSection(kept: Kept<QuorumResult>, plots: Map<string, strin
   const { result } = kept;
   const title = "Throughput in quorum mode, relative to stock PostgreSQL with synchronous standbys";
   const rows = measured(result, quorumKinds, quorumKindNames);
-  plots.set("quorum.svg", throughputPlot(title, rows, result.floor));
+  plots.set("quorum.svg", throughputPlot(title, rows));
   return `## Throughput in quorum mode
 
 A cluster of three whose commits wait for one of two standbys, compared with three servers without pg_replica that do the same by
@@ -77,14 +74,14 @@ ${describeRun(kept)}`;
 
 type Row = readonly [label: string, result: KindResult];
 
-function throughputPlot(title: string, measured: readonly Row[], floor: number): string {
+function throughputPlot(title: string, measured: readonly Row[]): string {
   const rows = measured.map(([label, { ratios, medianRatio, interval }]) => ({
     label,
     values: ratios,
     median: medianRatio,
     interval,
   }));
-  return dotPlot(title, rows, floor);
+  return dotPlot(title, rows);
 }
 
 function throughputTable(measured: readonly Row[]): string {

@@ -1,16 +1,19 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { describe, it } from "node:test";
+import { verdictTable } from "../../../../bench/busy/result.js";
 import { evaluate as evaluateFailover } from "../../../../bench/failover/result.js";
 import { flatness } from "../../../../bench/failover/sizes-result.js";
 import { isHeld as areFewEnough } from "../../../../bench/instructions/result.js";
 import type { Machine } from "../../../../bench/lib/machine.js";
 import { summarize } from "../../../../bench/lib/statistics.js";
 import { type Results, report, resultNames } from "../../../../bench/report/page.js";
+import { table } from "../../../../bench/report/parts.js";
 import { barPlot, scaleOf } from "../../../../bench/report/plot.js";
 import type { OverheadResult } from "../../../../bench/report/throughput.js";
 import type { FootprintResult, NodeCost } from "../../../../bench/resources/footprint-result.js";
 import { isHeld } from "../../../../bench/resources/footprint-result.js";
+import { tablesOf } from "../../../../bench/scale/result.js";
 import { evaluate } from "../../../../bench/throughput/overhead-result.js";
 
 const machine: Machine = {
@@ -153,7 +156,7 @@ describe("bench/report", () => {
     assert.match(plots.get("failover-sizes.svg") ?? "", /9 nodes/);
   });
 
-  it("shows failovers under load beside the baselines, and marks missed targets", () => {
+  it("shows failovers under load beside the baselines, and marks missed targets only outside the page", () => {
     const rest = { hasWritten: true, hasMoved: true, acknowledged: 900, replayMs: 0, walMb: 50, row: "crash" } as const;
     const rounds = [
       { ...rest, system: "pg_replica", outageMs: 1600, lost: 0, backMs: 5000, repair: "none" },
@@ -163,7 +166,11 @@ describe("bench/report", () => {
     const { page, plots } = report({ busy: kept({ ...conditions, rounds, machine, loadBefore: [0.1] }) });
     assert.match(page, /killed \| pg_replica \| 1 \| 1\.60 s \| 1\.60 s \| 0 of 900 \| 5\.00 s \| 1 followed \|/);
     assert.match(page, /killed \| bare \| 1 \| 0\.80 s \| 0\.80 s \| 3 of 900 \| {2}\| 1 rewound \|/);
-    assert.match(page, /1\.5 x bare \| 1\.60 s against 0\.80 s, 2\.00 x \| \*\*missed\*\* \|/);
+    assert.doesNotMatch(page, /target|missed/i);
+    assert.match(
+      table(verdictTable({ ...conditions, rounds })),
+      /1\.5 x bare \| 1\.60 s against 0\.80 s, 2\.00 x \| \*\*missed\*\* \|/,
+    );
     assert.deepEqual([...plots.keys()], ["failover-busy.svg"]);
   });
 
@@ -176,7 +183,7 @@ describe("bench/report", () => {
     assert.equal(areFewEnough({ stock, current: { ...stock, quorumInsert: 1011 } }), false);
   });
 
-  it("compares a large database with stock tools and with the smaller one, and marks missed targets", () => {
+  it("compares a large database with stock tools and with the smaller one, and marks missed targets only outside the page", () => {
     const stock = { crashGap: [100], switchoverGap: [100], rejoin: [10_000], copy: [1000] };
     const managed = { crashGap: [500, 120, 110], switchoverGap: [121], rejoin: [13_000], copy: [900] };
     const idle = { cpuPercent: 0.5, privateMb: 10, doctorMs: 500 };
@@ -185,12 +192,15 @@ describe("bench/report", () => {
       { size: { gigabytes: 9, files: 90, databases: 9 }, stock, managed, idle: { ...idle, doctorMs: 700 } },
     ];
     const { page } = report({ scale: kept({ rounds: 3, clients: 0, sizes, machine, loadBefore: [0.1] }) });
-    assert.match(page, /killed \| 1 GB, 10 files \| 120 ms \(110 to 500\) \| 100 ms \| 1\.20 x \| 120 ms \|/);
+    assert.match(page, /killed \| 1 GB, 10 files \| 120 ms \(110 to 500\) \| 100 ms \| 1\.20 x \|\n/);
+    assert.doesNotMatch(page, /target|missed/i);
+    const printed = tablesOf(sizes).map(table).join("\n");
+    assert.match(printed, /killed \| 1 GB, 10 files \| 120 ms \(110 to 500\) \| 100 ms \| 1\.20 x \| 120 ms \|/);
     assert.match(
-      page,
+      printed,
       /streaming \| 9 GB, 90 files \| 13000 ms \(13000 to 13000\) \| 10000 ms \| 1\.30 x \| 13000 ms \|/,
     );
-    const missed = page.split("\n").filter((line) => line.includes("missed"));
+    const missed = printed.split("\n").filter((line) => line.includes("missed"));
     assert.deepEqual(
       missed.map((line) => line.split(" | ")[0]),
       ["| write gap, switchover", "| write gap, switchover", "| doctor"],
