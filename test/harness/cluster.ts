@@ -2,6 +2,7 @@
 import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
 import { bindir, major, temporaryDirectory } from "./installation.js";
 import { trackLog } from "./logs.js";
+import { countAsSetUp } from "./set-up-time.js";
 import { backOff } from "./wait.js";
 
 export type ClusterOptions = Partial<DemoOptions>;
@@ -17,10 +18,12 @@ export async function createCluster(options: ClusterOptions = {}): Promise<DemoC
   const directory = options.directory ?? temporaryDirectory();
   const cluster = await createDemoCluster({ ...defaults, ...options, directory, bindir: options.bindir ?? bindir });
   const saveLogs = cluster.nodes.map((node) => trackLog(node.logFile));
+  const start = cluster.start.bind(cluster);
+  cluster.start = () => countAsSetUp(start);
   const destroy = cluster.destroy.bind(cluster);
   cluster.destroy = () => {
     for (const save of saveLogs) save();
-    return destroy();
+    return countAsSetUp(destroy);
   };
   return cluster;
 }

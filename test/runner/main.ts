@@ -6,6 +6,7 @@ import { parseArgs } from "node:util";
 import { integer, runProgram, UsageError } from "../../simulation/runner/arguments.js";
 import { major as installed, pgConfigPath, temporaryDirectory } from "../harness/installation.js";
 import { runAdmitted } from "./admission.js";
+import { type Cost, describeCost, describeCostliest } from "./costs.js";
 import { describeJob, type Job, jobsOf, majors, tiers } from "./plan.js";
 import type { Result } from "./reporter.js";
 import { runFile } from "./run-file.js";
@@ -19,7 +20,9 @@ const usage = `usage: npm run tests -- [options] [FILE or FOLDER]...
   --no-skips      fail if a test is skipped that test/runner/skips.ts does not list
   --list          print what would run`;
 
-type Outcome = Result & { readonly file: string; readonly job: Job };
+type Outcome = Result & { readonly file: string; readonly job: Job; readonly cost: Cost };
+
+const costliestFiles = 10;
 
 function pgConfigOf(major: number): string {
   if (major === installed) return pgConfigPath;
@@ -31,13 +34,13 @@ function pgConfigOf(major: number): string {
 async function run(job: Job, pgConfig: string | undefined, isBackground: boolean): Promise<Outcome[]> {
   const name = job.file.replace(/\.test\.ts$/, "");
   const logFile = `build/logs/${name}${job.major === null ? "" : `-${job.major}`}.log`;
-  const { results, output, seconds } = await runFile(`build/${name}.test.js`, logFile, pgConfig, isBackground);
+  const { results, output, cost } = await runFile(`build/${name}.test.js`, logFile, pgConfig, isBackground);
   const failures = results.filter(({ status }) => status === "failed");
   const verdict = failures.length === 0 ? "ok    " : "FAILED";
-  console.log(`${verdict} ${seconds.toFixed().padStart(4)} s  ${describeJob(job)} (${results.length})`);
+  console.log(`${verdict} ${describeCost(cost)}  ${describeJob(job)} (${results.length})`);
   for (const { test, detail } of failures) console.log(`\nnot ok: ${test}\n${detail}`);
   if (failures.length > 0) console.log(`---- the end of ${logFile} ----\n${output.slice(-4000)}\n`);
-  return results.map((result) => ({ ...result, file: job.file, job }));
+  return results.map((result) => ({ ...result, file: job.file, job, cost }));
 }
 
 async function runAll(jobs: readonly Job[], concurrency: number | undefined): Promise<Outcome[]> {
@@ -68,6 +71,9 @@ async function runAll(jobs: readonly Job[], concurrency: number | undefined): Pr
 
 /** Failures come last, with the start of their errors, because a CI log may be cut to its end. */
 function summarize(outcomes: readonly Outcome[], noSkips: boolean, seconds: number): boolean {
+  const costs = new Map(outcomes.map(({ job, cost }) => [describeJob(job), cost]));
+  if (costs.size > costliestFiles)
+    console.log(["\ncostliest:", ...describeCostliest(costs, costliestFiles)].join("\n"));
   const withStatus = (wanted: Result["status"]) => outcomes.filter(({ status }) => status === wanted);
   const [failed, skipped] = [withStatus("failed"), unexpectedSkips(outcomes)];
   for (const { job, test, detail } of skipped) console.log(`skipped: ${describeJob(job)}: ${test} (${detail})`);

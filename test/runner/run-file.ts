@@ -1,8 +1,10 @@
 // Runs one test file in a process of its own, and reads its results.
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
-import { delimiter, dirname, join } from "node:path";
+import { closeSync, mkdirSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { delimiter, dirname, join, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
+import type { Cost } from "./costs.js";
 import { type Result, resultPrefix } from "./reporter.js";
 import { withSourceLines } from "./source-lines.js";
 
@@ -14,7 +16,18 @@ export interface FileRun {
   readonly results: readonly Result[];
   /** Whatever else the process printed. */
   readonly output: string;
-  readonly seconds: number;
+  readonly cost: Cost;
+}
+
+let cpuCounter: string | undefined;
+
+function compileCpuCounter(): string {
+  const source = fileURLToPath(new URL("../../../test/runner/count-cpu.c", import.meta.url));
+  const program = fileURLToPath(new URL("./count-cpu", import.meta.url));
+  // Another runner may be using the program.
+  execFileSync("cc", ["-Wall", "-Werror", "-o", `${program}.${process.pid}`, source]);
+  renameSync(`${program}.${process.pid}`, program);
+  return program;
 }
 
 /** Linux shares the processors between sessions first, so a lower priority counts only in a session that has it too. */
@@ -37,6 +50,7 @@ export async function runFile(
   isBackground = false,
 ): Promise<FileRun> {
   const limitMs = limitsMs[isBackground ? "background" : "foreground"];
+  cpuCounter ??= compileCpuCounter();
   const startedMs = performance.now();
   // The first variable would make each of thousands of Node.js processes load all root certificates.
   const { NODE_EXTRA_CA_CERTS, NODE_TEST_CONTEXT, ...env } = process.env;
@@ -46,10 +60,13 @@ export async function runFile(
     env.PATH = [dirname(pgConfig), env.PATH, "/usr/sbin"].join(delimiter);
   }
   mkdirSync(join(logFile, ".."), { recursive: true });
+  const setUpTimes = resolve(`${logFile}.set-up`);
+  writeFileSync(setUpTimes, "");
+  env.PG_REPLICA_TEST_SET_UP_TIMES = setUpTimes;
   // A file, because a process that the test leaves behind would keep a pipe open.
   const log = openSync(logFile, "w");
   const lowered = isBackground ? ["setpriv", "--pdeathsig", "KILL", "nice", "-n", "19"] : [];
-  const [command = "", ...args] = [...lowered, process.execPath, `--test-reporter=${reporter}`, program];
+  const [command = "", ...args] = [...lowered, cpuCounter, process.execPath, `--test-reporter=${reporter}`, program];
   const child = spawn(command, args, {
     env,
     detached: isBackground,
@@ -71,5 +88,11 @@ export async function runFile(
   if (child.killed) fail(`it did not end within ${limitMs / 60_000} minutes`);
   else if (code !== 0 && results.every(({ status }) => status !== "failed")) fail(`it exited with ${code ?? signal}`);
   else if (!lines.some((line) => /^# tests [1-9]/.test(line))) fail("it ran no test, or exited before the last one");
-  return { results, seconds, output: lines.filter((line) => line !== "" && !isResult(line)).join("\n") };
+  const cpu = Number(lines.findLast((line) => line.startsWith("#cpu "))?.split(" ")[1] ?? 0);
+  const setUp = readFileSync(setUpTimes, "utf8")
+    .split("\n")
+    .reduce((sum, line) => sum + Number(line), 0);
+  rmSync(setUpTimes);
+  const cost = { wall: seconds, cpu, setUp };
+  return { results, cost, output: lines.filter((line) => line !== "" && !isResult(line)).join("\n") };
 }

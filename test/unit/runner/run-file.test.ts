@@ -8,12 +8,13 @@ import { runFile } from "../../runner/run-file.js";
 const directory = mkdtempSync(join(tmpdir(), "pgr-"));
 after(() => rmSync(directory, { recursive: true }));
 
-async function run(body: string) {
+function runWhole(body: string) {
   const program = join(directory, "test.mjs");
   writeFileSync(program, `import { after, before, describe, test } from "node:test";\n${body}`);
-  return (await runFile(program, join(directory, "log"))).results;
+  return runFile(program, join(directory, "log"));
 }
 
+const run = async (body: string) => (await runWhole(body)).results;
 const statuses = async (body: string) => (await run(body)).map(({ test, status }) => `${test} ${status}`);
 
 test("passed, failed and skipped tests are reported, and so are skipped suites", async () => {
@@ -26,6 +27,7 @@ for (const [what, body] of Object.entries({
   "runs no test": "",
   "cannot be loaded": "throw new Error();",
   "exits in the middle": `test("a", () => {}); test("b", () => new Promise(() => setTimeout(process.exit, 50, 0)));`,
+  "is killed after its tests": `test("a", () => {}); process.on("exit", () => process.kill(process.pid, "SIGKILL"));`,
   "throws after its tests": `test("a", () => { setTimeout(() => { throw new Error(); }, 20); });`,
   "has a failing before hook": `before(() => { throw new Error(); }); test("a", () => {});`,
   "has a failing after hook": `test("a", () => {}); after(() => { throw new Error(); });`,
@@ -52,4 +54,19 @@ test("a failure shows the condition and the end of a server's log, even of a del
     result?.detail ?? "",
     /waiting for a primary; last seen: a is starting.*server\.log ----\nFATAL: out of/s,
   );
+});
+
+test("a file's cost includes its set-up, and the CPU time of a process that has lost its parent", async () => {
+  const harness = new URL("../../harness/", import.meta.url);
+  const { results, cost } = await runWhole(`import { execFileSync } from "node:child_process";
+    import { existsSync } from "node:fs";
+    import { countAsSetUp } from "${harness}set-up-time.js";
+    import { waitFor } from "${harness}wait.js";
+    test("a", () => countAsSetUp(async () => {
+      const spin = "for (let t; (t = process.cpuUsage()).user + t.system < 6e5; );";
+      const pid = Number(execFileSync("sh", ["-c", '"$0" -e "$1" & echo $!', process.execPath, spin]));
+      await waitFor("the orphan to be reaped", () => !existsSync("/proc/" + pid));
+    }));`);
+  assert.equal(results[0]?.status, "passed");
+  assert(cost.cpu > 0.55 && cost.setUp > 0 && cost.wall > cost.setUp, JSON.stringify(cost));
 });
