@@ -37,6 +37,11 @@ need_test_programs() {
   plan_debian_packages python3-etcd
 }
 
+fetch_test_programs() {
+  scripts/rclone.sh >/dev/null
+  scripts/debian-programs.sh check_patroni vip-manager pgbouncer pgbackrest >/dev/null
+}
+
 # Arguments are passed to "npm run tests". Where it can, it keeps the servers' files in memory, which saves disk I/O.
 run_tests() {
   local directory status=0

@@ -11,8 +11,7 @@ install_all FAULT_INJECTION=1
 say "dependencies: licences, SBOM, known vulnerabilities"
 scripts/audit.sh
 scripts/servers.sh
-scripts/rclone.sh >/dev/null
-scripts/debian-programs.sh check_patroni vip-manager pgbouncer pgbackrest >/dev/null
+fetch_test_programs
 for major in $(seq "$oldest_postgres" "$newest_postgres"); do
   [ "$major" != "$pg_major" ] || continue
   say "extension: regression tests on PostgreSQL $major"

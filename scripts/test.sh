@@ -4,26 +4,44 @@
 #   scripts/test.sh              all of it
 #   scripts/test.sh --unit       without the tests that start PostgreSQL servers
 #   scripts/test.sh --no-skips   fail if a test cannot run on this machine
+#   scripts/test.sh --changed[=REF]   instead, the tests of both tiers that the changes since REF (main) are likely to affect
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
-servers=true options=()
+servers=true base= options=()
 for argument; do
   case $argument in
     --unit) servers=false options+=(test/unit) ;;
     --no-skips) options+=(--no-skips) ;;
-    *) die "unknown option $argument" "Use --unit or --no-skips." ;;
+    --changed) base=main ;;
+    --changed=?*) base=${argument#*=} ;;
+    *) die "unknown option $argument" "Use --unit, --no-skips, --changed or --changed=REF." ;;
   esac
 done
 
 need_quick_test_programs
-if "$servers"; then prepare_everything; install_all FAULT_INJECTION=1; else prepare_build; fi
+prepare_build
+if [ -n "$base" ]; then
+  what="the tests affected since $base" options+=(--changed "$base")
+  jobs=$(npm run -s tests -- --list "${options[@]}")
+  mapfile -t majors < <(sed -n 's/^release.* on PostgreSQL //p' <<<"$jobs" | sort -u)
+  [[ $jobs = *"on PostgreSQL"* ]] || servers=false
+  if ((${#majors[@]} > 0)); then
+    need_test_programs
+    install_planned
+    scripts/servers.sh "${majors[@]}"
+    fetch_test_programs
+  fi
+else
+  what="the quick tier" options+=(--tier quick)
+fi
+if "$servers"; then install_all; install_all FAULT_INJECTION=1; fi
 say "lint, format, layers"
 npm run -s lint
 if "$servers"; then
   say "extension: regression tests"
   make -s PG_CONFIG="$PG_CONFIG" installcheck
 fi
-say "tests of the quick tier"
-run_tests --tier quick "${options[@]}"
-say "the quick tier passed in $((SECONDS / 60)) min $((SECONDS % 60)) s"
+say "$what"
+run_tests "${options[@]}"
+say "$what passed in $((SECONDS / 60)) min $((SECONDS % 60)) s"

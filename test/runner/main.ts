@@ -6,15 +6,18 @@ import { parseArgs } from "node:util";
 import { integer, runProgram, UsageError } from "../../simulation/runner/arguments.js";
 import { major as installed, pgConfigPath, temporaryDirectory } from "../harness/installation.js";
 import { runAdmitted } from "./admission.js";
+import { affectedTests } from "./affected.js";
 import { type Cost, describeCost, describeCostliest } from "./costs.js";
 import { describeJob, type Job, jobsOf, majors, tiers } from "./plan.js";
 import type { Result } from "./reporter.js";
 import { runFile } from "./run-file.js";
 import { unexpectedSkips } from "./skips.js";
 import { testFiles } from "./test-files.js";
+import { changedSince, readSources } from "./work-tree.js";
 
 const usage = `usage: npm run tests -- [options] [FILE or FOLDER]...
   --tier NAME     only this tier: ${tiers.join(" or ")}
+  --changed REF   only the files that the changes since this commit are likely to affect, each on one version
   --postgres N    run each integration test once, on this major version
   --jobs N        files at a time (default: one per core, and one more integration test while there is time for it)
   --no-skips      fail if a test is skipped that test/runner/skips.ts does not list
@@ -89,11 +92,22 @@ function summarize(outcomes: readonly Outcome[], noSkips: boolean, seconds: numb
   return failed.length === 0 && !(noSkips && skipped.length > 0);
 }
 
+const plan = (file: string): Job[] => jobsOf(file, readFileSync(file, "utf8"), installed);
+
+/** Keeps one job of each affected file, on the machine's own server if it has one there. */
+function keepAffected(jobs: readonly Job[], base: string): Job[] {
+  return affectedTests(changedSince(base), readSources(), (file) => plan(file)[0]?.tier === "quick").flatMap((file) => {
+    const own = jobs.filter((job) => job.file === file);
+    return own.find(({ major }) => major === installed) ?? own.slice(0, 1);
+  });
+}
+
 async function main(): Promise<boolean> {
   const { values, positionals } = parseArgs({
     allowPositionals: true,
     options: {
       tier: { type: "string" },
+      changed: { type: "string" },
       postgres: { type: "string" },
       jobs: { type: "string" },
       "no-skips": { type: "boolean", default: false },
@@ -103,12 +117,12 @@ async function main(): Promise<boolean> {
   const paths = positionals.length > 0 ? positionals : ["test/unit", "test/integration"];
   const only =
     values.postgres === undefined ? null : integer("--postgres", values.postgres, majors[0] ?? 0, majors.at(-1));
-  const jobs = [...new Set(paths.flatMap(testFiles))].sort().flatMap((file) => {
-    const planned = jobsOf(file, readFileSync(file, "utf8"), installed);
-    const selected = planned.filter(({ tier }) => tier === (values.tier ?? tier));
+  const named = [...new Set(paths.flatMap(testFiles))].sort().flatMap((file) => {
+    const selected = plan(file).filter(({ tier }) => tier === (values.tier ?? tier));
     return only === null ? selected : selected.slice(0, 1).map((job) => ({ ...job, major: job.major && only }));
   });
-  if (jobs.length === 0) throw new UsageError("no test file matches; check the paths and --tier");
+  if (named.length === 0) throw new UsageError("no test file matches; check the paths and --tier");
+  const jobs = values.changed === undefined ? named : keepAffected(named, values.changed);
   if (values.list) {
     for (const job of jobs) console.log(`${job.tier.padEnd(8)}${describeJob(job)}`);
     return true;
