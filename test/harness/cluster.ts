@@ -1,8 +1,9 @@
 // The only way to create a pg_replica cluster in the tests, the chaos runs and the benchmarks.
-import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
+import { createDemoCluster, DemoCluster, type DemoNode, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
 import { bindir, major, temporaryDirectory } from "./installation.js";
 import { trackLog } from "./logs.js";
 import { countAsSetUp } from "./set-up-time.js";
+import { clusterTemplate } from "./templates.js";
 import { backOff } from "./wait.js";
 
 export type ClusterOptions = Partial<DemoOptions>;
@@ -13,17 +14,39 @@ export type ClusterOptions = Partial<DemoOptions>;
  */
 const defaults: ClusterOptions = { pause: backOff, scramIterations: backOff && major > 13 ? 16 : undefined };
 
+/** Copies share their system identifier, so only the first cluster of a test file is one. */
+let isFirst = true;
+
+function mayUseTemplate(options: ClusterOptions): boolean {
+  const isOrdinary = ["password", "scramIterations", "program", "bindir"].every((key) => !(key in options));
+  const may = isFirst && isOrdinary && process.env.PG_REPLICA_TEST_TEMPLATES !== undefined;
+  isFirst = false;
+  return may;
+}
+
 /** Nothing runs until `start()`. By default the cluster has three nodes, in a directory that `destroy()` deletes. */
 export async function createCluster(options: ClusterOptions = {}): Promise<DemoCluster> {
   const directory = options.directory ?? temporaryDirectory();
-  const cluster = await createDemoCluster({ ...defaults, ...options, directory, bindir: options.bindir ?? bindir });
-  const saveLogs = cluster.nodes.map((node) => trackLog(node.logFile));
-  const start = cluster.start.bind(cluster);
-  cluster.start = () => countAsSetUp(start);
-  const destroy = cluster.destroy.bind(cluster);
-  cluster.destroy = () => {
-    for (const save of saveLogs) save();
-    return countAsSetUp(destroy);
-  };
-  return cluster;
+  const template = mayUseTemplate(options) ? await clusterTemplate(bindir) : null;
+
+  class TestCluster extends DemoCluster {
+    readonly #saveLogs = this.nodes.map((node) => trackLog(node.logFile));
+
+    override start(): Promise<void> {
+      return countAsSetUp(() => super.start());
+    }
+
+    protected override async init(node: DemoNode): Promise<void> {
+      // A node with an installation of its own may run an older release.
+      await super.init(node, template === null || node.host.bindir !== undefined ? [] : ["--bindir", template.bindir]);
+    }
+
+    override destroy(): Promise<void> {
+      for (const save of this.#saveLogs) save();
+      return countAsSetUp(() => super.destroy());
+    }
+  }
+
+  const given = { ...defaults, ...(template && { password: template.password }), ...options };
+  return createDemoCluster({ ...given, directory, bindir: options.bindir ?? bindir }, TestCluster);
 }

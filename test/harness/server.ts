@@ -1,12 +1,12 @@
 // One PostgreSQL server that a test sets up itself. Use cluster.ts for nodes that `pg_replica init` or `join` creates.
-import { createHash } from "node:crypto";
-import { appendFileSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";
 import { freePort } from "../../src/cli/demo/free-ports.js";
 import { signal } from "../signal.js";
 import { bindir, major, own, runTool, temporaryDirectory, tryTool } from "./installation.js";
 import { trackLog } from "./logs.js";
+import { template } from "./templates.js";
 import { waitFor } from "./wait.js";
 
 export interface Place {
@@ -52,7 +52,7 @@ export class Server {
 
   /** Copies a prepared data directory. All servers created this way have the same system identifier. */
   async init(settings: Settings = {}): Promise<this> {
-    await runTool("/bin/cp", ["-a", await preparedDataDirectory(), this.pgdata]);
+    await runTool("/bin/cp", ["-a", await template(`server ${bindir}`, (draft) => initdb(draft, [])), this.pgdata]);
     return this.#listen(settings);
   }
 
@@ -237,27 +237,4 @@ async function initdb(pgdata: string, args: readonly string[]): Promise<void> {
   const checksums = major >= 18 && !args.includes("--data-checksums") ? ["--no-data-checksums"] : [];
   const defaults = ["-U", "postgres", "-A", "trust", "--no-sync", "-E", "UTF8", "--locale=C.UTF-8", ...checksums];
   await runTool("initdb", ["-D", pgdata, ...defaults, ...args]);
-}
-
-let ownTemplates: string | undefined;
-
-/** Runs initdb once per installation. The test runner names a directory that all its files share. */
-async function preparedDataDirectory(): Promise<string> {
-  const shared = process.env.PG_REPLICA_TEST_TEMPLATES;
-  if (shared === undefined && ownTemplates === undefined) {
-    const directory = temporaryDirectory();
-    process.on("exit", () => rmSync(directory, { recursive: true, force: true }));
-    ownTemplates = directory;
-  }
-  const template = join(shared ?? ownTemplates ?? "", createHash("sha256").update(bindir).digest("hex").slice(0, 12));
-  if (existsSync(template)) return template;
-  const draft = `${template}-${process.pid}-${performance.now()}`;
-  await initdb(draft, []);
-  try {
-    renameSync(draft, template);
-  } catch (error) {
-    // Another test may have been faster.
-    if (!existsSync(template)) throw error;
-  }
-  return template;
 }

@@ -69,6 +69,8 @@ export interface Account {
   readonly gid: number;
 }
 
+type StopMode = "fast" | "immediate";
+
 const startDeadlineMs = 60_000;
 const fastStopMs = 30_000;
 const stopDeadlineMs = 40_000;
@@ -158,11 +160,11 @@ export class DemoNode {
     await rm(this.pgdata, { recursive: true, force: true });
   }
 
-  /** Requests a fast shutdown. Demo data is disposable, so a shutdown that hangs becomes an immediate one. */
-  async stopHost(): Promise<void> {
+  /** Demo data is disposable, so a fast shutdown that hangs becomes an immediate one. */
+  async stopHost(mode: StopMode = "fast"): Promise<void> {
     const supervisor = this.#supervisor;
     if (supervisor === null) return;
-    supervisor.kill("SIGTERM");
+    supervisor.kill(mode === "fast" ? "SIGTERM" : "SIGQUIT");
     setTimeout(() => supervisor.kill("SIGQUIT"), fastStopMs).unref();
     await this.cluster.waitFor(
       `the supervisor of node ${this.name} to stop its server and exit`,
@@ -260,13 +262,16 @@ export class DemoCluster {
     if (first === undefined) throw new Error("a cluster needs a node");
     await this.makeFiles();
     this.#step(`creating node ${first.name}`);
-    await this.run(["init", ...this.nodeArguments(first), ...this.#initArguments()], first.host);
-    if (this.#options.host !== undefined) await admitClients(first);
+    await this.init(first);
     first.startHost();
     await this.waitForPrimary([first.name]);
-    for (const node of others) {
+    for (const [index, node] of others.entries()) {
       this.#step(`joining node ${node.name}`);
-      await this.join(node.name, first.name);
+      // The previous node starts during this copy. It must register first, so that member IDs follow the names.
+      await this.#clone(node, first);
+      const isNext = async () => (await first.view()).members.length > index;
+      await this.waitFor(`the node before ${node.name} to register`, isNext, startDeadlineMs);
+      node.startHost();
     }
     this.#step("waiting until every node streams and votes");
     await this.waitForHealthy(
@@ -275,23 +280,30 @@ export class DemoCluster {
     );
   }
 
+  protected async init(node: DemoNode, more: readonly string[] = []): Promise<void> {
+    await this.run(["init", ...this.nodeArguments(node), ...this.#initArguments(), ...more], node.host);
+    if (this.#options.host !== undefined) await admitClients(node);
+  }
+
   /** Joins a node to the cluster through `from`, and starts it. */
   async join(name: string, from: string): Promise<void> {
-    const node = this.node(name);
-    const { address, raftPort } = this.node(from);
+    await this.#clone(this.node(name), this.node(from));
+    this.node(name).startHost();
+  }
+
+  async #clone(node: DemoNode, { address, raftPort }: DemoNode): Promise<void> {
     await this.run(["join", ...this.nodeArguments(node), "--from", `${address}:${raftPort}`], node.host);
-    node.startHost();
   }
 
   /** Stops all processes, cleanly if possible, and keeps the directory. */
-  async stop(): Promise<void> {
+  async stop(mode: StopMode = "fast"): Promise<void> {
     // This aborts a start in progress.
     this.#stopped = true;
     const supervisors = this.nodes.map((node) => node.supervisorPid);
     for (const { pid } of this.#children) {
       if (pid !== undefined && !supervisors.includes(pid)) endAtOnce(-pid);
     }
-    const results = await Promise.allSettled(this.nodes.map((node) => node.stopHost()));
+    const results = await Promise.allSettled(this.nodes.map((node) => node.stopHost(mode)));
     // Kill whatever remains, such as a paused agent or a stuck server.
     for (const node of this.nodes) await node.killHost();
     const failed = results.filter((result) => result.status === "rejected");
@@ -301,7 +313,7 @@ export class DemoCluster {
   /** Stops all processes and deletes the directory. */
   async destroy(): Promise<void> {
     try {
-      await this.stop();
+      await this.stop("immediate");
     } finally {
       await rm(this.directory, { recursive: true, force: true });
     }
@@ -492,7 +504,7 @@ export class DemoCluster {
  * Locates the programs and chooses the ports. Nothing is created until `start()`.
  * @throws CliError when the server's programs, the installed pg_replica or the user postgres are missing
  */
-export async function createDemoCluster(options: DemoOptions): Promise<DemoCluster> {
+export async function createDemoCluster(options: DemoOptions, Cluster = DemoCluster): Promise<DemoCluster> {
   const bindir = findBindir(options.bindir);
   await mkdir(options.directory, { recursive: true, mode: 0o700 });
   const directory = await realpath(options.directory);
@@ -500,7 +512,7 @@ export async function createDemoCluster(options: DemoOptions): Promise<DemoClust
     throw new CliError("bad-directory", `"${directory}" contains spaces or quotes`, "Name a directory without them.");
   }
   const ports = await freePorts(3 * (options.names?.length ?? 3));
-  return new DemoCluster(
+  return new Cluster(
     { ...options, directory },
     bindir,
     serverAccount(),
