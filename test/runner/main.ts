@@ -37,7 +37,8 @@ function pgConfigOf(major: number): string {
 async function run(job: Job, pgConfig: string | undefined, isBackground: boolean): Promise<Outcome[]> {
   const name = job.file.replace(/\.test\.ts$/, "");
   const logFile = `build/logs/${name}${job.major === null ? "" : `-${job.major}`}.log`;
-  const { results, output, cost } = await runFile(`build/${name}.test.js`, logFile, pgConfig, isBackground);
+  const options = { pgConfig, isBackground, isRepeat: job.isRepeat };
+  const { results, output, cost } = await runFile(`build/${name}.test.js`, logFile, options);
   const failures = results.filter(({ status }) => status === "failed");
   const verdict = failures.length === 0 ? "ok    " : "FAILED";
   console.log(`${verdict} ${describeCost(cost)}  ${describeJob(job)} (${results.length})`);
@@ -97,7 +98,7 @@ const plan = (file: string): Job[] => jobsOf(file, readFileSync(file, "utf8"), i
 /** Keeps one job of each affected file, on the machine's own server if it has one there. */
 function keepAffected(jobs: readonly Job[], base: string): Job[] {
   return affectedTests(changedSince(base), readSources(), (file) => plan(file)[0]?.tier === "quick").flatMap((file) => {
-    const own = jobs.filter((job) => job.file === file);
+    const own = jobs.filter((job) => job.file === file).map((job) => ({ ...job, isRepeat: false }));
     return own.find(({ major }) => major === installed) ?? own.slice(0, 1);
   });
 }
@@ -119,7 +120,9 @@ async function main(): Promise<boolean> {
     values.postgres === undefined ? null : integer("--postgres", values.postgres, majors[0] ?? 0, majors.at(-1));
   const named = [...new Set(paths.flatMap(testFiles))].sort().flatMap((file) => {
     const selected = plan(file).filter(({ tier }) => tier === (values.tier ?? tier));
-    return only === null ? selected : selected.slice(0, 1).map((job) => ({ ...job, major: job.major && only }));
+    return only === null
+      ? selected
+      : selected.slice(0, 1).map((job) => ({ ...job, major: job.major && only, isRepeat: false }));
   });
   if (named.length === 0) throw new UsageError("no test file matches; check the paths and --tier");
   const jobs = values.changed === undefined ? named : keepAffected(named, values.changed);

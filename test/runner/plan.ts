@@ -13,6 +13,8 @@ export interface Job {
   readonly tier: Tier;
   /** Null for a unit test. */
   readonly major: number | null;
+  /** An earlier job runs the whole file, so this one leaves out the tests that do not depend on the version. */
+  readonly isRepeat: boolean;
   /** Start early, so that the run does not end with one long file on an idle machine. */
   readonly long: boolean;
   /** Nothing else may run meanwhile. */
@@ -44,11 +46,20 @@ export function jobsOf(file: string, source: string, installed: number): Job[] {
       );
     }
   }
-  const job = (jobTier: Tier, major: number | null): Job => ({ file, tier: jobTier, major, ...flags });
+  const job = (jobTier: Tier, major: number | null, isRepeat = false): Job => ({
+    file,
+    tier: jobTier,
+    major,
+    isRepeat,
+    ...flags,
+  });
   if (isUnit) return [job(tier, null)];
-  if (tier === "release") return (listed.length > 0 ? listed : [assigned(file)]).map((major) => job(tier, major));
+  if (tier === "release") return (listed.length > 0 ? listed : [assigned(file)]).map((v, i) => job(tier, v, i > 0));
   // The quick tier needs only the machine's own server.
-  return [job("quick", installed), ...listed.filter((major) => major !== installed).map((v) => job("release", v))];
+  return [
+    job("quick", installed),
+    ...listed.filter((major) => major !== installed).map((v) => job("release", v, true)),
+  ];
 }
 
 /** Depends only on the file's path, so adding a file moves no other. */

@@ -39,15 +39,19 @@ function lowerSessionPriority(pid: number | undefined): void {
   }
 }
 
-/**
- * @param pgConfig selects the server; the file inherits the environment's if undefined
- * @param isBackground use only the processor time that nothing else wants
- */
+export interface RunOptions {
+  /** Selects the server. By default the file inherits the environment's. */
+  readonly pgConfig?: string | undefined;
+  /** Use only the processor time that nothing else wants. */
+  readonly isBackground?: boolean;
+  /** As in `Job`. */
+  readonly isRepeat?: boolean;
+}
+
 export async function runFile(
   program: string,
   logFile: string,
-  pgConfig?: string,
-  isBackground = false,
+  { pgConfig, isBackground = false, isRepeat = false }: RunOptions = {},
 ): Promise<FileRun> {
   const limitMs = limitsMs[isBackground ? "background" : "foreground"];
   cpuCounter ??= compileCpuCounter();
@@ -55,6 +59,7 @@ export async function runFile(
   // The first variable would make each of thousands of Node.js processes load all root certificates.
   const { NODE_EXTRA_CA_CERTS, NODE_TEST_CONTEXT, ...env } = process.env;
   env.PG_REPLICA_TEST_BACKS_OFF = "1";
+  env.PG_REPLICA_TEST_IS_REPEAT = String(isRepeat);
   if (pgConfig !== undefined) {
     env.PG_CONFIG = pgConfig;
     env.PATH = [dirname(pgConfig), env.PATH, "/usr/sbin"].join(delimiter);

@@ -12,6 +12,7 @@ import { findAgent } from "../../../src/cli/client/agent-client.js";
 import { freshFindings } from "../../../src/cli/inspect/doctor.js";
 import { own } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
+import { onOneVersion } from "../../harness/versions.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { command, pgReplica, psql } from "../../support/commands.js";
@@ -154,27 +155,30 @@ scenario("values are stored verbatim, and secrets are hidden from public reads, 
   assert.match(await cli("config", "apply", file, "--yes"), /^0 no changes/);
 });
 
-scenario("concurrent changes are merged unless they name a version", async () => {
+onOneVersion(scenario)("concurrent changes are merged unless they name a version", async () => {
   const results = await Promise.all(names.map((node) => set({ [`app.${node}`]: 1 }, node)));
   assert.equal(new Set(results.map(({ version }) => version)).size, 3);
   for (const node of names) assert.deepEqual(await everywhere(`app.${node}`), ["1", "1", "1"]);
   await assert.rejects(change({ document: {}, base: 1 }), { code: "config-conflict" });
 });
 
-scenario("config_apply() replaces the document with one that import-patroni has converted", async (cluster) => {
-  const file = join(cluster.directory, "patroni.yml");
-  await writeFile(file, "postgresql:\n  parameters:\n    work_mem: 11MB\n");
-  const converted = await command(cluster, "config", "import-patroni", file);
-  assert.equal(converted.code, 0, converted.err);
-  const document = pg.escapeLiteral(JSON.stringify(parse(converted.out)));
-  await value("b", `pg_replica.config_apply(${document}, dry_run => true)`);
-  assert.deepEqual(await everywhere("work_mem"), ["5MB", "5MB", "5MB"]);
-  await assert.rejects(value("b", `pg_replica.config_apply(${document}, if_version => 1)`), /version/);
-  await value("b", `pg_replica.config_apply(${document})`);
-  assert.deepEqual(await everywhere("work_mem"), ["11MB", "11MB", "11MB"]);
-  assert.doesNotMatch(String(await value("b", "pg_replica.config()::text")), /hunter2/);
-  await value("b", "pg_replica.config_rollback()");
-});
+onOneVersion(scenario)(
+  "config_apply() replaces the document with one that import-patroni has converted",
+  async (cluster) => {
+    const file = join(cluster.directory, "patroni.yml");
+    await writeFile(file, "postgresql:\n  parameters:\n    work_mem: 11MB\n");
+    const converted = await command(cluster, "config", "import-patroni", file);
+    assert.equal(converted.code, 0, converted.err);
+    const document = pg.escapeLiteral(JSON.stringify(parse(converted.out)));
+    await value("b", `pg_replica.config_apply(${document}, dry_run => true)`);
+    assert.deepEqual(await everywhere("work_mem"), ["5MB", "5MB", "5MB"]);
+    await assert.rejects(value("b", `pg_replica.config_apply(${document}, if_version => 1)`), /version/);
+    await value("b", `pg_replica.config_apply(${document})`);
+    assert.deepEqual(await everywhere("work_mem"), ["11MB", "11MB", "11MB"]);
+    assert.doesNotMatch(String(await value("b", "pg_replica.config()::text")), /hunter2/);
+    await value("b", "pg_replica.config_rollback()");
+  },
+);
 
 scenario("existing SQL grants and HTTP tokens cannot change the configuration", async (cluster) => {
   await ask(cluster, "a", "CREATE ROLE operator IN ROLE pg_monitor");
@@ -215,7 +219,7 @@ scenario("existing SQL grants and HTTP tokens cannot change the configuration", 
   assert.equal((await send("PATCH", privileged, { postgresql: { parameters: { jit: 7 } } })).status, 400);
 });
 
-scenario("a node that was down catches up, and an overwritten file is restored", async (cluster) => {
+onOneVersion(scenario)("a node that was down catches up, and an overwritten file is restored", async (cluster) => {
   await cluster.node("c").killHost();
   const { nodes } = await set({ work_mem: "7MB" });
   assert.equal(nodes.find(({ node }) => node === "c")?.state, "pending");

@@ -5,6 +5,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { processIsAlive } from "../../harness/server.js";
+import { onOneVersion } from "../../harness/versions.js";
 import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
 import { agentPid, FakeAgentServer, type Message, workerOf } from "./server.js";
@@ -359,7 +360,7 @@ describe("supervisor: process exits", () => {
     }
   });
 
-  it("reports a missing Node.js program and keeps retrying", async () => {
+  onOneVersion(it)("reports a missing Node.js program and keeps retrying", async () => {
     const server = await started({ "pg_replica.node_path": "/nowhere/node" });
     try {
       await waitFor(
@@ -372,7 +373,7 @@ describe("supervisor: process exits", () => {
     }
   });
 
-  it("backs off if the agent exits immediately", async () => {
+  onOneVersion(it)("backs off if the agent exits immediately", async () => {
     const server = await started({ "pg_replica.node_path": "/bin/false" });
     try {
       await waitFor(

@@ -7,6 +7,7 @@ import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
+import { onOneVersion } from "../../harness/versions.js";
 import { waitFor } from "../../harness/wait.js";
 import { knowsOf, leaveBehind, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
@@ -35,27 +36,30 @@ async function waitUntil(cluster: DemoCluster, node: string, what: string, condi
   );
 }
 
-scenario("failover prefers the higher priority and never promotes a node tagged nofailover", async (cluster) => {
-  const [primary, low, high] = await roles(cluster);
-  await tag(cluster, high, "failover_priority=200", { failoverPriority: 200 });
-  const before = await standing(cluster);
-  await cluster.node(primary).killHost();
-  await cluster.waitForPrimary([low, high]);
-  const after = await standing(cluster, [low, high]);
-  expectOnePromotion(before, after);
-  assert.equal(after.primary, high, "its priority is higher and it has as much");
-  cluster.node(primary).startHost();
-  await cluster.waitForHealthy();
+onOneVersion(scenario)(
+  "failover prefers the higher priority and never promotes a node tagged nofailover",
+  async (cluster) => {
+    const [primary, low, high] = await roles(cluster);
+    await tag(cluster, high, "failover_priority=200", { failoverPriority: 200 });
+    const before = await standing(cluster);
+    await cluster.node(primary).killHost();
+    await cluster.waitForPrimary([low, high]);
+    const after = await standing(cluster, [low, high]);
+    expectOnePromotion(before, after);
+    assert.equal(after.primary, high, "its priority is higher and it has as much");
+    cluster.node(primary).startHost();
+    await cluster.waitForHealthy();
 
-  await tag(cluster, primary, "nofailover=true, failover_priority=900", { nofailover: true });
-  await assert.rejects(ask(cluster, low, `SELECT pg_replica.failover('${primary}')`), /may not become primary/);
-  await crashWhenReplicated(cluster, high);
-  await cluster.waitForPrimary([low, primary]);
-  assert.equal((await standing(cluster, [low, primary])).primary, low);
-  await cluster.waitForHealthy();
-  await tag(cluster, primary, "", { nofailover: false });
-  await tag(cluster, high, "", { failoverPriority: 100 });
-});
+    await tag(cluster, primary, "nofailover=true, failover_priority=900", { nofailover: true });
+    await assert.rejects(ask(cluster, low, `SELECT pg_replica.failover('${primary}')`), /may not become primary/);
+    await crashWhenReplicated(cluster, high);
+    await cluster.waitForPrimary([low, primary]);
+    assert.equal((await standing(cluster, [low, primary])).primary, low);
+    await cluster.waitForHealthy();
+    await tag(cluster, primary, "", { nofailover: false });
+    await tag(cluster, high, "", { failoverPriority: 100 });
+  },
+);
 
 scenario(
   "a paused or blocked standby replays all received WAL in a failover, and a delayed one keeps its delay",
@@ -138,7 +142,7 @@ scenario("a standby that lacks much WAL but no commit is promoted despite the si
 /** By twice what `maximum_lag_on_failover` allows. */
 const far = { rows: 1, bytes: 2 * 16384 };
 
-underLoad(
+onOneVersion(underLoad)(
   "a standby that lags too far is promoted only by an operator, and the cause is reported",
   async (cluster, load) => {
     const before = await standing(cluster);
@@ -180,7 +184,7 @@ underLoad(
   },
 );
 
-underLoad(
+onOneVersion(underLoad)(
   "a crashed primary is chosen again if the standbys lag too far and cannot take its WAL",
   async (cluster, load) => {
     const before = await standing(cluster);

@@ -7,6 +7,7 @@ import assert from "node:assert/strict";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { failoverTimeoutMs, useCluster, watchLog } from "../../harness/scenario.js";
+import { onOneVersion } from "../../harness/versions.js";
 import { waitFor } from "../../harness/wait.js";
 import { knowsOf, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "../../support/checks.js";
@@ -32,7 +33,7 @@ underLoad("the loss of the primary's host loses no acknowledged row", async (clu
   await waitForQuorumSet(cluster, 1, 2);
 });
 
-underLoad("the loss of a standby's host causes no failed write", async (cluster, load) => {
+onOneVersion(underLoad)("the loss of a standby's host causes no failed write", async (cluster, load) => {
   await waitForQuorumSet(cluster, 1, 2);
   const before = await standing(cluster);
   const standby = cluster.nodes.find(({ name }) => name !== before.primary);
@@ -108,7 +109,7 @@ underLoad(
   },
 );
 
-underLoad("a standby leaves the synchronous set while it is tagged nosync", async (cluster, load) => {
+onOneVersion(underLoad)("a standby leaves the synchronous set while it is tagged nosync", async (cluster, load) => {
   await waitForQuorumSet(cluster, 1, 2);
   const before = await standing(cluster);
   const [tagged] = names(cluster).filter((name) => name !== before.primary) as [string];
@@ -126,46 +127,49 @@ underLoad("a standby leaves the synchronous set while it is tagged nosync", asyn
   assert.deepEqual(await standing(cluster), before, "the primary stays");
 });
 
-scenario("a standby restored from a snapshot is not promoted without the WAL it had acknowledged", async (cluster) => {
-  await waitForQuorumSet(cluster, 1, 2);
-  const { primary } = await standing(cluster);
-  const [older, other] = names(cluster).filter((name) => name !== primary) as [string, string];
-  await ask(cluster, primary, "CREATE TABLE public.kept (id int)");
-  await expectSameAnswer(cluster, "SELECT count(*)::int FROM public.kept");
-  const putBack = takeSnapshot(cluster.node(older));
-  const receivers = await freezeReceivers(cluster, [other]);
-  try {
-    await ask(cluster, primary, "INSERT INTO public.kept SELECT generate_series(1, 1000)");
-    const lsn = await writtenBy(cluster, primary);
-    const isHeard = () => knowsOf(lsn, older, cluster.node(other));
-    await waitFor(`${other} to hear that ${older} has the rows`, isHeard, deadlineMs);
-    // If it outlived the primary it could vote, and would then refuse to run on the snapshot's older Raft state.
-    for (const name of [older, primary]) await cluster.node(name).killHost();
-  } finally {
-    receivers.end();
-  }
-  putBack();
-  cluster.node(older).startHost();
-  await waitFor(
-    "the cluster to wait for a node that has them",
-    async () => {
-      const views = await Promise.all(
-        [older, other].map((name) =>
-          cluster
-            .node(name)
-            .view()
-            .catch(() => null),
-        ),
-      );
-      const said = views.map((view) => view?.waitingFor ?? "").join(" ");
-      return new RegExp(`need 1 more of .*${older} \\(its disk was restored`).test(said) || said;
-    },
-    deadlineMs,
-  );
-  cluster.node(primary).startHost();
-  await cluster.waitForHealthy();
-  assert.deepEqual(await expectSameAnswer(cluster, "SELECT count(*)::int FROM public.kept"), [{ count: 1000 }]);
-});
+onOneVersion(scenario)(
+  "a standby restored from a snapshot is not promoted without the WAL it had acknowledged",
+  async (cluster) => {
+    await waitForQuorumSet(cluster, 1, 2);
+    const { primary } = await standing(cluster);
+    const [older, other] = names(cluster).filter((name) => name !== primary) as [string, string];
+    await ask(cluster, primary, "CREATE TABLE public.kept (id int)");
+    await expectSameAnswer(cluster, "SELECT count(*)::int FROM public.kept");
+    const putBack = takeSnapshot(cluster.node(older));
+    const receivers = await freezeReceivers(cluster, [other]);
+    try {
+      await ask(cluster, primary, "INSERT INTO public.kept SELECT generate_series(1, 1000)");
+      const lsn = await writtenBy(cluster, primary);
+      const isHeard = () => knowsOf(lsn, older, cluster.node(other));
+      await waitFor(`${other} to hear that ${older} has the rows`, isHeard, deadlineMs);
+      // If it outlived the primary it could vote, and would then refuse to run on the snapshot's older Raft state.
+      for (const name of [older, primary]) await cluster.node(name).killHost();
+    } finally {
+      receivers.end();
+    }
+    putBack();
+    cluster.node(older).startHost();
+    await waitFor(
+      "the cluster to wait for a node that has them",
+      async () => {
+        const views = await Promise.all(
+          [older, other].map((name) =>
+            cluster
+              .node(name)
+              .view()
+              .catch(() => null),
+          ),
+        );
+        const said = views.map((view) => view?.waitingFor ?? "").join(" ");
+        return new RegExp(`need 1 more of .*${older} \\(its disk was restored`).test(said) || said;
+      },
+      deadlineMs,
+    );
+    cluster.node(primary).startHost();
+    await cluster.waitForHealthy();
+    assert.deepEqual(await expectSameAnswer(cluster, "SELECT count(*)::int FROM public.kept"), [{ count: 1000 }]);
+  },
+);
 
 scenario(
   "the standbys fail over after a power failure during a transaction with many subtransactions",
@@ -187,7 +191,7 @@ scenario(
   },
 );
 
-scenario("history records the start of quorum mode", async (cluster) => {
+onOneVersion(scenario)("history records the start of quorum mode", async (cluster) => {
   const { primary } = await standing(cluster);
   const rows = await ask<{ description: string }>(cluster, primary, "SELECT description FROM pg_replica.history()");
   assert(rows.some(({ description }) => /Quorum mode is in force from/.test(description)));

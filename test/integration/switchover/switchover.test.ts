@@ -12,6 +12,7 @@ import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
 import { isStopping } from "../../../src/postgres/server/postmaster.js";
 import { account, own, runTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { onOneVersion } from "../../harness/versions.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -53,7 +54,7 @@ underLoad("a switchover by SQL on the primary goes to the named node and loses n
   assert.equal(after.primary, "b");
 });
 
-underLoad(
+onOneVersion(underLoad)(
   "a switchover by SQL on a standby, without a target, goes to a standby and loses nothing",
   async (cluster, load) => {
     await switchOver(cluster, load, (before) =>
@@ -162,30 +163,33 @@ scenario(
   },
 );
 
-scenario("a switchover to an unknown node or to the primary itself is refused and changes nothing", async (cluster) => {
-  const before = await standing(cluster);
-  const standby = standbyOf(cluster, before);
-  const refusals: Array<[string, RegExp]> = [
-    ["nobody", /there is no node "nobody"/],
-    [before.primary, new RegExp(`${before.primary} is already the primary`)],
-  ];
-  for (const [target, message] of refusals) {
-    for (const node of [before.primary, standby]) {
-      const refused = ask(cluster, node, `SELECT pg_replica.failover('${target}')`);
-      await assert.rejects(refused, (error: { code?: string; message: string }) => {
-        assert.match(error.message, message);
-        assert.equal(error.code, "22023");
-        return true;
-      });
-      const ran = await pgReplica(cluster, node, "switchover", "--candidate", target, "--yes");
-      assert.notEqual(ran.code, 0);
-      assert.match(ran.err, message);
+onOneVersion(scenario)(
+  "a switchover to an unknown node or to the primary itself is refused and changes nothing",
+  async (cluster) => {
+    const before = await standing(cluster);
+    const standby = standbyOf(cluster, before);
+    const refusals: Array<[string, RegExp]> = [
+      ["nobody", /there is no node "nobody"/],
+      [before.primary, new RegExp(`${before.primary} is already the primary`)],
+    ];
+    for (const [target, message] of refusals) {
+      for (const node of [before.primary, standby]) {
+        const refused = ask(cluster, node, `SELECT pg_replica.failover('${target}')`);
+        await assert.rejects(refused, (error: { code?: string; message: string }) => {
+          assert.match(error.message, message);
+          assert.equal(error.code, "22023");
+          return true;
+        });
+        const ran = await pgReplica(cluster, node, "switchover", "--candidate", target, "--yes");
+        assert.notEqual(ran.code, 0);
+        assert.match(ran.err, message);
+      }
     }
-  }
-  const unconfirmed = await pgReplica(cluster, standby, "switchover", "--candidate", standby);
-  assert.notEqual(unconfirmed.code, 0, "without a terminal and without --yes nothing is done");
-  const dry = await pgReplica(cluster, standby, "switchover", "--candidate", standby, "--dry-run");
-  assert.equal(dry.code, 0);
-  assert.match(dry.out, new RegExp(`would do: switchover from ${before.primary} to ${standby}`));
-  assert.deepEqual(await standing(cluster), before);
-});
+    const unconfirmed = await pgReplica(cluster, standby, "switchover", "--candidate", standby);
+    assert.notEqual(unconfirmed.code, 0, "without a terminal and without --yes nothing is done");
+    const dry = await pgReplica(cluster, standby, "switchover", "--candidate", standby, "--dry-run");
+    assert.equal(dry.code, 0);
+    assert.match(dry.out, new RegExp(`would do: switchover from ${before.primary} to ${standby}`));
+    assert.deepEqual(await standing(cluster), before);
+  },
+);

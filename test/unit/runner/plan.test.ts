@@ -17,6 +17,13 @@ test("an integration test runs once on each version that it lists", () => {
   assert.deepEqual(runs(file, "// @tier quick\n// @postgres 13 15 18"), ["quick 15", "release 13", "release 18"]);
 });
 
+test("the first run of a file is whole, and the others are repeats", () => {
+  const whole = (source: string) => jobsOf(file, source, 15).flatMap(({ major, isRepeat }) => (isRepeat ? [] : major));
+  assert.equal(whole("").length, 1);
+  assert.deepEqual(whole("// @postgres 17 13 15"), [17]);
+  assert.deepEqual(whole("// @tier quick\n// @postgres 13 18"), [15]);
+});
+
 test("an invalid line is refused with the name of its file", () => {
   for (const line of ["@postgres 12", "@postgres", "@tier slow", "@long 3", "@quick"]) {
     assert.throws(() => runs(file, `// ${line}`), /x\.test\.ts: invalid line/, line);

@@ -8,10 +8,10 @@ import { runFile } from "../../runner/run-file.js";
 const directory = mkdtempSync(join(tmpdir(), "pgr-"));
 after(() => rmSync(directory, { recursive: true }));
 
-function runWhole(body: string) {
+function runWhole(body: string, isRepeat = false) {
   const program = join(directory, "test.mjs");
   writeFileSync(program, `import { after, before, describe, test } from "node:test";\n${body}`);
-  return runFile(program, join(directory, "log"));
+  return runFile(program, join(directory, "log"), { isRepeat });
 }
 
 const run = async (body: string) => (await runWhole(body)).results;
@@ -21,6 +21,13 @@ test("passed, failed and skipped tests are reported, and so are skipped suites",
   const body = `describe("s", () => { test("a", () => {}); test("b", () => { throw new Error(); }); });
     test("c", (t) => t.skip()); test.todo("d"); describe("e", { skip: true }, () => test("f", () => {}));`;
   assert.deepEqual(await statuses(body), ["a passed", "b failed", "c skipped", "d skipped", "e skipped"]);
+});
+
+test("only a repeat leaves out the tests that need one version", async () => {
+  const body = `import { onOneVersion } from "${new URL("../../harness/versions.js", import.meta.url)}";
+    onOneVersion(test)("a", () => {}); test("b", () => {});`;
+  assert.deepEqual(await statuses(body), ["a passed", "b passed"]);
+  assert.equal((await runWhole(body, true)).results.map(({ test }) => test).join(), "b");
 });
 
 for (const [what, body] of Object.entries({
