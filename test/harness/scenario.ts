@@ -41,7 +41,7 @@ export function useCluster(options: ClusterOptions = {}, prepare: () => Promise<
     await prepare();
     // Standbys refuse the load all the time, and its statements would fill their logs.
     const settings = { log_min_error_statement: "panic", ...options.settings };
-    cluster = await createCluster({ failoverTimeoutMs, ...options, settings });
+    cluster = await createCluster({ failoverTimeoutMs, asksEveryNode: true, ...options, settings });
     await cluster.start();
   });
   after(async () => {

@@ -39,3 +39,11 @@ export async function waitFor<T>(
   if (missing === null) return found as Exclude<T, NotYet>;
   throw new Error(`timed out after ${timeoutMs} ms waiting for ${what}${missing && `; last seen: ${missing}`}`);
 }
+
+/** Waits until a text matches. Use it for logs, which pass through a relay, and for whatever a node learns from another. */
+export async function waitForText(read: () => string | Promise<string>, pattern: RegExp): Promise<void> {
+  await waitFor(`a text that matches ${pattern}`, async () => {
+    const text = await read();
+    return pattern.test(text) || text.slice(-2000);
+  });
+}

@@ -1,6 +1,7 @@
 // Suspends a host or some of its processes, as when a virtual machine is paused or memory is swapped out.
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../harness/wait.js";
 import { signal } from "../signal.js";
 import { ask } from "./checks.js";
 
@@ -90,14 +91,9 @@ export async function freezeReceivers(cluster: DemoCluster, nodes: readonly stri
 }
 
 /** Of one of the server's own processes, "walreceiver" or "startup" for example. */
-export async function backendPid(cluster: DemoCluster, node: string, type: string): Promise<number> {
-  const [row] = await ask<{ pid: number }>(
-    cluster,
-    node,
-    `SELECT pid FROM pg_stat_activity WHERE backend_type = '${type}'`,
-  );
-  if (row === undefined) throw new Error(`${node} has no ${type}`);
-  return row.pid;
+export function backendPid(cluster: DemoCluster, node: string, type: string): Promise<number> {
+  const query = `SELECT pid FROM pg_stat_activity WHERE backend_type = '${type}'`;
+  return waitFor(`${node} to have a ${type}`, async () => (await ask<{ pid: number }>(cluster, node, query))[0]?.pid);
 }
 
 export function freeze(pid: number): () => void {

@@ -42,6 +42,8 @@ export interface DemoOptions {
   readonly bindir?: string | undefined;
   /** How often a wait checks its condition. */
   readonly pause?: Pause | undefined;
+  /** Makes `waitForHealthy` ask every node, instead of trusting the primary's view. */
+  readonly asksEveryNode?: boolean;
   /** Defaults to a, b, c. The first node bootstraps the cluster. */
   readonly names?: readonly string[];
   /** The number of nodes that `start()` creates (all by default). The rest can `join()` later. */
@@ -80,7 +82,8 @@ export class DemoNode {
   readonly pgdata: string;
   readonly address: string;
   readonly logFile: string;
-  readonly socketPath: string;
+  /** Must be updated if the server is given another port. */
+  socketPath: string;
   #supervisor: ChildProcess | null = null;
 
   constructor(
@@ -374,9 +377,16 @@ export class DemoCluster {
       async () => {
         const primary = await this.primary();
         if (primary === null) return "no node is open for writes";
-        const { members } = await primary.view();
-        const problems = among.flatMap((name) => unhealthy(name, members, primary.name));
-        return problems.length === 0 || `seen from ${primary.name}: ${problems.join("; ")}`;
+        const first = await primary.view();
+        const others = this.nodes.filter((node) => node !== primary && among.includes(node.name));
+        for (const node of [primary, ...(this.#options.asksEveryNode ? others : [])]) {
+          const { members, applied, quorum } = node === primary ? first : await node.view();
+          const problems = among.flatMap((name) => unhealthy(name, members, primary.name));
+          if (applied < first.applied) problems.push(`it has applied ${applied} of ${first.applied} log entries`);
+          if (node !== primary && !quorum) problems.push("it has not heard from a majority");
+          if (problems.length > 0) return `seen from ${node.name}: ${problems.join("; ")}`;
+        }
+        return true;
       },
       deadlineMs,
     );

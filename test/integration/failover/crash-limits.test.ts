@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import {
   blockHandover,
@@ -106,6 +106,6 @@ for (const [what, { limit, end, says }] of Object.entries(endings)) {
       if (scene.old.supervisorPid === null) scene.old.startHost();
     }
     await cluster.waitForHealthy(deadlineMs);
-    assert.match(await log(), /rewound from/);
+    await waitForText(log, /rewound from/);
   });
 }

@@ -8,7 +8,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
 import { onOneVersion } from "../../harness/versions.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { knowsOf, leaveBehind, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -170,7 +170,7 @@ onOneVersion(underLoad)(
       );
     }
     const [first] = standbys;
-    assert.match((await pgReplica(cluster, first as string, "list")).out, why);
+    await waitForText(async () => (await pgReplica(cluster, first as string, "list")).out, why);
     await ask(cluster, first as string, `SELECT pg_replica.failover('${first}', allow_data_loss => true)`);
     await load.waitForNewPrimary(before);
     const rows = await ask<{ description: string }>(

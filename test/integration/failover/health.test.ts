@@ -5,6 +5,7 @@ import { statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitForText } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { freeze, freezeBackends } from "../../support/freeze.js";
 import type { Load } from "../../support/load.js";
@@ -28,7 +29,7 @@ async function expectReplaced(
     await load.waitForNewPrimary(before);
     const others = names(cluster).filter((name) => name !== before.primary);
     expectOnePromotion(before, await standing(cluster, others));
-    assert.match(await log(), reason);
+    await waitForText(log, reason);
   } finally {
     thaw();
   }
@@ -67,7 +68,7 @@ underLoad("a primary switches over without data loss before its WAL volume is fu
   await ask(cluster, node.name, "SELECT pg_reload_conf()");
   try {
     await load.waitForNewPrimary(before);
-    assert.match(await log(), /this server hands over: the WAL volume has \d+ MB left, \w has more/);
+    await waitForText(log, /this server hands over: the WAL volume has \d+ MB left, \w has more/);
     await settle(load, "none");
     const after = await standing(cluster);
     expectOnePromotion(before, after);

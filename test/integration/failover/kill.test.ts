@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import pg from "pg";
 import { runFailoverRounds, serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { failoverTimeoutMs, useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { freezeHost } from "../../support/freeze.js";
@@ -60,7 +60,7 @@ underLoad("a primary whose whole host dies is replaced, and follows when the hos
   cluster.node(before.primary).startHost();
   await settle(load, "unreplicated");
   assert.deepEqual(await standing(cluster), after, "the old primary's return changes nothing");
-  assert.match(await log(), new RegExp(`following ${after.primary} under token`));
+  await waitForText(log, new RegExp(`following ${after.primary} under token`));
 });
 
 underLoad(

@@ -10,7 +10,7 @@ import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { diagnose } from "../../../src/control/api/diagnosis.js";
 import { failoverOutlook } from "../../../src/control/api/outlook.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { fillSegment } from "../../support/archives.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -58,7 +58,7 @@ scenario("blocked replay and a failing archive are reported, and a stuck receive
       stuck,
       "EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('t') AND attname = 'j')",
     );
-    assert.match(await log(), /terminating the stalled WAL receiver/);
+    await waitForText(log, /terminating the stalled WAL receiver/);
     await waitForStalls(cluster, stuck, [`${blocked} replay`, `${primary} archiver`]);
     const doctor = await pgReplica(cluster, stuck, "doctor");
     assert.match(doctor.out, new RegExp(`Failover would work now: .*\\b${blocked}\\b.* can take over`));

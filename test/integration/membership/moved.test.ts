@@ -135,6 +135,7 @@ scenario("a node with a new address and new ports rejoins and can become the pri
       .replace("host=127.0.0.1", "host=127.0.0.2")
       .replace(/port=\d+/, `port=${port}`),
   });
+  node.socketPath = node.socketPath.replace(/\d+$/, String(port));
   node.startHost();
   const sql = `SELECT host || ':' || port AS place FROM pg_replica.members() WHERE node_id = '${moved}'`;
   await waitFor(

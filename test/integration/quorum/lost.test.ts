@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { useCluster } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica, psql } from "../../support/commands.js";
 import { backendPid, freeze, freezeReceivers } from "../../support/freeze.js";
@@ -41,7 +41,7 @@ underLoad(
         },
         60_000,
       );
-      assert.match((await pgReplica(cluster, left, "list")).out, why);
+      await waitForText(async () => (await pgReplica(cluster, left, "list")).out, why);
       const { out } = await pgReplica(cluster, left, "doctor");
       assert.match(out, new RegExp(`bring back ${before.primary}\\b.*"pg_replica failover --allow-data-loss"`));
       // A target alone is not the operator's acceptance of a loss.

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask, settle, standing } from "../../support/checks.js";
 
 const { underLoad } = useCluster({
@@ -40,5 +40,5 @@ underLoad("a standby whose WAL has been removed from the primary is re-cloned au
   standby.startHost();
   await settle(load, "none");
   assert.deepEqual(await standing(cluster), before, "the primary stays");
-  assert.match(await log(), new RegExp(`^rebuilt from ${before.primary}`, "m"));
+  await waitForText(log, new RegExp(`^rebuilt from ${before.primary}`, "m"));
 });

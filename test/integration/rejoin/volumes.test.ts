@@ -16,7 +16,7 @@ import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { own } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 
@@ -129,7 +129,7 @@ scenario(
       a.startHost();
       await waitForRepair(cluster, a, 1001);
       await cluster.waitForHealthy();
-      assert.match(await log(), /full copy: the data directory was emptied/);
+      await waitForText(log, /full copy: the data directory was emptied/);
       assert.ok((await memberId()) > before, "the node has a new identity");
       assert.equal((await a.view()).clusterId, clusterId);
       assert.deepEqual(await ask(cluster, "a", "SHOW work_mem"), [{ work_mem: "7MB" }]);

@@ -8,7 +8,7 @@ import pg from "pg";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask, expectIdentical, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { plainServer } from "../../support/plain-server.js";
@@ -80,7 +80,7 @@ scenario("a used permit cannot be claimed from a copy of the note", async (clust
   writeFileSync(stateFile(node, "restart.json"), note);
   node.startHost();
   await cluster.waitForHealthy(deadlineMs);
-  assert.match(await log(), /starting as a standby: the restart permit has already been used/);
+  await waitForText(log, /starting as a standby: the restart permit has already been used/);
   assert.equal(await unloggedRows(cluster, node.name), 0);
 });
 
@@ -121,6 +121,6 @@ scenario("a server that starts outside recovery after a failover is stopped and 
   const log = await watchLog(cluster, node.name);
   node.startHost();
   await cluster.waitForHealthy(deadlineMs);
-  assert.match(await log(), /rewound from/);
+  await waitForText(log, /rewound from/);
   assert.deepEqual([...(await expectIdentical(cluster, "kept"))], [1]);
 });

@@ -6,7 +6,7 @@ import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { Load } from "../../support/load.js";
 import { plainServer } from "../../support/plain-server.js";
@@ -140,7 +140,7 @@ scenario("a primary that is restarted without pg_replica does not become a secon
   const log = await watchLog(cluster, primary);
   node.startHost();
   await isPlainStandby();
-  assert.match(await log(), /warning: shared_preload_libraries does not name pg_replica/);
+  await waitForText(log, /warning: shared_preload_libraries does not name pg_replica/);
   await configure(cluster, [primary], { shared_preload_libraries: "pg_replica" });
   await node.stopHost();
   node.startHost();

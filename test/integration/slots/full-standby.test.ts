@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { consume, deadlineMs, insert, roles, succeed, waitUntilTrue } from "../../support/slots.js";
@@ -96,7 +96,7 @@ scenario("a standby that is started on a full volume gives up its copy first", a
   cluster.node(next).startHost();
   await cluster.waitForHealthy(deadlineMs);
   await replicate(cluster, primary, next, 15);
-  assert.match(await log(), /gave up the copy of replication slot "cdc", because the WAL volume is full/);
+  await waitForText(log, /gave up the copy of replication slot "cdc", because the WAL volume is full/);
   disk?.resize(roomyMegabytes);
 });
 

@@ -10,7 +10,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { waitFor, waitForText } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { freeze, freezeReceivers } from "../../support/freeze.js";
 import { configure } from "../../support/settings.js";
@@ -130,7 +130,7 @@ underLoad("a candidate whose pre_promote hook fails is skipped, and writes resum
   assert.notEqual((await standing(cluster)).primary, candidate);
   // It is restarted once: the stopped server shows that it was never promoted.
   await cluster.waitForHealthy();
-  assert.match(await log(), /this server was never promoted/);
+  await waitForText(log, /this server was never promoted/);
   assert.doesNotMatch(await log(), /rewinding to|full copy/, "what it has is good");
   await configure(cluster, [candidate], { "pg_replica.pre_promote": "" });
   await settle(load, "none");
@@ -166,6 +166,6 @@ underLoad(
     }
     cluster.node(candidate).startHost();
     await settle(load, "none");
-    assert.match(await log(), /did not shut down in time for the switchover.*forcing an immediate shutdown/);
+    await waitForText(log, /did not shut down in time for the switchover.*forcing an immediate shutdown/);
   },
 );

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Hopeless, waitFor } from "../../harness/wait.js";
+import { Hopeless, waitFor, waitForText } from "../../harness/wait.js";
 
 test("waitFor returns the first value that is not a reason to go on", async () => {
   const answers = [false, null, undefined, "", "not yet", new Error("refused"), 0];
@@ -11,6 +11,12 @@ test("waitFor returns the first value that is not a reason to go on", async () =
 test("a timeout names the condition and the last error", async () => {
   const probe = () => Promise.reject(new Error("refused"));
   await assert.rejects(waitFor("a login", probe, 1), /timed out after 1 ms waiting for a login; last seen: refused/);
+});
+
+test("waitForText reads until the text matches", async () => {
+  const texts = ["", "starting", "ready", "unread"];
+  await waitForText(() => texts.shift() ?? "", /ready/);
+  assert.deepEqual(texts, ["unread"]);
 });
 
 test("a probe can end the wait early", async () => {
