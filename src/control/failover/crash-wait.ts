@@ -10,8 +10,8 @@ import type { ControlState, Gossip, Lsn, Token } from "../types.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
+import { holderWaitMs } from "./lease.js";
 import { type Candidate, hasAllKnown, hasReached, isRejoining, positionOf, type Recruit } from "./positions.js";
-import { holderWaitMs } from "./sufficiency.js";
 import { walOfferOf, whyHandoverIsAwaited } from "./wal-handover.js";
 
 /** Applies while the server runs a library that lacks `pg_replica.crash_recovery_timeout`. */

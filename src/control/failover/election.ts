@@ -21,6 +21,7 @@ import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability/rules.js";
 import { handicapOf, handicapWorthLossOf } from "./handicap.js";
 import { judgeLag, type LagVerdict, type PrimaryEnd, primaryEnd, sharedUpTo } from "./lag.js";
+import { holderWaitMs } from "./lease.js";
 import { estimateLoss, nothingLost } from "./lineage/loss.js";
 import {
   type Candidate,
@@ -38,7 +39,7 @@ import {
   type Recruit,
 } from "./positions.js";
 import { isReserve } from "./sites/sync-set.js";
-import { absent, holderAfterRestart, holderWaitMs, isBeyondCompare, stragglers, tooFew } from "./sufficiency.js";
+import { absent, holderAfterRestart, isBeyondCompare, stragglers, tooFew } from "./sufficiency.js";
 import { hasFinalOffer } from "./wal-handover.js";
 
 export type Election =
@@ -304,15 +305,18 @@ function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Cand
 /** Returns how much of the old primary's WAL is lost up to its last known commit, or undefined if there was no primary. */
 function lossBy(input: LeaderInput, recruit: Recruit, chosen: Candidate): Loss | undefined {
   if (input.state.lastGranted === null) return undefined;
-  if (hasAllKnown(input, chosen) || hasFinalOffer(input, chosen)) return nothingLost;
+  if (lacksNothing(input, chosen)) return nothingLost;
   const end = endOf(input, recruit);
   return estimateLoss(end.lsn, sharedUpTo(input.state, end, chosen.report));
 }
 
 function lagOf(input: LeaderInput, recruit: Recruit, chosen: Candidate, end = endOf(input, recruit)): LagVerdict {
-  if (input.state.lastGranted === null || hasAllKnown(input, chosen) || hasFinalOffer(input, chosen))
-    return { tooFar: false, text: "" };
+  if (input.state.lastGranted === null || lacksNothing(input, chosen)) return { tooFar: false, text: "" };
   return judgeLag(input, end, sharedUpTo(input.state, end, chosen.report));
+}
+
+function lacksNothing(input: LeaderInput, candidate: Candidate): boolean {
+  return hasAllKnown(input, candidate) || hasFinalOffer(input, candidate);
 }
 
 function endOf(input: LeaderInput, recruit: Recruit): PrimaryEnd {

@@ -6,8 +6,8 @@ import type { Millis, NodeId } from "../../raft/types.js";
 import { majorityOf, nodeName, unopenedPromotions } from "../membership/members.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { longStall, whyCommitsWait } from "./durability/set-change.js";
+import { holderWaitMs } from "./lease.js";
 import { heardWithin, isActive } from "./positions.js";
-import { holderWaitMs } from "./sufficiency.js";
 
 type Transfer = Extract<LeaderAction, { type: "transfer" }>;
 

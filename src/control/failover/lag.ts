@@ -11,6 +11,7 @@ import type { AgentConfig, ControlState, Lsn, Token } from "../types.js";
 import { compareLsn, lsnDifference } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import { hasSet } from "./durability/rules.js";
+import { holderWaitMs } from "./lease.js";
 
 export interface LagLimits {
   /** In bytes, or -1 for no limit. */
@@ -62,16 +63,11 @@ export function primaryEnd(
   const history = heard?.commits;
   if (history === undefined || written === null || !tokensEqual(history.token, lastGranted?.token ?? null))
     return { lsn: written, history: undefined };
-  // This node may have lost touch with a primary that went on committing.
+  // No failover takes this long to begin, so this node may have lost touch with a primary that went on committing.
   const isOutdated =
-    outageSinceMs - history.heardMs > longestElectionMs(leaseMs) && compareLsn(written, history.writeLsn) > 0;
+    outageSinceMs - history.heardMs > holderWaitMs(leaseMs) && compareLsn(written, history.writeLsn) > 0;
   if (isOutdated) return { lsn: written, history: undefined };
   return { lsn: latest([history.marks.at(-1)?.lsn ?? null, ...commits]), history };
-}
-
-/** A failover normally begins within this time of the primary's last gossip, even if the Raft leader was lost with it. */
-function longestElectionMs(leaseMs: Millis): Millis {
-  return Math.max(3 * leaseMs, 10_000);
 }
 
 function latest(positions: ReadonlyArray<Lsn | null>): Lsn | null {

@@ -218,3 +218,8 @@ export class LeaseHolder {
     return tokensEqual(this.#token, token);
   }
 }
+
+/** How long to wait for a primary that is starting or stopping, since only it is certain to have every commit. */
+export function holderWaitMs(leaseMs: Millis): Millis {
+  return Math.max(3 * leaseMs, 10_000);
+}

@@ -12,6 +12,7 @@ import type { Member } from "../types.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet, neededPositions } from "./durability/rules.js";
+import { holderWaitMs } from "./lease.js";
 import {
   type Candidate,
   dataVoters,
@@ -25,11 +26,6 @@ import {
   type Recruit,
   wasPutBack,
 } from "./positions.js";
-
-/** How long to wait for the old primary after all nodes restart, since only it is certain to have every commit. */
-export function holderWaitMs(leaseMs: Millis): Millis {
-  return Math.max(3 * leaseMs, 10_000);
-}
 
 /** In quorum mode the positions prove that nothing is lost; the wait only saves rewinds. */
 function courtesyMs(leaseMs: Millis): Millis {

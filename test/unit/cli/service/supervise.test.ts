@@ -15,7 +15,7 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, type TestContext, test } from "node:test";
-import { holderWaitMs } from "../../../../src/control/failover/sufficiency.js";
+import { holderWaitMs } from "../../../../src/control/failover/lease.js";
 import { waitFor } from "../../../harness/wait.js";
 
 const root = mkdtempSync(join(tmpdir(), "pgr-"));
