@@ -2,7 +2,7 @@
  * Has the poolers try what a change of primary would require of them. Their open connections prove nothing, because those were
  * made with earlier certificates, passwords and access rules. The primary asks in its route, and they answer in their next poll.
  */
-import { type Finding, skipped } from "../../control/api/findings.js";
+import { type Finding, isProblem, skipped } from "../../control/api/findings.js";
 import { anySuccessor, type CheckAnswer, type CheckRequest } from "../../control/api/route.js";
 import type { NodeContext } from "../context.js";
 import { waitUntil } from "../runtime/clock.js";
@@ -69,8 +69,11 @@ export class PoolerCheck {
     this.#findings = new Map(poolers.map((name) => [name, this.findingsOf(name)]));
     for (const name of poolers) this.#awaited.add(name);
     await waitUntil(clock, () => this.#awaited.size === 0, answerTimeoutMs);
-    for (const name of this.#awaited)
-      this.#findings.set(name, [{ ...skipped("pooler", `pooler ${name} did not answer in time`), subject: name }]);
+    for (const name of this.#awaited) {
+      // Silence does not show that a known problem has ended.
+      const silent = { ...skipped("pooler", `pooler ${name} did not answer in time`), subject: name };
+      this.#findings.set(name, [...this.findingsOf(name).filter(isProblem), silent]);
+    }
     this.#awaited.clear();
     this.#dueMs = clock.now() + ([...this.#findings.values()].flat().length > 0 ? retryMs : everyMs);
   }

@@ -129,6 +129,12 @@ scenario("doctor and a switchover's checks find the logins that only a new conne
   await expectRefusal(/cannot look up passwords in database "postgres": .*password authentication failed/);
   await sql(`ALTER ROLE ${user} PASSWORD '${password}'`);
   assert.equal((await dryRun()).code, 0);
+
+  await sql(`GRANT CONNECT ON DATABASE postgres TO ${user}; REVOKE CONNECT ON DATABASE postgres FROM PUBLIC`);
+  const isReported = async () =>
+    /^warning: .* "app", which can no longer connect to database "postgres"/m.test(await poolerFindings());
+  await waitFor("doctor to report the missing privilege", isReported, 30_000);
+  await sql(`GRANT CONNECT ON DATABASE postgres TO PUBLIC; REVOKE CONNECT ON DATABASE postgres FROM ${user}`);
   await client.end();
 });
 

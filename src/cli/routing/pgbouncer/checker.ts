@@ -11,7 +11,7 @@ import { LoginError } from "../../../postgres/client/login-error.js";
 import { describeError } from "../../errors.js";
 import { AdminConsole, type Pool, serverCount } from "./console.js";
 import { poolerPaths } from "./files.js";
-import { type Login, TrialLogins } from "./logins.js";
+import { type Login, type Lookup, TrialLogins } from "./logins.js";
 import { PasswordChanges } from "./passwords.js";
 
 interface UsedLogin extends Login {
@@ -22,6 +22,8 @@ interface UsedLogin extends Login {
 const maxPools = 8;
 const maxProblems = 8;
 const maxTextLength = 600;
+/** One at a time, the logins to a distant node would take too long. Each uses one of its connection slots. */
+const knocksAtOnce = 4;
 
 const quoted = JSON.stringify;
 
@@ -58,7 +60,8 @@ export class Checker {
       this.#withConsole(async (console) => {
         const logins = new TrialLogins(this.#directory, await console.settings());
         if (logins.lookupRole === null || logins.lookupRole === user) return;
-        this.#passwords.remember(user, (await logins.secrets(primary, database, [user])).get(user));
+        const { secrets } = await logins.lookUp(primary, database, [{ database, user }]);
+        this.#passwords.remember(user, secrets.get(user));
       }).catch(() => undefined);
     }
   }
@@ -136,10 +139,12 @@ export class Checker {
     const used = pools.filter(({ hasClients }) => hasClients);
     const roles = [...new Set(pools.map(({ user }) => user))];
     const problems: PoolerProblem[] = [];
-    let secrets: ReadonlyMap<string, string | null> = new Map();
+    let found: Lookup | undefined;
     for (const lookup of lookups) {
       try {
-        secrets = await logins.secrets(primary, lookup.database, roles);
+        // All databases give the same answers, so one question shows that the lookup works in a further one.
+        const answer = await logins.lookUp(primary, lookup.database, found ? pools.slice(0, 1) : pools);
+        found ??= answer;
       } catch (error) {
         const reason = error instanceof LoginError ? error.reason : "other";
         if (reason === "not-installed") throw error;
@@ -159,6 +164,7 @@ export class Checker {
         if (isLockedOut) break;
       }
     }
+    const { secrets, barred }: Lookup = found ?? { secrets: new Map(), barred: [] };
     const doubts = this.#passwords.update(secrets, used, await console.servers(), logins.lookupRole);
     const consequence = "they get an error when its server connections are replaced";
     return [
@@ -169,6 +175,13 @@ export class Checker {
           level: "warning" as const,
           problem: `has clients of role ${quoted(role)}, which can no longer log in through it; ${consequence}`,
           fix: "Disconnect those clients, or give the role LOGIN and a valid SCRAM password, and name it in --user.",
+        })),
+      ...used
+        .filter((pool) => barred.some(({ database, user }) => database === pool.database && user === pool.user))
+        .map(({ database, user }) => ({
+          level: "warning" as const,
+          problem: `has clients of role ${quoted(user)}, which can no longer connect to database ${quoted(database)}; ${consequence}`,
+          fix: "Disconnect those clients, or grant the role CONNECT and let the database allow connections.",
         })),
       ...doubts.map(({ database, user }) => ({
         level: "warning" as const,
@@ -206,11 +219,12 @@ async function knockAll(
   all: readonly UsedLogin[],
 ): Promise<Map<UsedLogin, LoginError>> {
   const refusals = new Map<UsedLogin, LoginError>();
-  for (const login of all) {
-    const error = await logins.knock(server, login);
-    if (error === null) continue;
-    refusals.set(login, error);
-    if (error.reason !== "hba") break;
+  for (let at = 0; at < all.length; at += knocksAtOnce) {
+    const knocks = all
+      .slice(at, at + knocksAtOnce)
+      .map(async (login) => ({ login, error: await logins.knock(server, login) }));
+    for (const { login, error } of await Promise.all(knocks)) if (error !== null) refusals.set(login, error);
+    if ([...refusals.values()].some(({ reason }) => reason !== "hba")) break;
   }
   return refusals;
 }

@@ -13,7 +13,19 @@ export interface Login {
   readonly user: string;
 }
 
+export interface Lookup {
+  /** The SCRAM secret of each role, or null for one that cannot log in. */
+  readonly secrets: ReadonlyMap<string, string | null>;
+  /** The logins that the database would refuse after it has accepted the password. */
+  readonly barred: readonly Login[];
+}
+
 const limitMs = 3000;
+
+const barredSql = `SELECT datname AS database, rolname AS "user"
+  FROM unnest($1::text[], $2::text[]) login (database, role)
+  JOIN pg_database d ON datname = login.database JOIN pg_roles r ON rolname = login.role
+ WHERE NOT (datallowconn AND has_database_privilege(r.oid, d.oid, 'CONNECT'))`;
 
 export class TrialLogins {
   /** Null if the pooler has copies of the passwords. */
@@ -60,14 +72,20 @@ export class TrialLogins {
   }
 
   /**
-   * Returns the SCRAM secret of each role, or null for one that cannot log in.
+   * Logs in to `database` as the lookup role, and asks about `logins`.
    * @throws LoginError
    */
-  secrets(server: ServerAddress, database: string, roles: readonly string[]): Promise<Map<string, string | null>> {
+  lookUp(server: ServerAddress, database: string, logins: readonly Login[]): Promise<Lookup> {
     return this.#connect(server, { database, user: this.lookupRole ?? "" }, this.#password, async (client) => {
       const secrets = new Map<string, string | null>();
-      for (const role of roles) secrets.set(role, (await client.query(authQuery, [role])).rows[0]?.secret ?? null);
-      return secrets;
+      const roles = logins.map(({ user }) => user);
+      for (const role of new Set(roles))
+        secrets.set(role, (await client.query(authQuery, [role])).rows[0]?.secret ?? null);
+      // A hardened database may hide these catalogs, which PgBouncer does not need.
+      const barred = await client
+        .query<Login>(barredSql, [logins.map((login) => login.database), roles])
+        .catch(() => null);
+      return { secrets, barred: barred?.rows ?? [] };
     });
   }
 

@@ -312,6 +312,23 @@ test("a follower that is too old or does not answer is reported as not checked, 
   );
 });
 
+test("a pooler's problem still blocks a switchover if the next check is not answered in time", async () => {
+  const { clock, poolers, ask } = agent();
+  await ask({ canCheck: true });
+  const checked = poolers.check();
+  const id = (await ask({ canCheck: true })).check?.id ?? 0;
+  await ask({ canCheck: true, checked: { id, problems: [{ level: "error", successor: "*", problem: "", fix: "" }] } });
+  await clock.finish(checked);
+  for (let round = 0; round < 2; round++) {
+    await clock.finish(poolers.check());
+    await ask({ canCheck: true });
+    assert.deepEqual(
+      poolers.findings.map(({ level, blocks }) => `${level} ${blocks}`),
+      ["error switchover", "unknown "],
+    );
+  }
+});
+
 test("the primary warns of a key that no pooler uses, and of a pooler that has gone silent", async () => {
   const { clock, poolers, ask } = agent();
   const problems = () => poolers.findings.map(({ problem }) => problem);
