@@ -1,12 +1,16 @@
 /** Runs a hook through the shell. A hook that times out or is canceled is killed with its process group. */
 
 import { type ChildProcess, spawn } from "node:child_process";
+import { existsSync } from "node:fs";
 import { describeError } from "../../control/errors.js";
 import { formatToken } from "../../control/values/token.js";
 import type { HookCall } from "../environment.js";
 
 /** How long to wait for a killed hook to exit. */
 const killWaitMs = 500;
+const timeoutProgram = "/usr/bin/timeout";
+/** Lets a running agent end the hook first, and report why. */
+const orphanGraceMs = 2000;
 const maxOutputLength = 1000;
 /** The shell's exit codes for a command that is not executable or not found. */
 const notRunCodes: ReadonlySet<number> = new Set([126, 127]);
@@ -14,7 +18,8 @@ const notRunCodes: ReadonlySet<number> = new Set([126, 127]);
 export async function runHook({ command, role, nodeName, token, timeoutMs, signal }: HookCall): Promise<string | null> {
   const tokenText = formatToken(token);
   try {
-    const child = spawn("/bin/sh", ["-c", `${command} "$@"`, "pg_replica", role, nodeName, tokenText], {
+    const [program, args] = limitedShell(["-c", `${command} "$@"`, "pg_replica", role, nodeName, tokenText], timeoutMs);
+    const child = spawn(program, args, {
       stdio: ["ignore", "pipe", "pipe"],
       // A separate process group, so that the hook's children can be killed with it.
       detached: true,
@@ -24,6 +29,12 @@ export async function runHook({ command, role, nodeName, token, timeoutMs, signa
   } catch (error) {
     return `could not be run: ${describeError(error)}`;
   }
+}
+
+/** The agent exits with its server, often just after it has started a hook. The time limit must outlast it. */
+function limitedShell(args: string[], timeoutMs: number): [program: string, args: string[]] {
+  if (!existsSync(timeoutProgram)) return ["/bin/sh", args];
+  return [timeoutProgram, ["-s", "KILL", String(Math.ceil((timeoutMs + orphanGraceMs) / 1000)), "/bin/sh", ...args]];
 }
 
 function awaitExit(child: ChildProcess, timeoutMs: number, signal?: AbortSignal): Promise<string | null> {

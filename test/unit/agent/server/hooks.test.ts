@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -6,6 +7,7 @@ import { after, before, test } from "node:test";
 import { runHook } from "../../../../src/agent/process/run-hook.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
 import { Hooks, type ServerCondition } from "../../../../src/agent/server/hooks.js";
+import { startTimeOf } from "../../../../src/postgres/prepare/processes.js";
 import { waitFor } from "../../../harness/wait.js";
 import { configOf, nodeContext } from "../fakes.js";
 
@@ -83,6 +85,17 @@ test("a hook that cannot be spawned counts as failed", async () => {
   made.roleChanged("primary", token);
   await waitFor("the warning", () => warnings.length === 1);
   assert.match(warnings.join(), /on_role_change could not be run.*E2BIG/);
+});
+
+test("a hook that hangs is killed with its children even if the agent has exited", async () => {
+  const pidFile = join(directory, "orphan");
+  const command = `sh -c 'sleep 600 & echo $! > ${pidFile}; wait'`;
+  const call = JSON.stringify({ command, role: "fenced", nodeName: "b", token, timeoutMs: hangMs });
+  const module = JSON.stringify(new URL("../../../../src/agent/process/run-hook.js", import.meta.url));
+  spawnSync(process.execPath, ["-e", `import(${module}).then(({ runHook }) => { runHook(${call}); process.exit(); })`]);
+  await waitFor("the hook to start", async () => (await textOf(pidFile)) !== "");
+  const pid = Number(await textOf(pidFile));
+  await waitFor("the hook's child to be killed", () => startTimeOf(pid) === null, 60_000);
 });
 
 test("pre_promote that times out refuses, and its children are killed", async () => {
