@@ -45,7 +45,8 @@ export function createBackupAccess(
     backup: (request, run) => runTask("takeBackup", { ...node(), ...request }, following(run)),
     verify: (request, run) => runTask("verifyBackup", { ...node(), ...request }, following(run)),
     archiveLeftovers: new LeftoverWal(config().server.pgdata).exists
-      ? (request, signal) => runTask("archiveLeftovers", { server: config().server, request }, { signal })
+      ? (request, signal, onProgress) =>
+          runTask("archiveLeftovers", { server: config().server, request }, { signal, onProgress })
       : undefined,
     queries: {
       inspect: () => runTask("inspectArchiving", node()),

@@ -1,8 +1,10 @@
 /** Archives the WAL that `prepare` has kept from this node's time as the primary, while the server is back in service. */
 
+import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
 import { currentHolder } from "../../control/membership/members.js";
 import { mustLetGo, type WalSpace } from "../../control/server/health.js";
+import { forOver, stallLimitMs } from "../../control/server/stalls/timer.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/types.js";
 import { describeFiles } from "../../postgres/wal/archive-status.js";
@@ -37,11 +39,24 @@ export class LeftoverArchiver {
   #running: { readonly needsRoom: boolean; readonly abort: AbortController } | null = null;
   #retry = { atMs: 0, delayMs: retryMs.first, failedOn: "" };
   #isDone = false;
+  /** Since the first attempt or the last progress. */
+  #wait: { readonly sinceMs: number; hasFailed: boolean } | null = null;
 
   constructor(options: LeftoverArchiverOptions) {
     this.#options = options;
     this.#problems = new Problems(options.log, options.clock.now);
     this.#startedAtMs = options.clock.now();
+  }
+
+  /** Leaves out the command's output, which may contain a password. */
+  get findings(): Finding[] {
+    if (this.#isDone || this.#wait === null || this.#options.clock.now() - this.#wait.sinceMs < stallLimitMs) return [];
+    const [cause, fix] = this.#wait.hasFailed
+      ? ["archiving fails", "Correct the error in this node's server log."]
+      : ["archive_command does not finish", "Check the archive. If the command hangs, end its process."];
+    const problem = `it has archived none of the WAL left from its time as the primary ${forOver(stallLimitMs)}, because ${cause}`;
+    const outlook = `The node may have the only copy, and tries again within ${retryMs.longest / 60_000} minutes.`;
+    return [warning("archiver", "unarchived WAL", problem, `${fix} ${outlook}`)];
   }
 
   /** Call this every few seconds. */
@@ -78,7 +93,11 @@ export class LeftoverArchiver {
     };
     const abort = new AbortController();
     this.#running = { needsRoom, abort };
-    const { archived, lost, failure } = await archive(request, abort.signal).catch(
+    this.#wait ??= { sinceMs: clock.now(), hasFailed: false };
+    const onProgress = () => {
+      this.#wait = { sinceMs: clock.now(), hasFailed: false };
+    };
+    const { archived, lost, failure } = await archive(request, abort.signal, onProgress).catch(
       (error: unknown): LeftoverResult => ({
         archived: [],
         lost: [],
@@ -90,6 +109,7 @@ export class LeftoverArchiver {
     if (lost.length > 0) this.#reportLost(lost, needsRoom);
     this.#isDone = failure === null;
     if (failure === null || abort.signal.aborted) return;
+    this.#wait.hasFailed = true;
     const subject = "could not archive WAL from this node's time as the primary";
     this.#problems.tell(`${subject}, and will try again: ${failure.text}`, subject);
     const { delayMs } = this.#retry;

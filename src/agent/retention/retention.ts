@@ -103,7 +103,8 @@ export class Retention {
   }
 
   get findings(): readonly Finding[] {
-    return [...(this.#parts?.room.findings ?? []), ...(this.#isUnchecked ? [unchecked] : this.#findings)];
+    const ofRound = this.#isUnchecked ? [unchecked] : this.#findings;
+    return [...(this.#parts?.room.findings ?? []), ...ofRound, ...this.#leftovers.findings];
   }
 
   /** True from a start, which may have followed a rejoin, until it is known whether this node can have the recorded slots. */

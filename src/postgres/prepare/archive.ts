@@ -59,27 +59,35 @@ export async function archiveLeftovers(
   server: Configured,
   request: LeftoverRequest,
   signal?: AbortSignal,
+  onProgress?: () => void,
 ): Promise<LeftoverResult> {
   const { pgdata } = server;
   const kept = new LeftoverWal(pgdata);
   const names = await selectLeftovers(kept, server, request);
+  const sharedBytes = names.reduce((sum, name) => sum + kept.sharedBytes(name), 0);
+  if (sharedBytes > 0 && 2 * sharedBytes + spareBytes < (await walVolumeFreeBytes(pgdata))) {
+    for (const name of names) if (kept.sharedBytes(name) > 0 && (await kept.detach(name))) onProgress?.();
+  }
   const [archived, lost]: [string[], string[]] = [[], []];
   let failure: LeftoverResult["failure"] = null;
   let failures = 0;
-  const limitMs = request.needsRoom ? fileLimitMs.urgent : fileLimitMs.background;
+  const archive = batchArchiver(server, request.needsRoom ? fileLimitMs.urgent : fileLimitMs.background, signal);
   const isLater = (name: string) => name > request.failedOn;
   for (const name of [...names.filter(isLater), ...names.filter((name) => !isLater(name))]) {
     try {
       const isIntact = await kept.detach(name);
-      if (isIntact) await runArchiveCommand(server, join(kept.path, name), { limitMs, signal });
+      if (isIntact) await archive(join(kept.path, name));
       if (isIntact) changeStatus(pgdata, name, "ready", "done");
       kept.remove(name);
       (isIntact ? archived : lost).push(name);
       failures = 0;
+      onProgress?.();
     } catch (error) {
       signal?.throwIfAborted();
       failure = { name, text: describeError(error) };
-      if (++failures === 2) break;
+      // After a command that hung, the next attempt reads the settings again.
+      const hasHung = error instanceof ToolError && error.code === "TOOL_KILLED" && !request.needsRoom;
+      if (++failures === 2 || hasHung) break;
     }
   }
   if (failure !== null && !request.needsRoom && kept.ageMs < maxAgeMs) return { archived, lost, failure };
@@ -102,12 +110,7 @@ async function selectLeftovers(kept: LeftoverWal, server: Configured, request: L
       kept.remove(name);
     }
   }
-  const names = kept.names();
-  const sharedBytes = names.reduce((sum, name) => sum + kept.sharedBytes(name), 0);
-  if (sharedBytes > 0 && 2 * sharedBytes + spareBytes < (await walVolumeFreeBytes(pgdata))) {
-    for (const name of names) await kept.detach(name);
-  }
-  return names;
+  return kept.names();
 }
 
 /** Tells which files the primary archives: those of its own history, as far back as it has WAL. */
@@ -153,13 +156,14 @@ async function archiveInOrder(
 ): Promise<string | null> {
   const deadline = new Deadline(queueLimitMs);
   const limitMs = signal === undefined ? fileLimitMs.urgent : fileLimitMs.background;
+  const archive = batchArchiver(server, limitMs, signal);
   let refusal: string | null = null;
   for (const name of names) {
     // Start a file only if it gets its full time, because a killed command may leave a partial file in the archive.
     if (signal === undefined && deadline.leftMs < limitMs)
       return `archiving did not finish within ${queueLimitMs / 1000} s`;
     try {
-      await runArchiveCommand(server, join(server.pgdata, "pg_wal", name), { limitMs, signal });
+      await archive(join(server.pgdata, "pg_wal", name));
     } catch (error) {
       if (!(error instanceof ToolError)) return describeError(error);
       if (name !== names[0] || error.code !== "TOOL_FAILED") return `archive_command failed: ${error.message}`;
@@ -171,19 +175,24 @@ async function archiveInOrder(
   return refusal;
 }
 
-async function runArchiveCommand(
-  server: Configured,
-  path: string,
-  { limitMs, signal }: { limitMs: number; signal?: AbortSignal | undefined },
-): Promise<void> {
+/** Returns a function that archives one file. It reads the settings once, at its first call. */
+function batchArchiver(server: Configured, limitMs: number, signal?: AbortSignal): (path: string) => Promise<void> {
+  let command: Promise<string> | undefined;
+  // pgBackRest's background process would look for a queue beside the file.
+  const environment = { PGBACKREST_ARCHIVE_ASYNC: "n" };
+  const run = { cwd: server.pgdata, environment, limitMs, ...(signal && { signal }) };
+  return async (path) => {
+    command ??= readArchiveCommand(server);
+    // As in PostgreSQL, the path is relative, so that it needs no quoting.
+    const text = expandCommand(await command, { p: relative(server.pgdata, path), f: basename(path) });
+    await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], ...run });
+  };
+}
+
+async function readArchiveCommand(server: Configured): Promise<string> {
   if ((await readOwnSetting({ ...server, name: "archive_library" })) !== "")
     throw new Error("archive_library can only be used by the server's archiver");
   const command = await readSetting({ ...server, name: "archive_command" });
   if (command === "") throw new Error("archive_command is not set");
-  // As in PostgreSQL, the path is relative, so that it needs no quoting.
-  const text = expandCommand(command, { p: relative(server.pgdata, path), f: basename(path) });
-  // pgBackRest's background process would look for a queue beside the file.
-  const environment = { PGBACKREST_ARCHIVE_ASYNC: "n" };
-  const run = { cwd: server.pgdata, environment, limitMs, ...(signal && { signal }) };
-  await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], ...run });
+  return command;
 }

@@ -33,7 +33,12 @@ export interface LeftoverResult {
   readonly failure: { readonly name: string; readonly text: string } | null;
 }
 
-export type ArchiveLeftovers = (request: LeftoverRequest, signal: AbortSignal) => Promise<LeftoverResult>;
+/** @param onProgress called whenever a file has been copied or archived */
+export type ArchiveLeftovers = (
+  request: LeftoverRequest,
+  signal: AbortSignal,
+  onProgress: () => void,
+) => Promise<LeftoverResult>;
 
 /** Base backups and rewinds leave out both names. */
 const inDataDirectory = "pgsql_tmp.unarchived";

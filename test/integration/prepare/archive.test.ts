@@ -183,6 +183,12 @@ describe("WAL that cannot be archived", () => {
     await waitFor("the command's children to exit", async () => pids().every((pid) => startTimeOf(pid) === null));
   });
 
+  it("waits for the next attempt, and its settings, after a command is killed", async () => {
+    b.writeConfiguration(settings().replace(/archive_command.*/, () => "archive_command = 'kill -9 $$'"));
+    assert.equal((await archiveKept(b)).failure?.name, waiting[0]);
+    assert.deepEqual(kept(b), waiting);
+  });
+
   it("is kept if archive_library is in use", { skip: major < 15 }, async () => {
     b.writeConfiguration(settings().replace(/archive_command.*/, "archive_library = 'basic_archive'"));
     assert.match((await archiveKept(b)).failure?.text ?? "", /archive_library can only be used by the server/);

@@ -31,8 +31,8 @@ export type Task = (input: never, context: TaskContext) => Promise<unknown>;
 
 export const tasks = {
   ...backupTasks,
-  archiveLeftovers: ({ server, request }: { server: Configured; request: LeftoverRequest }, { signal }: TaskContext) =>
-    archiveLeftovers(server, request, signal),
+  archiveLeftovers: ({ server, request }: { server: Configured; request: LeftoverRequest }, context: TaskContext) =>
+    archiveLeftovers(server, request, context.signal, () => context.progress(null)),
   askCandidate: ({ dsn, command, args }: { dsn: string; command: string; args: object }) =>
     askCandidate(dsn, command, args),
   checkCopying,

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { LeftoverArchiver } from "../../../../src/agent/retention/leftover-archiver.js";
 import type { WalSpace } from "../../../../src/control/server/health.js";
 import type { Token } from "../../../../src/control/types.js";
-import type { LeftoverRequest, LeftoverResult } from "../../../../src/postgres/wal/leftover-wal.js";
+import type { ArchiveLeftovers, LeftoverRequest, LeftoverResult } from "../../../../src/postgres/wal/leftover-wal.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { LogLines, nodeContext } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";
@@ -11,7 +11,7 @@ import { SteppedClock } from "../stepped-clock.js";
 const done: LeftoverResult = { archived: [], lost: [], failure: null };
 
 /** Node 2 is a standby of node 1, whose WAL begins at 0/5000000. */
-function formerPrimary(answer: (request: LeftoverRequest, signal: AbortSignal) => Promise<LeftoverResult>) {
+function formerPrimary(answer: ArchiveLeftovers) {
   const clock = new SteppedClock();
   const log = new LogLines();
   const cluster = steadyCluster();
@@ -26,9 +26,9 @@ function formerPrimary(answer: (request: LeftoverRequest, signal: AbortSignal) =
     slots: { oldestLsn: "0/1000000" },
     reconciler: { observation, leaving: false },
     backupAccess: {
-      archiveLeftovers: (request, signal) => {
+      archiveLeftovers: (request, signal, onProgress) => {
         calls.push({ ...request, second: clock.now() / 1000 });
-        return answer(request, signal);
+        return answer(request, signal, onProgress);
       },
     },
   });
@@ -41,7 +41,7 @@ function formerPrimary(answer: (request: LeftoverRequest, signal: AbortSignal) =
   };
   const record = () =>
     cluster.apply({ type: "recordArchive", token: cluster.first, record: { fromLsn: "0/1000000", fromTimeline: 3 } });
-  return { cluster, health, observation, calls, log, pass, record };
+  return { archiver, cluster, health, observation, calls, log, pass, record };
 }
 
 test("leftover WAL is left to the primary from its oldest segment on, in a single run", async () => {
@@ -88,4 +88,32 @@ test("a nearly full volume interrupts a hanging command, and the history reports
   health.walSpace = { freeBytes: 0, reserveBytes: 1, fillBytesPerSecond: 0 };
   await pass(2);
   assert.match(cluster.state.history.at(-1)?.text ?? "", /gave up 2 WAL files \(A to B\).* volume is nearly full/);
+});
+
+test("doctor reports leftover WAL that fails to be archived, without the command's output, until it succeeds", async () => {
+  let failure: LeftoverResult["failure"] = { name: "B", text: "password=secret" };
+  const { archiver, pass } = formerPrimary(async () => ({ ...done, failure }));
+  await pass(45);
+  assert.equal(archiver.findings.length, 0);
+  await pass(1);
+  assert.match(archiver.findings[0]?.problem ?? "", /time as the primary .* because archiving fails/);
+  assert.doesNotMatch(JSON.stringify(archiver.findings), /secret/);
+  failure = null;
+  await pass(60);
+  assert.equal(archiver.findings.length, 0);
+});
+
+test("doctor reports a command that hangs on leftover WAL, but not a slow one", async () => {
+  let advance: () => void = assert.fail;
+  const { archiver, pass } = formerPrimary((_request, _signal, onProgress) => {
+    advance = onProgress;
+    return new Promise(() => undefined);
+  });
+  for (let file = 0; file < 3; file++) {
+    await pass(39);
+    assert.equal(archiver.findings.length, 0);
+    advance();
+  }
+  await pass(40);
+  assert.match(archiver.findings[0]?.problem ?? "", /archive_command does not finish/);
 });
