@@ -183,10 +183,10 @@ class CountedDisk {
 
   measure(): void {
     this.bytes = 0;
-    for (const name of readdirSync(this.#directory)) {
+    for (const name of readdirSync(this.#directory, { recursive: true, encoding: "utf8" })) {
       // A temporary file may have been renamed since the listing.
       const file = statSync(join(this.#directory, name), { throwIfNoEntry: false });
-      if (file !== undefined) this.bytes += Math.max(file.size, file.blocks * 512);
+      if (file?.isFile()) this.bytes += Math.max(file.size, file.blocks * 512);
     }
     this.maxBytes = Math.max(this.maxBytes, this.bytes);
   }

@@ -81,7 +81,9 @@ function* replacement(
 ): Generator<number> {
   const target = existsSync(path) ? realpathSync(path) : path;
   const previous = statSync(target, { throwIfNoEntry: false });
-  const temporary = join(dirname(target), `.${basename(target)}.${suffix}`);
+  // What base backups leave out by its name must not reach them through its temporary file.
+  const name = basename(target);
+  const temporary = join(dirname(target), `${name.startsWith("pgsql_tmp") ? "" : "."}${name}.${suffix}`);
   rmSync(temporary, { force: true });
   const file = openSync(temporary, "wx", 0o600);
   try {

@@ -13,6 +13,7 @@ import { type Disk, type DiskFile, realDisk, replaceFile, temporaryPath, writeFi
 import { attempt, ioError, misuse, StorageError } from "./errors.js";
 import { LogState, onlyCommitChanged } from "./log-state.js";
 import { encodeFirstBatch, type Recovered, recoverState, type StatePaths } from "./recovery.js";
+import { migrateSecrets, secretsDirectory } from "./secrets.js";
 import { encodeSnapshot } from "./snapshot-file.js";
 import { keepSpare, useSpare } from "./spare.js";
 import type { Batch, RaftStorage } from "./types.js";
@@ -45,8 +46,10 @@ export async function openRaftStorage(
   disk: Disk = realDisk,
   tuning: Partial<StorageTuning> = {},
 ): Promise<RaftStorage> {
-  const paths = { log: join(dir, "raft-log"), snapshot: join(dir, "snapshot") };
-  await prepareDirectory(dir, [paths.log, paths.snapshot], disk);
+  const paths = statePaths(dir);
+  await prepareDirectory(dir, [], disk);
+  await prepareDirectory(dirname(paths.log), [paths.log, paths.snapshot], disk);
+  await migrateSecrets(dir, disk);
   const recovered = recoverState(paths, {
     snapshot: await attempt(paths.snapshot, "reading", () => disk.read(paths.snapshot)),
     log: await attempt(paths.log, "reading", () => disk.read(paths.log)),
@@ -55,6 +58,10 @@ export async function openRaftStorage(
   const storage = new FileRaftStorage(paths, disk, { ...defaultTuning, ...tuning }, recovered);
   await storage.start();
   return storage;
+}
+
+export function statePaths(dir: string): StatePaths {
+  return { log: join(dir, secretsDirectory, "raft-log"), snapshot: join(dir, secretsDirectory, "snapshot") };
 }
 
 /** Creates the directory (0700) and removes files left by a crash. */
@@ -288,7 +295,7 @@ class FileRaftStorage implements RaftStorage {
 
   /** Compaction needs free space first. On a full volume, releasing the spare file provides it. */
   async #withSpare(work: () => Promise<void>): Promise<void> {
-    const dir = dirname(this.#paths.log);
+    const dir = dirname(dirname(this.#paths.log));
     const wasKept = await useSpare(dir, this.#disk);
     await work();
     if (wasKept) await keepSpare(dir, this.#disk).catch(() => undefined);

@@ -5,11 +5,11 @@ export { checkMeta, formatStateDir, readMeta, refuseCopy, writeMeta } from "./me
 export { emptyNodeState, readNodeState, writeNodeState } from "./node-state.js";
 export {
   finishRefounding,
-  formerStateName,
   isHalfRefounded,
   type RefoundStep,
   refoundStateDir,
 } from "./refound.js";
+export { formerStateName, migrateSecrets } from "./secrets.js";
 export { keepSpare } from "./spare.js";
 export { bootId, isLocked, lockStateDir, type StateDirLock } from "./state-dir-lock.js";
 export { readSuperseded, writeSuperseded } from "./superseded.js";

@@ -7,7 +7,7 @@ import { describeIssues } from "../control/errors.js";
 import { decodeCheckedJson, readCheckedJson, writeCheckedJson } from "./checked-json.js";
 import { realDisk } from "./disk.js";
 import { attempt, corrupt, StorageError } from "./errors.js";
-import { openRaftStorage, prepareDirectory } from "./file-storage.js";
+import { openRaftStorage, prepareDirectory, statePaths } from "./file-storage.js";
 import type { Meta } from "./types.js";
 
 const metaSchema = v.object({
@@ -83,7 +83,7 @@ export async function formatStateDir(dir: string, meta: Meta, home = dir): Promi
   if (hardState.term !== 0 || entries.length > 0 || snapshot.index !== 0) {
     throw new StorageError(
       "STORAGE_IN_USE",
-      join(dir, "raft-log"),
+      statePaths(dir).log,
       "the directory holds Raft state but no meta file",
       "Remove the whole state directory and let the node join again.",
     );

@@ -15,10 +15,8 @@ import { errorCode, ioError } from "./errors.js";
 import { openRaftStorage } from "./file-storage.js";
 import { formatStateDir } from "./meta.js";
 import { readNodeState, writeNodeState } from "./node-state.js";
+import { formerStateName } from "./secrets.js";
 import type { Meta } from "./types.js";
-
-/** The subdirectory that keeps the old state. */
-export const formerStateName = "before-force-quorum";
 
 const made = "refounding";
 const goingAway = `${made}.away`;

@@ -1,13 +1,8 @@
 /** Implements `BackupAccess`. All but the configuration file and one query is done in tasks. */
-import { mkdir, rm } from "node:fs/promises";
-import { dirname, join } from "node:path";
-import { configFileName } from "../../control/backups/commands.js";
 import type { AgentConfig } from "../../control/types.js";
-import { renderNodeConfig } from "../../postgres/backups/config-file.js";
+import { installNodeConfig } from "../../postgres/backups/config-file.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { LeftoverWal } from "../../postgres/wal/leftover-wal.js";
-import { writeFileAtomically } from "../../storage/disk.js";
-import { readText } from "../../storage/limited-read.js";
 import type { BackupAccess, JobRun } from "../backups/access.js";
 import type { RunTask } from "./tasks/protocol.js";
 
@@ -28,14 +23,7 @@ export function createBackupAccess(
     onProgress: (percent: unknown) => onPercent(Number(percent)),
   });
   return {
-    async install(settings) {
-      const path = join(config().server.pgdata, configFileName);
-      if (settings === null) return rm(path, { force: true });
-      const text = renderNodeConfig(settings, config().server);
-      if ((await readText(path).catch(() => "")) === text) return;
-      await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-      await writeFileAtomically(path, text, 0o600);
-    },
+    install: (settings) => installNodeConfig(settings, config().server),
     async archiver() {
       const [row] = await server.inspect<{ command: string; archivedAtMs: number | null }>(archiverSql);
       return row ?? { command: "", archivedAtMs: null };

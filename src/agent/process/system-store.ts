@@ -18,6 +18,7 @@ export function systemStore({ stateDir, server }: AgentConfig): StateStore {
       await storage.refuseCopy(stateDir);
       const lock = await storage.lockStateDir(stateDir, waitMs);
       await refuseSuperseded(stateDir, server.pgdata);
+      await storage.migrateSecrets(stateDir);
       return lock;
     },
     markSuperseded: (why) => storage.writeSuperseded(stateDir, why),

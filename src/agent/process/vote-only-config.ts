@@ -23,6 +23,7 @@ export async function saveVoteOnlyConfig(config: AgentConfig): Promise<void> {
     markerKey: "",
     onRoleChange: "",
     prePromote: "",
+    preSwitchover: "",
     server: { ...config.server, postmasterPid: 0 },
   };
   const path = join(config.stateDir, voteOnlyFile);

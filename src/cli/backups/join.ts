@@ -2,10 +2,9 @@
 import { join } from "node:path";
 import { configFileName } from "../../control/backups/commands.js";
 import { cloneFromRepository, walSinceBackup } from "../../postgres/backups/clone.js";
-import { renderNodeConfig } from "../../postgres/backups/config-file.js";
+import { installNodeConfig } from "../../postgres/backups/config-file.js";
 import { requireSupported } from "../../postgres/backups/pgbackrest.js";
 import { type CloneOptions, requireRoomToClone } from "../../postgres/bootstrap/clone.js";
-import { replaceFileDurably } from "../../storage/durable-file.js";
 import { findAgent, type TargetOptions } from "../client/agent-client.js";
 
 /** Asks the cluster for its repository. Returns the function that fills the clone's staging directory. */
@@ -17,7 +16,7 @@ export async function repositoryFiller(
   await requireSupported(cluster.serverMajor);
   return async (directory, { sourceDsn, bindir, onProgress, log = () => {} }, lockFd) => {
     const configFile = join(node.pgdata, configFileName);
-    replaceFileDurably(configFile, renderNodeConfig(settings, { pgdata: node.pgdata }));
+    await installNodeConfig(settings, { pgdata: node.pgdata });
     const { systemIdentifier } = cluster;
     const walBytes = await walSinceBackup({ configFile }, { sourceDsn, systemIdentifier });
     await requireRoomToClone({ pgdata: node.pgdata, sourceDsn, walBytes, log });

@@ -2,14 +2,14 @@
 
 import { existsSync, mkdirSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { archiveCommand, configFileName, isOwnCommand, restoreCommand } from "../../control/backups/commands.js";
+import { archiveCommand, isOwnCommand, restoreCommand } from "../../control/backups/commands.js";
 import { describePlan, type RestorePlan } from "../../control/backups/plan.js";
 import type { RepositorySettings } from "../../control/backups/repository.js";
 import { describeTarget, parseWish, type Wish } from "../../control/backups/target.js";
 import { type ConfigDocument, nodeConfig } from "../../control/config/document.js";
 import { parseDocument, patchDocument } from "../../control/config/input.js";
 import { withRepository } from "../../postgres/backups/archive-files.js";
-import { type Repository, renderNodeConfig } from "../../postgres/backups/config-file.js";
+import { installNodeConfig, type Repository } from "../../postgres/backups/config-file.js";
 import { readContents } from "../../postgres/backups/contents.js";
 import { makeCopy } from "../../postgres/backups/copy.js";
 import { requireSupported } from "../../postgres/backups/pgbackrest.js";
@@ -22,6 +22,7 @@ import { changeSettings, changeSettingsFile, parseSettings } from "../../postgre
 import { writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { parkingPlace } from "../../postgres/replication/marker.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { secretsDirectory } from "../../storage/secrets.js";
 import { completePlan, planRoughly, requireBinaries } from "../backups/plan.js";
 import { readSettings } from "../backups/settings.js";
 import { findAgent } from "../client/agent-client.js";
@@ -44,7 +45,7 @@ interface Handover {
   readonly document: ConfigDocument;
 }
 
-const handoverFile = "pg_replica/restored.json";
+const handoverFile = `pg_replica/${secretsDirectory}/restored.json`;
 /** These named the original node, its files and its place in the old cluster. */
 const nodeSettings =
   /^(pg_replica\.(node_id|peers|bootstrap|site|tags|state_dir|advertise_dsn|replication_user|listen_addresses|required_standbys|reload_generation|\w+_(port|file))|port|(data|stats_temp)_directory|(hba|ident|external_pid)_file|unix_socket_directories|primary_(conninfo|slot_name)|synchron(ous_standby_names|ized_standby_slots)|recovery_min_apply_delay|ssl_(cert|key|ca|crl)_file|ssl_crl_dir|archive_(mode|command|library))$/;
@@ -131,7 +132,7 @@ export function restoreDatabase(
     await installBeforeFirstStart({ pgdata: directory, bindir, configFile }, nodeConfig(document, nodeId));
     const settings = request.continuesBackups ? request.settings : null;
     mkdirSync(dirname(join(directory, handoverFile)), { recursive: true, mode: 0o700 });
-    if (settings !== null) replaceFileDurably(join(directory, configFileName), renderNodeConfig(settings, plan));
+    await installNodeConfig(settings, plan, directory);
     replaceFileDurably(join(directory, handoverFile), JSON.stringify({ settings, document } satisfies Handover));
   });
 }

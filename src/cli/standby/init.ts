@@ -1,7 +1,7 @@
 /** `init --upstream`: creates the first node of a standby cluster from a copy of the upstream. */
 import { createHash } from "node:crypto";
-import { chmodSync, existsSync, mkdirSync } from "node:fs";
-import { join } from "node:path";
+import { chmodSync, existsSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { survey } from "../../agent/standby/compare.js";
 import { type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
 import type { Upstream } from "../../control/types.js";
@@ -12,6 +12,7 @@ import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/se
 import { readControlFile } from "../../postgres/server/control-file.js";
 import { upstreamFile, upstreamProblem } from "../../postgres/standby/input.js";
 import { dropSlot, inspectServer, keepSlot } from "../../postgres/standby/remote.js";
+import { realDisk } from "../../storage/disk.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { CliError, exitCodes } from "../errors.js";
 import { describeSecret, makeSecret } from "../node/cluster-secret.js";
@@ -81,8 +82,9 @@ export async function initStandbyCluster(
   const hbaFile = await useOwnPaths(pgdata, bindir, terminal);
   ensureHbaLines(hbaFile, existsSync(hbaFile) ? rules : ["local all all scram-sha-256", ...rules]);
   await raiseLimits(pgdata, bindir, [...inherited.keys(), ...Object.keys(flags.set)], terminal);
-  mkdirSync(stateDirectory(flags), { recursive: true, mode: 0o700 });
-  replaceFileDurably(join(stateDirectory(flags), upstreamFile), `${JSON.stringify(upstream)}\n`);
+  const file = join(stateDirectory(flags), upstreamFile);
+  await realDisk.makeDirectory(dirname(file));
+  replaceFileDurably(file, `${JSON.stringify(upstream)}\n`);
   return true;
 }
 

@@ -1,10 +1,13 @@
 /** pgBackRest's configuration file on a node. It is the only file outside the Raft log that has the repository's secrets. */
 
 import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { readlink, symlink } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
 import { configFileName } from "../../control/backups/commands.js";
-import type { RepositorySettings } from "../../control/backups/repository.js";
-import { readTextSync } from "../../storage/limited-read.js";
+import { isSecretOption, type RepositorySettings } from "../../control/backups/repository.js";
+import { realDisk, temporaryPath, writeFileAtomically } from "../../storage/disk.js";
+import { readText, readTextSync } from "../../storage/limited-read.js";
+import { secretsDirectory } from "../../storage/secrets.js";
 
 /** A repository as this machine reaches it. */
 export interface Repository {
@@ -45,8 +48,36 @@ export function renderConfig(
   return `${notice}${section("global", { ...defaults, ...options, ...own })}\n${section(stanza, server)}`;
 }
 
-export function renderNodeConfig(settings: RepositorySettings, place: LocalServerPlace): string {
-  return renderConfig(settings, place, join(place.pgdata, "pg_replica", "pgbackrest"));
+const linkTarget = join(secretsDirectory, basename(configFileName));
+
+/**
+ * Writes the node's file unless it is up to date, or removes it if `settings` is null. A file with secrets is reached
+ * through a link, which base backups skip. Other files get no link, because pg_basebackup warns of each one.
+ * @param directory where the data directory is now, if it has yet to move to its place
+ */
+export async function installNodeConfig(
+  settings: RepositorySettings | null,
+  place: LocalServerPlace,
+  directory = place.pgdata,
+): Promise<void> {
+  const path = join(directory, configFileName);
+  const [hidden, temporary] = [join(dirname(path), linkTarget), temporaryPath(path)];
+  if (settings === null) {
+    for (const file of [path, hidden, temporary]) await realDisk.remove(file);
+    return;
+  }
+  const text = renderConfig(settings, place, join(place.pgdata, "pg_replica", "pgbackrest"));
+  const file = Object.keys(settings.options).some(isSecretOption) ? hidden : path;
+  if ((await readText(file).catch(() => "")) !== text) {
+    await realDisk.makeDirectory(dirname(file));
+    await writeFileAtomically(file, text);
+    if (file === path) await realDisk.remove(hidden);
+  }
+  if (file === path || (await readlink(path).catch(() => "")) === linkTarget) return;
+  await realDisk.remove(temporary);
+  await symlink(linkTarget, temporary);
+  await realDisk.rename(temporary, path);
+  await realDisk.syncDirectory(dirname(path));
 }
 
 /** Reads a file that `renderConfig` wrote. */

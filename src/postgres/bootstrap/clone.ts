@@ -56,6 +56,7 @@ const left: ReadonlySet<string> = new Set([
   "pg_replica.conf",
   "pg_replica.cluster.conf",
   "pg_replica.cluster.state",
+  "pgsql_tmp.pg_replica.state",
   "lost+found",
   "log",
   "pg_log",

@@ -8,11 +8,17 @@
 import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { selectsCredentials, withCurrentCredentials } from "../../control/config/credentials.js";
+import { absentIsNull, realDisk } from "../../storage/disk.js";
 import { readBytes, writeBytes } from "./files.js";
 import { asBytes, type Parameters, parameterFile, renderParameters } from "./render.js";
 
-/** Kept beside postgresql.conf, because finding the state directory requires a valid configuration. */
-const startRecordName = "pg_replica.cluster.state";
+/**
+ * Kept beside postgresql.conf, because finding the state directory requires a valid configuration. The prefix keeps it out
+ * of base backups, since it has values that were removed.
+ */
+const startRecordName = "pgsql_tmp.pg_replica.state";
+/** Its name up to release 0.4.0. */
+const formerName = "pg_replica.cluster.state";
 
 const parameters = v.record(v.string(), v.string());
 const recordSchema = v.object({
@@ -93,6 +99,8 @@ export class StartFallback {
 
   /** A damaged record counts as missing, and the next installation replaces it. */
   async #read(): Promise<StartRecord | null> {
+    const former = join(dirname(this.#path), formerName);
+    if (await realDisk.exists(former)) await absentIsNull(realDisk.rename(former, this.#path));
     const text = Buffer.from(await readBytes(this.#path), "latin1").toString();
     const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), recordSchema), text);
     return parsed.success ? parsed.output : null;

@@ -1,11 +1,12 @@
 /** Validates an operator's description of an upstream. */
 import { describeError } from "../../control/errors.js";
 import type { Upstream } from "../../control/types.js";
+import { secretsDirectory } from "../../storage/secrets.js";
 import { expandHosts, parseConninfo, secretsIn } from "../client/conninfo.js";
 import { firstWithReloadableArchive } from "../config/restore-command.js";
 
 /** In the state directory of a standby cluster's first node. It holds an `Upstream`, which the node founds the cluster with. */
-export const upstreamFile = "upstream.json";
+export const upstreamFile = `${secretsDirectory}/upstream.json`;
 
 const maxLength = 4096;
 

@@ -173,11 +173,11 @@ describe("bad input: files and ports of a node", () => {
   });
 
   it("a corrupt Raft log is reported", async () => {
-    const mend = damage("raft-log", 100);
+    const mend = damage("pgsql_tmp.keep/raft-log", 100);
     const said = await failsToStart(/the agent cannot start: .*/);
     assert.match(
       said,
-      /\/pg_replica\/raft-log: the first batch is damaged, although it was flushed when the file was created/,
+      /\/pg_replica\/pgsql_tmp\.keep\/raft-log: the first batch is damaged, although it was flushed when the file was created/,
     );
     assert.match(said, /Remove the whole state directory, and the node will join again as a new member/);
     mend();
@@ -185,7 +185,7 @@ describe("bad input: files and ports of a node", () => {
   });
 
   it("a missing Raft log is reported and not recreated", async () => {
-    const path = join(node.stateDir, "raft-log");
+    const path = join(node.stateDir, "pgsql_tmp.keep/raft-log");
     renameSync(path, `${path}.aside`);
     const said = await failsToStart(/the agent cannot start: .*/);
     assert.match(said, /raft-log: the Raft log is missing although meta exists/);

@@ -90,7 +90,7 @@ scenario(
       "pg_ident.conf",
       "pg_replica.conf",
       "pg_replica.cluster.conf",
-      "pg_replica.cluster.state",
+      "pgsql_tmp.pg_replica.state",
     ];
     for (const file of files) await rename(join(node.pgdata, file), etc(file));
     await appendFile(

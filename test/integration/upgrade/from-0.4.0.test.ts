@@ -3,15 +3,19 @@
 // @long
 
 import assert from "node:assert/strict";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { waitFor } from "../../harness/wait.js";
 import { backupsOf, readyToArchive, setUpBackups, succeed } from "../../support/backups.js";
-import { names } from "../../support/checks.js";
+import { backedUpFilesWith } from "../../support/base-backup.js";
+import { names, standing } from "../../support/checks.js";
 import { deadlineMs } from "../../support/slots.js";
 import { testUpgradeFrom } from "./release-upgrade.js";
 import { createUnreadSlot, expectUnreadChanges } from "./unread-slot.js";
 
 /** The full backup that the old release took after its restore. */
 let oldLabel = "";
+const secret = "correct-horse-battery";
 
 const { scenario } = testUpgradeFrom({
   version: "0.4.0",
@@ -20,7 +24,9 @@ const { scenario } = testUpgradeFrom({
   settings: { wal_level: "logical", ...readyToArchive },
   // This leaves a repository, and log entries for backups, an operation and a generation.
   prepare: async (cluster) => {
-    await setUpBackups(cluster);
+    const file = join(cluster.directory, "passphrase");
+    await writeFile(file, secret);
+    await setUpBackups(cluster, "--passphrase-file", file);
     const first = (await backupsOf(cluster, "a")).lastBackup?.label;
     await succeed(cluster, "a", "restore", "--to", "latest", "--yes");
     const nextBackup = async () => {
@@ -29,6 +35,8 @@ const { scenario } = testUpgradeFrom({
     };
     oldLabel = (await waitFor("a backup after the restore", nextBackup, deadlineMs)).label;
     await cluster.waitForHealthy(deadlineMs);
+    const { primary } = await standing(cluster);
+    assert.ok((await backedUpFilesWith(cluster, primary, secret)).includes("pg_replica/pgbackrest.conf"));
     await createUnreadSlot(cluster);
   },
 });
@@ -51,4 +59,8 @@ scenario("an incremental backup builds on the old release's full backup, and can
   await succeed(cluster, "a", "backup", "now", "--type", "incr");
   const verified = await succeed(cluster, "a", "backup", "verify", "--directory", cluster.directory);
   assert.match(verified, new RegExp(`${oldLabel}_\\S+I`));
+});
+
+scenario("no node's base backup has the passphrase that the old release stored", async (cluster) => {
+  for (const name of names(cluster)) assert.deepEqual(await backedUpFilesWith(cluster, name, secret), []);
 });

@@ -103,3 +103,17 @@ it("rule 1: after any power cut the node goes on, and what it acknowledges then 
     }
   }
 });
+
+it("a power cut while the files of release 0.4.0 are moved loses nothing, and leaves none behind", async () => {
+  const { disk, phases } = await record();
+  const { allowed } = phases.at(-1)!;
+  const old = new Map(disk.paths.map((path) => [path.replace("/pgsql_tmp.keep", ""), disk.contents(path)!]));
+  assert.deepEqual([...old.keys()].sort(), ["/state/raft-log", "/state/snapshot"]);
+  const first = await check(old, allowed, "without a cut");
+  for (let cut = 0; cut <= first.disk.operations.length; cut++) {
+    for (const { files, what } of crashImages(first.disk, cut, new Random(44, 0))) {
+      const next = await check(files, allowed, `cut after operation ${cut}, ${what}`);
+      assert.deepEqual(next.disk.paths.toSorted(), disk.paths.toSorted());
+    }
+  }
+});

@@ -96,12 +96,12 @@ it("a disk that is full when the log grows is said before a byte of the batch is
   await storage.persist({ hardState: { term: 1, vote: 1, commit: 0 }, entries: [data(1, 1)], mustSync: true });
   disk.plan = (operation) =>
     operation.kind === "write" && operation.bytes.every((byte) => byte === 0) ? "ENOSPC" : null;
-  const before = Buffer.from(disk.contents(`${dir}/raft-log`)!);
+  const before = Buffer.from(disk.contents(`${dir}/pgsql_tmp.keep/raft-log`)!);
   await assert.rejects(storage.persist({ entries: [data(2, 1, "x".repeat(1000))], mustSync: true }), {
     code: "STORAGE_IO",
     message: /raft-log: writing failed: ENOSPC.*Free space on this file system, then restart the node/,
   });
-  assert.deepEqual(disk.contents(`${dir}/raft-log`)!.subarray(0, before.length), before);
+  assert.deepEqual(disk.contents(`${dir}/pgsql_tmp.keep/raft-log`)!.subarray(0, before.length), before);
 });
 
 it("what a full disk made half is removed, so that it takes no space", async () => {
@@ -110,16 +110,18 @@ it("what a full disk made half is removed, so that it takes no space", async () 
   await storage.persist({ hardState: { term: 1, vote: 1, commit: 1 }, entries: [data(1, 1)], mustSync: true });
   disk.plan = ({ kind }) => (kind === "write" ? "ENOSPC" : null);
   const snapshot = { index: 1, term: 1, config, data: new Uint8Array([3]) };
-  await assert.rejects(storage.compact(snapshot), { code: "STORAGE_IO", path: `${dir}/snapshot` });
-  assert.deepEqual(disk.paths, [`${dir}/raft-log`]);
+  await assert.rejects(storage.compact(snapshot), { code: "STORAGE_IO", path: `${dir}/pgsql_tmp.keep/snapshot` });
+  assert.deepEqual(disk.paths, [`${dir}/pgsql_tmp.keep/raft-log`]);
 });
 
 it("left-overs of a crashed write are removed and never read", async (t) => {
   const real = await temporaryDir(t);
-  await writeFile(join(real, ".raft-log.tmp"), "garbage");
-  await writeFile(join(real, ".snapshot.tmp"), "garbage");
+  await mkdir(join(real, "pgsql_tmp.keep"));
+  for (const place of [real, join(real, "pgsql_tmp.keep")]) {
+    for (const name of [".raft-log.tmp", ".snapshot.tmp"]) await writeFile(join(place, name), "garbage");
+  }
   await (await openRaftStorage(real)).close();
-  assert.deepEqual(await readdir(real), ["raft-log"]);
+  assert.deepEqual(await readdir(real, { recursive: true }), ["pgsql_tmp.keep", "pgsql_tmp.keep/raft-log"]);
 });
 
 it("a commit index alone is not written before something else is, and survives an orderly close", async () => {
@@ -138,7 +140,7 @@ it("the state directory is made with mode 0700, and its files with 0600", async 
   await mkdir(real, { mode: 0o755 });
   await (await openRaftStorage(real)).close();
   assert.equal((await stat(real)).mode & 0o777, 0o700);
-  assert.equal((await stat(join(real, "raft-log"))).mode & 0o777, 0o600);
+  assert.equal((await stat(join(real, "pgsql_tmp.keep/raft-log"))).mode & 0o777, 0o600);
 });
 
 it("size on disk is bounded while entries are overwritten and hard states change", async () => {
@@ -149,7 +151,7 @@ it("size on disk is bounded while entries are overwritten and hard states change
   for (let term = 1; term <= 60; term++) {
     await storage.persist({ hardState: { term, vote: 0, commit: 0 }, entries: [data(1, term, big)], mustSync: true });
     disk.operations.length = 0;
-    largest = Math.max(largest, disk.contents(`${dir}/raft-log`)!.length);
+    largest = Math.max(largest, disk.contents(`${dir}/pgsql_tmp.keep/raft-log`)!.length);
   }
   // The floor, four times what is live, the batch that went over it, and one step of growth.
   assert.ok(largest <= 1_048_576 + 5 * 200_100 + 262_144, `${largest} bytes`);
@@ -171,6 +173,6 @@ it("size on disk is bounded whatever the number of proposals", async () => {
     largest = Math.max(largest, ...disk.paths.map((path) => disk.contents(path)!.length));
   }
   await storage.close();
-  assert.deepEqual([...disk.paths].sort(), [`${dir}/raft-log`, `${dir}/snapshot`]);
+  assert.deepEqual([...disk.paths].sort(), [`${dir}/pgsql_tmp.keep/raft-log`, `${dir}/pgsql_tmp.keep/snapshot`]);
   assert.ok(largest <= 2 * 262_144, `${largest} bytes`);
 });

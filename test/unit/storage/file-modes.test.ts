@@ -57,6 +57,6 @@ test("the secrets of the cluster configuration are written to no world-readable 
   assert.equal(modeOf("pg_hba.conf"), 0o644);
   const pg_hba = ["host all all all ldap ldapbindpasswd=hunter2"];
   await installBeforeFirstStart(installation, { parameters: { archive_command: "put hunter2" }, pg_hba, pg_ident: [] });
-  const files = ["pg_hba.conf", "pg_replica.cluster.conf", "pg_replica.cluster.state", "postgresql.conf"];
+  const files = ["pg_hba.conf", "pg_replica.cluster.conf", "pgsql_tmp.pg_replica.state", "postgresql.conf"];
   assert.deepEqual(files.map(modeOf), [0o640, 0o600, 0o600, 0o644]);
 });

@@ -48,7 +48,7 @@ it("rule 51: a formatted directory that lost its log is refused", async (t) => {
   const dir = await temporaryDir(t);
   await formatStateDir(dir, meta);
   await (await openRaftStorage(dir)).close();
-  await rm(join(dir, "raft-log"));
+  await rm(join(dir, "pgsql_tmp.keep/raft-log"));
   await assert.rejects(openRaftStorage(dir), { code: "STORAGE_MISSING" });
 });
 
@@ -98,13 +98,13 @@ it("rule 51: a snapshot that was rolled back under its log, or lost, is refused"
   const hardState = { term: 1, vote: 1, commit: 3 };
   await storage.persist({ hardState, entries: [1, 2, 3].map((index) => data(index, 1)), mustSync: true });
   await storage.compact({ index: 2, term: 1, config, data: new Uint8Array([2]) });
-  const older = await readFile(join(dir, "snapshot"));
+  const older = await readFile(join(dir, "pgsql_tmp.keep/snapshot"));
   await storage.compact({ index: 3, term: 1, config, data: new Uint8Array([3]) });
   await storage.close();
   // The snapshot alone was rolled back: the log starts behind it.
-  await writeFile(join(dir, "snapshot"), older);
+  await writeFile(join(dir, "pgsql_tmp.keep/snapshot"), older);
   await assert.rejects(openRaftStorage(dir), { code: "STORAGE_CORRUPT", message: /entries are missing/ });
-  await rm(join(dir, "snapshot"));
+  await rm(join(dir, "pgsql_tmp.keep/snapshot"));
   await assert.rejects(openRaftStorage(dir), { code: "STORAGE_CORRUPT", message: /entries are missing/ });
 });
 

@@ -56,8 +56,7 @@ it("a new state replaces the old one in its own directory, wherever that is inte
       "lost+found",
       "meta",
       "node-state",
-      "raft-log",
-      "snapshot",
+      "pgsql_tmp.keep",
     ]);
     assert.equal((await readdir(parent)).length, at, "nothing is made beside it");
     if (!isWhole) continue;
