@@ -179,7 +179,7 @@ refuse_second_primary(void)
 				 errmsg("pg_replica: this server belongs to a cluster and would start as a second primary"),
 				 errdetail("pg_replica.enabled is off, \"%s\" exists, and standby.signal does not.", identity),
 				 errhint("Set pg_replica.enabled = on to keep the server in the cluster. To leave permanently, remove this "
-						 "node from the cluster or stop the other nodes, then remove the directory \"%s\". To start the "
+						 "node from the cluster or stop the other nodes, then move the directory \"%s\" aside. To start the "
 						 "server once without pg_replica, set PG_REPLICA_DISABLE=1 in its environment.", directory)));
 }
 

@@ -17,7 +17,7 @@ export class RolledBackError extends RaftInvariantError {
   constructor(proof: string) {
     super(
       `this node's Raft state was rolled back, possibly by restoring a backup or disk snapshot: ${proof}. ` +
-        "Remove its state directory, so that it joins again under a new id.",
+        "If the other nodes have a majority, move its state directory aside, so that it joins again under a new id.",
     );
   }
 }

@@ -124,7 +124,7 @@ function checkCommitted({ log }: NodeState, m: MessageOf<"AppendEntries">): void
     const own = log.term(index);
     invariant(
       own === undefined || own === term,
-      `entry ${index} is committed here with term ${own}, but the leader, node ${m.from}, has it with term ${term}: other members were rolled back to an earlier state. Remove this node's state directory, so that it joins again under a new id`,
+      `entry ${index} is committed here with term ${own}, but the leader, node ${m.from}, has it with term ${term}: other members were rolled back to an earlier state. Move this node's state directory aside, so that it joins again under a new id`,
     );
   }
 }

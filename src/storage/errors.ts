@@ -32,8 +32,11 @@ export class StorageError extends Error {
   }
 }
 
-export const rejoinHint =
-  "Do not edit or delete individual files. Remove the whole state directory, and the node will join again as a new member.";
+/** Followed on every node, this would leave no cluster to join. */
+export const newIdentityHint =
+  "If the other nodes have a majority, move the whole state directory aside, and the node will join again as a new member.";
+
+export const rejoinHint = `Do not edit or delete individual files. ${newIdentityHint}`;
 
 export function corrupt(path: string, what: string): StorageError {
   return new StorageError("STORAGE_CORRUPT", path, what, rejoinHint);

@@ -1,7 +1,7 @@
 export { writeFileAtomically } from "./disk.js";
 export { isFullDisk, StorageError } from "./errors.js";
-export { openRaftStorage } from "./file-storage.js";
-export { checkMeta, formatStateDir, readMeta, refuseCopy, writeMeta } from "./meta.js";
+export { openRaftStorage, statePaths } from "./file-storage.js";
+export { checkMeta, describeCopy, formatStateDir, readMeta, refuseCopy, writeMeta } from "./meta.js";
 export { emptyNodeState, readNodeState, writeNodeState } from "./node-state.js";
 export {
   finishRefounding,

@@ -6,7 +6,7 @@ import * as v from "valibot";
 import { describeIssues } from "../control/errors.js";
 import { decodeCheckedJson, readCheckedJson, writeCheckedJson } from "./checked-json.js";
 import { realDisk } from "./disk.js";
-import { attempt, corrupt, StorageError } from "./errors.js";
+import { attempt, corrupt, newIdentityHint, StorageError } from "./errors.js";
 import { openRaftStorage, prepareDirectory, statePaths } from "./file-storage.js";
 import type { Meta } from "./types.js";
 
@@ -73,7 +73,7 @@ export async function formatStateDir(dir: string, meta: Meta, home = dir): Promi
       "STORAGE_IN_USE",
       path,
       `the directory is already formatted for node "${existing.nodeName}"`,
-      "Use it as it is, or remove the whole state directory to start over.",
+      "Use it as it is, or move the whole state directory aside to start over.",
     );
   }
   await refuseNodeState(dir);
@@ -85,7 +85,7 @@ export async function formatStateDir(dir: string, meta: Meta, home = dir): Promi
       "STORAGE_IN_USE",
       statePaths(dir).log,
       "the directory holds Raft state but no meta file",
-      "Remove the whole state directory and let the node join again.",
+      newIdentityHint,
     );
   }
   // The process that created the directory may have been killed before syncing its parent.
@@ -100,13 +100,13 @@ async function refuseNodeState(dir: string): Promise<void> {
     "STORAGE_IN_USE",
     path,
     "the directory holds pledges of a node but no meta file",
-    "Remove the whole state directory and let the node join again.",
+    newIdentityHint,
   );
 }
 
 /**
  * Completes the identity. The name and incarnation never change, and the cluster ID and Raft ID can each be set
- * once. The system identifier changes with a major upgrade.
+ * once. The system identifier changes with a major upgrade. Also records `dir` as the original.
  * @throws StorageError STORAGE_FOREIGN if a value would change, or STORAGE_MISSING if the directory is not formatted
  */
 export async function writeMeta(dir: string, meta: Meta): Promise<void> {
@@ -123,7 +123,7 @@ export async function writeMeta(dir: string, meta: Meta): Promise<void> {
       "STORAGE_FOREIGN",
       path,
       `${key} would change from "${before}" to "${meta[key]}"`,
-      "A node's identity cannot be changed: remove the whole state directory and let the node join again.",
+      `A node's identity cannot be changed. ${newIdentityHint}`,
     );
   }
   await storeMeta(dir, meta);
@@ -154,20 +154,26 @@ type Place = v.InferOutput<typeof placeSchema>;
  * @throws StorageError STORAGE_FOREIGN
  */
 export async function refuseCopy(dir: string): Promise<void> {
-  const path = metaPath(dir);
-  const place = v.safeParse(placeSchema, await readCheckedJson(path));
+  const difference = await describeCopy(dir);
+  if (difference === null) return;
+  throw new StorageError(
+    "STORAGE_FOREIGN",
+    metaPath(dir),
+    `this state directory is a copy or was restored, and a node's identity must not be used twice: ${difference}`,
+    `If you moved the stopped node to another disk, run "pg_replica confirm-move" on it. If the original is still in use, stop this copy. A node restored from a backup needs a new identity. ${newIdentityHint}`,
+  );
+}
+
+/** Returns how the directory differs from the one that `meta` was written for, or null if it is that one. */
+export async function describeCopy(dir: string): Promise<string | null> {
+  const place = v.safeParse(placeSchema, await readCheckedJson(metaPath(dir)));
   // The file does not exist yet, or predates these fields.
-  if (!place.success || place.output.directory === "") return;
+  if (!place.success || place.output.directory === "") return null;
   const made = place.output;
   const found = await placeOf(dir);
   const differs = (key: keyof Place) => made[key] !== "" && found[key] !== "" && made[key] !== found[key];
-  if (!differs("directory") && !differs("born")) return;
-  throw new StorageError(
-    "STORAGE_FOREIGN",
-    path,
-    `this state directory is a copy or was restored, and a node's identity must not be used twice: the original was ${describePlace(made)}, but this one is ${describePlace(found)}`,
-    'If the original still exists, do not start this copy; create another node with "pg_replica join". If it is gone, remove this state directory (not the data directory): the node registers under a new id when it starts.',
-  );
+  if (!differs("directory") && !differs("born")) return null;
+  return `the original was ${describePlace(made)}, but this one is ${describePlace(found)}`;
 }
 
 /** Stays the same when the directory is renamed or its file system is mounted elsewhere. */
@@ -208,7 +214,7 @@ export function checkMeta(meta: Meta, expected: ExpectedIdentity): void {
       "STORAGE_FOREIGN",
       "meta",
       `the state directory belongs to ${noun} "${meta[key]}", but ${source} says "${want}"`,
-      "Correct the setting (pg_replica.node_id, pg_replica.state_dir), or remove the state directory and join again.",
+      "Correct the setting (pg_replica.node_id, pg_replica.state_dir), or move the state directory aside and join again.",
     );
   }
 }

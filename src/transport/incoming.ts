@@ -155,7 +155,7 @@ export class IncomingLink {
     const place = this.#events.placeOf(peer.id);
     if (place !== null && place !== this.remote) {
       refuse(
-        `is connected from both ${place} and ${this.remote}: one machine is a copy of the other. Stop the copy, and remove its state directory before it starts again`,
+        `is connected from both ${place} and ${this.remote}: one machine is a copy of the other. Stop the copy, and move its state directory aside before it starts again`,
       );
     }
   }

@@ -143,7 +143,7 @@ function checkCandidate(candidate: Candidate, state: ControlState, place: string
     refuse(
       "wrong-system",
       `the server at ${place} is not a copy of this database: it has system identifier ${candidate.systemIdentifier}, but the cluster has ${state.systemIdentifier}`,
-      "Stop it, empty its data directory and run pg_replica join there.",
+      "Stop it, move its data directory aside and run pg_replica join there.",
     );
   }
   if (!candidate.isLoaded) {
@@ -212,7 +212,7 @@ function refusePrimary({ inRecovery, nodeId }: Candidate, place: string): void {
   throw new CommandError(
     "not-a-standby",
     `the server at ${place} (node ${nodeId}) is not in recovery, so adding it would discard its own changes`,
-    "Stop it, empty its data directory and run pg_replica join there.",
+    "Stop it, move its data directory aside and run pg_replica join there.",
   );
 }
 
@@ -232,7 +232,7 @@ function checkJoined(clusterId: string | null, state: ControlState, node: string
   throw new CommandError(
     "other-cluster",
     `node ${node} joined cluster ${clusterId ?? "?"} through its pg_replica.peers, instead of this cluster (${state.clusterId})`,
-    "Stop it, correct its pg_replica.peers, remove its state directory and start it again.",
+    "Stop it, correct its pg_replica.peers, move its state directory aside and start it again.",
   );
 }
 

@@ -77,7 +77,7 @@ async function readUpstream({ env, config }: IdentityOptions): Promise<Upstream 
     return text === null ? null : checkUpstream(JSON.parse(text), "");
   } catch {
     // The parser's message could quote the restore command.
-    const hint = "Empty the data directory and run pg_replica init again.";
+    const hint = "Move the data directory aside and run pg_replica init again.";
     throw new AgentError("bad-upstream", `invalid file "${config.stateDir}/${upstreamFile}"`, hint);
   }
 }

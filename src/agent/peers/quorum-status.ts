@@ -60,7 +60,7 @@ export class QuorumStatus {
     if (this.#isRemovalSaid || !this.isDismissed) return;
     this.#isRemovalSaid = true;
     log.error(
-      `this node was removed from the cluster and no longer votes or follows a primary. Stop its server. To join again as a new member, also remove its state directory ${config().stateDir} and start the server`,
+      `this node was removed from the cluster and no longer votes or follows a primary. Stop its server. To join again as a new member, also move its state directory ${config().stateDir} aside and start the server`,
     );
   }
 

@@ -60,6 +60,6 @@ async function refuseSuperseded(stateDir: string, pgdata: string): Promise<void>
   throw new AgentError(
     "superseded",
     `${why}. This node is no longer a member of either cluster`,
-    `Stop its server and run pg_replica join on its data directory (a standby is adopted in place) or on an empty one. Alternatively, remove ${stateDir}, list a node of the surviving cluster in pg_replica.peers, and start the server.`,
+    `Stop its server and run pg_replica join on its data directory (a standby is adopted in place) or on an empty one. Alternatively, move ${stateDir} aside, list a node of the surviving cluster in pg_replica.peers, and start the server.`,
   );
 }

@@ -84,7 +84,7 @@ async function admission({ self, members }: NodeView): Promise<Finding[]> {
 }
 
 function removed(name: string): string {
-  return `${name} was removed from this cluster and no longer replicates; ask another node for the cluster's state. Stop its server. To join again, also remove its state directory (PGDATA/pg_replica) and start the server.`;
+  return `${name} was removed from this cluster and no longer replicates; ask another node for the cluster's state. Stop its server. To join again, also move its state directory (PGDATA/pg_replica) aside and start the server.`;
 }
 
 function now(view: NodeView): string {

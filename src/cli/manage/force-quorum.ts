@@ -102,7 +102,7 @@ export async function runForceQuorum(
       "Data that only those nodes have will be lost. They must be down now and must never be started unchanged: two of",
     );
     terminal.print(
-      "them could continue as the old cluster, with a second primary. Remove their state and join them again.",
+      "them could continue as the old cluster, with a second primary. Move their state aside and join them again.",
     );
     for (const line of describeLosses(state, own, readControlFile(pgdata), survivors)) terminal.print(line);
     if (await hasMissedGeneration(state, own.id, stateDir)) {
@@ -161,7 +161,7 @@ async function replaceState(
 async function refuseSuperseded(stateDir: string): Promise<void> {
   const why = await readSuperseded(stateDir);
   if (why === null) return;
-  throw new CliError("superseded", why, "Join that cluster: pg_replica join on this node or on an emptied directory.");
+  throw new CliError("superseded", why, "Join that cluster: pg_replica join on this node or on an empty directory.");
 }
 
 function refuseHalfRejoined(stateDir: string): void {

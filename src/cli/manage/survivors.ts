@@ -59,7 +59,7 @@ export function refuseOthers(state: ControlState, voters: readonly NodeId[], sur
     throw new CliError(
       "superseded",
       `${successor.member.name} is alive in cluster ${successor.view?.clusterId}, which was created from this cluster's data: forcing a quorum here would create a second primary`,
-      "Join that cluster: pg_replica join on this node or on an emptied directory.",
+      "Join that cluster: pg_replica join on this node or on an empty directory.",
     );
   }
   const alive = survivors.filter(({ member }) => voters.includes(member.id));

@@ -24,6 +24,7 @@ import {
   writeNodeConfiguration,
 } from "../../postgres/config/settings.js";
 import { lowLimits } from "../../postgres/config/standby-limits.js";
+import { lostWithState } from "../../postgres/prepare/consent.js";
 import { serversIn } from "../../postgres/prepare/processes.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
 import { noteAdoption } from "../../postgres/server/primary-start.js";
@@ -311,7 +312,8 @@ async function formerState(flags: NodeFlags): Promise<string[]> {
   }
   const meta = await readMeta(directory);
   const whose = meta === null ? "" : ` (of node ${meta.nodeName}, member ${meta.raftId})`;
-  return [`${directory}${whose} is removed: this node joins as a new member`];
+  const lost = lostWithState(directory).map((what) => `${what} is deleted with it`);
+  return [`${directory}${whose} is removed: this node joins as a new member`, ...lost];
 }
 
 async function requireMajor({ pgdata, bindir }: Configured): Promise<void> {

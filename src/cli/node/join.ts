@@ -280,7 +280,7 @@ function refuseCommand({ pgdata, cloneCommand: text }: JoinFlags): void {
   throw new CliError(
     "not-empty",
     `--clone-command requires an empty directory, but "${pgdata}" contains a database`,
-    "Omit --clone-command to adopt the database, or empty the directory.",
+    "Omit --clone-command to adopt the database, or specify an empty directory.",
   );
 }
 
@@ -420,6 +420,6 @@ function checkSystem(systemIdentifier: string, info: ClusterInfo, dsn: string): 
   throw new CliError(
     "wrong-system",
     `the server at ${describeConninfo(dsn)} has system identifier ${systemIdentifier}, but the cluster has ${info.systemIdentifier}`,
-    "Correct pg_replica.advertise_dsn on the primary, empty this directory and join again.",
+    "Correct pg_replica.advertise_dsn on the primary, move this directory aside and join again.",
   );
 }

@@ -13,7 +13,7 @@ export async function requireUnusedState(flags: NodeFlags): Promise<void> {
   throw new CliError(
     "is-node",
     message,
-    "Use another pg_replica.state_dir, or remove the directory if that node is gone.",
+    "Use another pg_replica.state_dir, or move the directory aside if that node is gone.",
   );
 }
 

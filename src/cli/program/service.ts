@@ -2,6 +2,7 @@
 
 import { type Command, Option } from "commander";
 import { exitCodes } from "../errors.js";
+import type { ConfirmMoveFlags } from "../manage/confirm-move.js";
 import type { ForceQuorumFlags } from "../manage/force-quorum.js";
 import { nodeId, normalizePeers, siteName } from "../node/peers.js";
 import type { Terminal } from "../output/terminal.js";
@@ -31,6 +32,16 @@ export function addServiceCommands(program: Command, terminal: Terminal): void {
     .option("--log <file>", "append the server's output to this file")
     .action(superviseNode);
   addWitness(program);
+  withChange(
+    program.command("confirm-move").description("let a node use its files after they were moved to another disk"),
+  )
+    .option("--bindir <directory>", "directory of the PostgreSQL executables (default: detected)")
+    .option("-D, --pgdata <directory>", "data directory", process.env.PGDATA || undefined)
+    .addOption(configFileOption)
+    .option("--state-dir <directory>", "state directory (default: pg_replica.state_dir)")
+    .action(async (flags: ConfirmMoveFlags) =>
+      (await import("../manage/confirm-move.js")).runConfirmMove(flags, terminal),
+    );
   withChange(
     withDataDirectory(
       program

@@ -6,6 +6,7 @@ import { splitAddress } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
 import { judgeReclone, type RecloneVerdict } from "../../control/failover/lineage/reclone-source.js";
 import { formatToken } from "../../control/values/token.js";
+import { emptiedReason, lostByRefill } from "../../postgres/prepare/consent.js";
 import { createDataDirectory, isEmptied, requestCopy, requireMounts } from "../../postgres/prepare/emptied.js";
 import { restoreNodeFiles } from "../../postgres/prepare/node-files.js";
 import { serversIn } from "../../postgres/prepare/processes.js";
@@ -25,6 +26,9 @@ const askTimeoutMs = 3000;
 const retryMs = 500;
 /** The service manager then runs `prepare` again. */
 const waitLimitMs = 60_000;
+
+const leftoverHint =
+  "Move those files aside. If you have kept the old data directory, point its links at their new place.";
 
 /** Returns true if a copy was requested, or false if the directory has data. @throws CliError, PrepareError */
 export async function requestCopyIfEmptied(node: Node, terminal: Terminal): Promise<boolean> {
@@ -54,7 +58,15 @@ async function waitForSource(node: Node, terminal: Terminal): Promise<Copy | nul
   for (let said = ""; isEmptied(node); await sleep(retryMs)) {
     const verdicts = await Promise.all(node.addresses.map((address) => ask(node, address, credentials)));
     const copy = verdicts.find((verdict) => verdict.kind === "copy");
-    if (copy !== undefined) return copy;
+    if (copy !== undefined) {
+      const lost = lostByRefill(node.pgdata, node.layout);
+      if (lost.length === 0) return copy;
+      const message = `cloning node "${node.name}" would delete ${lost.join(" and ")}`;
+      if (performance.now() >= untilMs) throw new CliError("not-empty", message, leftoverHint, exitCodes.failed);
+      if (message !== said) terminal.note(`waiting: ${message}\nhint: ${leftoverHint}`);
+      said = message;
+      continue;
+    }
     if (verdicts.some(({ kind }) => kind === "removed")) {
       const hint = `To add it again, delete "${node.file}" and run "pg_replica join" or "pg_replica setup --join".`;
       throw new CliError("removed", `node "${node.name}" has been removed from its cluster`, hint);
@@ -111,7 +123,7 @@ function intentOf({ name, clusterId }: Node, { view, source, token, systemIdenti
     ...(nearby.length === 0 ? {} : { nearby: nearby.map((member) => member.name) }),
     node: name,
     clusterId,
-    why: "the data directory was emptied",
+    why: emptiedReason,
     timeline: source.timeline ?? 1,
     systemIdentifier,
     ...(view.generation && { major: view.generation.serverMajor }),

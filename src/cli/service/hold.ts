@@ -29,7 +29,7 @@ export async function waitWhileHeld(pgdata: string, stateDir: string, warn: (tex
   throw new CliError(
     "held",
     `file "${join(stateDir, holdFile)}" says that this node's data may be from before a restore or upgrade`,
-    'If the node has been removed from its cluster, empty its data directory and run "pg_replica join".',
+    'If the node has been removed from its cluster, move its data directory aside and run "pg_replica join".',
     exitCodes.failed,
   );
 }

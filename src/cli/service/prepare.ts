@@ -35,6 +35,7 @@ const refusals: ReadonlySet<string> = new Set([
   "PREPARE_NO_STATE_DIRECTORY",
   "PREPARE_CLONE_PENDING",
   "PREPARE_MOUNT_POINT",
+  "PREPARE_WOULD_DELETE",
   "TOOL_NOT_FOUND",
 ]);
 

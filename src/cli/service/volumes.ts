@@ -26,7 +26,7 @@ export function requireWalVolume(pgdata: string, stateDir: string, isSeparate: b
   throw new CliError(
     "no-wal",
     `directory "${path}" is missing or contains no WAL`,
-    "Mount its volume. If that is lost, mount a replacement and empty the data directory, so that the node is cloned again.",
+    "Mount its volume. If that is lost, mount a replacement and move the data directory aside, so that the node is cloned again.",
     exitCodes.failed,
   );
 }

@@ -9,6 +9,7 @@ import { findPassword } from "../../postgres/client/conninfo.js";
 import { startSizing, stopSizing } from "../../postgres/config/memory-sizing.js";
 import { changeSettings, editRawFile } from "../../postgres/config/parser.js";
 import { readSetting, writeIncludedSettings } from "../../postgres/config/settings.js";
+import { lostWithState } from "../../postgres/prepare/consent.js";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
 import { findAgent, readView } from "../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
@@ -115,7 +116,8 @@ async function joinCluster(
     writeIncludedSettings({ port: String(plan.port) }, main);
   } else if (!isHalfClone(pgdata) && !existsSync(join(pgdata, "pg_replica", "meta"))) {
     // An earlier run may have stopped after creating only its lock file.
-    rmSync(join(pgdata, "pg_replica"), { recursive: true, force: true });
+    const state = join(pgdata, "pg_replica");
+    if (lostWithState(state).length === 0) rmSync(state, { recursive: true, force: true });
   }
   await runJoin({ ...nodeFlags(plan, cluster, inherited.nodeSettings), ...options, afterClone }, terminal);
 }

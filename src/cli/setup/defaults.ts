@@ -11,7 +11,7 @@ import { logFile, nodeEnvironmentFile, parseEnvironment, witnessEnvironmentFile 
 /** These create a node, so they must never default to the existing one. */
 const creatingCommands = ["setup", "init", "join", "demo", "container-node"];
 /** These write to the node's files, so root runs them as the server's user. */
-const serverUserCommands = ["prepare", "supervise", "force-quorum"];
+const serverUserCommands = ["prepare", "supervise", "force-quorum", "confirm-move"];
 
 /** Call before `command` parses its arguments, `args`. */
 export function applyMachineDefaults(command: Command, args: readonly string[]): void {

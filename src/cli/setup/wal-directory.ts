@@ -21,7 +21,7 @@ export function requireUsableWalDirectory(pgdata: string, waldir: string): void 
   if (entries.length === 0) return;
   const hint = entries.includes("lost+found")
     ? "It is a mount point. Choose a subdirectory of it."
-    : "Choose another directory, or empty it if its server's data is gone.";
+    : "Choose another directory, or move its files aside if no server uses them.";
   throw new CliError("not-empty", `the WAL directory "${waldir}" is not empty`, hint);
 }
 

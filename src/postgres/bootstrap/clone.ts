@@ -106,7 +106,7 @@ function checkDirectory(pgdata: string): void {
   const foreign = readdirSync(pgdata).filter((name) => name !== "pg_replica" && name !== "lost+found");
   if (foreign.length === 0) return;
   const what = foreign.includes("PG_VERSION") ? "a PostgreSQL data directory" : `"${foreign.slice(0, 3).join('", "')}"`;
-  const message = `${pgdata} is not empty: it contains ${what}. Nothing was changed; specify an empty directory or empty this one`;
+  const message = `${pgdata} is not empty: it contains ${what}. Nothing was changed; specify an empty directory or move this one aside`;
   throw new CloneError("CLONE_DIRECTORY_NOT_EMPTY", message);
 }
 
@@ -142,7 +142,10 @@ function readClonePhase(pgdata: string): "copy" | "move-in" | null {
   const text = readFileIfThere(phasePath(pgdata))?.trim();
   if (text === undefined) return null;
   if (text === "copy" || text === "move-in") return text;
-  throw new CloneError("CLONE_DAMAGED_PHASE", `${phasePath(pgdata)} is damaged: empty the directory and join again`);
+  throw new CloneError(
+    "CLONE_DAMAGED_PHASE",
+    `${phasePath(pgdata)} is damaged: move the directory aside and join again`,
+  );
 }
 
 function writeClonePhase(pgdata: string, phase: "copy" | "move-in"): void {

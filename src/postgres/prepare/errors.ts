@@ -15,6 +15,7 @@ export class PrepareError extends Error {
       | "PREPARE_DISK_FULL"
       | "PREPARE_MOUNT_POINT"
       | "PREPARE_NOT_MOUNTED"
+      | "PREPARE_WOULD_DELETE"
       | "PREPARE_REBUILD_FAILED",
     message: string,
     options?: ErrorOptions,

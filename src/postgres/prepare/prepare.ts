@@ -28,6 +28,7 @@ import { makeRoomToStart } from "../wal/room-to-start.js";
 import { completeForkSegments } from "../wal/switch-segment.js";
 import { correctHistory } from "../wal/timeline-history.js";
 import { keepLeftovers } from "./archive.js";
+import { refuseReturnedData } from "./consent.js";
 import { fixedEntry } from "./entries.js";
 import { PrepareError } from "./errors.js";
 import { keepDivergedWal, pruneDivergedWal, releaseKeptWal } from "./keep-wal.js";
@@ -155,10 +156,11 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
   }
   if (intent === null) {
     if (found === null) return { action: "none", why: "no rejoin is pending", sourceNode: null };
-    const message = `a rejoin was interrupted in phase "${found.phase}", but rejoin.json is missing from ${rejoin.stateDir}: restore the file, or remove the data directory and join again`;
+    const message = `a rejoin was interrupted in phase "${found.phase}", but rejoin.json is missing from ${rejoin.stateDir}: restore the file, or move the data directory aside and join again`;
     throw new PrepareError("PREPARE_BAD_INTENT", message);
   }
   await waitForServerToEnd(rejoin);
+  refuseReturnedData(rejoin.pgdata, intent);
   rejoin.why = intent.why;
   rejoin.newMajor = intent.major;
   if (found === null && rejoin.options.isEmptied) {

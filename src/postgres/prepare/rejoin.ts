@@ -106,7 +106,8 @@ export class Rejoin {
 
   placeSpaces(source: Source, layout: Layout): Promise<Layout["tablespaces"]> {
     const { tablespaces } = source;
-    return placeSpaces(this.pgdata, layout, { tablespaces, sees: (entry) => seesInSpace(source, basename(entry)) });
+    const sees = (entry: string) => seesInSpace(source, basename(entry));
+    return placeSpaces(this.pgdata, layout, { tablespaces, sees }, this.newMajor);
   }
 
   moveIn(): void {

@@ -26,6 +26,7 @@ export async function placeSpaces(
     /** Whether the source sees a new entry of this name in a tablespace of its own. */
     readonly sees: (entry: string) => Promise<boolean>;
   },
+  newMajor = major,
 ): Promise<Spaces> {
   const found: Record<string, string> = {};
   for (const [oid, path] of Object.entries(own)) {
@@ -33,8 +34,8 @@ export async function placeSpaces(
   }
   for (const [oid, theirs] of source.tablespaces) {
     // If this server never had the tablespace, any data there belongs to another server.
-    found[oid] ??=
-      own[oid] === undefined && dataIn(theirs, major).length === 0 ? theirs : join(pgdata, "pg_replica.spaces", oid);
+    const isUnused = () => [major, newMajor].every((version) => dataIn(theirs, version).length === 0);
+    found[oid] ??= own[oid] === undefined && isUnused() ? theirs : join(pgdata, "pg_replica.spaces", oid);
   }
   return found;
 }

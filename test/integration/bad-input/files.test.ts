@@ -166,7 +166,7 @@ describe("bad input: files and ports of a node", () => {
     assert.match(said, /\/pg_replica\/meta: the checksum is wrong: the file was edited or damaged/);
     assert.match(
       said,
-      /Do not edit or delete individual files\. Remove the whole state directory, and the node will join again/,
+      /Do not edit or delete individual files\. If the other nodes have a majority, move the whole state directory aside, and the node will join again/,
     );
     mend();
     await comesUp();
@@ -179,7 +179,10 @@ describe("bad input: files and ports of a node", () => {
       said,
       /\/pg_replica\/pgsql_tmp\.keep\/raft-log: the first batch is damaged, although it was flushed when the file was created/,
     );
-    assert.match(said, /Remove the whole state directory, and the node will join again as a new member/);
+    assert.match(
+      said,
+      /If the other nodes have a majority, move the whole state directory aside, and the node will join again as a new member/,
+    );
     mend();
     await comesUp();
   });

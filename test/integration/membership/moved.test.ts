@@ -2,16 +2,17 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { rm } from "node:fs/promises";
+import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
+import { isLocked } from "../../../src/storage/index.js";
 import { runTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
+import { command, pgReplica } from "../../support/commands.js";
 
 const { scenario } = useCluster({ failoverTimeoutMs: 4000 });
 
@@ -39,6 +40,10 @@ async function startAndRead(cluster: DemoCluster, name: string, wanted: RegExp):
   return text;
 }
 
+function confirmMove(cluster: DemoCluster, name: string, ...more: string[]): ReturnType<typeof command> {
+  return command(cluster, "confirm-move", "-D", cluster.node(name).pgdata, "--bindir", cluster.bindir, ...more);
+}
+
 async function memberNames(cluster: DemoCluster, asked: string): Promise<string[]> {
   return (await cluster.node(asked).view()).members.map(({ name }) => name).sort();
 }
@@ -54,7 +59,7 @@ scenario(
       cluster,
       moved,
       new RegExp(
-        `the agent cannot start: .*the state directory belongs to node "${moved}", but pg_replica\\.node_id says "renamed".*Correct the setting .*or remove the state directory`,
+        `the agent cannot start: .*the state directory belongs to node "${moved}", but pg_replica\\.node_id says "renamed".*Correct the setting .*or move the state directory aside`,
       ),
     );
     await node.stopHost();
@@ -102,8 +107,9 @@ scenario(
     );
     assert.match(
       text,
-      /If it is gone, remove this state directory \(not the data directory\): the node registers under a new id/,
+      /restored from a backup needs a new identity\. If the other nodes have a majority, move the whole state/,
     );
+    assert.match((await confirmMove(cluster, moved, "--yes")).err, /is incomplete: .*raft-log" is missing/);
     await node.stopHost();
     await rm(join(node.pgdata, "pg_replica"), { recursive: true });
     await startAndRead(cluster, moved, /registered with cluster \S+ as member \d+/);
@@ -112,6 +118,38 @@ scenario(
     assert.deepEqual(members.map(({ name }) => name).sort(), ["a", "b", "c"]);
     const id = members.find(({ name }) => name === moved)?.id ?? 0;
     assert(id > (idBefore ?? 0), "the old id is never used again");
+  },
+);
+
+scenario(
+  "a stopped cluster that was copied to new disks keeps its members and rows after confirm-move",
+  async (cluster) => {
+    const { primary, moved } = await standbyOf(cluster);
+    const ids = async () => (await cluster.node(primary).view()).members.map(({ id }) => id);
+    const before = await ids();
+    await ask(cluster, primary, "CREATE TABLE carried AS SELECT 1 AS id");
+    const hasRow = async (name: string) => (await ask(cluster, name, "TABLE carried")).length === 1;
+    for (const { name } of cluster.nodes) await waitFor(`${name} to have the row`, () => hasRow(name), deadlineMs);
+    await Promise.all(cluster.nodes.map((node) => node.stopHost()));
+    for (const node of cluster.nodes) {
+      await waitFor("the agent to exit", async () => !(await isLocked(join(node.pgdata, "pg_replica"))), deadlineMs);
+      execFileSync("cp", ["-a", node.pgdata, `${node.pgdata}.copy`]);
+      await node.wipe();
+      await rename(`${node.pgdata}.copy`, node.pgdata);
+    }
+    assert.match((await confirmMove(cluster, moved)).err, /cannot ask for confirmation/);
+    assert.equal((await confirmMove(cluster, moved, "--dry-run")).code, 0);
+    await startAndRead(cluster, moved, /is a copy.*run "pg_replica confirm-move"/);
+    await cluster.node(moved).stopHost();
+    for (const { name } of cluster.nodes) {
+      const { code, err } = await confirmMove(cluster, name, "--yes");
+      assert.equal(code, 0, err);
+    }
+    for (const node of cluster.nodes) node.startHost();
+    await cluster.waitForHealthy(deadlineMs);
+    assert.deepEqual(await ids(), before);
+    const { primary: next } = await standing(cluster);
+    assert.deepEqual(await ask(cluster, next, "DELETE FROM carried RETURNING id"), [{ id: 1 }]);
   },
 );
 

@@ -107,7 +107,7 @@ scenario("a primary that loses a tablespace hands over to the only standby that 
 });
 
 scenario(
-  "an emptied first node clones itself with its own settings and tablespace, twice in a row",
+  "an emptied first node waits until its old tables are moved aside, and clones itself with its own settings and tablespace",
   async (cluster) => {
     const a = cluster.node("a");
     const memberId = async () => (await a.view()).self.id;
@@ -126,7 +126,14 @@ scenario(
       const paths = removesDirectory ? [a.pgdata] : readdirSync(a.pgdata).map((name) => join(a.pgdata, name));
       for (const path of paths) rmSync(path, { recursive: true, maxRetries: 5 });
       const log = await watchLog(cluster, "a");
+      const [version = ""] = readdirSync(mountPoint(a));
+      const tables = join(mountPoint(a), version);
+      const files = readdirSync(tables, { recursive: true });
       a.startHost();
+      const isNamed = async () => (await log()).includes(`would delete the tables in "${tables}"`);
+      await waitFor("a to name its old tablespace", isNamed, deadlineMs);
+      assert.deepEqual(readdirSync(tables, { recursive: true }), files);
+      renameSync(tables, `${a.pgdata}-tables.${before}`);
       await waitForRepair(cluster, a, 1001);
       await cluster.waitForHealthy();
       await waitForText(log, /full copy: the data directory was emptied/);

@@ -42,9 +42,9 @@ test("a log that a power failure has left with both names keeps only the new one
 test("pgbackrest.conf keeps its path, and its secrets are in no base backup and are deleted when unused", async (t) => {
   const pgdata = await temporaryDir(t);
   const path = join(pgdata, "pg_replica/pgbackrest.conf");
-  for (const next of [{ stanza: "main", options: {} }, null]) {
+  for (const next of [{ stanza: "main", location: "", options: {} }, null]) {
     write(path);
-    await installNodeConfig({ stanza: "main", options: { "repo1-cipher-pass": secret } }, { pgdata });
+    await installNodeConfig({ stanza: "main", location: "", options: { "repo1-cipher-pass": secret } }, { pgdata });
     assert.match(fs.readFileSync(path, "utf8"), /^repo1-cipher-pass=correct-horse$/m);
     assert.deepEqual(holders(pgdata), { all: 1, backedUp: [] });
     await installNodeConfig(next, { pgdata });

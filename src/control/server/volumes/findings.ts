@@ -53,7 +53,8 @@ export function lossFinding(record: VolumeRecord, nodeName: string, isDisqualify
 
 function repairOf({ id, condition }: VolumeRecord, nodeName: string): string {
   const reinit = `run "pg_replica reinit ${nodeName}"`;
-  if (!isTablespace(id)) return "Mount the volume and restart the node. If it is lost, empty the data directory first.";
+  if (!isTablespace(id))
+    return "Mount the volume and restart the node. If it is lost, move the data directory aside first.";
   if (condition === "stale") return `A standby is cloned again automatically. If that does not happen, ${reinit}.`;
   return `Mount the volume. If it is lost, mount a replacement and ${reinit}.`;
 }

@@ -77,7 +77,7 @@ test("a lost majority, its return and a removal are each logged once, naming the
   assert.equal(look(2, 1), "info: a majority of the members is reachable again");
   assert.equal(quorumStatus.leaderSeenAgoMs, 0);
   status.removedAt = 7;
-  assert.match(look(2, 1), /^error: this node was removed from the cluster .* remove its state directory \/state/);
+  assert.match(look(2, 1), /^error: this node was removed from the cluster .* move its state directory \/state aside/);
   assert.equal(look(2, 1), "");
   assert.equal(quorumStatus.ledForMs, 2);
   look(0, 1);

@@ -3,6 +3,12 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
+import {
+  emptiedReason,
+  lostByRefill,
+  lostWithState,
+  refuseReturnedData,
+} from "../../../../src/postgres/prepare/consent.js";
 import { isEmptied, requestCopy, requireMounts } from "../../../../src/postgres/prepare/emptied.js";
 import { readNodeFiles, restoreNodeFiles } from "../../../../src/postgres/prepare/node-files.js";
 import {
@@ -11,6 +17,7 @@ import {
   saveNode,
   startConfigFile,
 } from "../../../../src/postgres/prepare/saved-node.js";
+import { placeSpaces } from "../../../../src/postgres/prepare/spaces.js";
 import { readIntent, readPhase, writePhase } from "../../../../src/postgres/prepare/state.js";
 import type { RejoinIntent } from "../../../../src/postgres/types.js";
 import {
@@ -149,4 +156,37 @@ test("the saved node is private, and is ignored if it is damaged, writable by ot
   fs.chmodSync(file, 0o600);
   fs.writeFileSync(file, "{");
   assert.equal(readSavedNode(pgdata), null);
+});
+
+test("WAL and tables that outlast the data directory are named, but stray files and other versions are not", (context) => {
+  const { root, pgdata, node, write } = emptiedNode(context);
+  const layout = { ...node.layout, walDirectory: join(root, "wal"), tablespaces: { 7: join(root, "cold") } };
+  for (const path of ["../wal/lost+found/1", "../cold/PG_14_1/5/6"]) write(path);
+  assert.deepEqual(lostByRefill(pgdata, layout), []);
+  for (const path of ["../wal/000000010000000000000003", "../cold/PG_15_1/5/6"]) write(path);
+  assert.deepEqual(lostByRefill(pgdata, layout), [`the WAL in "${root}/wal"`, `the tables in "${root}/cold/PG_15_1"`]);
+});
+
+test("a request to refill an emptied directory is refused once the database is back", (context) => {
+  const { pgdata, write } = emptiedNode(context);
+  const refill = { ...intent, why: emptiedReason };
+  refuseReturnedData(pgdata, refill);
+  write("PG_VERSION");
+  assert.throws(() => refuseReturnedData(pgdata, refill), { code: "PREPARE_WOULD_DELETE" });
+  refuseReturnedData(pgdata, { ...intent, why: "reinit" });
+});
+
+test("diverged WAL counts as lost with a state directory, and a lock file does not", (context) => {
+  const { node, write } = emptiedNode(context);
+  write("pg_replica/prepare.lock");
+  assert.deepEqual(lostWithState(node.stateDir), []);
+  write("pg_replica/pgsql_tmp.diverged/copy/000000010000000000000003");
+  assert.match(lostWithState(node.stateDir).join(), /^the WAL of commits .*diverged"$/);
+});
+
+test("a copy after a missed upgrade avoids another server's tablespace of the new version", async (context) => {
+  const { root, pgdata, node, write } = emptiedNode(context);
+  write("../cold/PG_17_1/5/6");
+  const source = { tablespaces: new Map([["7", join(root, "cold")]]), sees: async () => false };
+  assert.deepEqual(await placeSpaces(pgdata, node.layout, source, 17), { 7: join(pgdata, "pg_replica.spaces/7") });
 });

@@ -1,0 +1,50 @@
+/**
+ * The rule for deleting what may be a user's only copy (docs/internals/deletions.md): the loss is named first, and
+ * someone has agreed to it. The absence of a directory, or of a file in it, is not consent to delete anything else.
+ */
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
+import { formerStateName } from "../../storage/secrets.js";
+import type { RejoinIntent } from "../types.js";
+import { PrepareError } from "./errors.js";
+import { dataDirectoriesOf } from "./spaces.js";
+import type { Layout } from "./state.js";
+import { isSegmentName } from "./wal-chain.js";
+
+/** `RejoinIntent.why` of the only copy that neither an operator nor the node's agent has requested. */
+export const emptiedReason = "the data directory was emptied";
+
+const namesIn = (directory: string): string[] => (existsSync(directory) ? readdirSync(directory) : []);
+
+/** Names what a copy into an emptied data directory would delete. The directory may only have been set aside, and need these. */
+export function lostByRefill(pgdata: string, layout: Layout): string[] {
+  const wal = layout.walDirectory ?? join(pgdata, "pg_wal");
+  const spaces = dataDirectoriesOf(layout).filter((directory) => namesIn(directory).length > 0);
+  return [
+    ...(namesIn(wal).some(isSegmentName) ? [`the WAL in "${wal}"`] : []),
+    ...spaces.map((directory) => `the tables in "${directory}"`),
+  ];
+}
+
+/** A request to refill a directory does not cover a database that has been put back since. @throws PrepareError */
+export function refuseReturnedData(pgdata: string, { why }: RejoinIntent): void {
+  if (why !== emptiedReason || !existsSync(join(pgdata, "PG_VERSION"))) return;
+  const message = `"${pgdata}" was empty when a copy was requested, but now holds a database: move it aside, and start the node again`;
+  throw new PrepareError("PREPARE_WOULD_DELETE", message);
+}
+
+const dataInState: Readonly<Record<string, string>> = {
+  staging: "the database of an unfinished rejoin",
+  "pgsql_tmp.retired": "the database from before a restore or upgrade",
+  [divergedWalDirectory]: "the WAL of commits that a failover discarded",
+  "pgsql_tmp.unarchived": "the unarchived WAL",
+  [formerStateName]: "the state from before force-quorum",
+};
+
+/** Names the data that would be deleted with a state directory. */
+export function lostWithState(stateDir: string): string[] {
+  return Object.entries(dataInState)
+    .filter(([name]) => namesIn(join(stateDir, name)).length > 0)
+    .map(([name, what]) => `${what} in "${join(stateDir, name)}"`);
+}
