@@ -1,4 +1,4 @@
-// Managed backups in a test's cluster. Debian 12's pgBackRest supports PostgreSQL up to 15.
+// Managed backups in a test's cluster.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -7,6 +7,7 @@ import type { BackupsView } from "../../src/control/backups/view-types.js";
 import { titleOf } from "../../src/postgres/prepare/processes.js";
 import { childPids } from "../harness/server.js";
 import { pgReplica } from "./commands.js";
+import "./pgbackrest.js";
 
 /** Give a cluster these settings to spare `backup setup` its rolling restart. */
 export const readyToArchive = { archive_mode: "on" };

@@ -48,11 +48,12 @@ export function modelBackups(cluster: Cluster, process: AgentProcess): BackupAcc
   return {
     install: () => process.call(1, "write pgbackrest.conf", () => undefined),
     archiver: async () => ({ command: archiveCommand("main"), archivedAtMs: null }),
-    check: async () => undefined,
+    check: async () => [],
     sync: () =>
       process.call(5, "record the timeline", () => {
         requirePrimary();
-        return backups.some((backup) => contains(host, backup)) ? { fromMs: 0, untilMs: clock.wallMs() } : null;
+        const range = backups.some((backup) => contains(host, backup)) ? { fromMs: 0, untilMs: clock.wallMs() } : null;
+        return { range, findings: [] };
       }),
     async backup({ kind, name }, { signal }) {
       const earlier = backups.findLast((backup) => backup.job === name && contains(host, backup));

@@ -1,5 +1,6 @@
 /** What the agent needs of pgBackRest and the repository. The simulator has a model of it. */
-import type { Keep } from "../../control/backups/policy.js";
+import type { Finding } from "../../control/api/findings.js";
+import type { Retention } from "../../control/backups/expiry.js";
 import type { BackupKind, JobResult, Range } from "../../control/backups/record.js";
 import type { RepositorySettings } from "../../control/backups/repository.js";
 import type { ConfigDocument } from "../../control/config/document.js";
@@ -17,8 +18,9 @@ export interface SyncRequest {
   /** When this primary opened. */
   readonly startedAtMs: Millis;
   readonly document: ConfigDocument;
-  /** Removes the backups beyond this. */
-  readonly keep: Keep | null;
+  readonly retention: Retention;
+  /** Whether to apply it now. */
+  readonly expires: boolean;
 }
 
 export interface BackupAccess {
@@ -27,9 +29,9 @@ export interface BackupAccess {
   /** Of the running server. `command` is empty while archive_mode is off. */
   archiver(): Promise<{ readonly command: string; readonly archivedAtMs: Millis | null }>;
   /** Rejects unless this node could archive to the repository. */
-  check(signal: AbortSignal): Promise<void>;
+  check(signal: AbortSignal): Promise<Finding[]>;
   /** For the primary: records its timeline and the configuration, and returns what can be restored. */
-  sync(request: SyncRequest, signal: AbortSignal): Promise<Range | null>;
+  sync(request: SyncRequest, signal: AbortSignal): Promise<{ range: Range | null; findings: Finding[] }>;
   /** Returns the backup of an earlier attempt with the same `name`, if that can be used. */
   backup(request: { readonly kind: BackupKind; readonly name: string }, run: JobRun): Promise<JobResult>;
   verify(request: { readonly directory: string | null }, run: JobRun): Promise<JobResult>;
@@ -73,12 +75,20 @@ export interface Listing {
   }>;
   /** One for each branch of the history, oldest first. */
   readonly recoverable: ReadonlyArray<{ readonly timeline: number; readonly from: string; readonly until: string }>;
+  /** About backups that are damaged or left out. Absent before 0.5.0. */
+  readonly warnings?: readonly string[];
+}
+
+export interface Survey extends Listing {
+  /** The number of backups that pg_replica did not take. */
+  readonly foreign: number;
 }
 
 export interface BackupQueries {
   /** Also checks that pgBackRest is installed and new enough. */
   inspect(): Promise<ArchiveSettings>;
   probe(probe: Probe): Promise<void>;
+  survey(settings: RepositorySettings): Promise<Survey>;
   list(): Promise<Listing>;
   archiveNow(): Promise<void>;
 }

@@ -8,7 +8,8 @@ import { accepted, type CommandContext, namedMember, requester } from "../comman
 import { noArgs, nodeArg, noResult, onlyNode, operationId, outline, userArg } from "../commands/schemas.js";
 import type { Network } from "../environment.js";
 import { CommandError, hintOf } from "../errors.js";
-import type { ArchiveSettings, BackupAccess, BackupQueries, Listing } from "./access.js";
+import { withTimeout } from "../runtime/clock.js";
+import type { ArchiveSettings, BackupAccess, BackupQueries, Listing, Survey } from "./access.js";
 
 interface BackupNode {
   readonly backupAccess: BackupAccess | undefined;
@@ -17,6 +18,14 @@ interface BackupNode {
 
 const line = v.pipe(v.string(), v.regex(/^\P{Cc}{1,1000}$/u));
 const settings = v.object({ location: line, stanza: v.string(), options: v.record(v.string(), v.string()) });
+/** See `patiently`. */
+const ticket = v.optional(line);
+const listing = v.object({ backups: v.array(v.object({})), recoverable: v.array(v.object({})) });
+
+/** Well below the time for which a member waits for another's answer. */
+const answerWithinMs = 3000;
+const outcomeKeptMs = 60_000;
+const underWay = new Map<string, Promise<unknown>>();
 
 export const inspectArchiving = command({
   args: onlyNode,
@@ -29,16 +38,29 @@ export const inspectArchiving = command({
 
 /** pgBackRest's options can name programs, so they need the same authority as the cluster configuration. */
 export const probeRepository = command({
-  args: v.object({ node: nodeArg, settings, creates: v.boolean(), expects: v.nullable(line), writes: line }),
+  args: v.object({ node: nodeArg, settings, creates: v.boolean(), expects: v.nullable(line), writes: line, ticket }),
   result: noResult,
   permission: "admin",
   runsOn: "namedNode",
   protocol: 3,
-  async run(_context, probe, node: BackupNode) {
+  async run(context, probe, node: BackupNode) {
     requireAuthenticated(node);
     requireValid(probe.settings);
-    await ask(node, (queries) => queries.probe(probe));
+    await patiently(context, probe, () => ask(node, (queries) => queries.probe(probe)));
     return null;
+  },
+});
+
+export const surveyRepository = command({
+  args: v.object({ node: nodeArg, settings, ticket }),
+  result: outline<Survey>(listing),
+  permission: "admin",
+  runsOn: "namedNode",
+  protocol: 4,
+  run(context, args, node: BackupNode) {
+    requireAuthenticated(node);
+    requireValid(args.settings);
+    return patiently(context, args, () => ask(node, (queries) => queries.survey(args.settings)));
   },
 });
 
@@ -108,14 +130,14 @@ export const cancelBackup = command({
 
 /** This starts programs and reads the repository, which is more than "read" allows. */
 export const listBackups = command({
-  args: onlyNode,
-  result: outline<Listing>(v.object({ backups: v.array(v.object({})), recoverable: v.array(v.object({})) })),
+  args: v.object({ node: nodeArg, ticket }),
+  result: outline<Listing>(listing),
   permission: "operate",
   runsOn: "namedNode",
   protocol: 3,
-  run(context, _args, node: BackupNode) {
+  run(context, args, node: BackupNode) {
     requireRepository(context);
-    return ask(node, (queries) => queries.list());
+    return patiently(context, args, () => ask(node, (queries) => queries.list()));
   },
 });
 
@@ -150,6 +172,28 @@ function requireValid(given: RepositorySettings): void {
   } catch (error) {
     throw new CommandError("bad-request", describeError(error), "", "22023");
   }
+}
+
+/** A request with a ticket is answered with "in-progress" while its work goes on, and the caller then repeats it. */
+export async function patiently<T>(
+  { clock }: Pick<CommandContext, "clock">,
+  { ticket: key }: { readonly ticket?: string | undefined },
+  start: () => Promise<T>,
+): Promise<T> {
+  if (key === undefined) return start();
+  const work =
+    (underWay.get(key) as Promise<T> | undefined) ??
+    start().finally(() => clock.after(outcomeKeptMs, () => underWay.delete(key)));
+  underWay.set(key, work);
+  if (
+    await withTimeout(
+      clock,
+      answerWithinMs,
+      work.then(() => true),
+    )
+  )
+    return work;
+  throw new CommandError("in-progress", "the repository is still being read");
 }
 
 async function ask<T>({ backupAccess }: BackupNode, query: (queries: BackupQueries) => Promise<T>): Promise<T> {

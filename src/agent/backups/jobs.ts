@@ -1,6 +1,6 @@
 /** Starts the jobs of the schedule while this node is the primary, and runs the job that belongs to this node. */
 import { describeJob, type Job, type JobKind, type JobResult } from "../../control/backups/record.js";
-import { branchOf, dueJob } from "../../control/backups/schedule.js";
+import { dueJob } from "../../control/backups/schedule.js";
 import { describeError } from "../../control/errors.js";
 import { isFormerMember, nodeName } from "../../control/membership/members.js";
 import type { CommandBody, Token } from "../../control/types.js";
@@ -27,13 +27,13 @@ export class BackupJobs {
   percent: number | undefined;
   readonly #context: JobContext;
   readonly #access: BackupAccess;
-  readonly #onBackup: (result: JobResult, isFirstOfBranch: boolean) => void;
+  readonly #onBackup: (result: JobResult) => void;
   #running: { readonly job: Job; readonly token: Token | null; readonly stop: AbortController } | null = null;
   #isProposing = false;
   #absentSinceMs: number | null = null;
 
   /** @param onBackup called when the cluster has accepted a backup of this node */
-  constructor(context: JobContext, access: BackupAccess, onBackup: (result: JobResult, isFirst: boolean) => void) {
+  constructor(context: JobContext, access: BackupAccess, onBackup: (result: JobResult) => void) {
     this.#context = context;
     this.#access = access;
     this.#onBackup = onBackup;
@@ -102,10 +102,9 @@ export class BackupJobs {
   }
 
   async #run(job: Job, token: Token | null): Promise<void> {
-    const { log, clock, state, leaseMs } = this.#context;
+    const { log, clock, leaseMs } = this.#context;
     const stop = new AbortController();
     const { signal } = stop;
-    const lastFull = state().backups?.lastFull;
     const onPercent = (percent: number) => {
       this.percent = percent;
     };
@@ -115,7 +114,9 @@ export class BackupJobs {
       const result = await this.#perform(job, { signal, onPercent });
       if (await this.#record({ type: "finishBackupJob", id: job.id, token, result }, signal)) {
         log.info(`finished the ${describeJob(job.kind === "verify" ? job.kind : result.kind)} ${result.label}`);
-        if (job.kind !== "verify") this.#onBackup(result, lastFull?.branch !== branchOf(state()));
+        if (job.kind === "verify") return;
+        for (const line of result.text.split("\n").filter(Boolean)) log.warning(`backup ${result.label}: ${line}`);
+        this.#onBackup(result);
       }
     } catch (error) {
       // A failover or restart can break the job before this node learns of it. The job is then left for another attempt.

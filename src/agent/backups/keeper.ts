@@ -21,8 +21,6 @@ const lookEveryMs = 10_000;
 const visitEveryMs = 3_600_000;
 const firstRetryMs = 2000;
 const longestRetryMs = 60_000;
-/** For a visit that pgBackRest's own limits have not ended, as on a file server that hangs. */
-const visitLimitMs = 1_800_000;
 
 export class BackupKeeper {
   readonly #context: KeeperContext;
@@ -35,9 +33,11 @@ export class BackupKeeper {
   #visitedFor = "";
   #visitAtMs = 0;
   #retryMs = firstRetryMs;
-  #visit: { readonly token: Token | null; readonly stop: AbortController } | null = null;
+  #visit: { readonly token: Token | null; readonly version: number; readonly stop: AbortController } | null = null;
   #isExpiryDue = false;
   #problem: Finding | null = null;
+  /** From the last visit that succeeded. */
+  #found: Finding[] = [];
 
   constructor(context: KeeperContext) {
     this.#context = context;
@@ -45,7 +45,7 @@ export class BackupKeeper {
 
   get findings(): Finding[] {
     if (!this.#context.state().backups?.repository) return [];
-    const findings = this.#problem === null ? [] : [this.#problem];
+    const findings = this.#problem === null ? this.#found : [this.#problem, ...this.#found];
     if (this.#archiver === null || isOwnCommand(this.#archiver.command)) return findings;
     const fix = 'Run "pg_replica restart --rolling --pending", or else "pg_replica backup setup" again.';
     return [...findings, warning("backup", "archive_command", "the server does not archive to the repository", fix)];
@@ -65,6 +65,8 @@ export class BackupKeeper {
     this.#jobs?.stopIfObsolete();
     const token = this.#ownToken();
     if (this.#visit?.token && !tokensEqual(this.#visit.token, token)) this.#visit.stop.abort();
+    // New settings must not wait for a repository that hangs.
+    if (this.#visit?.version !== backups.version) this.#visit?.stop.abort();
     // A restarted agent replays old entries, and a failover needs the machine for itself.
     if (!readBarrier.caughtUp || !isServerUp() || phase.kind !== "steady") return;
     if (backups.repository === null && backups.version === this.#installedVersion) return;
@@ -75,9 +77,8 @@ export class BackupKeeper {
     }
     // A backup needs the stanza of this version, and its timeline must be on record.
     if (this.#visit !== null || backups.version !== this.#installedVersion || this.#archiver === null) return;
-    this.#jobs ??= new BackupJobs({ ...this.#context, ownToken: () => this.#ownToken() }, access, (result, isFirst) => {
-      // The backups before a restore or an upgrade are what can undo it.
-      this.#isExpiryDue ||= result.kind === "full" && !isFirst;
+    this.#jobs ??= new BackupJobs({ ...this.#context, ownToken: () => this.#ownToken() }, access, (result) => {
+      this.#isExpiryDue ||= result.kind === "full";
       this.#visitAtMs = 0;
     });
     this.#jobs.poll(isOwnCommand(this.#archiver.command));
@@ -101,12 +102,12 @@ export class BackupKeeper {
     this.#isLooking = false;
   }
 
-  /** A notice in the history may report a gap in the archive. */
-  #reasonToVisit({ version }: BackupState, token: Token | null): string {
+  /** A notice in the history may report a gap in the archive, and a failed backup may have filled the repository. */
+  #reasonToVisit({ version, failures }: BackupState, token: Token | null): string {
     const { config, history } = this.#context.state();
     if (token === null) return String(version);
     const notice = history.findLast(({ kind }) => kind === "notice");
-    return [version, formatToken(token), config?.version, notice?.index].join(" ");
+    return [version, formatToken(token), config?.version, notice?.index, failures.at(-1)?.atMs].join(" ");
   }
 
   async #visitRepository(
@@ -117,52 +118,66 @@ export class BackupKeeper {
   ): Promise<void> {
     const { clock, log } = this.#context;
     const stop = new AbortController();
-    const stopTimer = clock.after(visitLimitMs, () => stop.abort());
-    this.#visit = { token, stop };
+    this.#visit = { token, version: backups.version, stop };
     this.#visitedFor = reason;
     this.#visitAtMs = clock.now() + visitEveryMs;
     try {
       await access.install(backups.repository);
       this.#installedVersion = backups.version;
       if (backups.repository !== null)
-        await (token === null ? access.check(stop.signal) : this.#sync(access, backups, token, stop.signal));
+        this.#found = await (token === null
+          ? access.check(stop.signal)
+          : this.#sync(access, backups, token, stop.signal));
       this.#problem = null;
       this.#retryMs = firstRetryMs;
     } catch (error) {
       const problem = `cannot use the backup repository: ${describeError(error)}`;
-      const isDeposed = token !== null && !tokensEqual(token, this.#ownToken());
-      if (!isDeposed && problem !== this.#problem?.problem) log.warning(problem);
+      const isObsolete = stop.signal.aborted || (token !== null && !tokensEqual(token, this.#ownToken()));
+      if (!isObsolete && problem !== this.#problem?.problem) log.warning(problem);
       const fix = hintOf(error) || "Check that this node reaches the repository.";
-      if (!isDeposed) this.#problem = warning("backup", "repository", problem, fix);
+      if (!isObsolete) this.#problem = warning("backup", "repository", problem, fix);
       this.#visitAtMs = clock.now() + this.#retryMs;
       this.#retryMs = Math.min(2 * this.#retryMs, longestRetryMs);
     }
-    stopTimer();
     this.#visit = null;
     this.poll();
   }
 
-  async #sync(access: BackupAccess, { lastBackup }: BackupState, token: Token, signal: AbortSignal): Promise<void> {
+  async #sync(access: BackupAccess, backups: BackupState, token: Token, signal: AbortSignal): Promise<Finding[]> {
+    const { lastBackup, lastFull, lastVerification, failures, job } = backups;
     const { clock, submit } = this.#context;
     const state = this.#context.state();
     const { clusterId, config, history } = state;
     const opened = history.findLast((entry) => entry.kind === "opened" && tokensEqual(entry.token, token));
-    const expires = this.#isExpiryDue && !isHeldByOperation(state) && this.#jobs?.isRunning !== true;
+    const { keep, verifyMs } = scheduleOf(config?.document.backup);
+    const isVerifying = Number.isFinite(verifyMs) || failures.some(({ kind }) => kind === "verify");
+    // A full repository takes no further backup, so expiry cannot wait for one.
+    const mayBeFull = this.#problem !== null || failures.some(({ kind }) => kind !== "verify");
+    const isInUse =
+      isHeldByOperation(state) || (job !== undefined && (job.kind === "verify" || this.#jobs?.isRunning === true));
+    const expires = (this.#isExpiryDue || mayBeFull) && !isInUse;
     const request = {
       clusterId,
       branch: branchOf(state),
       startedAtMs: opened?.atMs ?? clock.wallMs(),
       document: config?.document ?? {},
-      keep: expires ? scheduleOf(config?.document.backup).keep : null,
+      expires,
+      retention: {
+        keep,
+        isChosen: config?.document.backup?.keep !== undefined,
+        accepted: lastFull?.label ?? null,
+        verified: isVerifying ? (lastVerification?.label ?? null) : null,
+      },
     };
     const record = (range: Range | null) =>
       submit({ type: "recordBackupRange", token, after: lastBackup?.label ?? "", range });
-    const range = await access.sync(request, signal).catch(async (error: { code?: unknown }) => {
+    const { range, findings } = await access.sync(request, signal).catch(async (error: { code?: unknown }) => {
       // The repository has answered, and does not have this cluster's backups.
       if (error.code === "bad-repository" && state.backups?.range) await record(null);
       throw error;
     });
     if (expires) this.#isExpiryDue = false;
     if (!(await record(range)).ok) this.#visitAtMs = clock.now() + firstRetryMs;
+    return findings;
   }
 }

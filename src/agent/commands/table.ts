@@ -10,6 +10,7 @@ import {
   probeRepository,
   setRepository,
   startBackup,
+  surveyRepository,
 } from "../backups/commands.js";
 import type { Components } from "../components.js";
 import {
@@ -124,6 +125,7 @@ const clusterCommands = {
   // Backups
   inspectArchiving,
   probeRepository,
+  surveyRepository,
   setRepository,
   getRepository,
   startBackup,

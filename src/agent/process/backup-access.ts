@@ -39,6 +39,7 @@ export function createBackupAccess(
     queries: {
       inspect: () => runTask("inspectArchiving", node()),
       probe: (probe) => runTask("probeRepository", { ...node(), ...probe }),
+      survey: (settings) => runTask("surveyRepository", { ...node(), settings }),
       list: () => runTask("listBackups", node()),
       archiveNow: () => runTask("archiveNow", node()),
     },

@@ -35,12 +35,18 @@ export async function runJob(kind: JobKind, flags: JobFlags, terminal: Terminal)
   else terminal.print(`started the ${describeJob(kind)}; "pg_replica backup list" shows it`);
 }
 
-/** The schedule may have begun it already. */
-export async function awaitFirstBackup(agent: AgentClient, terminal: Terminal): Promise<void> {
-  const { running, recoverable, jobs } = (await backupView(agent)).backups;
-  if (recoverable !== null) return terminal.print("backups are set up");
+/** The schedule may have begun or taken it already. @param before the cluster's last backup before the setup */
+export async function takeFirstBackup(
+  agent: AgentClient,
+  before: string | undefined,
+  terminal: Terminal | null,
+): Promise<void> {
+  const { running, lastBackup, jobs } = (await backupView(agent)).backups;
+  if (lastBackup !== null && lastBackup.label !== before) return terminal?.print("backups are set up");
   if (running === null) await agent.call("startBackup", { id: jobs + 1, kind: "full" }).catch(ignoreBusy);
-  await report(agent, running?.id ?? jobs + 1, "full", terminal);
+  if (terminal === null) return;
+  const id = running?.kind === "verify" ? await start(agent, { kind: "full" }, terminal) : (running?.id ?? jobs + 1);
+  await report(agent, id, "full", terminal);
 }
 
 export async function runCancel(flags: TargetFlags, terminal: Terminal): Promise<void> {
@@ -85,6 +91,7 @@ async function report(agent: AgentClient, id: number, kind: JobKind, terminal: T
     const { label, node, text } = lastVerification;
     terminal.print(printable(`restored backup ${label} on ${node}, ${text}`));
   } else if (lastBackup !== null) {
+    for (const warning of lastBackup.warnings ?? []) terminal.note(printable(`warning: ${warning}`));
     terminal.print(
       printable(`took ${describeJob(lastBackup.kind)} ${lastBackup.label} (${formatBytes(lastBackup.bytes)})`),
     );

@@ -4,10 +4,12 @@ import { listContents } from "../../control/backups/listing.js";
 import { describeBackups } from "../../control/backups/view.js";
 import { withRepository } from "../../postgres/backups/archive-files.js";
 import { readContents } from "../../postgres/backups/contents.js";
+import { requireAnswer } from "../../postgres/backups/pgbackrest.js";
 import { formatBytes, formatted, parseFormat, prettyTable, printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 import { agentOf, type TargetFlags } from "../program/options.js";
 import { becomeServerUser } from "../setup/host.js";
+import { untilAnswered } from "./ask.js";
 import { backupView } from "./jobs.js";
 import { type RepositoryFlags, readSettings } from "./settings.js";
 
@@ -31,11 +33,16 @@ export async function runList(flags: TargetFlags & RepositoryFlags, terminal: Te
     settings === null
       ? await askCluster(flags)
       : {
-          listing: listContents(await withRepository(settings, "/", readContents)),
+          listing: listContents(
+            await withRepository(settings, "/", (repository) =>
+              requireAnswer(repository).then(() => readContents(repository)),
+            ),
+          ),
           location: settings.location,
           status: [],
         };
-  const { backups, recoverable } = listing;
+  const { backups, recoverable, warnings = [] } = listing;
+  for (const warning of warnings) terminal.note(printable(`warning: ${warning}`));
   const rows = backups.map((row) => ({
     ...row,
     bytes: formatBytes(row.bytes),
@@ -58,7 +65,9 @@ async function askCluster(flags: TargetFlags): Promise<{ listing: Listing; locat
   const agent = await agentOf(flags);
   const { self, members, primary, backups } = await backupView(agent);
   const hasServer = members.some(({ id, role }) => id === self.id && (role === "primary" || role === "standby"));
-  const listing = await agent.call("listBackups", { node: hasServer ? self.name : primary });
+  const listing = await untilAnswered((ticket) =>
+    agent.call("listBackups", { node: hasServer ? self.name : primary, ticket }),
+  );
   const status = describeBackups(backups).filter((line) => /^(Last verification|Running)/.test(line));
   return { listing, location: backups.location, status };
 }

@@ -1,6 +1,6 @@
 /** `backup setup` and `backup disable`. Both can be repeated after an interruption. */
 import { randomUUID } from "node:crypto";
-import type { ArchiveSettings } from "../../agent/backups/access.js";
+import type { ArchiveSettings, Survey } from "../../agent/backups/access.js";
 import { isAgentAlive } from "../../control/api/outlook.js";
 import {
   archiveCommand,
@@ -17,7 +17,8 @@ import { CliError, exitCodes } from "../errors.js";
 import { runRestart } from "../manage/restart.js";
 import { isAgreed, type Terminal } from "../output/terminal.js";
 import { agentOf, type ChangeFlags, changeOf } from "../program/options.js";
-import { awaitFirstBackup } from "./jobs.js";
+import { untilAnswered } from "./ask.js";
+import { takeFirstBackup } from "./jobs.js";
 import { type RepositoryFlags, readSettings } from "./settings.js";
 
 export interface BackupSetupFlags extends ChangeFlags, RepositoryFlags {
@@ -36,7 +37,8 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
   if (settings === null) throw new CliError("bad-usage", "backup setup requires --repo");
   const agent = await agentOf(flags);
   const view = await readView(agent);
-  const nodes = dataNodes(view);
+  const isInUse = view.backups?.location === settings.location && view.backups.stanza === settings.stanza;
+  const { nodes, absent } = dataNodes(view, isInUse);
   const found = new Map<string, ArchiveSettings>();
   for (const node of nodes) found.set(node, await agent.call("inspectArchiving", { node }));
   const replaced = requireReplaceable(found, flags);
@@ -44,7 +46,9 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
   const { document } = await agent.call("configGet");
   const present = document.postgresql?.parameters ?? {};
   const parameters = chooseParameters(settings, found, present, Math.floor(major / 10_000));
-  const patch = { postgresql: { parameters }, backup: { ...defaultPolicy, ...document.backup } };
+  // backup.keep stays unset, because setting it is the consent to remove backups that pg_replica did not take.
+  const { keep: _, ...schedule } = defaultPolicy;
+  const patch = { postgresql: { parameters }, backup: { ...schedule, ...document.backup } };
   const overriding = Object.entries(document.nodes ?? {}).find(([, own]) =>
     Object.keys(own.parameters ?? {}).some((name) => /^archive_(mode|command|library)$/.test(name)),
   );
@@ -53,9 +57,12 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
     throw new CliError("has-archive", `node "${overriding[0]}" has archive parameters of its own`, hint);
   }
   await agent.call("configChange", { patch, dry_run: true });
+  const survey = await surveyOn(agent, settings, nodes);
 
   const changes = [
     `keep backups and WAL in ${settings.location}`,
+    ...(isInUse || survey === null ? [] : fateOfBackups(survey, document.backup?.keep)),
+    ...absent.map((node) => `give ${node} the settings when it returns, without trying them there`),
     ...(replaced.length > 0 ? [`stop the present archiving on ${replaced.join(", ")}`] : []),
     ...("archive_mode" in parameters &&
     flags.restart &&
@@ -67,32 +74,71 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
   await proveShared(agent, settings, nodes);
   terminal.print(`${nodes.join(", ")} can read and write the same repository`);
   await agent.call("setRepository", { settings });
-  await changeConfig(agent, patch);
+  await changeConfig(agent, patch, absent);
   if (await needsRestart(agent, nodes)) {
     if (!flags.restart) return terminal.print('backups begin after "pg_replica restart --rolling --pending"');
     const order = { node: null, rolling: true, pendingOnly: true, inPlace: false, candidate: null };
     await runRestart(agent, { ...order, yes: true, dryRun: false, deadlineMs: restartLimitMs }, terminal);
   }
-  if (flags.wait) await awaitFirstBackup(agent, terminal);
-  else terminal.print('backups are set up; "pg_replica backup list" shows them');
+  const before = view.backups?.lastBackup?.label;
+  const hasBackup = isInUse && view.backups?.recoverable !== null && (survey === null || canRestore(survey, before));
+  // The schedule takes the first backup in a new repository, but does not know that one in use has been emptied.
+  if (!hasBackup && (flags.wait || isInUse)) await takeFirstBackup(agent, before, flags.wait ? terminal : null);
+  if (hasBackup || !flags.wait) terminal.print('backups are set up; "pg_replica backup list" shows them');
 }
 
-/** The primary comes first. @throws CliError unless all of them can take part */
-function dataNodes(view: NodeView): string[] {
+function canRestore({ backups, recoverable }: Survey, label: string | undefined): boolean {
+  const backup = backups.find((one) => one.label === label);
+  return backup !== undefined && recoverable.some(({ timeline }) => timeline >= backup.timeline);
+}
+
+/** Returns what the first node sees, or null if all of them run a release before 0.5.0. */
+async function surveyOn(
+  agent: AgentClient,
+  settings: RepositorySettings,
+  nodes: readonly string[],
+): Promise<Survey | null> {
+  let first: Survey | null = null;
+  for (const node of nodes) {
+    const survey = await untilAnswered((ticket) => agent.call("surveyRepository", { node, settings, ticket })).catch(
+      (error: unknown) =>
+        error instanceof CliError && error.code === "unknown-command" ? null : Promise.reject(error),
+    );
+    first ??= survey;
+  }
+  return first;
+}
+
+/** For a repository that is new to the cluster. @throws CliError */
+function fateOfBackups({ backups, foreign }: Survey, keep: string | undefined): string[] {
+  // Release 0.4.0 wrote the default into the configuration.
+  if (foreign > 0 && keep === defaultPolicy.keep) {
+    const message = `backup.keep=${keep} would remove backups in this repository that pg_replica did not take`;
+    const hint = 'Run "pg_replica config unset backup.keep" first. They then stay until you set it again.';
+    throw new CliError("has-archive", message, hint);
+  }
+  const spared = keep === undefined ? foreign : 0;
+  return [
+    ...(backups.length > spared ? [`remove the backups there beyond backup.keep=${keep ?? defaultPolicy.keep}`] : []),
+    ...(spared > 0 ? ["keep the backups that pg_replica did not take until you set backup.keep"] : []),
+  ];
+}
+
+/** The primary comes first. Keys must be replaceable at any time, so only a new repository needs every node. @throws CliError */
+function dataNodes(view: NodeView, isInUse: boolean): { nodes: string[]; absent: string[] } {
   if (view.standbyCluster !== undefined)
     throw new CliError("standby-cluster", "a standby cluster takes no backups", "Set them up after its promotion.");
   const members = view.members.filter(({ role }) => role !== "witness");
-  const absent = members.find((member) => !isAgentAlive(member, view) || member.role === "stopped");
-  if (absent !== undefined || view.primary === null) {
-    const message = absent === undefined ? "the cluster has no primary" : `node "${absent.name}" is not running`;
-    throw new CliError(
-      "not-ready",
-      message,
-      "Every data node must show that it reaches the repository.",
-      exitCodes.failed,
-    );
+  const absent = members
+    .filter((member) => !isAgentAlive(member, view) || member.role === "stopped")
+    .map(({ name }) => name);
+  if (absent.length > 0 && !isInUse) {
+    const hint = "Every data node must show that it reaches a new repository.";
+    throw new CliError("not-ready", `node "${absent[0]}" is not running`, hint, exitCodes.failed);
   }
-  return [...new Set([view.primary, ...members.map(({ name }) => name)])];
+  if (view.primary === null) throw new CliError("not-ready", "the cluster has no primary", "", exitCodes.failed);
+  const running = members.map(({ name }) => name).filter((name) => !absent.includes(name));
+  return { nodes: [...new Set([view.primary, ...running])], absent };
 }
 
 /** Returns the nodes whose archiving would end. @throws CliError */
@@ -142,13 +188,16 @@ async function proveShared(agent: AgentClient, settings: RepositorySettings, nod
   let expects: string | null = null;
   for (const node of nodes.length === 1 ? nodes : [...nodes, nodes[0]]) {
     const writes = randomUUID();
-    await agent.call("probeRepository", { node, settings, creates: expects === null, expects, writes });
+    const probe = { node, settings, creates: expects === null, expects, writes };
+    await untilAnswered((ticket) => agent.call("probeRepository", { ...probe, ticket }));
     expects = writes;
   }
 }
 
-async function changeConfig(agent: AgentClient, patch: object): Promise<void> {
-  const failed = (await agent.call("configChange", { patch })).nodes.find(({ state }) => state !== "applied");
+async function changeConfig(agent: AgentClient, patch: object, absent: readonly string[]): Promise<void> {
+  const failed = (await agent.call("configChange", { patch })).nodes.find(
+    ({ node, state }) => state !== "applied" && !absent.includes(node),
+  );
   if (failed === undefined) return;
   const message = `node "${failed.node}" has not applied the configuration: ${failed.error ?? "it did not answer"}`;
   throw new CliError("not-applied", message, "Run this command again.", exitCodes.failed);

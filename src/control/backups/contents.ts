@@ -30,6 +30,10 @@ export interface StoredDatabase {
   readonly superuser: string;
   /** Oldest first. */
   readonly backups: readonly BackupSet[];
+  /** The labels of those in which pgBackRest found invalid pages. */
+  readonly damaged?: readonly string[];
+  /** The labels of other backups, which pgBackRest still lists although their files are gone. */
+  readonly incomplete?: readonly string[];
   /** The times at which segments were archived, by timeline and segment number. */
   readonly segments: ReadonlyMap<number, ReadonlyMap<number, Millis>>;
 }

@@ -1,5 +1,14 @@
-/** What can be restored from a repository, and what retention may remove. */
-import { backupsOn, type History, oldestRecoverable, type RepositoryContents, reachOf } from "./contents.js";
+/** What can be restored from a repository. */
+import { compareLsn } from "../values/lsn.js";
+import {
+  type BackupSet,
+  backupsOn,
+  type History,
+  oldestRecoverable,
+  type RepositoryContents,
+  reachOf,
+  segmentStart,
+} from "./contents.js";
 import type { Range } from "./record.js";
 import { formatTime } from "./time.js";
 
@@ -11,18 +20,41 @@ export function rangeOf(history: History): Range | null {
   return { fromMs, untilMs: Math.max(fromMs, reachOf(history, oldest).archivedAtMs ?? 0) };
 }
 
-export function listContents({ databases, branches }: RepositoryContents) {
+/** The backups that belong to a branch, and have the WAL that makes them consistent. Oldest first. */
+export function restorableBackups({ databases, branches }: RepositoryContents): BackupSet[] {
+  const hasWal = (history: History, backup: BackupSet) =>
+    compareLsn(segmentStart(history, reachOf(history, backup).segment), backup.stopLsn) >= 0;
+  const found = new Set(branches.flatMap((branch) => backupsOn(branch).filter((backup) => hasWal(branch, backup))));
+  return databases.flatMap(({ backups }) => backups.filter((backup) => found.has(backup)));
+}
+
+export function describeDamage(label: string): string {
+  return `backup ${label} contains pages with invalid checksums`;
+}
+
+export function listContents(contents: RepositoryContents) {
+  const { databases, branches } = contents;
+  const restorable = new Set(restorableBackups(contents));
+  const warnings = databases.flatMap(({ backups: sets, damaged = [], incomplete = [] }) => [
+    ...incomplete.map((label) => `backup ${label} cannot be restored: files that it needs have been removed`),
+    ...sets
+      .filter((backup) => !restorable.has(backup))
+      .map(({ label }) => `backup ${label} is not listed: it lacks its WAL, or is not of the cluster's history`),
+    ...damaged.map(describeDamage),
+  ]);
   const backups = databases.flatMap(({ major, backups: sets }) =>
-    sets.map(({ label, kind, stoppedAtMs, timeline, stopLsn, bytes, storedBytes }) => ({
-      label,
-      type: kind,
-      finished: formatTime(stoppedAtMs),
-      postgresql: major,
-      timeline,
-      stop_lsn: stopLsn,
-      bytes,
-      stored_bytes: storedBytes,
-    })),
+    sets
+      .filter((backup) => restorable.has(backup))
+      .map(({ label, kind, stoppedAtMs, timeline, stopLsn, bytes, storedBytes }) => ({
+        label,
+        type: kind,
+        finished: formatTime(stoppedAtMs),
+        postgresql: major,
+        timeline,
+        stop_lsn: stopLsn,
+        bytes,
+        stored_bytes: storedBytes,
+      })),
   );
   const recoverable = branches.flatMap((branch, index) => {
     const range = rangeOf(branch);
@@ -33,13 +65,5 @@ export function listContents({ databases, branches }: RepositoryContents) {
       { timeline: branch.timeline, from: formatTime(fromMs), until: formatTime(Math.max(fromMs, range.untilMs)) },
     ];
   });
-  return { backups, recoverable };
-}
-
-/** pgBackRest counts every full backup, even one of a replaced primary that no history contains. */
-export function fullBackupsToKeep({ databases, branches }: RepositoryContents, usable: number): number {
-  const isUsable = new Set(branches.flatMap(backupsOn));
-  const newestFirst = databases.flatMap(({ backups }) => backups.filter(({ kind }) => kind === "full")).reverse();
-  const last = newestFirst.filter((backup) => isUsable.has(backup))[usable - 1];
-  return last === undefined ? Math.max(usable, newestFirst.length) : newestFirst.indexOf(last) + 1;
+  return { backups, recoverable, warnings };
 }

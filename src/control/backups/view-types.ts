@@ -19,6 +19,7 @@ export interface BackupsView {
     readonly kind: BackupKind;
     readonly label: string;
     readonly bytes: number;
+    readonly warnings?: readonly string[];
   } | null;
   readonly lastVerification: {
     readonly atMs: Millis;

@@ -11,6 +11,7 @@ import type { BackupsView } from "./view-types.js";
 
 /** Short intervals would otherwise count as missed during every failover. */
 const leastOverdueMs = 3_600_000;
+const makeRoom = 'Enlarge the repository or lower "backup.keep", which removes older backups at once';
 
 export function backupsView(state: ControlState, gossip: HeardGossip, wallMs: Millis): Pick<NodeView, "backups"> {
   if (!state.backups?.repository) return {};
@@ -24,7 +25,13 @@ export function backupsView(state: ControlState, gossip: HeardGossip, wallMs: Mi
     location: repository.location,
     stanza: repository.stanza,
     lastBackup: lastBackup
-      ? { atMs: lastBackup.atMs, kind: lastBackup.kind, label: lastBackup.label, bytes: lastBackup.bytes }
+      ? {
+          atMs: lastBackup.atMs,
+          kind: lastBackup.kind,
+          label: lastBackup.label,
+          bytes: lastBackup.bytes,
+          ...(lastBackup.text !== "" && { warnings: lastBackup.text.split("\n") }),
+        }
       : null,
     lastVerification: lastVerification
       ? {
@@ -68,7 +75,7 @@ export function backupFindings({ backups, standbyCluster }: NodeView): Finding[]
       finding(
         kind === "verify" ? "verification" : "backup",
         `the ${describeJob(kind)} of ${formatTime(atMs)} did not complete: ${message}`,
-        `Remove the cause, and run ${command(kind)}.`,
+        `${kind !== "verify" && /No space left|quota/i.test(message) ? makeRoom : "Remove the cause"}, and run ${command(kind)}.`,
       ),
     ),
     ...overdue.map((what) => finding(what, `the scheduled ${what} is overdue`, `Run ${command(what)}.`)),

@@ -9,7 +9,7 @@ import { oneRow, withConnection } from "../client/connection.js";
 import { scratchPrefix } from "../prepare/strays.js";
 import { readHistory } from "../wal/timeline-history.js";
 import type { Repository } from "./config-file.js";
-import { jobAnnotation, readInfo } from "./info.js";
+import { jobAnnotation, listBackupDirectory, readInfo } from "./info.js";
 import { type BackupNode, forksOf, localDsn, loginEnvironment, timelineSql } from "./node.js";
 import { saveOutsideFiles } from "./outside-files.js";
 import { pgbackrest, requireSupported } from "./pgbackrest.js";
@@ -23,6 +23,9 @@ interface Request {
 }
 
 const checkpointLimitMs = 1_800_000;
+const warningsKept = 5;
+/** These follow from the way in which pg_replica runs pgBackRest. */
+const expectedWarning = /repo1-retention-|enabling delta checksum|cannot be resumed|exclude special file/;
 
 /** Removes no backups, because this server may have been replaced by the time it finishes. @throws BackupError */
 export async function takeBackup(repository: Repository, node: BackupNode, request: Request): Promise<JobResult> {
@@ -36,6 +39,9 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
     (await readInfo(repository, { signal })).findLast((one) => one.systemIdentifier === systemIdentifier)?.backups ??
     [];
   const isResult = (backup: BackupSet) => backup.job === name && isUsable(backup);
+
+  const warnings: string[] = [];
+  const onWarning = (warning: string) => expectedWarning.test(warning) || warnings.push(warning.slice(0, 300));
 
   const before = await readBackups();
   let taken = before.findLast(isResult);
@@ -52,11 +58,28 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
       "--no-resume",
       ...excluded(node).map((path) => `--exclude=${path}`),
     ];
-    await pgbackrest(repository, args, { signal, onPercent, environment: loginEnvironment(node) });
+    const zone = labelZone(await listBackupDirectory(repository, null, { signal }), Date.now());
+    const environment = { ...loginEnvironment(node), TZ: zone };
+    await pgbackrest(repository, args, { signal, onPercent, onWarning, environment });
     taken = (await readBackups()).findLast(isResult);
   }
   if (taken === undefined) throw new BackupError("backup-failed", "the repository does not list the new backup");
-  return { label: taken.label, kind: taken.kind, bytes: taken.bytes, text: "" };
+  const omitted = warnings.splice(warningsKept).length;
+  if (omitted > 0) warnings.push(`pgBackRest gave ${omitted} more warnings`);
+  return { label: taken.label, kind: taken.kind, bytes: taken.bytes, text: warnings.join("\n") };
+}
+
+/**
+ * A label is the local time, and pgBackRest fails unless it follows all others. Every node therefore uses UTC, or a zone
+ * just far enough to the east of it while an earlier label is still ahead.
+ */
+export function labelZone(labels: readonly string[], nowMs: number): string {
+  const aheadMinutes = labels.map((label) => {
+    const [, year, month, day, ...time] = /(\d{4})(\d\d)(\d\d)-(\d\d)(\d\d)(\d\d)[FDI]$/.exec(label) ?? [];
+    return year === undefined ? 0 : (Date.parse(`${year}-${month}-${day}T${time.join(":")}Z`) - nowMs) / 60_000;
+  });
+  const minutes = Math.ceil(Math.max(0, ...aheadMinutes));
+  return `UTC-${Math.floor(minutes / 60)}:${String(minutes % 60).padStart(2, "0")}`;
 }
 
 /** pgBackRest reads the timeline from pg_control, which keeps the old one until the first checkpoint after a promotion. */

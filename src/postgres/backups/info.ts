@@ -3,7 +3,7 @@ import * as v from "valibot";
 import type { BackupSet } from "../../control/backups/contents.js";
 import { backupKinds } from "../../control/backups/record.js";
 import { timelineOf } from "../prepare/wal-chain.js";
-import type { Repository } from "./config-file.js";
+import { type Repository, readConfig } from "./config-file.js";
 import { failure, pgbackrest, type RunOptions } from "./pgbackrest.js";
 
 /** The annotation that names the job which took a backup. */
@@ -15,6 +15,9 @@ export interface DatabaseInfo {
   readonly systemIdentifier: string;
   /** Oldest first. */
   readonly backups: ReadonlyArray<BackupSet & { readonly firstSegment: string }>;
+  /** See `StoredDatabase`. */
+  readonly damaged: readonly string[];
+  readonly incomplete: readonly string[];
 }
 
 const status = v.object({ code: v.number(), message: v.string() });
@@ -30,6 +33,8 @@ const stanzaSchema = v.object({
       lsn: v.optional(v.object({ start: v.string(), stop: v.string() })),
       timestamp: v.object({ stop: v.number() }),
       info: v.object({ size: v.number(), repository: v.object({ delta: v.number() }) }),
+      reference: v.nullish(v.array(v.string()), []),
+      error: v.nullish(v.boolean()),
       annotation: v.optional(v.record(v.string(), v.string())),
     }),
   ),
@@ -38,40 +43,74 @@ const stanzaSchema = v.object({
 /** Any other status means that the stanza is usable, has no backups or does not exist. */
 const unreadableStatus = 99;
 
-/** Returns the stanza's databases, oldest first, or none if there is no such stanza. @throws BackupError */
-export async function readInfo(
+const parallelListings = 8;
+
+/** The names in the stanza's directory of backups, or in one backup. */
+export async function listBackupDirectory(
   repository: Repository,
-  run?: RunOptions & { readonly isStrict?: boolean },
-): Promise<DatabaseInfo[]> {
+  label: string | null,
+  run?: RunOptions,
+): Promise<string[]> {
+  const path = ["backup", readConfig(repository).stanza, label ?? []].flat().join("/");
+  return (await pgbackrest(repository, ["repo-ls", path], run)).split("\n");
+}
+
+/** Those of `labels` that have a manifest, which is how pgBackRest tells a complete backup when it changes the repository. */
+export async function completeBackups(
+  repository: Repository,
+  labels: readonly string[],
+  run?: RunOptions,
+): Promise<string[]> {
+  const complete: string[] = [];
+  for (let start = 0; start < labels.length; start += parallelListings) {
+    const batch = labels.slice(start, start + parallelListings);
+    const names = await Promise.all(batch.map((label) => listBackupDirectory(repository, label, run)));
+    complete.push(...batch.filter((_, index) => names[index]?.includes("backup.manifest")));
+  }
+  return complete;
+}
+
+/** Returns the stanza's databases, oldest first, or none if there is no such stanza. @throws BackupError */
+export async function readInfo(repository: Repository, run?: RunOptions): Promise<DatabaseInfo[]> {
   const text = await pgbackrest(repository, ["info", "--output=json"], run);
   // A system identifier does not fit into a JavaScript number, and an error can quote a file's bytes without escapes.
   const json = text.replace(/("system-id":)(\d+)/g, '$1"$2"').replace(/\p{Cc}/gu, " ");
   const [stanza] = v.parse(v.array(stanzaSchema), JSON.parse(json));
   const problem = stanza?.repo.find(({ status }) => status.code === unreadableStatus)?.status.message;
   if (problem !== undefined) throw failure(repository, "could not read the repository", problem);
+  // The command reads only an index, which still has the backups that a bucket's lifecycle rule has removed.
+  const listed = stanza?.backup ?? [];
+  const present = new Set(
+    await completeBackups(
+      repository,
+      listed.map(({ label }) => label),
+      run,
+    ),
+  );
+  const whole = listed.filter(({ label, reference }) => [label, ...reference].every((one) => present.has(one)));
   return (stanza?.db ?? [])
     .toSorted((a, b) => a.id - b.id)
     .map(({ id, version, "system-id": systemIdentifier }) => ({
       archiveId: `${version}-${id}`,
       major: Number.parseInt(version, 10),
       systemIdentifier,
-      backups: (stanza?.backup ?? []).flatMap(
-        ({ label, type, database, archive, lsn, timestamp, info, annotation }) => {
-          // A backup of a stopped server has no place in the WAL.
-          if (database.id !== id || archive.start === null || lsn === undefined) return [];
-          return {
-            label,
-            kind: type,
-            timeline: timelineOf(archive.start),
-            startLsn: lsn.start,
-            stopLsn: lsn.stop,
-            stoppedAtMs: (timestamp.stop + 1) * 1000,
-            bytes: info.size,
-            storedBytes: info.repository.delta,
-            job: annotation?.[jobAnnotation] ?? null,
-            firstSegment: archive.start,
-          };
-        },
-      ),
+      damaged: whole.flatMap(({ database, error, label }) => (database.id === id && error ? label : [])),
+      incomplete: listed.flatMap((one) => (one.database.id === id && !whole.includes(one) ? one.label : [])),
+      backups: whole.flatMap(({ label, type, database, archive, lsn, timestamp, info, annotation }) => {
+        // A backup of a stopped server has no place in the WAL.
+        if (database.id !== id || archive.start === null || lsn === undefined) return [];
+        return {
+          label,
+          kind: type,
+          timeline: timelineOf(archive.start),
+          startLsn: lsn.start,
+          stopLsn: lsn.stop,
+          stoppedAtMs: (timestamp.stop + 1) * 1000,
+          bytes: info.size,
+          storedBytes: info.repository.delta,
+          job: annotation?.[jobAnnotation] ?? null,
+          firstSegment: archive.start,
+        };
+      }),
     }));
 }

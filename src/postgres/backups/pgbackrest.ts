@@ -143,7 +143,7 @@ function commandFailure(repository: Repository, args: readonly string[], error: 
   if (idle === undefined) {
     const first = error.lastLines.findIndex((line) => /ERROR: /.test(line));
     const said = first < 0 ? ending : error.lastLines.slice(first).join("\n");
-    return failure(repository, `pgbackrest ${command} failed`, said);
+    return failure(repository, `pgbackrest ${command === "help" ? `${file} would fail` : `${command} failed`}`, said);
   }
   const { options } = readConfig(repository);
   const place = `the backup repository at ${options.get("repo1-s3-endpoint") ?? options.get("repo1-path")}`;

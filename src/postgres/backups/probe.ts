@@ -3,13 +3,17 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { BackupError } from "../../control/backups/errors.js";
+import { listContents } from "../../control/backups/listing.js";
 import type { RepositorySettings } from "../../control/backups/repository.js";
+import { describeError } from "../../control/errors.js";
+import { withConnection } from "../client/connection.js";
 import { newestTimeline } from "../prepare/wal-chain.js";
 import { listArchive, readArchived, withRepository, writeArchived } from "./archive-files.js";
+import { readContents } from "./contents.js";
 import { readInfo } from "./info.js";
-import type { BackupNode } from "./node.js";
-import { pgbackrest } from "./pgbackrest.js";
-import { ownStanzaHint } from "./sync.js";
+import { type BackupNode, localDsn } from "./node.js";
+import { pgbackrest, requireAnswer } from "./pgbackrest.js";
+import { environmentFindings, ownStanzaHint } from "./sync.js";
 
 interface Probe {
   readonly settings: RepositorySettings;
@@ -21,6 +25,29 @@ interface Probe {
 const probeFile = "pg_replica.probe";
 const sharingHint = "Every data node must reach the same files there, for example through NFS.";
 
+/** pgBackRest checks an option only for the commands that use it. */
+const commandsInUse = ["backup", "expire", "restore", "archive-push", "archive-get"];
+
+/** Tries the settings on this node, and returns what the repository holds. It writes nothing. @throws BackupError */
+export async function surveyRepository(node: BackupNode, settings: RepositorySettings, signal: AbortSignal) {
+  const [overridden] = environmentFindings();
+  if (overridden !== undefined) throw new BackupError("bad-repository", overridden.problem, overridden.fix);
+  const login = { application_name: "pg_replica backup", query_timeout: 30_000 };
+  await withConnection(localDsn(node), login, (client) => client.query("SELECT")).catch((error: unknown) => {
+    const hint = 'Admit the user of pg_replica.advertise_dsn with a "local" rule in pg_hba.conf.';
+    throw new BackupError("backup-failed", `a backup could not log in: ${describeError(error)}`, hint);
+  });
+  return withRepository(settings, node.server.pgdata, async (repository) => {
+    // This parses the options as the command itself would.
+    for (const command of commandsInUse) await pgbackrest(repository, ["help", command], { signal });
+    await requireAnswer(repository, undefined, { signal });
+    await pgbackrest(repository, ["info"], { signal, isStrict: true });
+    const contents = await readContents(repository, { signal });
+    const foreign = contents.databases.flatMap(({ backups }) => backups.filter(({ job }) => job === null));
+    return { ...listContents(contents), foreign: foreign.length };
+  });
+}
+
 /** @throws BackupError */
 export function probeRepository({ server }: BackupNode, probe: Probe, signal: AbortSignal): Promise<void> {
   const { settings, creates, expects, writes } = probe;
@@ -28,7 +55,7 @@ export function probeRepository({ server }: BackupNode, probe: Probe, signal: Ab
     throw new BackupError("bad-repository", "the repository cannot be inside the data directory");
   }
   return withRepository(settings, server.pgdata, async (repository) => {
-    let database = (await readInfo(repository, { signal, isStrict: true })).at(-1);
+    let database = (await readInfo(repository, { signal })).at(-1);
     if (database === undefined && creates) {
       await pgbackrest(repository, ["stanza-create", "--no-online"], { signal });
       database = (await readInfo(repository, { signal })).at(-1);

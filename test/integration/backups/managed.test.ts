@@ -1,4 +1,4 @@
-// @postgres 15
+// @postgres 18
 // @long
 // One cluster's backups, from their setup through a failover to clones and a copy.
 import assert from "node:assert/strict";
@@ -101,8 +101,17 @@ scenario("a backup that a failover interrupts is taken once, by the new primary"
   const { timeline } = (await (await cluster.waitForPrimary([other, third])).view()).self;
   const backups = await listed(cluster, other);
   assert.deepEqual([backups.length, backups[1]?.timeline], [2, timeline]);
+  // The options of the repository in use can be changed while a node is down, but its location cannot.
+  const change = ["backup", "setup", "--yes", "--passphrase-file", join(cluster.directory, "passphrase"), "--repo"];
+  const isRefused = async () =>
+    /is not running/.test((await pgReplica(cluster, other, ...change, `${repository}2`)).err);
+  await waitFor("a new repository to be refused", isRefused);
+  await succeed(cluster, other, ...change, repository, "--option", "compress-level=1");
   old.startHost();
   await cluster.waitForHealthy(90_000, names);
+  await waitFor("the node to get the new option", () =>
+    /compress-level=1/.test(readFileSync(join(old.pgdata, "pg_replica/pgbackrest.conf"), "utf8")),
+  );
   assert.match(await log(), /rewound|rewind/);
 
   await succeed(cluster, other, "config", "set", "backup.keep=1", "--yes");
@@ -136,7 +145,10 @@ scenario("backup verify writes nothing to the repository, and notices a damaged 
   const bundle = join(repository, filesIn(repository).find((name) => name.endsWith("/bundle/1")) ?? "");
   const intact = readFileSync(bundle);
   writeFileSync(bundle, Buffer.from(intact).fill(7, 1000, 2000));
-  assert.match((await verify()).err, /the verification did not complete: pgbackrest restore failed/);
+  assert.match(
+    (await verify()).err,
+    /the verification did not complete: could not restore backup \S+ pgbackrest restore failed/,
+  );
   writeFileSync(bundle, intact);
   assert.deepEqual(
     (await backupsOf(cluster, standby)).failures.map(({ kind }) => kind),

@@ -1,4 +1,4 @@
-// @postgres 15
+// @postgres 15 18
 // What pg_replica makes of pgBackRest's errors, warnings and silence.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -10,6 +10,7 @@ import type { Repository } from "../../../src/postgres/backups/config-file.js";
 import { readInfo } from "../../../src/postgres/backups/info.js";
 import { pgbackrest, requireAnswer } from "../../../src/postgres/backups/pgbackrest.js";
 import { runTool, temporaryDirectory } from "../../harness/installation.js";
+import "../../support/pgbackrest.js";
 
 const directory = temporaryDirectory();
 const pgdata = join(directory, "data");

@@ -1,4 +1,4 @@
-// @postgres 13 15
+// @postgres 13 18
 // Restores from a repository that plain PostgreSQL and pgBackRest have filled.
 
 import assert from "node:assert/strict";
@@ -20,6 +20,7 @@ import { useLibpqOf } from "../../../src/postgres/client/libpq.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { account, bindir, temporaryDirectory } from "../../harness/installation.js";
 import { findPlace, Server } from "../../harness/server.js";
+import "../../support/pgbackrest.js";
 
 // The driver starts servers itself.
 if (account !== null) {

@@ -1,4 +1,4 @@
-// @postgres 15
+// @postgres 17
 // @tier release
 // @long
 // Restores of one cluster in a row, across failovers, with clients whose settings never change.

@@ -1,4 +1,4 @@
-// @postgres 13
+// @postgres 16
 // A repository on an S3 service, which rclone provides on the loopback address.
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
@@ -63,8 +63,16 @@ scenario("a wrong key is refused without being shown", async (cluster) => {
   useKeys("wrong-secret-key");
   const { code, err } = await pgReplica(cluster, "a", "backup", "setup", ...repository, "--yes");
   assert.notEqual(code, 0);
-  assert.match(err, /403/);
+  assert.match(err, /403.*SignatureDoesNotMatch/);
   assert.doesNotMatch(err, /wrong-secret-key|test-access-key/);
+});
+
+scenario("an untrusted certificate and a missing bucket are named", async (cluster) => {
+  useKeys(secret);
+  const refusal = async (...args: string[]) => (await pgReplica(cluster, "a", "backup", "setup", ...args, "--yes")).err;
+  const untrusting = repository.filter((word) => !/^--option$|ca-file/.test(word));
+  assert.match(await refusal(...untrusting), /unable to verify certificate.*repo1-storage-ca-file/s);
+  assert.match(await refusal(...repository, "--repo", "s3://mistyped/orders"), /NoSuchBucket/);
 });
 
 scenario(

@@ -1,7 +1,6 @@
 /** The tasks of `backup-access.ts`. */
 import { join } from "node:path";
 import { configFileName, isOwnCommand } from "../../../control/backups/commands.js";
-import { BackupError } from "../../../control/backups/errors.js";
 import { listContents } from "../../../control/backups/listing.js";
 import type { BackupKind } from "../../../control/backups/record.js";
 import { parseBoolean } from "../../../control/config/parameters.js";
@@ -10,7 +9,7 @@ import { takeBackup } from "../../../postgres/backups/backup.js";
 import { readContents } from "../../../postgres/backups/contents.js";
 import { type BackupNode, clusterIdOf, localDsn } from "../../../postgres/backups/node.js";
 import { requireSupported } from "../../../postgres/backups/pgbackrest.js";
-import { probeRepository } from "../../../postgres/backups/probe.js";
+import { probeRepository, surveyRepository } from "../../../postgres/backups/probe.js";
 import { checkRepository, syncRepository } from "../../../postgres/backups/sync.js";
 import { verifyBackup } from "../../../postgres/backups/verify.js";
 import { readStartSettings } from "../../../postgres/checks/settings.js";
@@ -21,9 +20,6 @@ interface Context {
   readonly signal: AbortSignal;
   readonly progress: (value: unknown) => void;
 }
-
-/** A little less than the time for which a member waits for another's answer. */
-const probeLimitMs = 9000;
 
 const repositoryOf = ({ server }: BackupNode) => ({ configFile: join(server.pgdata, configFileName) });
 
@@ -43,14 +39,9 @@ export const backupTasks = {
   inspectArchiving,
   listBackups: async (node: BackupNode, { signal }: Context): Promise<Listing> =>
     listContents(await readContents(repositoryOf(node), { signal, clusterId: await clusterIdOf(node) })),
-  async probeRepository(input: BackupNode & Probe): Promise<void> {
-    const signal = AbortSignal.timeout(probeLimitMs);
-    await probeRepository(input, input, signal).catch((error: unknown) => {
-      if (!signal.aborted) throw error;
-      const message = `the repository did not answer within ${probeLimitMs / 1000} s`;
-      throw new BackupError("backup-failed", message, "Check its address, and the network between this node and it.");
-    });
-  },
+  probeRepository: (input: BackupNode & Probe, { signal }: Context) => probeRepository(input, input, signal),
+  surveyRepository: (input: BackupNode & Pick<Probe, "settings">, { signal }: Context) =>
+    surveyRepository(input, input.settings, signal),
   syncRepository: (input: BackupNode & SyncRequest, { signal }: Context) =>
     syncRepository(repositoryOf(input), input, input, signal),
   takeBackup: (input: BackupNode & { kind: BackupKind; name: string }, context: Context) =>

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { BackupAccess } from "../../../../src/agent/backups/access.js";
-import { probeRepository } from "../../../../src/agent/backups/commands.js";
+import { patiently, probeRepository } from "../../../../src/agent/backups/commands.js";
 import type { CommandContext } from "../../../../src/agent/commands/context.js";
+import { sleep } from "../../../../src/agent/runtime/clock.js";
+import { SteppedClock } from "../stepped-clock.js";
 
 test("only a cluster with a secret or certificates runs pgBackRest with a caller's options", async () => {
   let probes = 0;
@@ -15,4 +17,17 @@ test("only a cluster with a secret or certificates runs pgBackRest with a caller
   assert.equal(probes, 0);
   await probe(true);
   assert.equal(probes, 1);
+});
+
+test("a slow request runs once, however often its ticket is presented", async () => {
+  const clock = new SteppedClock();
+  let runs = 0;
+  const start = () => {
+    runs += 1;
+    return sleep(clock, 600_000).then(() => "done");
+  };
+  const ask = () => clock.finish(patiently({ clock }, { ticket: "one" }, start));
+  await assert.rejects(ask(), { code: "in-progress" });
+  await clock.advance(600_000);
+  assert.deepEqual([await ask(), runs], ["done", 1]);
 });

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import { type RepositoryFlags, readSettings } from "../../../../src/cli/backups/settings.js";
 import {
@@ -10,6 +12,7 @@ import {
   withoutOwnCommand,
 } from "../../../../src/control/backups/commands.js";
 import { chooseCloneSources } from "../../../../src/control/failover/lineage/clone-source.js";
+import { withScratch } from "../../../../src/postgres/backups/archive-files.js";
 
 test("an S3 location becomes pgBackRest's options", async () => {
   const flags = {
@@ -51,6 +54,45 @@ test("unusable options are refused without quoting a value", async () => {
   for (const [flags, expected] of cases)
     await assert.rejects(
       readSettings(flags),
+      ({ message }: Error) => expected.test(message) && !/sesame/.test(message),
+    );
+});
+
+/** A `passphraseFile` in `flags` is the file's content. */
+function withOptionsFile(text: string, flags: RepositoryFlags = {}) {
+  return withScratch((directory) => {
+    const [optionsFile, passphraseFile] = [join(directory, "options"), join(directory, "passphrase")];
+    writeFileSync(optionsFile, text);
+    writeFileSync(passphraseFile, flags.passphraseFile ?? "");
+    return readSettings({ repo: "/b", ...flags, optionsFile, ...(flags.passphraseFile && { passphraseFile }) });
+  });
+}
+
+test("a passphrase in the options file turns encryption on", async () => {
+  assert.deepEqual((await withOptionsFile("\ufeff[global]\r\nrepo1-cipher-pass = a#b=c \r\n"))?.options, {
+    "repo1-path": "/b",
+    "repo1-cipher-pass": "a#b=c",
+    "repo1-cipher-type": "aes-256-cbc",
+  });
+});
+
+test("an options file that is ambiguous or contradicts a flag is refused by name", async () => {
+  const s3 = { repo: "S3://bucket", endpoint: "HTTPS://localhost:9000", region: "north" };
+  const cases: Array<[string, RegExp, RepositoryFlags?]> = [
+    ['repo1-s3-key="sesame"', /"repo1-s3-key" \(line 1 .* has quotes/],
+    ["repo1-s3-key=sesame # old", /or a comment/],
+    ["repo1-s3-key=sesame\nrepo1-s3-key=other", /line 2 .* another value/],
+    ["[default]\naws_access_key_id = sesame", /AWS credentials/],
+    ["export AWS_SECRET_ACCESS_KEY=sesame", /AWS credentials/],
+    ["repo1-cipher-pass=sesame", /conflicts with --passphrase-file/, { passphraseFile: "other" }],
+    ["repo1-cipher-type=none", /turns encryption off/, { passphraseFile: "sesame" }],
+    ["repo1-s3-region=south", /conflicts with --region/, s3],
+    ["repo1-storage-port=9001", /conflicts with --endpoint/, s3],
+    ["repo1-type=posix", /conflicts with --repo/, s3],
+  ];
+  for (const [text, expected, flags] of cases)
+    await assert.rejects(
+      withOptionsFile(text, flags),
       ({ message }: Error) => expected.test(message) && !/sesame/.test(message),
     );
 });

@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type BackupSet, groupPeriods, type StoredDatabase } from "../../../../src/control/backups/contents.js";
-import { fullBackupsToKeep, rangeOf } from "../../../../src/control/backups/listing.js";
+import { chooseExpiry, type Retention, undoMs } from "../../../../src/control/backups/expiry.js";
+import { listContents, rangeOf } from "../../../../src/control/backups/listing.js";
 import { isForeign, rivalOf } from "../../../../src/control/backups/ownership.js";
 import { choosePlan, type Stop } from "../../../../src/control/backups/plan.js";
 import { parseTarget } from "../../../../src/control/backups/target.js";
+import { labelZone } from "../../../../src/postgres/backups/backup.js";
 import { whyTooOld } from "../../../../src/postgres/backups/pgbackrest.js";
 
 const hourMs = 3_600_000;
@@ -70,11 +72,49 @@ test("the recoverable range begins after the last gap", () => {
   assert.equal(rangeOf(repository(8).abandoned), null);
 });
 
-test("retention does not count a backup that a failover has lost", () => {
+/** By default, long after the restore. */
+function expired(amount: number, more: Partial<Retention> = {}, contents = repository(), nowMs = 2 * undoMs) {
+  const retention = { keep: { amount, unit: "backups" }, isChosen: true, accepted: "third", verified: null } as const;
+  return chooseExpiry(contents, { ...retention, ...more }, nowMs)?.expired.join();
+}
+
+test("retention does not count a backup that a failover has lost, or that the cluster has not accepted", () => {
   assert.deepEqual(
-    [1, 2, 3, 9].map((usable) => fullBackupsToKeep(repository(), usable)),
-    [1, 2, 4, 9],
+    [1, 2, 3, 9].map((amount) => expired(amount)),
+    ["first,lost,second", "first,lost", "", ""],
   );
+  assert.equal(expired(2, { accepted: "second" }), "");
+  assert.equal(expired(1, { accepted: "gone" }), undefined);
+});
+
+test("retention by days keeps the backup from which the first of those days is restored", () => {
+  assert.equal(expired(0, { keep: { amount: 14, unit: "days" } }, repository(), (14 * 24 + 8) * hourMs), "first,lost");
+});
+
+test("the commits that a restore has discarded stay restorable for a week", () => {
+  assert.equal(expired(1, {}, repository(), undoMs), "lost");
+});
+
+test("the last sound backup and the last verified one do not expire", () => {
+  const contents = repository();
+  Object.assign(contents.abandoned.database, { damaged: ["second", "third"] });
+  assert.equal(expired(1, {}, contents), "lost,second");
+  assert.equal(expired(1, { verified: "second_incremental" }), "first,lost");
+});
+
+test("the default retention removes no backup that pg_replica did not take", () => {
+  assert.equal(expired(1, { isChosen: false }), "");
+});
+
+test("the list leaves out a backup that a failover has lost, and one without its WAL", () => {
+  const { backups, warnings } = listContents(repository(7));
+  assert.deepEqual([backups.map(({ label }) => label), warnings.length], [["first", "third"], 2]);
+});
+
+test("a backup is labeled in UTC unless an earlier label is ahead of that", () => {
+  const zoneAfter = (label: string) => labelZone(["backup.info", label], Date.parse("2030-01-31T12:00:00Z"));
+  assert.equal(zoneAfter("20300131-115900F"), "UTC-0:00");
+  assert.equal(zoneAfter("20300101-000000F_20300131-210430I"), "UTC-9:05");
 });
 
 test("a timeline without a record continues a branch only if that branch goes on after it", () => {

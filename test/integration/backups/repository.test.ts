@@ -1,0 +1,114 @@
+// @postgres 17
+// A repository that is taken over, fills up, loses files, and receives a damaged page.
+import assert from "node:assert/strict";
+import { closeSync, existsSync, openSync, readdirSync, rmSync, writeSync } from "node:fs";
+import { join } from "node:path";
+import { after } from "node:test";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { programDirectory } from "../../../src/postgres/backups/pgbackrest.js";
+import { runTool, temporaryDirectory } from "../../harness/installation.js";
+import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
+import { readyToArchive, succeed } from "../../support/backups.js";
+import { pgReplica, psql } from "../../support/commands.js";
+import { smallDisk } from "../prepare/small-disk.js";
+
+const directory = temporaryDirectory();
+const repository = join(directory, "repository");
+const backups = join(repository, "backup/main");
+const setup = ["backup", "setup", "--repo", repository, "--yes"];
+const disk = smallDisk(repository, 200);
+
+const { scenario } = useCluster({ names: ["a"], settings: readyToArchive });
+after(async () => {
+  await waitFor("the volume to be unused", () => {
+    disk.remove();
+    return true;
+  });
+  rmSync(directory, { recursive: true });
+});
+
+const fulls = () =>
+  readdirSync(backups).filter((name) => name.endsWith("F") && existsSync(join(backups, name, "backup.manifest")));
+const onlyFulls = (...labels: unknown[]) =>
+  waitFor(`only ${labels} to be left`, () => fulls().join() === labels.join() || fulls().join(), 60_000);
+const backUp = async (cluster: DemoCluster) => /backup (\S+)/.exec(await succeed(cluster, "a", "backup", "now"))?.[1];
+const keep = (cluster: DemoCluster, count: number) =>
+  succeed(cluster, "a", "config", "set", `backup.keep=${count}`, "--yes");
+
+async function doctorReports(cluster: DemoCluster, pattern: RegExp): Promise<void> {
+  const reports = async () => {
+    const { out } = await pgReplica(cluster, "a", "doctor");
+    return pattern.test(out.replace(/\s+/g, " ")) || out;
+  };
+  await waitFor(`doctor to report ${pattern}`, reports, 60_000, 500);
+}
+
+scenario("a dry run refuses an option that only a backup would read, and writes nothing", async (cluster) => {
+  const { err } = await pgReplica(cluster, "a", ...setup, "--dry-run", "--option", "start-fast=maybe");
+  assert.match(err, /pgbackrest backup would fail: .*'start-fast'/);
+  await succeed(cluster, "a", ...setup, "--dry-run");
+  assert.deepEqual(readdirSync(repository), []);
+});
+
+scenario("a backup that pg_replica did not take outlasts the default retention", async (cluster) => {
+  await succeed(cluster, "a", ...setup);
+  const [first] = fulls();
+  const config = `--config=${cluster.node("a").pgdata}/pg_replica/pgbackrest.conf`;
+  const disown = [config, "--stanza=main", "annotate", `--set=${first}`, "--annotation=pg_replica-job="];
+  // The expiry after the backup may still hold the lock.
+  await waitFor("the annotation to be removed", () =>
+    runTool(join(programDirectory(), "pgbackrest"), disown).then(() => true),
+  );
+  const later = [await backUp(cluster), await backUp(cluster)];
+  await doctorReports(cluster, /was not taken by pg_replica/);
+  assert.deepEqual(fulls(), [first, ...later]);
+});
+
+scenario("lowering backup.keep frees a full repository", async (cluster) => {
+  const newest = fulls().at(-1);
+  disk.shrinkToContent();
+  assert.match((await pgReplica(cluster, "a", "backup", "now")).err, /No space left/);
+  await doctorReports(cluster, /lower "backup.keep"/);
+  await keep(cluster, 1);
+  await waitFor("the older backups to expire", () => (fulls()[0] ?? "") >= (newest ?? ""), 60_000);
+  await onlyFulls(await backUp(cluster));
+  disk.resize(200);
+});
+
+scenario(
+  "an incremental backup whose full backup was removed is not listed, and doctor reports it",
+  async (cluster) => {
+    await succeed(cluster, "a", "backup", "now", "--type", "incr");
+    for (const label of fulls()) rmSync(join(backups, label), { recursive: true });
+    const { out, err } = await pgReplica(cluster, "a", "backup", "list");
+    assert.match(out, /there are no backups/);
+    assert.match(err, /I cannot be restored/);
+    // Any change of the configuration makes the primary read the repository.
+    await succeed(cluster, "a", "config", "set", "backup.scratch_directory=/var/tmp", "--yes");
+    await doctorReports(cluster, /have been removed from the repository/);
+  },
+);
+
+scenario("backup setup takes a backup if the repository in use has been emptied", async (cluster) => {
+  await backUp(cluster);
+  // This shows that the expiry has ended, which would write to the repository.
+  await doctorReports(cluster, /^(?!.*\(backup\)).*Recoverable/);
+  assert.doesNotMatch(await succeed(cluster, "a", ...setup), /took/);
+  for (const name of readdirSync(repository)) rmSync(join(repository, name), { recursive: true, maxRetries: 5 });
+  assert.match(await succeed(cluster, "a", ...setup), /took full backup/);
+});
+
+scenario("a damaged page is reported, and the last sound backup stays", async (cluster) => {
+  const [sound] = fulls();
+  const sql = async (text: string) => (await psql(cluster, cluster.connectionString(), text)).out;
+  await sql("CREATE TABLE rotten WITH (autovacuum_enabled = off) AS SELECT 1 AS id");
+  await sql("CHECKPOINT");
+  const path = await sql("SELECT pg_relation_filepath('rotten')");
+  const file = openSync(join(cluster.node("a").pgdata, path), "r+");
+  writeSync(file, "damaged", 5000);
+  closeSync(file);
+  assert.match((await pgReplica(cluster, "a", "backup", "now")).err, new RegExp(`invalid page checksum.*${path}`));
+  await onlyFulls(sound, await backUp(cluster));
+  await doctorReports(cluster, /invalid checksums/);
+});
