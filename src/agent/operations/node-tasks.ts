@@ -4,7 +4,7 @@
  */
 
 import { staleStep } from "../../control/operations/conflict.js";
-import { activeOperation, isAtStep } from "../../control/operations/progress.js";
+import { activeOperation, isAtStep, isRetrying } from "../../control/operations/progress.js";
 import type { Facts, Failure, Operation, Plan, StepId } from "../../control/operations/record.js";
 import { Queue } from "../../storage/queue.js";
 import type { NodeContext } from "../context.js";
@@ -48,6 +48,7 @@ interface Running {
   readonly isWanted: () => boolean;
   readonly controller: AbortController;
   readonly outcome: Promise<TaskOutcome>;
+  hasReportedFailure?: boolean;
 }
 
 /** A request is answered after this long even if its task is still running. */
@@ -84,10 +85,11 @@ export class NodeTasks {
     const { id, plan } = operation;
     const key = JSON.stringify([step.operation, step.index, isRollback, name]);
     const call = { kind: plan.kind, operation: id, name, input, plan };
-    const task = this.#last?.key === key ? this.#last : this.#start(key, operation, call, isWanted);
+    // The leader that got a failure may be replaced before the log has it. A rollback's failures never enter the log.
+    const isRetry = this.#last?.hasReportedFailure && (isRetrying(operation) || isRollback);
+    const task = this.#last?.key === key && !isRetry ? this.#last : this.#start(key, operation, call, isWanted);
     const outcome = await withTimeout(clock, longPollMs, task.outcome);
-    // The next request comes from a retry of the step.
-    if (outcome !== undefined && "failure" in outcome && this.#last === task) this.#last = { ...task, key: "" };
+    if (outcome !== undefined && "failure" in outcome) task.hasReportedFailure = true;
     return outcome ?? { progress: this.#progress ?? "starting" };
   }
 

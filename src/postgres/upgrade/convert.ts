@@ -18,10 +18,8 @@ import { UpgradeError } from "./errors.js";
 import { syncAll } from "./files.js";
 import {
   beginChanges,
-  earlierFailure,
   handOver,
   lostBackupRoles,
-  recordFailure,
   restoreStartOptions,
   revokeBackupGrant,
   runStatements,
@@ -54,17 +52,14 @@ export async function convertPrimary(job: Conversion): Promise<Converted> {
   const space = new Workspace(pgdata);
   const site = { root: space.root, signal: job.signal };
   const brief = space.readBrief();
-  if (existsSync(space.journal)) throw earlierFailure(space);
+  if (existsSync(space.journal)) throw new UpgradeError("pg-upgrade", "pg_upgrade was interrupted");
   // pg_upgrade starts the old server, which moves its checkpoint past the standbys'. It therefore runs only once.
   const { state, systemIdentifier, timeline, checkpointLsn, dataChecksums } = readControlFile(pgdata);
   if (state !== "shut down") throw new UpgradeError("pg-upgrade", `the primary's data is "${state}", not shut down`);
   requireConsent(pgdata, brief, job.droppedSlots);
   await finishArchiving(pgdata, brief);
   beginChanges(pgdata, space, brief);
-  await upgradeData(site, pgdata, space, brief, failureLog(pgdata)).catch((error: unknown) => {
-    recordFailure(space, error);
-    throw error;
-  });
+  await upgradeData(site, pgdata, space, brief, failureLog(pgdata));
   askForStandby(pgdata);
   restoreStartOptions(pgdata, space);
   const lowest = Math.max(job.timeline, timeline + 1, newestTimeline(readdirSync(join(pgdata, "pg_wal"))) + 1);

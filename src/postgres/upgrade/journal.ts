@@ -3,14 +3,7 @@ import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import pg from "pg";
-import {
-  copyFileDurably,
-  fsyncDirectory,
-  markDurably,
-  removeFileDurably,
-  replaceFileDurably,
-} from "../../storage/durable-file.js";
-import { readTextSync } from "../../storage/limited-read.js";
+import { copyFileDurably, fsyncDirectory, markDurably, removeFileDurably } from "../../storage/durable-file.js";
 import { askForStandby } from "../config/standby-signal.js";
 import { dataMajor } from "./binaries.js";
 import { UpgradeError } from "./errors.js";
@@ -23,7 +16,6 @@ import { type Brief, versionDirectories, Workspace } from "./workspace.js";
 export const savedSlots = (space: Workspace) => join(space.root, "slots");
 const startOptions = "postmaster.opts";
 const revokedNote = (space: Workspace) => join(space.root, "revoked");
-const failureNote = (space: Workspace) => join(space.root, "failure");
 
 /** From here on, the new version's directories in the tablespaces are this upgrade's. @throws UpgradeError */
 export function beginChanges(pgdata: string, space: Workspace, { to }: Brief): void {
@@ -34,24 +26,6 @@ export function beginChanges(pgdata: string, space: Workspace, { to }: Brief): v
     copyFileDurably(join(pgdata, startOptions), join(space.root, startOptions));
   markDurably(space.journal);
   fsyncDirectory(dirname(space.root));
-}
-
-/** The Raft leader may be replaced before it has recorded a failure. The next one then asks for the same task. */
-export function recordFailure(space: Workspace, error: unknown): void {
-  if (!(error instanceof UpgradeError)) return;
-  const { code, message, hint } = error;
-  try {
-    replaceFileDurably(failureNote(space), JSON.stringify({ code, message, hint }));
-  } catch {
-    // The disk may be full, and the caller reports the original error.
-  }
-}
-
-/** Why the run that began the changes did not finish. */
-export function earlierFailure(space: Workspace): UpgradeError {
-  if (!existsSync(failureNote(space))) return new UpgradeError("pg-upgrade", "pg_upgrade was interrupted");
-  const { code, message, hint } = JSON.parse(readTextSync(failureNote(space))) as UpgradeError;
-  return new UpgradeError(code, message, hint);
 }
 
 /** Runs statements on a stopped cluster, and stops at the first error. */

@@ -119,19 +119,6 @@ test("the rehearsal finds what fails only when the schema is restored, and leave
   for (const object of ["VIEW v", "DATABASE elsewhere", "TABLESPACE space"]) await primary.query(`DROP ${object}`);
 });
 
-test("a conversion that is asked for again reports why pg_upgrade failed the first time", async () => {
-  await primary.query("CREATE VIEW v AS SELECT wal_write_time FROM pg_stat_wal");
-  await prepare(primary);
-  await primary.stop();
-  const cause = /pg_upgrade failed: .*column "wal_write_time" does not exist/;
-  await assert.rejects(convert(["idle"]), cause);
-  await assert.rejects(convert(["idle"]), cause);
-  await undoUpgrade(primary.pgdata);
-  await runTool("/bin/rm", [join(primary.pgdata, "standby.signal")]);
-  await primary.start();
-  await primary.query("DROP VIEW v");
-});
-
 test("an undone upgrade keeps unlogged rows, and the pending changes of a slot that it would have dropped", async () => {
   for (const server of [standby, early]) await (await server.initFromBackup(primary, ["-R"])).start();
   await primary.query("INSERT INTO t VALUES (1001)");
