@@ -165,6 +165,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     loginRoles: createLoginRoles(access.sql),
     markerDatabase,
     countClients: () => countClients(access.sql),
+    terminateReaders: () => access.terminateReaders(),
     close: async () => access.close(),
   };
 }

@@ -244,6 +244,8 @@ export interface LocalServer {
   readonly markerDatabase?: MarkerDatabase;
   /** Counts client sessions, excluding those of this node's agent. */
   countClients(): Promise<number>;
+  /** Ends the sessions whose transactions could block replay. @returns their number */
+  terminateReaders(): Promise<number>;
   close(): Promise<void>;
 }
 

@@ -70,7 +70,7 @@ export function startGenerations(cluster: Cluster): void {
     const node = prefersPrimary && primary !== null ? primary : other.name;
     const plan =
       upgrades && primary !== null
-        ? planUpgrade(process.state, primary, timeoutMs)
+        ? { ...planUpgrade(process.state, primary, timeoutMs), ...(isLatest && { needsAllStandbys: true }) }
         : planRestore(cluster, { node, primary, target, isLatest: isLatest === true, timeoutMs });
     process.command("startOperation", { id: nextOperationId(process.state), plan });
   };

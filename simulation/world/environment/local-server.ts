@@ -199,6 +199,7 @@ export function modelServer(
     probeConnection: () => process.askSupervisor("connect", () => undefined),
     countCommits: (piece) => step("count commits", () => fromLsn(piece.endLsn) - fromLsn(piece.fromLsn)),
     countClients: () => query("count clients", () => 0),
+    terminateReaders: async () => 0,
     holdTransactions: () => query("hold transactions", () => undefined),
     openTransactions: () => query("list transactions", () => []),
     endSessions: () => process.askSupervisor("end sessions", () => undefined),

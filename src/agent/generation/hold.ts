@@ -10,7 +10,7 @@ import { activeOperation } from "../../control/operations/progress.js";
 import type { Token } from "../../control/types.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import { newerToken } from "../../control/values/token.js";
-import { holdFile } from "../../postgres/types.js";
+import { holdFile, type LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
 import type { Reconciler } from "../failover/reconciler.js";
@@ -22,6 +22,7 @@ import type { RestartInPlace } from "../server/restart-in-place.js";
 export interface HoldOptions extends NodeContext {
   readonly store: Pick<StateStore, "readFile" | "writeFile">;
   readonly readBarrier: { readonly caughtUp: boolean };
+  readonly server: Pick<LocalServer, "terminateReaders">;
   readonly inPlace: Pick<RestartInPlace, "plan">;
   readonly reconciler: Pick<
     Reconciler,
@@ -34,6 +35,7 @@ const restartWaitMs = 60_000;
 /** A standby that makes no progress towards the primary's shutdown checkpoint stops after this long. */
 const replayPatienceMs = 10_000;
 const replayPollMs = 20;
+const readerGraceMs = 250;
 
 export class Hold {
   readonly #options: HoldOptions;
@@ -156,12 +158,18 @@ export class Hold {
   }
 
   async #awaitReplay(): Promise<void> {
-    const { state, reconciler, clock } = this.#options;
+    const { state, reconciler, clock, server } = this.#options;
+    let endedAtMs = clock.now();
     let last = { lsn: "0/0", atMs: clock.now() };
     while (state().stop !== undefined && !reconciler.serverGone && clock.now() - last.atMs < replayPatienceMs) {
       const lsn = reconciler.observation?.replayLsn ?? last.lsn;
       if (compareLsn(lsn, finalLsn(state()) ?? "0/0") >= 0) return;
       if (lsn !== last.lsn) last = { lsn, atMs: clock.now() };
+      if (clock.now() - endedAtMs >= readerGraceMs) {
+        // A query can hold up replay, and the stop is about to end it anyway.
+        await server.terminateReaders().catch(() => 0);
+        endedAtMs = clock.now();
+      }
       reconciler.kick();
       await sleep(clock, replayPollMs);
     }

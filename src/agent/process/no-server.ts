@@ -33,6 +33,7 @@ export const noServer: LocalServer = {
   endSessions: async () => {},
   countCommits: refuse,
   countClients: refuse,
+  terminateReaders: refuse,
   inspect: refuse,
   close: async () => undefined,
 };

@@ -12,6 +12,7 @@ interface UpgradeFlags extends TimedFlags, DrainFlags {
   readonly newBindir?: string;
   readonly rehearsal: boolean;
   readonly dropSlots?: true;
+  readonly dropCommitTimestamps?: true;
   readonly allowReclone?: true;
   readonly maxPause?: number;
 }
@@ -28,7 +29,8 @@ export function addUpgradeCommand(program: Command, terminal: Terminal): void {
     )
     .option("--no-rehearsal", "do not try the upgrade on a copy of the schema first")
     .option("--drop-slots", "accept the loss of the replication slots that cannot be carried over")
-    .option("--allow-reclone", "accept that absent and delayed standbys are cloned again")
+    .option("--drop-commit-timestamps", "accept the loss of what track_commit_timestamp has recorded")
+    .option("--allow-reclone", "accept that absent, delayed and failing standbys are cloned again")
     .option(
       "--max-pause <seconds>",
       "roll back after this time (default: 3 times the estimate, at least 45)",
@@ -48,6 +50,7 @@ export function addUpgradeCommand(program: Command, terminal: Terminal): void {
         check: flags.check === true,
         json: flags.format === "json",
         dropSlots: flags.dropSlots === true,
+        dropCommitTimestamps: flags.dropCommitTimestamps === true,
         allowReclone: flags.allowReclone === true,
         maxPauseMs: flags.maxPause === undefined ? undefined : Math.ceil(flags.maxPause * 1000),
         timeoutMs: Math.ceil(flags.timeout * 1000),

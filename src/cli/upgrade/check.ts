@@ -1,7 +1,7 @@
 /** Finds out whether a cluster can be upgraded, and what that would cost. */
 import { randomUUID } from "node:crypto";
 import type { MemberView, NodeView } from "../../control/types.js";
-import type { LostSlot, NodeCheck, Problem } from "../../postgres/upgrade/types.js";
+import type { Holdings, LostSlot, NodeCheck, Problem } from "../../postgres/upgrade/types.js";
 import type { AgentClient } from "../client/agent-client.js";
 import { CliError, describeError, hintOf } from "../errors.js";
 
@@ -30,6 +30,7 @@ export interface UpgradeReport {
   readonly problems: readonly Located[];
   readonly warnings: readonly Located[];
   readonly lostSlots: readonly LostSlot[];
+  readonly losesCommitTimestamps: boolean;
   /** Null without a rehearsal. */
   readonly estimatedPauseMs: number | null;
 }
@@ -58,10 +59,11 @@ export async function checkCluster(agent: AgentClient, view: NodeView, options: 
     throw new CliError("bad-usage", `the cluster already runs PostgreSQL ${from}`, hint);
   }
   const servers = view.members.filter(({ role }) => role !== "witness");
-  const nodes = await Promise.all(servers.map((member) => checkMember(agent, member, primary, options)));
+  const checked = await Promise.all(servers.map((member) => checkMember(agent, member, primary, options)));
+  const main = checked.find(({ node }) => node === primary)?.check;
+  const nodes = checked.map((member) => withOwnLosses(member, main?.holdings));
   const gather = (list: "problems" | "warnings") =>
     nodes.flatMap(({ node, check }) => check?.[list].map((problem) => ({ node, ...problem })) ?? []);
-  const main = nodes.find(({ node }) => node === primary)?.check;
   return {
     from,
     to,
@@ -71,12 +73,44 @@ export async function checkCluster(agent: AgentClient, view: NodeView, options: 
     binaries: nodes.flatMap(({ node, check }) => (check?.binaries ? [{ node, ...check.binaries }] : [])),
     problems: gather("problems"),
     warnings: [...gather("warnings"), ...outdatedPoolers(view)],
-    lostSlots: main?.lostSlots ?? [],
+    lostSlots: nodes.flatMap(({ check }) => check?.lostSlots ?? []),
+    losesCommitTimestamps: main?.holdings?.hasCommitTimestamps === true,
     estimatedPauseMs: typeof main?.rehearsalMs === "number" ? main.rehearsalMs + overheadMs : null,
   };
 }
 
-async function checkMember(agent: AgentClient, { name: node }: MemberView, primary: string, options: CheckOptions) {
+interface CheckedMember {
+  readonly node: string;
+  /** Why it would be cloned again, or null. */
+  readonly reason: string | null;
+  readonly check: NodeCheck | null;
+}
+
+/** A standby gets the primary's pg_control, and copies of only the primary's slots. */
+function withOwnLosses(member: CheckedMember, primary: Holdings | undefined): CheckedMember {
+  const { node, reason, check } = member;
+  if (check?.holdings === undefined || primary === undefined) return member;
+  const { slots, hasChecksums } = check.holdings;
+  const ownSlots = slots.filter((name) => !primary.slots.includes(name));
+  const lostSlots = [
+    ...check.lostSlots,
+    ...ownSlots.map((name) => ({ name, reason: `it exists only on standby "${node}"` })),
+  ];
+  const problems = [...check.problems];
+  if (hasChecksums && !primary.hasChecksums) {
+    const fix = "Use pg_checksums to enable them on every node, or to disable them on this one.";
+    problems.push({ problem: "this standby would lose its data checksums, which the primary lacks", fix });
+  }
+  const lack = primary.hasChecksums && !hasChecksums ? "it lacks the primary's data checksums" : null;
+  return { node, reason: reason ?? lack, check: { ...check, lostSlots, problems } };
+}
+
+async function checkMember(
+  agent: AgentClient,
+  { name: node }: MemberView,
+  primary: string,
+  options: CheckOptions,
+): Promise<CheckedMember> {
   const self = await agent.call("nodeView", { node }).then(({ self }) => self, describeError);
   if (node !== primary && typeof self === "string") return { node, reason: "it cannot be reached", check: null };
   const reason = node === primary || typeof self === "string" ? null : whyLeftBehind(self);

@@ -14,6 +14,7 @@ export interface UpgradeOptions extends CheckOptions, ChangeOptions {
   readonly check: boolean;
   readonly json: boolean;
   readonly dropSlots: boolean;
+  readonly dropCommitTimestamps: boolean;
   readonly allowReclone: boolean;
   readonly maxPauseMs: number | undefined;
   readonly timeoutMs: number;
@@ -43,6 +44,7 @@ export async function runUpgrade(agent: AgentClient, options: UpgradeOptions, te
   const plan = upgradePlan({
     ...{ from, to, primary, standbys, pauseLimitMs, timeoutMs: options.timeoutMs },
     droppedSlots: report.lostSlots.map(({ name }) => name),
+    ...(!options.allowReclone && { needsAllStandbys: true }),
     ...(options.bindir !== undefined && { bindir: options.bindir }),
     ...(options.drain && { drain: options.drain }),
   });
@@ -64,6 +66,8 @@ function printReport(report: UpgradeReport, terminal: Terminal): void {
     ...binaries.map(({ node, version, bindir }) => `${node}: PostgreSQL ${version} in ${bindir}`),
     ...recloned.map(({ node, reason }) => `${node}: would be cloned again, because ${reason}`),
     ...lostSlots.map(({ name, reason }) => `replication slot "${name}" would be lost: ${reason}`),
+    ...(report.losesCommitTimestamps ? ["the commit timestamps of past transactions would be lost"] : []),
+    "the counters in the pg_stat views would start again at zero",
     ...(estimatedPauseMs === null ? [] : [`estimated pause: ${inSeconds(estimatedPauseMs)}`]),
   ];
   for (const line of facts) terminal.print(printable(line));
@@ -76,7 +80,8 @@ function printReport(report: UpgradeReport, terminal: Terminal): void {
 }
 
 /** @throws CliError */
-function requireReady({ to, problems, recloned, lostSlots }: UpgradeReport, options: UpgradeOptions): void {
+function requireReady(report: UpgradeReport, options: UpgradeOptions): void {
+  const { to, problems, recloned, lostSlots } = report;
   const quoted = (names: readonly string[]) => names.map((name) => `"${name}"`).join(", ");
   if (problems.length > 0) {
     const count = `${problems.length} ${problems.length === 1 ? "problem" : "problems"}`;
@@ -89,6 +94,10 @@ function requireReady({ to, problems, recloned, lostSlots }: UpgradeReport, opti
   if (lostSlots.length > 0 && !options.dropSlots) {
     const message = `the upgrade would drop replication slots: ${quoted(lostSlots.map(({ name }) => name))}`;
     throw new CliError("not-confirmed", message, "Add --drop-slots if their consumers can start afresh.");
+  }
+  if (report.losesCommitTimestamps && !options.dropCommitTimestamps) {
+    const hint = "Add --drop-commit-timestamps if nothing needs pg_xact_commit_timestamp() for existing rows.";
+    throw new CliError("not-confirmed", "the upgrade would drop the recorded commit timestamps", hint);
   }
 }
 

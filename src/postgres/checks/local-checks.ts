@@ -7,6 +7,7 @@ import { checkHooks, type HookCommands } from "./hooks.js";
 import { checkMemoryLimit, memoryLimit } from "./memory-limit.js";
 import { checkServerTls } from "./server-tls.js";
 import { type Installation, readStartSettings, type StartSettings } from "./settings.js";
+import { checkStaleIndexes } from "./stale-indexes.js";
 import * as startup from "./startup.js";
 import {
   checkConfigurationSyntax,
@@ -75,6 +76,7 @@ export class LocalChecks {
       ["restart", () => checkServerTls(installation, values)],
       ["memory", async () => checkMemoryLimit(values, await memoryLimit())],
       ["debian", () => checkDebianFiles(installation)],
+      ["indexes", () => checkStaleIndexes(installation.pgdata)],
       ["repair", () => checkPastRepairs(installation)],
       ["hooks", () => checkHooks(hooks, installation.pgdata)],
       [

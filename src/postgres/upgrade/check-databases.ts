@@ -1,6 +1,7 @@
-/** The checks of an upgrade that concern state which a copy of the schema does not have. They run on the primary. */
+/** The checks of an upgrade that concern state which a copy of the schema does not have. */
+import { isUserSlot } from "../../control/retention/slot-rules.js";
 import type { LiveServer } from "./live-server.js";
-import type { Problem } from "./types.js";
+import type { Holdings, Problem } from "./types.js";
 
 interface Check {
   /** Returns a `name` for each case. */
@@ -38,22 +39,34 @@ const obstacles: readonly Check[] = [
   },
 ];
 
-/** From this version on, pg_upgrade keeps the state of subscriptions. */
-const subscriptionsKeptSince = 17;
-
-/** Each database has its own list. */
-const unfinishedTables: Check = {
-  sql: `SELECT format('%s of subscription "%s"', srrelid::regclass, subname) AS name
-          FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid WHERE srsubstate NOT IN ('i', 'r')`,
-  problem: (name) => `table ${name} is being synchronized, which pg_upgrade refuses`,
-  fix: "Wait until the initial copy has finished.",
-};
-
-const forgottenSubscriptions: Check = {
-  sql: "SELECT subname AS name FROM pg_subscription",
-  problem: (name) => `subscription "${name}" will be disabled, and will forget its tables and its position`,
-  fix: "Stop writes on the publisher and let it catch up first. Afterwards, run ALTER SUBSCRIPTION with ENABLE and with REFRESH PUBLICATION WITH (copy_data = false), and only then resume the writes.",
-};
+const obstaclesInEachDatabase: readonly Check[] = [
+  {
+    sql: `SELECT format('%s of subscription "%s"', srrelid::regclass, subname) AS name
+            FROM pg_subscription_rel JOIN pg_subscription s ON s.oid = srsubid WHERE srsubstate NOT IN ('i', 'r')`,
+    problem: (name) => `table ${name} is being synchronized, which pg_upgrade refuses`,
+    fix: "Wait until the initial copy has finished.",
+  },
+  {
+    sql: `SELECT format('%s in database "%s"', indexrelid::regclass, current_database()) AS name
+            FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE relkind = 'i' AND NOT indisvalid`,
+    problem: (name) => `index ${name} is invalid, and pg_upgrade would drop it`,
+    fix: "Rebuild it or drop it. If it is being built, wait for that.",
+  },
+  {
+    // A recreated information_schema has high OIDs too.
+    sql: `SELECT format('%s in database "%s"', pg_describe_object(o.tableoid, o.oid, 0), current_database()) AS name
+            FROM (SELECT tableoid, oid, relnamespace, relkind = 'r' AND relname !~ '^sql_' FROM pg_class WHERE relkind IN ('r', 'm', 'v', 'S')
+                  UNION ALL SELECT tableoid, oid, pronamespace, proname !~ '^_pg_' FROM pg_proc
+                  UNION ALL SELECT tableoid, oid, oprnamespace, true FROM pg_operator
+                  UNION ALL SELECT tableoid, oid, cfgnamespace, true FROM pg_ts_config
+                  UNION ALL SELECT tableoid, oid, dictnamespace, true FROM pg_ts_dict) o (tableoid, oid, namespace, is_unknown)
+            JOIN pg_namespace n ON n.oid = namespace
+           WHERE o.oid >= 16384 AND (nspname = 'pg_catalog' OR nspname = 'information_schema' AND is_unknown)
+             AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = o.tableoid AND objid = o.oid AND deptype IN ('e', 'i'))`,
+    problem: (name) => `${name} is in a system schema, and pg_upgrade would drop it`,
+    fix: "Move it to another schema, or drop it and create it again after the upgrade.",
+  },
+];
 
 const foreignStandbys: Check = {
   sql: `SELECT application_name AS name FROM pg_stat_replication r
@@ -73,15 +86,21 @@ async function run(server: LiveServer, checks: readonly Check[], database: strin
   return problems;
 }
 
-export async function checkDatabases(server: LiveServer, from: number): Promise<Problem[]> {
+/** For the primary. */
+export async function checkDatabases(server: LiveServer): Promise<Problem[]> {
   const problems = await run(server, obstacles);
-  if (from < subscriptionsKeptSince) return problems;
-  const sql = "SELECT DISTINCT datname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datallowconn";
-  for (const { datname } of await server.rows<{ datname: string }>(null, sql))
-    problems.push(...(await run(server, [unfinishedTables], datname)));
+  for (const database of await server.databases())
+    problems.push(...(await run(server, obstaclesInEachDatabase, database)));
   return problems;
 }
 
-export function databaseWarnings(server: LiveServer, from: number): Promise<Problem[]> {
-  return run(server, [foreignStandbys, ...(from < subscriptionsKeptSince ? [forgottenSubscriptions] : [])]);
+export function databaseWarnings(server: LiveServer): Promise<Problem[]> {
+  return run(server, [foreignStandbys]);
+}
+
+export async function readHoldings(server: LiveServer): Promise<Holdings> {
+  const sql = `SELECT current_setting('data_checksums')::bool AS "hasChecksums", current_setting('track_commit_timestamp')::bool AS "hasCommitTimestamps",
+    ARRAY(SELECT slot_name::text FROM pg_replication_slots WHERE NOT temporary) AS slots`;
+  const [row] = (await server.rows<Holdings>(null, sql)) as [Holdings];
+  return { ...row, slots: row.slots.filter(isUserSlot) };
 }

@@ -92,7 +92,7 @@ const megabyte = 2 ** 20;
 const firstUserOid = 16384;
 const largeObjectFiles = [2613, 2683];
 
-/** The primary holds the new catalogs, their dump and the parcel; a rehearsal needs as much for the old ones. */
+/** The primary holds the new catalogs, their dump and the parcel; a rehearsal adds the old ones, and a standby with both. */
 export async function checkSpace(
   node: NodeFiles,
   space: Workspace,
@@ -112,7 +112,7 @@ export async function checkSpace(
   for (const path of [join(pgdata, "base"), ...spaces]) bytes += await newBytes(path, true);
   const walBytes = 4 * readControlFile(pgdata).walSegmentBytes;
   const needs: Array<[string, number]> = [
-    [pgdata, (isPrimary ? 3 : 1.5) * bytes + walBytes + 64 * megabyte],
+    [pgdata, (isPrimary ? 5 : 1.5) * bytes + (isPrimary ? 2 : 1) * walBytes + 64 * megabyte],
     [realpathSync(join(pgdata, "pg_wal")), walBytes],
   ];
   const problems: Problem[] = [];

@@ -1,5 +1,6 @@
 /** The work on the new primary after an upgrade. A failure here is left to the operator, because the upgrade stands. */
 import { describeError } from "../../control/errors.js";
+import { checkStaleIndexes } from "../checks/stale-indexes.js";
 import { LiveServer } from "./live-server.js";
 import type { Chores, LiveNode } from "./types.js";
 
@@ -65,22 +66,14 @@ export async function analyzeFully(node: LiveNode, isAll: boolean, signal?: Abor
   };
 }
 
-/** From PostgreSQL 17 on, pg_upgrade keeps the state of subscriptions. */
-async function forgottenSubscriptions(server: LiveServer, from: number): Promise<Array<{ name: string }>> {
-  return from >= 17 ? [] : server.rows(null, "SELECT subname AS name FROM pg_subscription WHERE NOT subenabled");
-}
-
 const outdatedSql = `SELECT quote_ident(name) AS name, default_version AS version FROM pg_available_extensions
   WHERE installed_version <> default_version ORDER BY 1`;
 
-/** Does what the script that pg_upgrade writes would do, and names the subscriptions that it has left disabled. */
-export async function updateExtensions(node: LiveNode, from: number, signal?: AbortSignal): Promise<Chores> {
+/** Does what the script that pg_upgrade writes would do, and names what is left to rebuild. */
+export async function updateExtensions(node: LiveNode, signal?: AbortSignal): Promise<Chores> {
   const server = await LiveServer.open(node, signal);
   const updated = new Set<string>();
-  const warnings = (await forgottenSubscriptions(server, from)).map(
-    ({ name }) =>
-      `subscription "${name}" is disabled; run ALTER SUBSCRIPTION with ENABLE, and with REFRESH PUBLICATION WITH (copy_data = false)`,
-  );
+  const warnings: string[] = [];
   for (const database of await server.databases()) {
     await server.session(
       database,
@@ -99,5 +92,6 @@ export async function updateExtensions(node: LiveNode, from: number, signal?: Ab
       tableLimitMs,
     );
   }
-  return { messages: [...updated], warnings: warnings.slice(0, mostWarnings) };
+  const reminders = (await checkStaleIndexes(node.pgdata)).map(({ problem, fix }) => `${problem}. ${fix}`);
+  return { messages: [...updated, ...reminders], warnings: warnings.slice(0, mostWarnings) };
 }

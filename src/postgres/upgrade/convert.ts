@@ -1,11 +1,10 @@
-/** Upgrades the stopped primary's data into a new directory. The old one stays usable until the new server is started. */
+/** Upgrades the stopped primary's data into a new directory. The old one stays usable until the commit. */
 import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import pg from "pg";
-import { isUserSlot } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { staleIndexesFile } from "../checks/stale-indexes.js";
 import { askForStandby } from "../config/standby-signal.js";
 import { archiveQueue } from "../prepare/archive.js";
 import { stagingPlace } from "../prepare/mounts.js";
@@ -22,13 +21,16 @@ import {
   lostBackupRoles,
   restoreStartOptions,
   revokeBackupGrant,
-  runStatements,
   savedSlots,
 } from "./journal.js";
-import { describeUpgrade } from "./manifest.js";
+import { recordStamps, requireFitForNew } from "./linked-files.js";
+import { describeUpgrade, findLinks } from "./manifest.js";
 import { writeParcel } from "./parcel.js";
 import { runPgUpgrade } from "./pg-upgrade.js";
-import { hideSlots, slotNames } from "./slots.js";
+import { tryStart } from "./scratch-cluster.js";
+import { runStatements } from "./single-user.js";
+import { createSlotSql, hideSlots, requireKnownSlots, slotNames } from "./slots.js";
+import { readProgress, type Statement } from "./subscriptions.js";
 import type { Converted } from "./types.js";
 import { type Worksite, work } from "./workers.js";
 import { type Brief, versionDirectories, Workspace } from "./workspace.js";
@@ -41,6 +43,8 @@ export interface Conversion {
   readonly timeline: number;
   /** The slots whose loss the operator has accepted. */
   readonly droppedSlots: readonly string[];
+  /** Receives the output of a failed pg_upgrade. The default is `failureLog`. */
+  readonly logFile?: string;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -56,12 +60,22 @@ export async function convertPrimary(job: Conversion): Promise<Converted> {
   // pg_upgrade starts the old server, which moves its checkpoint past the standbys'. It therefore runs only once.
   const { state, systemIdentifier, timeline, checkpointLsn, dataChecksums } = readControlFile(pgdata);
   if (state !== "shut down") throw new UpgradeError("pg-upgrade", `the primary's data is "${state}", not shut down`);
-  requireConsent(pgdata, brief, job.droppedSlots);
+  requireKnownSlots(pgdata, [...job.droppedSlots, ...brief.slots.map(({ name }) => name)]);
   await finishArchiving(pgdata, brief);
   beginChanges(pgdata, space, brief);
-  await upgradeData(site, pgdata, space, brief, failureLog(pgdata));
+  await recordStamps(pgdata, space);
+  // Otherwise the old server would start in recovery, and pg_upgrade would refuse it.
+  removeFileDurably(join(pgdata, "standby.signal"));
+  await hideSlots(pgdata, savedSlots(space), brief);
+  await revokeBackupGrant(site, pgdata, space, brief);
+  const progress = await readProgress(site, pgdata, brief);
+  const { superuser } = brief;
+  const old = { ...brief.old, pgdata, major: brief.from };
+  const target = { pgdata: space.data, bindir: brief.bindir, major: brief.to, superuser };
+  await runPgUpgrade(site, { old, target, superuser, logFile: job.logFile ?? failureLog(pgdata) });
   askForStandby(pgdata);
   restoreStartOptions(pgdata, space);
+  await tryStart(site, target, old, true);
   const lowest = Math.max(job.timeline, timeline + 1, newestTimeline(readdirSync(join(pgdata, "pg_wal"))) + 1);
   const carriedSlots = slotNames(space.data);
   const forkLsn = await continueTimelines(
@@ -71,13 +85,17 @@ export async function convertPrimary(job: Conversion): Promise<Converted> {
     { timeline, history: readHistory(pgdata, timeline) },
     lowest,
   );
-  await completeCluster(site, space, brief, carriedSlots);
+  await completeCluster(site, space, brief, carriedSlots, progress);
+  const links = await findLinks(old, target);
+  await requireFitForNew(pgdata, space, links);
+  listStaleIndexes(space, brief, links);
   const control = readControlFile(space.data);
-  const { manifest, created } = await describeUpgrade(
-    { pgdata, major: brief.from },
-    { pgdata: space.data, major: brief.to },
-    { systemIdentifier, timeline, checkpointLsn, dataChecksums },
-  );
+  const { manifest, created } = describeUpgrade(target, links, {
+    systemIdentifier,
+    timeline,
+    checkpointLsn,
+    dataChecksums,
+  });
   const unsynced = [...created, "."].map((path) => join(space.data, path));
   await Promise.all([
     writeParcel(space.parcel, { pgdata: space.data, systemIdentifier: control.systemIdentifier }, manifest),
@@ -88,18 +106,10 @@ export async function convertPrimary(job: Conversion): Promise<Converted> {
   return { systemIdentifier: control.systemIdentifier, timeline: control.timeline, forkLsn, endLsn, carriedSlots };
 }
 
-/** The part that a rehearsal also runs. */
-export async function upgradeData(site: Worksite, pgdata: string, space: Workspace, brief: Brief, logFile: string) {
-  // Otherwise the old server would start in recovery, and pg_upgrade would refuse it.
-  removeFileDurably(join(pgdata, "standby.signal"));
-  await hideSlots(pgdata, savedSlots(space), brief);
-  await revokeBackupGrant(site, pgdata, space, brief);
-  await runPgUpgrade(site, {
-    old: { ...brief.old, pgdata },
-    target: { pgdata: space.data, bindir: brief.bindir, major: brief.to },
-    superuser: brief.superuser,
-    logFile,
-  });
+function listStaleIndexes({ data }: Workspace, { staleIndexes }: Brief, links: ReadonlyMap<string, string>): void {
+  const list = staleIndexes.map((index) => ({ ...index, path: links.get(index.path) })).filter(({ path }) => path);
+  if (list.length > 0)
+    writeFileSync(join(data, staleIndexesFile), `${JSON.stringify(list, null, 2)}\n`, { mode: 0o640 });
 }
 
 /** The swap discards the old WAL, and a backup tool refuses it once it has seen the new version's. */
@@ -115,14 +125,6 @@ async function finishArchiving(pgdata: string, { old }: Brief): Promise<void> {
   replaceFileDurably(failureLog(pgdata), `${problem}\n`);
   const hint = `Let the archiver catch up first. The cause is in "${failureLog(pgdata)}" on that node.`;
   throw new UpgradeError("not-archived", `could not archive ${describeFiles(left)}`, hint);
-}
-
-function requireConsent(pgdata: string, { slots }: Brief, dropped: readonly string[]): void {
-  const known = [...dropped, ...slots.map(({ name }) => name)];
-  const name = slotNames(pgdata).find((name) => isUserSlot(name) && !known.includes(name));
-  if (name === undefined) return;
-  const message = `replication slot "${name}" would be lost, which the check did not foresee`;
-  throw new UpgradeError("new-slot", message, "Run the upgrade again.");
 }
 
 /**
@@ -148,25 +150,25 @@ async function continueTimelines(
 
 /**
  * Creates the carried slots again, because pg_resetwal has removed their WAL. The start also records wal_level, without
- * which a standby would refuse the data. It reads no file that the old version shares.
+ * which a standby would refuse the data.
  */
 async function completeCluster(
   site: Worksite,
   space: Workspace,
   brief: Brief,
   carried: readonly string[],
+  progress: readonly Statement[],
 ): Promise<void> {
   const roles = lostBackupRoles(brief);
-  const statements = new Map([[brief.database, roles === null ? [] : [`GRANT pg_checkpoint TO ${roles}`]]]);
   for (const name of carried) rmSync(join(space.data, "pg_replslot", name), { recursive: true });
-  for (const { name, database, plugin, isTwoPhase, isFailover } of brief.slots) {
-    if (!carried.includes(name)) continue;
-    const args = [pg.escapeLiteral(name), pg.escapeLiteral(plugin), false, isTwoPhase, isFailover].join(", ");
-    statements.set(database, [
-      ...(statements.get(database) ?? []),
-      `SELECT pg_catalog.pg_create_logical_replication_slot(${args})`,
-    ]);
-  }
+  const statements = [
+    ...(roles === null ? [] : [{ database: brief.database, sql: `GRANT pg_checkpoint TO ${roles}` }]),
+    ...progress,
+    ...brief.slots.filter(({ name }) => carried.includes(name)).map((slot) => ({ ...slot, sql: createSlotSql(slot) })),
+  ];
   const cluster = { pgdata: space.data, bindir: brief.bindir };
-  for (const [database, list] of statements) await runStatements(site, cluster, database, list, ["fsync=off"]);
+  for (const database of new Set([brief.database, ...statements.map(({ database }) => database)])) {
+    const list = statements.flatMap((statement) => (statement.database === database ? statement.sql : []));
+    await runStatements(site, cluster, database, list, ["fsync=off"]);
+  }
 }

@@ -7,6 +7,7 @@ export class UpgradeError extends Error {
       | "no-superuser"
       | "pg-upgrade"
       | "not-identical"
+      | "changed-files"
       | "bad-parcel"
       | "new-slot"
       | "not-archived"

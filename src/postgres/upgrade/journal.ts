@@ -7,10 +7,11 @@ import { copyFileDurably, fsyncDirectory, markDurably, removeFileDurably } from 
 import { askForStandby } from "../config/standby-signal.js";
 import { dataMajor } from "./binaries.js";
 import { UpgradeError } from "./errors.js";
+import { requireFitForOld } from "./linked-files.js";
 import { isolatedSettings } from "./pg-upgrade.js";
-import type { Cluster } from "./scratch-cluster.js";
+import { runStatements } from "./single-user.js";
 import { restoreSlots } from "./slots.js";
-import { endWorkers, type Worksite, work } from "./workers.js";
+import { endWorkers, type Worksite } from "./workers.js";
 import { type Brief, versionDirectories, Workspace } from "./workspace.js";
 
 export const savedSlots = (space: Workspace) => join(space.root, "slots");
@@ -26,19 +27,6 @@ export function beginChanges(pgdata: string, space: Workspace, { to }: Brief): v
     copyFileDurably(join(pgdata, startOptions), join(space.root, startOptions));
   markDurably(space.journal);
   fsyncDirectory(dirname(space.root));
-}
-
-/** Runs statements on a stopped cluster, and stops at the first error. */
-export async function runStatements(
-  site: Worksite,
-  { pgdata, bindir }: Cluster,
-  database: string,
-  statements: readonly string[],
-  settings: readonly string[] = [],
-): Promise<void> {
-  const all = [...settings, "exit_on_error=on", "default_transaction_read_only=off"];
-  const args = ["--single", "-j", "-D", pgdata, ...all.flatMap((setting) => ["-c", setting]), "--", database];
-  await work(site, bindir, "postgres", args, { input: statements.map((statement) => `${statement};\n\n`).join("") });
 }
 
 /** The roles need pg_start_backup for a rewind. PostgreSQL 15 has replaced it, so pg_upgrade would fail on the grant. */
@@ -73,6 +61,7 @@ export function handOver(space: Workspace, staging: string): void {
 /**
  * Returns the data directory to the old version after an upgrade that was not committed, however far that got, and removes
  * the workspace. A former primary has written WAL meanwhile, but only on its own timeline and after the standbys' last record.
+ * @throws UpgradeError if the data is no longer fit for the old version, which then cannot start
  */
 export async function undoUpgrade(pgdata: string): Promise<void> {
   const space = new Workspace(pgdata);
@@ -93,7 +82,10 @@ async function discard(space: Workspace): Promise<void> {
 
 async function undoChanges(pgdata: string, space: Workspace, brief: Brief): Promise<void> {
   const control = join(pgdata, "global", "pg_control");
-  if (existsSync(`${control}.old`) && !existsSync(control)) renameSync(`${control}.old`, control);
+  if (existsSync(`${control}.old`) && !existsSync(control)) {
+    await requireFitForOld(pgdata, space, `${control}.old`);
+    renameSync(`${control}.old`, control);
+  }
   fsyncDirectory(dirname(control));
   restoreSlots(pgdata, savedSlots(space));
   if (existsSync(revokedNote(space))) {

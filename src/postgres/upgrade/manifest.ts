@@ -55,33 +55,38 @@ const primaryOnly = /^(?:pg_replslot|pg_wal\/archive_status)\/./;
 
 type Directory = { readonly pgdata: string; readonly major: number };
 
-/** @returns also the new files and directories, which are not durable yet */
-export async function describeUpgrade(
-  old: Directory,
-  target: Directory,
-  source: Manifest["source"],
-): Promise<{ manifest: Manifest; created: string[] }> {
-  const stat = (pgdata: string, path: string) => lstatSync(join(pgdata, path), { bigint: true });
+const stat = (pgdata: string, path: string) => lstatSync(join(pgdata, path), { bigint: true });
+
+/** Maps the old path of each linked relation's first segment to its new one. */
+export async function findLinks(old: Directory, target: Directory): Promise<Map<string, string>> {
   const byInode = new Map<string, string>();
   for await (const path of unhurried(listData(old.pgdata, old.major, ["base"]).files)) {
     if (relationFile(path)?.suffix !== "") continue;
     const { dev, ino } = stat(old.pgdata, path);
     byInode.set(`${dev}:${ino}`, path);
   }
+  const links = new Map<string, string>();
+  for await (const path of unhurried(listData(target.pgdata, target.major, ["base"]).files)) {
+    if (relationFile(path)?.suffix !== "") continue;
+    const { dev, ino } = stat(target.pgdata, path);
+    const from = byInode.get(`${dev}:${ino}`);
+    if (from !== undefined) links.set(from, path);
+  }
+  return links;
+}
+
+/** @returns also the new files and directories, which are not durable yet */
+export function describeUpgrade(
+  target: Directory,
+  links: ReadonlyMap<string, string>,
+  source: Manifest["source"],
+): { manifest: Manifest; created: string[] } {
   const top = ownEntries.filter((name) =>
     lstatSync(join(target.pgdata, name), { throwIfNoEntry: false })?.isDirectory(),
   );
   const { directories, files } = listData(target.pgdata, target.major, top);
-  const linked = new Map<string, string>();
-  const unlogged = new Set<string>();
-  for await (const path of unhurried(files)) {
-    const file = relationFile(path);
-    if (file?.fork === "_init") unlogged.add(file.relation);
-    if (file?.suffix !== "") continue;
-    const { dev, ino } = stat(target.pgdata, path);
-    const from = byInode.get(`${dev}:${ino}`);
-    if (from !== undefined) linked.set(path, from);
-  }
+  const linked = new Set(links.values());
+  const initialForks = new Set(files.filter((path) => path.endsWith("_init")));
   // A visibility map must agree with the node's own pages, so a standby never gets the primary's.
   const created = ["PG_VERSION", ...files].filter((path) => {
     const file = relationFile(path);
@@ -92,7 +97,7 @@ export async function describeUpgrade(
     tablespaces: versionDirectories(target.pgdata, target.major).map(({ oid }) => oid),
     directories: directories.filter((path) => !primaryOnly.test(path)),
     // A standby has only the initial fork of an unlogged relation.
-    links: [...linked].flatMap(([to, from]) => (unlogged.has(to) ? [] : [[from, to]])),
+    links: [...links].filter(([, to]) => !initialForks.has(`${to}_init`)),
     files: created
       .filter((path) => !primaryOnly.test(path))
       .map((path) => [path, Number(stat(target.pgdata, path).size)]),

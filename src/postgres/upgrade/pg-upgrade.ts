@@ -8,10 +8,10 @@ import { ToolError } from "../server/tools.js";
 import { UpgradeError } from "./errors.js";
 import { type Cluster, quietSettings, restoreSettings, serverOptions, withSocketDirectory } from "./scratch-cluster.js";
 import type { NodeFiles } from "./types.js";
-import { type Worksite, work } from "./workers.js";
+import { sessionEnvironment, type Worksite, work } from "./workers.js";
 
 export interface PgUpgrade {
-  readonly old: NodeFiles;
+  readonly old: NodeFiles & { readonly major: number };
   readonly target: Cluster & { readonly major: number };
   readonly superuser: string;
   /** Receives the full output of a failure, which can quote passwords from the schema. */
@@ -34,14 +34,16 @@ export async function runPgUpgrade(site: Worksite, { old, target, superuser, log
   await writeFile(hba, "local all all trust\n");
   await rm(logFile, { force: true });
   await withSocketDirectory(async (sockets) => {
-    await work(site, target.bindir, "pg_upgrade", [
+    const args = [
       ...["--link", `--jobs=${Math.min(8, availableParallelism())}`, ...(target.major >= 15 ? ["--no-sync"] : [])],
       ...[`--username=${superuser}`, `--socketdir=${sockets}`],
       ...[`--old-bindir=${old.bindir}`, `--old-datadir=${old.pgdata}`],
       ...[`--new-bindir=${target.bindir}`, `--new-datadir=${target.pgdata}`],
       `--old-options=${serverOptions([...isolatedSettings(old), `hba_file=${hba}`])}`,
       `--new-options=${serverOptions(restoreSettings)}`,
-    ]).catch(async (error: unknown) => {
+    ];
+    const environment = sessionEnvironment(old.major);
+    await work(site, target.bindir, "pg_upgrade", args, { environment }).catch(async (error: unknown) => {
       throw error instanceof ToolError && error.code === "TOOL_FAILED"
         ? await explain(error, site.root, logFile)
         : error;

@@ -3,6 +3,8 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { databaseOf } from "../client/conninfo.js";
 import { dataMajor, expectBinaries, findBinaries, notInstalled } from "./binaries.js";
+import { findStaleIndexes } from "./indexes.js";
+import { compareInstallations, type Differences } from "./installation.js";
 import { LiveServer } from "./live-server.js";
 import { createCluster, type Origin, readOrigin } from "./scratch-cluster.js";
 import { sortSlots } from "./slots.js";
@@ -21,11 +23,13 @@ const backupRolesSql = `
 SELECT DISTINCT rolname AS name FROM pg_proc, aclexplode(proacl) a JOIN pg_roles r ON r.oid = a.grantee
  WHERE proname = 'pg_start_backup' AND pronamespace = 'pg_catalog'::regnamespace AND rolreplication AND grantee <> proowner`;
 
+/** @param differences null on a standby, which gets the list of indexes from the primary */
 export async function readBrief(
   node: LiveNode,
   server: LiveServer,
   { superuser }: Origin,
   target: { readonly major: number; readonly bindir: string },
+  differences: Differences | null,
 ): Promise<Brief> {
   const from = dataMajor(node.pgdata) ?? 0;
   return {
@@ -37,6 +41,9 @@ export async function readBrief(
     database: databaseOf(node.dsn),
     backupRoles: (await server.rows<{ name: string }>(null, backupRolesSql)).map(({ name }) => name),
     slots: (await sortSlots(server, from)).carried,
+    staleIndexes: differences
+      ? await findStaleIndexes(server, node.pgdata, { ...differences, from, to: target.major })
+      : [],
   };
 }
 
@@ -53,8 +60,11 @@ export async function prepareUpgrade(
   const origin = await readOrigin(server);
   const space = new Workspace(node.pgdata);
   await space.create();
-  if (isPrimary) await createCluster({ root: space.root, signal }, { ...next, pgdata: space.data }, node, origin);
+  const site = { root: space.root, signal };
+  const empty = { ...next, pgdata: space.data };
+  if (isPrimary) await createCluster(site, empty, node, origin);
+  const differences = isPrimary ? await compareInstallations(site, server, empty) : null;
   await server.session(null, (client) => client.query("CHECKPOINT"), checkpointMs);
   expectBinaries(node.pgdata, next.bindir);
-  space.writeBrief(await readBrief(node, server, origin, next));
+  space.writeBrief(await readBrief(node, server, origin, next, differences));
 }

@@ -2,13 +2,15 @@
 import { statSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join, resolve } from "node:path";
+import { describeError } from "../../control/errors.js";
 import { readText } from "../../storage/limited-read.js";
 import { readStartSettings } from "../checks/settings.js";
 import { oneRow } from "../client/connection.js";
 import { changeSettings } from "../config/parser.js";
 import { readControlFile } from "../server/control-file.js";
 import { ToolError } from "../server/tools.js";
+import { UpgradeError } from "./errors.js";
 import type { LiveServer } from "./live-server.js";
 import { originSettings } from "./origins.js";
 import type { NodeFiles } from "./types.js";
@@ -34,13 +36,19 @@ export interface Cluster {
   readonly bindir: string;
 }
 
-/** The other settings could make a scratch server write to the live one's files, logs or archive. */
-const keptSettings = [
-  ...["shared_preload_libraries", "dynamic_library_path", "dynamic_shared_memory_type", "lc_monetary"],
-  ...["wal_level", "wal_log_hints", "track_commit_timestamp", "max_replication_slots", "max_stack_depth"],
+/** The settings that a scratch server does not take from the live one. `tryStart` adds those that can make a start fail. */
+const withheldSettings = [
+  // Its files, sockets and logs.
+  /^(?:data_directory|(?:config|hba|ident|external_pid)_file|stats_temp_directory|unix_socket_.*|bonjour|ssl)$/,
+  /^(?:logging_collector|log_destination|log_min_messages|log_error_verbosity|lc_messages|client_encoding)$/,
+  // Its archive and its part in the cluster.
+  /^(?:archive_|restore_command|recovery_|primary_|pg_replica\.|wal_keep_size|summarize_wal)/,
+  /^(?:synchronous_standby_names|synchronized_standby_slots|sync_replication_slots)$/,
+  // The memory that it occupies.
+  /^(?:shared_buffers|min_dynamic_shared_memory)$/,
 ];
 
-/** Runs initdb so that the result matches `model`, and gives it the settings that the model's schema and standbys need. */
+/** Runs initdb so that the result matches `model`, and gives it the model's configuration. */
 export async function createCluster(
   site: Worksite,
   { pgdata, bindir, major }: Cluster & { readonly major: number },
@@ -56,10 +64,13 @@ export async function createCluster(
     ...(statSync(model.pgdata).mode & 0o050 ? ["--allow-group-access"] : []),
   ]);
   const { values } = await readStartSettings(model);
-  const isKept = (name: string) =>
-    keptSettings.includes(name) || (name.includes(".") && !name.startsWith("pg_replica."));
+  const isKept = (name: string) => !withheldSettings.some((pattern) => pattern.test(name));
+  const tlsFiles = [...new Map([["ssl_cert_file", "server.crt"], ["ssl_key_file", "server.key"], ...values])]
+    .filter(([name, path]) => /^ssl_.*_(?:file|dir)$/.test(name) && path !== "")
+    .map(([name, path]) => [name, resolve(model.pgdata, path)]);
   const settings = {
     ...Object.fromEntries([...values].filter(([name]) => isKept(name))),
+    ...Object.fromEntries(tlsFiles),
     ...originSettings(major, values),
     // A standby takes its least values from the pg_control that this server writes.
     ...Object.fromEntries(Object.entries(control.limits).map(([name, value]) => [name, String(value)])),
@@ -111,12 +122,41 @@ export function withScratchServer<T>(
       await work(site, bindir, "pg_ctl", args).catch(async (error: unknown) => {
         if (!(error instanceof ToolError)) throw error;
         const lines = (await readText(log).catch(() => "")).split("\n");
-        const reasons = lines.filter((line) => /^(?:FATAL|CONTEXT|DETAIL|LOG: +(?:invalid|could not))/.test(line));
+        const reasons = lines.filter((line) => /^(?:postgres: |FATAL|CONTEXT|DETAIL|LOG: +(?:invalid|could not))/.test(line));
         throw reasons.length === 0 ? error : new Error(reasons.join("; ").replace(/\b[A-Z]+: {2}/g, ""));
       });
       return await use([`--host=${sockets}`, "--port=5432", `--username=${superuser}`]);
     } finally {
       await endWorkers(site.root);
     }
+  });
+}
+
+/**
+ * Starts and stops a cluster from `createCluster` with the node's access rules and TLS files as well.
+ * @param isAlone true if the node's own server is down, which leaves its memory to this one
+ * @throws UpgradeError
+ */
+export async function tryStart(
+  site: Worksite,
+  cluster: Cluster & { readonly superuser: string; readonly major: number },
+  node: NodeFiles,
+  isAlone: boolean,
+): Promise<void> {
+  const { values } = await readStartSettings(node);
+  const rules = Object.entries({ hba_file: "pg_hba.conf", ident_file: "pg_ident.conf" }).map(
+    ([name, file]) => `${name}=${resolve(node.pgdata, values.get(name) ?? resolve(dirname(node.configFile), file))}`,
+  );
+  const names = [
+    // That command may ask a person.
+    ...(values.get("ssl_passphrase_command") ? [] : ["ssl"]),
+    ...(isAlone ? ["shared_buffers", "min_dynamic_shared_memory", "huge_pages"] : []),
+  ];
+  const settings = names.flatMap((name) => (values.has(name) ? `${name}=${values.get(name)}` : []));
+  await withScratchServer(site, cluster, [...rules, ...settings], async () => undefined).catch((error: unknown) => {
+    const message = `PostgreSQL ${cluster.major} does not start on this node: ${describeError(error)}`;
+    const hint =
+      "Install what is missing for the new version, or change the configuration so that both versions accept it.";
+    throw new UpgradeError("pg-upgrade", message, hint);
   });
 }

@@ -2,10 +2,12 @@
 import { cpSync, existsSync, mkdirSync, readdirSync } from "node:fs";
 import { endianness } from "node:os";
 import { dirname, join } from "node:path";
+import pg from "pg";
 import { isUserSlot } from "../../control/retention/slot-rules.js";
 import { crc32c } from "../../storage/crc32c.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { readBytesSync } from "../../storage/limited-read.js";
+import { UpgradeError } from "./errors.js";
 import { listTree, syncAll } from "./files.js";
 import type { LiveServer } from "./live-server.js";
 import type { LostSlot } from "./types.js";
@@ -48,6 +50,19 @@ export async function sortSlots(
 
 export function slotNames(pgdata: string): string[] {
   return readdirSync(join(pgdata, "pg_replslot")).filter((name) => /^\w+$/.test(name));
+}
+
+/** @param known the slots that are carried, or whose loss the operator has accepted @throws UpgradeError */
+export function requireKnownSlots(pgdata: string, known: readonly string[]): void {
+  const name = slotNames(pgdata).find((name) => isUserSlot(name) && !known.includes(name));
+  if (name === undefined) return;
+  const message = `replication slot "${name}" would be lost, which the check did not foresee`;
+  throw new UpgradeError("new-slot", message, "Run the upgrade again.");
+}
+
+export function createSlotSql({ name, plugin, isTwoPhase, isFailover }: Brief["slots"][number]): string {
+  const args = [pg.escapeLiteral(name), pg.escapeLiteral(plugin), false, isTwoPhase, isFailover];
+  return `SELECT pg_create_logical_replication_slot(${args.join(", ")})`;
 }
 
 /** Offsets in ReplicationSlotOnDisk (slot.c). */

@@ -9,6 +9,7 @@ import { syncAll, unhurried } from "./files.js";
 import { beginChanges, handOver, removeNewSpaces } from "./journal.js";
 import { listData, type Manifest, relationFile } from "./manifest.js";
 import { type FetchPart, openParcel } from "./parcel.js";
+import { requireKnownSlots } from "./slots.js";
 import { Workspace } from "./workspace.js";
 
 export interface StandbyStaging {
@@ -18,6 +19,8 @@ export interface StandbyStaging {
   /** Of the primary's new data. */
   readonly systemIdentifier: string;
   readonly fetch: FetchPart;
+  /** The slots that are carried, or whose loss the operator has accepted. */
+  readonly knownSlots: readonly string[];
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -30,12 +33,14 @@ export async function stageStandby({
   staging,
   systemIdentifier,
   fetch,
+  knownSlots,
   signal,
 }: StandbyStaging): Promise<void> {
   const space = new Workspace(pgdata);
   const brief = space.readBrief();
   const { manifest, read } = await openParcel(fetch, systemIdentifier);
   requireSameCheckpoint(pgdata, manifest.source);
+  requireKnownSlots(pgdata, knownSlots);
   if (existsSync(space.journal)) await removeNewSpaces(pgdata, brief);
   else beginChanges(pgdata, space, brief);
   // PostgreSQL gives its files the group access that the data directory has.

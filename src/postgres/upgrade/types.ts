@@ -41,6 +41,13 @@ export interface CheckRequest {
   readonly release: string;
 }
 
+/** What a node has that an upgrade may take from it. */
+export type Holdings = {
+  readonly slots: readonly string[];
+  readonly hasChecksums: boolean;
+  readonly hasCommitTimestamps: boolean;
+};
+
 export interface NodeCheck {
   /** The new server's version and directory; null if it was not found. */
   readonly binaries: { readonly version: string; readonly bindir: string } | null;
@@ -48,6 +55,8 @@ export interface NodeCheck {
   readonly warnings: readonly Problem[];
   /** Empty on a standby. */
   readonly lostSlots: readonly LostSlot[];
+  /** Absent if the check did not get that far. */
+  readonly holdings?: Holdings | undefined;
   /** How long pg_upgrade took on a copy of the schema; null without a rehearsal. */
   readonly rehearsalMs: number | null;
 }

@@ -9,11 +9,31 @@ import { runTool } from "../server/tools.js";
 
 const markVariable = "PG_REPLICA_UPGRADE";
 
-/** Settings of a role or database must not interrupt the work. */
-const sessionOptions = [
+/** The user's settings must neither interrupt the work nor run code in it. */
+export const sessionSettings = [
   ...["statement_timeout=0", "lock_timeout=0", "idle_in_transaction_session_timeout=0"],
-  ...["default_transaction_read_only=off", "default_transaction_isolation=read\\ committed"],
+  ...["default_transaction_read_only=off", "default_transaction_isolation=read committed"],
+  ...["session_preload_libraries=", "local_preload_libraries="],
 ];
+
+/**
+ * The environment for a program that logs in. Unlike a server's options, it overrides the settings of roles and databases.
+ * @param major the version that the schema comes from
+ */
+export function sessionEnvironment(major: number): Record<string, string> {
+  const settings = [
+    ...[...sessionSettings, "role=none"],
+    ...(major >= 14 ? ["idle_session_timeout=0"] : []),
+    ...(major >= 17 ? ["event_triggers=off", "transaction_timeout=0"] : []),
+  ];
+  return { PGOPTIONS: settings.map((setting) => `-c ${setting.replace(" ", "\\ ")}`).join(" ") };
+}
+
+/**
+ * The variables that steer PostgreSQL's programs, for example to the live server or its systemd unit. The others stay,
+ * because a preloaded library may need them, and will have them at the real start.
+ */
+const steeringVariables = /^(?:PG|PSQL|LC_(?!ALL$)|(?:LANG|LANGUAGE|TZ|POSIXLY_CORRECT|NOTIFY_SOCKET)$)/;
 
 export interface Worksite {
   /** The workspace's directory. */
@@ -23,7 +43,7 @@ export interface Worksite {
 
 export interface Work {
   readonly input?: string;
-  readonly environment?: Readonly<Record<string, string>>;
+  readonly environment?: Readonly<Record<string, string | undefined>>;
 }
 
 /** @returns the last lines of output @throws ToolError */
@@ -34,8 +54,7 @@ export function work(
   args: readonly string[],
   { input, environment }: Work = {},
 ): Promise<string[]> {
-  // PGHOST, PGPORT, PGDATA and the like would lead the programs to the live server, and systemd's socket to its unit.
-  const inherited = Object.keys(process.env).filter((name) => /^PG[A-Z]|^NOTIFY_SOCKET$/.test(name));
+  const inherited = Object.keys(process.env).filter((name) => steeringVariables.test(name));
   return runTool({
     bindir,
     tool,
@@ -47,7 +66,6 @@ export function work(
       ...Object.fromEntries(inherited.map((name) => [name, undefined])),
       [markVariable]: root,
       PG_REPLICA_DISABLE: "1",
-      PGOPTIONS: sessionOptions.map((setting) => `-c ${setting}`).join(" "),
       ...environment,
     },
   });
@@ -58,10 +76,12 @@ const shutdownMs = 60_000;
 
 /** A server gets a fast shutdown, because a crash of the old one would empty its unlogged tables. */
 export async function endWorkers(root: string): Promise<void> {
-  const mark = `\0${markVariable}=${root}\0`;
+  const mark = `\0${markVariable}=${root}`;
   const isMarked = (pid: number) => {
     try {
-      return `\0${readTextSync(`/proc/${pid}/environ`)}`.includes(mark);
+      const environment = `\0${readTextSync(`/proc/${pid}/environ`)}`;
+      // A rehearsal has workspaces inside the check's.
+      return environment.includes(`${mark}\0`) || environment.includes(`${mark}/`);
     } catch {
       // It has ended, or belongs to another user.
       return false;

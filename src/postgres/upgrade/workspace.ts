@@ -4,7 +4,7 @@ import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import * as v from "valibot";
 import { replaceFileDurably } from "../../storage/durable-file.js";
-import { readTextSync } from "../../storage/limited-read.js";
+import { maxLargeFileBytes, readBytesSync } from "../../storage/limited-read.js";
 import { stagingPlace } from "../prepare/mounts.js";
 import { surveyLayout } from "../prepare/state.js";
 import { endWorkers } from "./workers.js";
@@ -42,7 +42,7 @@ export class Workspace {
   }
 
   readBrief(): Brief {
-    return v.parse(briefSchema, JSON.parse(readTextSync(join(this.root, "brief.json"))));
+    return v.parse(briefSchema, JSON.parse(String(readBytesSync(join(this.root, "brief.json"), maxLargeFileBytes))));
   }
 }
 
@@ -66,6 +66,11 @@ const briefSchema = v.object({
       isTwoPhase: v.boolean(),
       isFailover: v.boolean(),
     }),
+  ),
+  /** By their old paths. */
+  staleIndexes: v.optional(
+    v.array(v.object({ database: v.string(), name: v.string(), path: v.string(), reason: v.string() })),
+    [],
   ),
 });
 

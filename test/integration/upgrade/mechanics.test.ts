@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { checkStaleIndexes } from "../../../src/postgres/checks/stale-indexes.js";
+import { requireFitForNew } from "../../../src/postgres/upgrade/linked-files.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { launcherVariable } from "../../../src/postgres/upgrade/binaries.js";
 import { checkUpgrade } from "../../../src/postgres/upgrade/check.js";
@@ -93,8 +95,25 @@ test("the check names a subscribed table whose initial copy has not finished", a
   );
 });
 
-test("the check names a missing extension and a lack of space", async () => {
+test("the check names an invalid index and a function in a system schema, which pg_upgrade would drop", async () => {
+  await assert.rejects(primary.query("CREATE UNIQUE INDEX CONCURRENTLY broken ON t ((id % 2))"));
+  await primary.query("CREATE FUNCTION pg_catalog.mine() RETURNS int RETURN 1");
+  const { problems } = await check(false);
+  await primary.query("DROP INDEX broken; DROP FUNCTION mine");
+  assert.deepEqual(
+    problems.map(({ problem }) => problem),
+    [
+      'index public.broken in database "postgres" is invalid, and pg_upgrade would drop it',
+      'function mine() in database "postgres" is in a system schema, and pg_upgrade would drop it',
+    ],
+  );
+});
+
+test("the check names settings that prevent a start, a missing extension and a lack of space", async () => {
   const firstProblem = async () => (await check(false)).problems[0]?.problem;
+  await primary.query("ALTER SYSTEM SET superuser_reserved_connections = 5000");
+  assert.match((await firstProblem()) ?? "", /PostgreSQL 18 does not start on this node: .*superuser_reserved_connections/);
+  await primary.query("ALTER SYSTEM RESET superuser_reserved_connections");
   await primary.query("UPDATE pg_extension SET extname = 'gone' WHERE extname = 'amcheck'");
   assert.equal(await firstProblem(), 'extension "gone" is not available for PostgreSQL 18');
   await primary.query("UPDATE pg_extension SET extname = 'amcheck' WHERE extname = 'gone'");
@@ -119,6 +138,52 @@ test("the rehearsal finds what fails only when the schema is restored, and leave
   for (const object of ["VIEW v", "DATABASE elsewhere", "TABLESPACE space"]) await primary.query(`DROP ${object}`);
 });
 
+/** Keeps the slot "idle" active until the primary stops. */
+async function startConsumer(): Promise<{ ended: Promise<unknown> }> {
+  const receive = ["-d", primary.dsn, "-S", "idle", "--start", "--no-loop", "-f", "/dev/null"];
+  const ended = runTool("pg_recvlogical", receive).catch(() => undefined);
+  await primary.waitForTrue("active FROM pg_replication_slots");
+  return { ended };
+}
+
+test("the rehearsal logs in through PGPASSFILE and carries a slot, and the check names the indexes to rebuild", async () => {
+  await primary.query(`CREATE TABLE words (word text PRIMARY KEY);
+    CREATE FUNCTION stems(text) RETURNS tsvector IMMUTABLE RETURN to_tsvector('german', $1);
+    CREATE FUNCTION terms(text) RETURNS text[] IMMUTABLE LANGUAGE sql AS 'SELECT ARRAY[public.stems($1)::text]';
+    CREATE INDEX stemmed ON words USING gin (terms(word)); ALTER ROLE CURRENT_USER PASSWORD 'secret'`);
+  const { ended } = await startConsumer();
+  const session = await primary.connect();
+  const rules = readFileSync(join(primary.pgdata, "pg_hba.conf"), "utf8");
+  primary.write("pg_hba.conf", `local template1 all scram-sha-256\n${rules}`);
+  await session.query("SELECT pg_reload_conf()");
+  process.env.PGPASSFILE = join(primary.directory, "passwords");
+  writeFileSync(process.env.PGPASSFILE, "*:*:*:*:secret\n", { mode: 0o600 });
+  const { problems, warnings, lostSlots, rehearsalMs } = await check(true);
+  primary.write("pg_hba.conf", rules);
+  await session.query("SELECT pg_reload_conf(), pg_terminate_backend(active_pid, 60000) FROM pg_replication_slots");
+  await Promise.all([session.end(), ended]);
+  assert.deepEqual({ problems, lostSlots }, { problems: [], lostSlots: [] });
+  assert.notEqual(rehearsalMs, null);
+  assert.match(warnings.map(({ problem }) => problem).join("\n"), /^indexes in database "postgres" .* differently: public.stemmed$/);
+});
+
+test("neither version may use a file that was written after pg_upgrade had linked it", async () => {
+  const path = String(await primary.value("SELECT pg_relation_filepath('t')"));
+  await prepare(primary);
+  await primary.stop();
+  await convert(["idle"]);
+  const linked = join(stagingOf(primary), path);
+  writeFileSync(linked, readFileSync(linked), { flag: "r+" });
+  const space = new Workspace(primary.pgdata);
+  await assert.rejects(requireFitForNew(primary.pgdata, space, new Map([[path, path]])), /the standbys would differ/);
+  await assert.rejects(undoUpgrade(primary.pgdata), /the old version cannot safely use this node's data/);
+  assert(!primary.has("global/pg_control"));
+  rmSync(join(space.root, "stamps.json"));
+  await undoUpgrade(primary.pgdata);
+  await runTool("/bin/rm", ["-r", join(primary.pgdata, "standby.signal"), stagingOf(primary)]);
+  await primary.start();
+});
+
 test("an undone upgrade keeps unlogged rows, and the pending changes of a slot that it would have dropped", async () => {
   for (const server of [standby, early]) await (await server.initFromBackup(primary, ["-R"])).start();
   await primary.query("INSERT INTO t VALUES (1001)");
@@ -138,10 +203,14 @@ test("an undone upgrade keeps unlogged rows, and the pending changes of a slot t
 test("a connected slot and 11 subscriptions are carried over, and only the standby with the last checkpoint is upgraded", async () => {
   for (let at = 0; at < 11; at++)
     await primary.query(`CREATE SUBSCRIPTION s${at} CONNECTION '' PUBLICATION p WITH (connect = false)`);
+  await primary.query("SELECT pg_replication_origin_create('another tool''s')");
   await primary.query("SELECT pg_replication_origin_advance(roname, '1/1') FROM pg_replication_origin");
-  const receive = ["-d", primary.dsn, "-S", "idle", "--start", "--no-loop", "-f", "/dev/null"];
-  const consumer = runTool("pg_recvlogical", receive).catch(() => undefined);
-  await primary.waitForTrue("active FROM pg_replication_slots");
+  // Only the servers of an upgrade run without background workers.
+  await primary.query(`CREATE TABLE logins (at timestamptz); ALTER ROLE CURRENT_USER SET event_triggers = on;
+    CREATE FUNCTION note_login() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
+      IF current_setting('max_worker_processes') = '0' THEN INSERT INTO public.logins VALUES (now()); END IF; END $$;
+    CREATE EVENT TRIGGER note_login ON login EXECUTE FUNCTION note_login()`);
+  const { ended: consumer } = await startConsumer();
   for (const server of [primary, standby, early]) await prepare(server);
   await early.stop();
   await primary.query("UPDATE t SET id = -id WHERE id <= 10");
@@ -155,7 +224,7 @@ test("a connected slot and 11 subscriptions are carried over, and only the stand
   assert.deepEqual({ timeline, carriedSlots }, { timeline: 5, carriedSlots: ["idle"] });
   const part = (number: number) => readFileSync(join(new Workspace(primary.pgdata).parcel, String(number)));
   const stage = (server: Server, fetch = async (number: number) => part(number)) =>
-    stageStandby({ pgdata: server.pgdata, staging: stagingOf(server), systemIdentifier, fetch });
+    stageStandby({ pgdata: server.pgdata, staging: stagingOf(server), systemIdentifier, fetch, knownSlots: [] });
   await assert.rejects(stage(early), /cannot be proven identical to the primary: its last checkpoint is at/);
   const controlFile = join(standby.pgdata, "global", "pg_control");
   const control = readFileSync(controlFile);
@@ -184,4 +253,17 @@ test("a connected slot and 11 subscriptions are carried over, and only the stand
   await standby.query("SELECT pg_promote()");
   await standby.query("SELECT bt_index_parent_check('t_pkey', true); INSERT INTO u VALUES (2)");
   assert.equal(await standby.value("SELECT count(*)::int FROM u"), 1);
+});
+
+test("an upgrade fires no login trigger, and carries an origin that belongs to no subscription", async () => {
+  assert.equal(await primary.value("SELECT count(*)::int FROM logins"), 0);
+  assert.equal(await primary.value("SELECT pg_replication_origin_progress('another tool''s', false)"), "1/1");
+});
+
+test("an index that an upgrade has made stale is reported until it is rebuilt, also on a promoted standby", async () => {
+  for (const [server, option] of [[primary, ""], [standby, "CONCURRENTLY"]] as const) {
+    assert.match((await checkStaleIndexes(server.pgdata))[0]?.problem ?? "", /: public.stemmed in database "postgres"$/);
+    await server.query(`REINDEX INDEX ${option} stemmed`);
+    assert.deepEqual(await checkStaleIndexes(server.pgdata), []);
+  }
 });

@@ -12,7 +12,14 @@ import { fakeTerminal, startFakeAgent } from "./fake-agent.js";
 
 const defaults: UpgradeOptions = {
   ...{ to: 18, rehearsal: true, check: false, json: false, yes: true, dryRun: false },
-  ...{ dropSlots: false, allowReclone: false, maxPauseMs: undefined, timeoutMs: 5000, drain: undefined },
+  ...{
+    dropSlots: false,
+    dropCommitTimestamps: false,
+    allowReclone: false,
+    maxPauseMs: undefined,
+    timeoutMs: 5000,
+    drain: undefined,
+  },
 };
 const passed: NodeCheck = { binaries: null, problems: [], warnings: [], lostSlots: [], rehearsalMs: 2000 };
 
@@ -21,6 +28,7 @@ interface Cluster {
   /** Null if node c is down. */
   readonly c?: Partial<NodeView["self"]> | null;
   readonly check?: Partial<NodeCheck>;
+  readonly checkOfC?: Partial<NodeCheck>;
 }
 
 /** Returns the plan that was started, if any, and the output. */
@@ -34,7 +42,7 @@ async function upgrade(t: TestContext, cluster: Cluster, options: Partial<Upgrad
   });
   const agent = await startFakeAgent((command, { node, plan }) => {
     if (command === "view") return { ...view, operations };
-    if (command === "checkUpgrade") return { ...passed, ...cluster.check };
+    if (command === "checkUpgrade") return { ...passed, ...cluster.check, ...(node === "c" && cluster.checkOfC) };
     if (command === "startOperation")
       return operations.push({ ...newOperation(1, plan as Plan, "", 0), status: "succeeded" });
     if (node === "c" && cluster.c === null) throw new CliError("unreachable", "c is down");
@@ -81,6 +89,31 @@ test("--drop-slots covers only the slots that the check has named", async (t) =>
   const check = { lostSlots: [{ name: "cdc", reason: "it has been invalidated" }] };
   await assert.rejects(upgrade(t, { check }), /would drop replication slots: "cdc"/);
   assert.deepEqual((await upgrade(t, { check }, { dropSlots: true })).plan?.droppedSlots, ["cdc"]);
+});
+
+const holdings = { slots: ["cdc"], hasChecksums: true, hasCommitTimestamps: false };
+
+test("a slot that only a standby has needs --drop-slots, and a copy of the primary's does not", async (t) => {
+  const cluster = { check: { holdings }, checkOfC: { holdings: { ...holdings, slots: ["cdc", "own"] } } };
+  await assert.rejects(upgrade(t, cluster), /would drop replication slots: "own"$/);
+  assert.deepEqual((await upgrade(t, cluster, { dropSlots: true })).plan?.droppedSlots, ["own"]);
+});
+
+test("a standby that differs from the primary in data checksums is refused before the stop", async (t) => {
+  const [on, off] = [{ holdings }, { holdings: { ...holdings, hasChecksums: false } }];
+  await assert.rejects(upgrade(t, { check: on, checkOfC: off }), /not every node can be upgraded in place: "c"/);
+  await assert.rejects(upgrade(t, { check: off, checkOfC: on }), /found 1 problem/);
+});
+
+test("the loss of commit timestamps needs its own option", async (t) => {
+  const check = { holdings: { ...holdings, hasCommitTimestamps: true } };
+  await assert.rejects(upgrade(t, { check }, { dropSlots: true, allowReclone: true }), /commit timestamps/);
+  assert.equal((await upgrade(t, { check }, { dropCommitTimestamps: true })).plan?.to, 18);
+});
+
+test("the plan needs all standbys unless --allow-reclone is given", async (t) => {
+  assert.equal((await upgrade(t, {})).plan?.needsAllStandbys, true);
+  assert.equal((await upgrade(t, {}, { allowReclone: true })).plan?.needsAllStandbys, undefined);
 });
 
 test("the limit of the pause follows a long estimate, with a warning about PgBouncer's own limit", async (t) => {

@@ -57,9 +57,16 @@ function requireAsPlanned(state: ControlState, { from, to, primary }: UpgradePla
   if (why !== null) throw refuse("not-electable", `node "${primary}" cannot be the new version's primary: it ${why}`);
 }
 
+function primaryAddress(context: RunContext, { primary }: UpgradePlan): string | undefined {
+  return leaderOf(context)
+    .state()
+    .members.findLast(({ name }) => name === primary)?.address;
+}
+
 async function prepare(context: RunContext, plan: UpgradePlan): Promise<StepReport> {
   requireAsPlanned(leaderOf(context).state(), plan);
-  await Promise.all([plan.primary, ...plan.standbys].map((node) => onNode(context, { node, name: "prepare" })));
+  const input = { address: primaryAddress(context, plan) };
+  await Promise.all([plan.primary, ...plan.standbys].map((node) => onNode(context, { node, name: "prepare", input })));
   return quiet;
 }
 
@@ -116,11 +123,10 @@ function convertFacts({ operation }: RunContext): ConvertFacts {
   return facts;
 }
 
-/** A standby that fails or is late is left out, unless the primary would then have the only copy. */
+/** A standby that fails or is late is left out if the operator allows that, unless the primary would then have the only copy. */
 async function distribute(context: RunContext, plan: UpgradePlan): Promise<StepReport> {
-  const { systemIdentifier, pausedMs } = convertFacts(context);
-  const { members } = leaderOf(context).state();
-  const input = { systemIdentifier, address: members.findLast(({ name }) => name === plan.primary)?.address };
+  const { systemIdentifier, carriedSlots, pausedMs } = convertFacts(context);
+  const input = { systemIdentifier, carriedSlots, address: primaryAddress(context, plan) };
   let isLate = false;
   const stage = async (node: string) => {
     try {
@@ -140,6 +146,12 @@ async function distribute(context: RunContext, plan: UpgradePlan): Promise<StepR
     const causes = plan.standbys.map((node, at) => `node "${node}": ${problems[at]}`).join("; ");
     const hint = "Correct that. To go on with a single copy, stop the standbys and add --allow-reclone.";
     throw new OperationError("not-ready", `no standby could be upgraded: ${causes}`, hint);
+  }
+  const failed = problems.findIndex((problem) => problem !== null);
+  if (plan.needsAllStandbys && failed >= 0) {
+    if (isLate) throw new PauseTooLong(plan);
+    const message = `node "${plan.standbys[failed]}" could not be upgraded: ${problems[failed]}`;
+    throw new OperationError("not-ready", message, "Correct that, or add --allow-reclone.");
   }
   const warnings = plan.standbys.flatMap((node, at) =>
     problems[at] === null ? [] : [`node "${node}" will be cloned again: ${problems[at]}`],

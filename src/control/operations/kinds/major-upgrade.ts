@@ -28,6 +28,8 @@ export interface UpgradePlan extends BasePlan<UpgradeStep> {
   readonly primary: string;
   /** The standbys to upgrade in place. All others are cloned again. */
   readonly standbys: readonly string[];
+  /** If one of them fails, roll back instead of cloning it again. */
+  readonly needsAllStandbys?: boolean;
   /** The replication slots whose loss the operator has accepted. */
   readonly droppedSlots: readonly string[];
   /** How long the servers may be down before the upgrade is rolled back. */
@@ -44,6 +46,7 @@ export const majorUpgrade: Definition<UpgradePlan> = {
     bindir: c.optional(phrase),
     primary: phrase,
     standbys: c.list(phrase),
+    needsAllStandbys: c.optional(c.boolean),
     droppedSlots: c.list(phrase),
     pauseLimitMs: c.where(c.integer(1), (ms) => ms <= 86_400_000, "at most a day"),
     drain: c.optional(checkDrain),

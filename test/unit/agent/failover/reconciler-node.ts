@@ -145,6 +145,7 @@ export class Node {
       countCommits: unexpected,
       inspect: async () => [],
       countClients: unexpected,
+      terminateReaders: unexpected,
       holdTransactions: unexpected,
       openTransactions: unexpected,
       close: async () => undefined,

@@ -8,10 +8,10 @@ import { systemClock } from "../../../../src/agent/process/system-clock.js";
 type Outcome = "staged" | "fails" | "late";
 
 /** Runs the step "distribute" with standbys whose tasks end as given. The late ones outlast the pause. */
-async function distribute(outcomes: Record<string, Outcome>) {
+async function distribute(outcomes: Record<string, Outcome>, needsAllStandbys = false) {
   const standbys = Object.keys(outcomes);
   const choices = { primary: "a", standbys, droppedSlots: [], pauseLimitMs: 1050, timeoutMs: 1000 };
-  const plan = upgradePlan({ from: 15, to: 18, ...choices });
+  const plan = upgradePlan({ from: 15, to: 18, needsAllStandbys, ...choices });
   const index = plan.steps.findIndex(({ action }) => action === "distribute");
   const reports = plan.steps.slice(0, index).map(() => ({ facts: { systemIdentifier: "1", pausedMs: 1000 } }));
   const members = ["a", ...standbys].map((name, at) => ({ id: at + 1, name }));
@@ -42,6 +42,11 @@ test("an upgrade is rolled back if the pause reaches its limit before any standb
 
 test("an upgrade is rolled back if every standby fails", async () => {
   await assert.rejects(distribute({ b: "fails" }), /no standby could be upgraded: node "b": no/);
+});
+
+test("without consent to a clone, one standby that fails or is late rolls the upgrade back", async () => {
+  await assert.rejects(distribute({ b: "staged", c: "fails" }, true), /node "c" could not be upgraded: no/);
+  await assert.rejects(distribute({ b: "staged", c: "late" }, true), /the pause has reached its limit/);
 });
 
 test("a standby that fails or is late is left out if another is ready", async () => {

@@ -27,7 +27,7 @@ const fetchTimeoutMs = 30_000;
 const fetchAttempts = 4;
 
 /** The peer port authenticates both ends. It also limits the rate of new connections, hence the retries. */
-async function parcelSource({ config, input, signal, progress }: StepTaskContext): Promise<FetchPart> {
+async function parcelSource({ config, input, signal, progress }: StepTaskContext, isTrial = false): Promise<FetchPart> {
   const { secrets, tls } = await loadCredentials(config);
   const peer = { ...splitAddress(String(input.address)), secret: secrets[0] ?? null, tls, name: config.nodeId };
   return async (part) => {
@@ -36,6 +36,8 @@ async function parcelSource({ config, input, signal, progress }: StepTaskContext
       try {
         const request = { kind: "command", command: "upgradeParcel", args: { part } } as const;
         const response = await guestRequest({ ...peer, timeoutMs: fetchTimeoutMs }, request);
+        // The primary has accepted the request, and has no parcel yet.
+        if (isTrial && !response.ok && response.code === "no-operation") return Buffer.alloc(0);
         if (!response.ok) throw new Error(response.message);
         return Buffer.from(String(response.result), "base64");
       } catch (error) {
@@ -52,6 +54,7 @@ export const majorUpgradeTasks: StepTasks = {
     const { to: major, bindir, primary } = planOf(context);
     const isPrimary = context.config.nodeId === primary;
     await prepareUpgrade({ node: liveNode(context), target: { major, bindir }, isPrimary }, context.signal);
+    if (!isPrimary && context.input.address !== undefined) await (await parcelSource(context, true))(0);
     return {};
   },
   convert(context) {
@@ -66,7 +69,8 @@ export const majorUpgradeTasks: StepTasks = {
     const { config, input, signal } = context;
     const { pgdata } = config.server;
     const [systemIdentifier, fetch] = [String(input.systemIdentifier), await parcelSource(context)];
-    await stageStandby({ pgdata, staging: stagingDirectory(pgdata), systemIdentifier, fetch, signal });
+    const knownSlots = [...planOf(context).droppedSlots, ...((input.carriedSlots ?? []) as string[])];
+    await stageStandby({ pgdata, staging: stagingDirectory(pgdata), systemIdentifier, fetch, knownSlots, signal });
     return {};
   },
   async undo({ config }) {
@@ -77,6 +81,6 @@ export const majorUpgradeTasks: StepTasks = {
     await analyzeRoughly(liveNode(context), Number(context.input.limitMs), context.signal);
     return {};
   },
-  extensions: (context) => updateExtensions(liveNode(context), planOf(context).from, context.signal),
+  extensions: (context) => updateExtensions(liveNode(context), context.signal),
   statistics: (context) => analyzeFully(liveNode(context), planOf(context).to < statisticsCarriedSince, context.signal),
 };
