@@ -1,5 +1,6 @@
 /** Options that several commands share. */
 
+import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { type Command, Option } from "commander";
 import type { AgentClient, TargetOptions } from "../client/agent-client.js";
 import type { ChangeOptions } from "../output/terminal.js";
@@ -53,7 +54,7 @@ export async function agentOf(flags: TargetOptions): Promise<AgentClient> {
 export const configFileOption = new Option(
   "--config-file <file>",
   "path of postgresql.conf, if it is outside the data directory",
-).argParser(absolutePath);
+).argParser((path) => activeConfigFile(absolutePath(path)));
 
 /** Adds -D, which defaults to PGDATA. An empty PGDATA is ignored because it would mean the current directory. */
 export function withDataDirectory(command: Command): Command {

@@ -1,6 +1,6 @@
 /** The parts of `prepare` that fit a node to its machine and its version. None may prevent a start, for example on a full disk. */
 import { join } from "node:path";
-import { refreshListing } from "../../postgres/config/debian-listing.js";
+import { refreshListing, relistAdopted } from "../../postgres/config/debian-listing.js";
 import { resize } from "../../postgres/config/memory-sizing.js";
 import { majorVersionOf } from "../../postgres/prepare/index.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
@@ -27,6 +27,18 @@ export async function fitListing(pgdata: string, configFile: string | undefined,
     if (major !== null) await refreshListing(pathsOf(pgdata, configFile), major);
   } catch (error) {
     terminal.note(`warning: could not update this node's entry in /etc/postgresql: ${describeError(error)}`);
+  }
+}
+
+/** Call last before a start, and only if the launcher will look for `activeConfigFile`. */
+export async function fitAdopted(pgdata: string, configFile: string | undefined, note: Terminal["note"]): Promise<void> {
+  try {
+    if (configFile === undefined || isServerRunning(pgdata)) return;
+    const major = majorVersionOf(pgdata);
+    const renamed = major === null ? null : await relistAdopted({ pgdata, configFile }, major);
+    if (renamed !== null) note(`renamed "${configFile}" to "${renamed}", so that purging the old version leaves this node alone`);
+  } catch (error) {
+    note(`warning: could not list this node under its new version in /etc/postgresql: ${describeError(error)}`);
   }
 }
 

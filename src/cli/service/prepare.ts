@@ -23,7 +23,7 @@ import type { Terminal } from "../output/terminal.js";
 import type { PrepareFlags } from "../program/options.js";
 import { requestCopyIfEmptied } from "./emptied.js";
 import { waitWhileHeld } from "./hold.js";
-import { fitListing, fitMemory, fitOrigins } from "./machine.js";
+import { fitAdopted, fitListing, fitMemory, fitOrigins } from "./machine.js";
 import { preparePrimaryStart } from "./primary-start.js";
 import { noteTablespaces, requireWalVolume } from "./volumes.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
@@ -54,6 +54,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
   // SIGHUP is meant for the server. Unhandled, it would abort a rewind.
   process.on("SIGHUP", () => undefined);
   for (let next: Next = "again"; next !== "start"; ) next = await prepareOnce(flags, terminal, next === "released");
+  if (process.env.PG_REPLICA_FOLLOWS_CONFIG === "1") await fitAdopted(resolve(flags.pgdata), flags.configFile, (text) => terminal.note(text));
 }
 
 /** "released" also means another pass, since a hold can end with other data, settings and binaries. */

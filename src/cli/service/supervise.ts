@@ -2,6 +2,8 @@
  * `pg_replica supervise`: a minimal service manager. This file checks the options and turns them into a plan for
  * pg_replica_supervise (extension/supervise.c), so that no JavaScript runtime has to stay in memory.
  */
+import { fitAdopted } from "./machine.js";
+import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { accessSync, constants, writeFileSync } from "node:fs";
@@ -42,7 +44,9 @@ export async function supervise(options: SuperviseOptions): Promise<number> {
   if (isServerRunning(options.pgdata)) {
     throw new CliError("running", `a server is already running in ${options.pgdata}`, "Stop it and its service first.");
   }
-  const plan = planOf(options);
+  const named = activeConfigFile(options.configFile ?? startConfigFile(options.pgdata));
+  await fitAdopted(options.pgdata, named, (text) => void process.stderr.write(`${text}\n`));
+  const plan = planOf({ ...options, configFile: activeConfigFile(named) });
   const [launcher, fd] = (process.env.PG_REPLICA_PLAN ?? "").split(":").map(Number);
   if (launcher === process.ppid && fd !== undefined) {
     writeFileSync(fd, plan.map((word) => `${word}\0`).join(""));
@@ -67,8 +71,7 @@ export async function supervise(options: SuperviseOptions): Promise<number> {
 }
 
 function planOf({ pgdata, bindir, configFile, restartDelayMs, logFile, self }: SuperviseOptions): string[] {
-  const file = configFile ?? startConfigFile(pgdata);
-  const config = file === undefined ? [] : [configOption(file)];
+  const config = configFile === undefined ? [] : [configOption(configFile)];
   const prepare = ["prepare", "-D", pgdata, "--bindir", bindir, ...config];
   const server = ["-D", pgdata, ...config];
   const lists = [self, prepare, server].flatMap((list) => [String(list.length), ...list]);

@@ -7,6 +7,7 @@ import {
   listingDirectory,
   listingMarker,
   refreshListing,
+  refusalStart,
 } from "../../postgres/config/debian-listing.js";
 import { appendLines, changeSettingsFile, editRawFile } from "../../postgres/config/parser.js";
 import { isThere } from "../../postgres/prepare/entries.js";
@@ -60,8 +61,6 @@ async function createListing({ pgdata, configFile = join(pgdata, "postgresql.con
   await refreshListing({ pgdata, configFile }, major);
   return directory;
 }
-
-const refusalStart = "pg_replica runs this server.";
 
 /**
  * pg_ctlcluster has no hooks, but it quotes a line that it cannot parse and gives up. Otherwise it would stop a server that

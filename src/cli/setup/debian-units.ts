@@ -35,7 +35,8 @@ export function connectUnits(major: number, adopted: string | undefined): void {
   if (queryProgram("systemctl", "cat", "postgresql.service") === null) return;
   // A major upgrade moves the node's entry, but cannot write units.
   const majors = Array.from({ length: Math.max(newestMajor - major, 0) + 1 }, (_, step) => major + step);
-  const clusters = adopted === undefined ? majors.map((one) => `${one}/${listingName}`) : [adopted];
+  const clusters = majors.map((one) => `${one}/${listingName}`);
+  if (adopted !== undefined) clusters.unshift(adopted);
   const instances = clusters.map((id) => `postgresql@${id.replace("/", "-")}.service`);
   for (const unit of instances) writeDropIn(`${unit}.d/pg_replica.conf`, forwarder);
   writeDropIn(

@@ -1,4 +1,5 @@
 /** Makes commands work without options on a machine that `setup` has configured. */
+import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
@@ -44,7 +45,7 @@ function isDeliberate(pgdata: string | undefined): boolean {
 }
 
 function useNode(command: Command, { PGBIN, CONFIG_OPTION }: Readonly<Record<string, string>>): void {
-  fill(command, { bindir: PGBIN, configFile: CONFIG_OPTION?.replace(/^--config-file=/, "") });
+  fill(command, { bindir: PGBIN, configFile: activeConfigFile(CONFIG_OPTION?.replace(/^--config-file=/, "")) });
   if (command.name() === "report") command.setOptionValue("log", [...command.getOptionValue("log"), logFile]);
   if (serverUserCommands.includes(command.name())) becomeServerUser();
 }

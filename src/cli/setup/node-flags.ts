@@ -1,4 +1,5 @@
 /** Translates a plan into the options of `init` and `join`, and into pg_hba.conf entries. */
+import { activeConfigFile } from "../../postgres/config/active-file.js";
 import type { ClusterFacts } from "../../agent/commands/provisioning-messages.js";
 import { credentialFiles as files } from "../../agent/process/provisioning/files.js";
 import { bracketed } from "../../control/api/view.js";
@@ -37,7 +38,7 @@ export function nodeFlags(plan: Plan, cluster: ClusterFacts, inherited: NodeFlag
     port,
     raftPort,
     httpPort,
-    ...(configFile === undefined ? {} : { configFile }),
+    ...(configFile === undefined ? {} : { configFile: activeConfigFile(configFile) }),
     ...credentialFlags,
     listenAddresses: "*",
     failoverTimeoutMs: 3000,

@@ -1,8 +1,9 @@
 /** Finds what would make Debian's tools mislead an operator, or delete the node. */
+import { activeSuffix } from "../config/active-file.js";
 import { join } from "node:path";
 import { type Finding, warning } from "../../control/api/findings.js";
 import { readText } from "../../storage/limited-read.js";
-import { debianConfigRoot, listedSettings, listingDirectory, listingMarker } from "../config/debian-listing.js";
+import { debianConfigRoot, listedMajor, listedSettings, listingDirectory, listingMarker } from "../config/debian-listing.js";
 import { parseSettings } from "../config/parser.js";
 import type { ConfigPaths } from "./settings.js";
 
@@ -13,10 +14,13 @@ export async function checkDebianFiles(
   const read = (path: string) => readText(path).catch(() => "");
   const major = (await read(join(pgdata, "PG_VERSION"))).trim();
   if (major === "") return [];
-  const [, version, name] = /^(\d+)\/([^/]+)\/postgresql\.conf$/.exec(configFile.replace(`${root}/`, "")) ?? [];
-  if (version !== undefined && version !== major) {
-    const problem = `the data has version ${major}, but Debian lists it as cluster ${version}/${name}, so purging postgresql-${version} would delete it`;
-    const fix = `Do not purge that package or drop that cluster. See "After a major upgrade" in docs/setup/debian.md.`;
+  const original = configFile.endsWith(activeSuffix) ? configFile.slice(0, -activeSuffix.length) : configFile;
+  const version = listedMajor(original, root);
+  if (version !== null && version !== Number(major) && (original === configFile || (await read(original)) !== "")) {
+    const problem = `the data has version ${major}, but "${original}" lists it under ${version}, so purging postgresql-${version} would delete it`;
+    const fix = original === configFile
+      ? `Restart this node's service before you purge that package. See "After a major upgrade" in docs/setup/debian.md.`
+      : `Move that file away. The server reads "${configFile}".`;
     return [warning("debian", configFile, problem, fix)];
   }
   const file = join(listingDirectory(major, root), "postgresql.conf");

@@ -2,11 +2,12 @@
  * The entry in /etc/postgresql that makes Debian's tools show a node that `pg_createcluster` did not create. The server does not
  * read it. It must follow the data's version, because purging a version's package drops the clusters listed under that.
  */
-import { existsSync, mkdirSync, readdirSync, renameSync, rmdirSync } from "node:fs";
+import { activeSuffix } from "./active-file.js";
+import { copyFileSync, readlinkSync, symlinkSync, existsSync, mkdirSync, readdirSync, renameSync, rmdirSync } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
-import { readFileIfThere } from "../../storage/durable-file.js";
+import { fsyncDirectory, readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { type ConfigPaths, parseList, readStartSettings } from "../checks/settings.js";
-import { changeSettingsFile, parseSettings } from "./parser.js";
+import { changeSettings, changeSettingsFile, parseSettings } from "./parser.js";
 
 export const debianConfigRoot = "/etc/postgresql";
 /** Not "main", which scripts drop in the belief that it is the empty cluster of a new installation. */
@@ -14,6 +15,8 @@ export const listingName = "pg_replica";
 /** packaging/register.sh looks for this line too. */
 export const listingMarker = "# Written by pg_replica for pg_lsclusters. The server does not read this file.";
 export const listedSettings = ["data_directory", "port", "unix_socket_directories", "external_pid_file"] as const;
+/** Begins the line that makes pg_ctlcluster give up. */
+export const refusalStart = "pg_replica runs this server.";
 const usualSockets = "/var/run/postgresql";
 
 export function listingDirectory(major: number | string, root = debianConfigRoot): string {
@@ -43,6 +46,34 @@ export async function refreshListing(paths: ConfigPaths, major: number, root = d
     // pg_dropcluster deletes a server that it does not see running. A socket is better, because every user can probe it.
     external_pid_file: sockets === undefined ? join(paths.pgdata, "postmaster.pid") : null,
   });
+}
+
+/** The version under which Debian's tools find the cluster with this configuration file, or null if they do not. */
+export function listedMajor(configFile: string, root = debianConfigRoot): number | null {
+  return Number(/^(\d+)\/[^/]+\/postgresql\.conf$/.exec(configFile.replace(`${root}/`, ""))?.[1]) || null;
+}
+
+/**
+ * Hides an adopted cluster from a version that it no longer has, and gives it an entry under its own. Debian knows a cluster
+ * only by the name postgresql.conf, so no other path changes. The server must be down.
+ * @returns the file's new path, or null if it keeps its name
+ */
+export async function relistAdopted({ pgdata, configFile }: ConfigPaths, major: number, root = debianConfigRoot): Promise<string | null> {
+  if ((listedMajor(configFile, root) ?? major) === major) return null;
+  const [active, old, entry] = [configFile + activeSuffix, dirname(configFile), listingDirectory(major, root)];
+  renameSync(configFile, active);
+  fsyncDirectory(old);
+  // Without the refusal that setup has put in this file, Debian's tools could start the entry as a cluster of its own.
+  const refusal = readFileIfThere(join(old, "pg_ctl.conf"))?.split("\n").find((line) => line.startsWith(refusalStart));
+  if (refusal === undefined || existsSync(entry)) return active;
+  mkdirSync(entry, { recursive: true });
+  for (const name of ["pg_ctl.conf", "environment"]) replaceFileDurably(join(entry, name), `${refusal}\n`, 0o644);
+  copyFileSync(join(old, "start.conf"), join(entry, "start.conf"));
+  if (existsSync(join(old, "log"))) symlinkSync(readlinkSync(join(old, "log")), join(entry, "log"));
+  const text = changeSettings(`${listingMarker}\n# It reads ${active}.\n`, { data_directory: pgdata });
+  replaceFileDurably(join(entry, "postgresql.conf"), text, 0o644);
+  await refreshListing({ pgdata, configFile: active }, major, root);
+  return active;
 }
 
 function lists(directory: string, pgdata: string): boolean {

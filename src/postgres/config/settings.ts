@@ -4,6 +4,7 @@
  * The node's settings are in `pg_replica.conf`, which postgresql.conf includes. They are not in postgresql.auto.conf, where
  * `ALTER SYSTEM RESET ALL` would remove the node's name.
  */
+import { activeConfigFile } from "./active-file.js";
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { readFileIfThere } from "../../storage/durable-file.js";
@@ -196,7 +197,7 @@ export function lastConfigFile(pgdata: string): string | undefined {
     // An unusable state directory is reported later, with its cause.
     if (!existsSync(directory)) continue;
     const started = readFileIfThere(join(directory, "postmaster.opts")) ?? "";
-    const named = /"?(?:--config[-_]file=|config[-_]file=)([^"\n]+)"?/.exec(started)?.[1]?.trim();
+    const named = activeConfigFile(/"?(?:--config[-_]file=|config[-_]file=)([^"\n]+)"?/.exec(started)?.[1]?.trim());
     if (named !== undefined && existsSync(named)) return named;
   }
   return undefined;

@@ -1,4 +1,6 @@
 /** The checks of an upgrade that concern a node's installation, files and service. */
+import { activeSuffix } from "../config/active-file.js";
+import { listedMajor } from "../config/debian-listing.js";
 import { existsSync, realpathSync } from "node:fs";
 import { link, lstat, opendir, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -47,13 +49,12 @@ export function checkFiles({ pgdata, bindir, configFile }: NodeFiles, to: number
   ];
 }
 
-/** An adopted cluster stays where Debian's package expects its own. */
-export function installationWarnings({ configFile }: NodeFiles, from: number): Problem[] {
-  if (!configFile.startsWith(`/etc/postgresql/${from}/`)) return [];
-  const problem = `purging the package postgresql-${from} would still delete this node's data and configuration`;
-  return [
-    { problem, fix: "After the upgrade, remove that package without purging it, and do not run pg_dropcluster." },
-  ];
+/** See `relistAdopted`. */
+export function installationWarnings({ configFile }: NodeFiles): Problem[] {
+  const listed = listedMajor(configFile);
+  if (listed === null) return [];
+  const problem = `"${configFile}" will be renamed to "${configFile}${activeSuffix}", because purging postgresql-${listed} would otherwise delete this node`;
+  return [{ problem, fix: 'Adjust any tool that edits the file, and run "pg_replica doctor" before you purge that package.' }];
 }
 
 /** The two releases would take turns on one Raft log. */

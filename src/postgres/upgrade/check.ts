@@ -28,7 +28,7 @@ export async function checkUpgrade(request: CheckRequest, signal?: AbortSignal):
   const { node, target, isPrimary } = request;
   const from = dataMajor(node.pgdata) ?? 0;
   const problems: Problem[] = [...checkLauncher(), ...checkFiles(node, target.major)];
-  const warnings: Problem[] = installationWarnings(node, from);
+  const warnings: Problem[] = installationWarnings(node);
   let binaries: NodeCheck["binaries"] = null;
   let lostSlots: LostSlot[] = [];
   let holdings: NodeCheck["holdings"];

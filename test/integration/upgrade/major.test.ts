@@ -154,6 +154,10 @@ stage(
     assert.equal(readlinkSync(join(b.pgdata, "pg_wal")), `${b.pgdata}-wal`);
     const service = { PGDATA: b.pgdata, PGBIN: "/uninstalled", CONFIG_OPTION: "" };
     assert.match(await runUnitLine("ExecStart", service, "-C", "server_version"), /^15\./);
+    const renamed = join(cluster.directory, "postgresql.conf");
+    writeFileSync(`${renamed}.active`, "cluster_name = renamed\n");
+    const adopted = { ...service, CONFIG_OPTION: `--config-file=${renamed}` };
+    assert.match(await runUnitLine("ExecStart", adopted, "-C", "cluster_name"), /^renamed/);
   },
 );
 

@@ -1,4 +1,5 @@
 // The settings and files that depend on a node's machine: its memory, and its entry for Debian's tools.
+import { activeConfigFile } from "../../../../src/postgres/config/active-file.js";
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,7 +8,7 @@ import { type TestContext, test } from "node:test";
 import { checkDebianFiles } from "../../../../src/postgres/checks/debian.js";
 import { checkMemoryLimit, memoryLimit } from "../../../../src/postgres/checks/memory-limit.js";
 import { readStartSettings } from "../../../../src/postgres/checks/settings.js";
-import { listingMarker, refreshListing } from "../../../../src/postgres/config/debian-listing.js";
+import { listingMarker, refreshListing, refusalStart, relistAdopted } from "../../../../src/postgres/config/debian-listing.js";
 import {
   memoryFileName,
   resize,
@@ -126,4 +127,20 @@ test("an adopted cluster that Debian lists under an older version causes a warni
     checkDebianFiles({ pgdata, configFile: `/none/${major}/main/postgresql.conf` }, "/none");
   assert.deepEqual(await check(18), []);
   assert.match((await check(15))[0]?.problem ?? "", /purging postgresql-15 would delete it/);
+});
+
+test("an upgraded, adopted cluster is listed under its new version only, and keeps its settings", async (t) => {
+  const pgdata = tree(t, { PG_VERSION: "18\n" });
+  const settings = { "15/main/postgresql.conf": "port = 6000\n" };
+  const root = tree(t, { ...settings, "15/main/start.conf": "manual\n", "15/main/pg_ctl.conf": `${refusalStart}\n` });
+  const configFile = join(root, "15/main/postgresql.conf");
+  assert.equal(await relistAdopted({ pgdata, configFile }, 15, root), null);
+  assert.equal(await relistAdopted({ pgdata, configFile }, 18, root), `${configFile}.active`);
+  assert(!existsSync(configFile));
+  const active = { pgdata, configFile: activeConfigFile(configFile) };
+  assert.equal(await relistAdopted(active, 18, root), null);
+  assert.match(readFileSync(join(root, "18/pg_replica/postgresql.conf"), "utf8"), /^port = '6000'$/m);
+  assert.deepEqual(await checkDebianFiles(active, root), []);
+  write(root, settings);
+  assert.match((await checkDebianFiles(active, root))[0]?.fix ?? "", /Move that file away/);
 });
