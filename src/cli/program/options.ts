@@ -1,7 +1,7 @@
 /** Options that several commands share. */
 
-import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { type Command, Option } from "commander";
+import { activeConfigFile } from "../../postgres/config/active-file.js";
 import type { AgentClient, TargetOptions } from "../client/agent-client.js";
 import type { ChangeOptions } from "../output/terminal.js";
 import { absolutePath } from "./paths.js";

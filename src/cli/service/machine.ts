@@ -31,12 +31,17 @@ export async function fitListing(pgdata: string, configFile: string | undefined,
 }
 
 /** Call last before a start, and only if the launcher will look for `activeConfigFile`. */
-export async function fitAdopted(pgdata: string, configFile: string | undefined, note: Terminal["note"]): Promise<void> {
+export async function fitAdopted(
+  pgdata: string,
+  configFile: string | undefined,
+  note: Terminal["note"],
+): Promise<void> {
   try {
     if (configFile === undefined || isServerRunning(pgdata)) return;
     const major = majorVersionOf(pgdata);
     const renamed = major === null ? null : await relistAdopted({ pgdata, configFile }, major);
-    if (renamed !== null) note(`renamed "${configFile}" to "${renamed}", so that purging the old version leaves this node alone`);
+    if (renamed !== null)
+      note(`renamed "${configFile}" to "${renamed}", so that purging the old version leaves this node alone`);
   } catch (error) {
     note(`warning: could not list this node under its new version in /etc/postgresql: ${describeError(error)}`);
   }

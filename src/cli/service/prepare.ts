@@ -54,7 +54,8 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
   // SIGHUP is meant for the server. Unhandled, it would abort a rewind.
   process.on("SIGHUP", () => undefined);
   for (let next: Next = "again"; next !== "start"; ) next = await prepareOnce(flags, terminal, next === "released");
-  if (process.env.PG_REPLICA_FOLLOWS_CONFIG === "1") await fitAdopted(resolve(flags.pgdata), flags.configFile, (text) => terminal.note(text));
+  if (process.env.PG_REPLICA_FOLLOWS_CONFIG === "1")
+    await fitAdopted(resolve(flags.pgdata), flags.configFile, (text) => terminal.note(text));
 }
 
 /** "released" also means another pass, since a hold can end with other data, settings and binaries. */

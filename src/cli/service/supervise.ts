@@ -2,17 +2,18 @@
  * `pg_replica supervise`: a minimal service manager. This file checks the options and turns them into a plan for
  * pg_replica_supervise (extension/supervise.c), so that no JavaScript runtime has to stay in memory.
  */
-import { fitAdopted } from "./machine.js";
-import { activeConfigFile } from "../../postgres/config/active-file.js";
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { accessSync, constants, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { findHelperProgram } from "../../postgres/client/libpq.js";
+import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { startConfigFile } from "../../postgres/prepare/saved-node.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError, exitCodes } from "../errors.js";
 import { configOption } from "../node/node-options.js";
+import { fitAdopted } from "./machine.js";
 
 export interface SuperviseOptions {
   readonly pgdata: string;

@@ -1,10 +1,11 @@
 /** Makes commands work without options on a machine that `setup` has configured. */
-import { activeConfigFile } from "../../postgres/config/active-file.js";
+
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
 import { localSocketPath } from "../../agent/api/local-socket.js";
 import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { becomeServerUser } from "./host.js";
 import { logFile, nodeEnvironmentFile, parseEnvironment, witnessEnvironmentFile } from "./layout.js";

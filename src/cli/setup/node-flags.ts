@@ -1,9 +1,10 @@
 /** Translates a plan into the options of `init` and `join`, and into pg_hba.conf entries. */
-import { activeConfigFile } from "../../postgres/config/active-file.js";
+
 import type { ClusterFacts } from "../../agent/commands/provisioning-messages.js";
 import { credentialFiles as files } from "../../agent/process/provisioning/files.js";
 import { bracketed } from "../../control/api/view.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
+import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { withHbaLines } from "../../postgres/config/settings.js";
 import type { NodeFlags } from "../node/node-options.js";
 import { type Plan, serverUser } from "./layout.js";

@@ -1,9 +1,16 @@
 /** Finds what would make Debian's tools mislead an operator, or delete the node. */
-import { activeSuffix } from "../config/active-file.js";
+
 import { join } from "node:path";
 import { type Finding, warning } from "../../control/api/findings.js";
 import { readText } from "../../storage/limited-read.js";
-import { debianConfigRoot, listedMajor, listedSettings, listingDirectory, listingMarker } from "../config/debian-listing.js";
+import { activeSuffix } from "../config/active-file.js";
+import {
+  debianConfigRoot,
+  listedMajor,
+  listedSettings,
+  listingDirectory,
+  listingMarker,
+} from "../config/debian-listing.js";
 import { parseSettings } from "../config/parser.js";
 import type { ConfigPaths } from "./settings.js";
 
@@ -18,9 +25,10 @@ export async function checkDebianFiles(
   const version = listedMajor(original, root);
   if (version !== null && version !== Number(major) && (original === configFile || (await read(original)) !== "")) {
     const problem = `the data has version ${major}, but "${original}" lists it under ${version}, so purging postgresql-${version} would delete it`;
-    const fix = original === configFile
-      ? `Restart this node's service before you purge that package. See "After a major upgrade" in docs/setup/debian.md.`
-      : `Move that file away. The server reads "${configFile}".`;
+    const fix =
+      original === configFile
+        ? `Restart this node's service before you purge that package. See "After a major upgrade" in docs/setup/debian.md.`
+        : `Move that file away. The server reads "${configFile}".`;
     return [warning("debian", configFile, problem, fix)];
   }
   const file = join(listingDirectory(major, root), "postgresql.conf");

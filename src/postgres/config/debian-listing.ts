@@ -2,11 +2,21 @@
  * The entry in /etc/postgresql that makes Debian's tools show a node that `pg_createcluster` did not create. The server does not
  * read it. It must follow the data's version, because purging a version's package drops the clusters listed under that.
  */
-import { activeSuffix } from "./active-file.js";
-import { copyFileSync, readlinkSync, symlinkSync, existsSync, mkdirSync, readdirSync, renameSync, rmdirSync } from "node:fs";
+
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readlinkSync,
+  renameSync,
+  rmdirSync,
+  symlinkSync,
+} from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
 import { fsyncDirectory, readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { type ConfigPaths, parseList, readStartSettings } from "../checks/settings.js";
+import { activeSuffix } from "./active-file.js";
 import { changeSettings, changeSettingsFile, parseSettings } from "./parser.js";
 
 export const debianConfigRoot = "/etc/postgresql";
@@ -58,13 +68,19 @@ export function listedMajor(configFile: string, root = debianConfigRoot): number
  * only by the name postgresql.conf, so no other path changes. The server must be down.
  * @returns the file's new path, or null if it keeps its name
  */
-export async function relistAdopted({ pgdata, configFile }: ConfigPaths, major: number, root = debianConfigRoot): Promise<string | null> {
+export async function relistAdopted(
+  { pgdata, configFile }: ConfigPaths,
+  major: number,
+  root = debianConfigRoot,
+): Promise<string | null> {
   if ((listedMajor(configFile, root) ?? major) === major) return null;
   const [active, old, entry] = [configFile + activeSuffix, dirname(configFile), listingDirectory(major, root)];
   renameSync(configFile, active);
   fsyncDirectory(old);
   // Without the refusal that setup has put in this file, Debian's tools could start the entry as a cluster of its own.
-  const refusal = readFileIfThere(join(old, "pg_ctl.conf"))?.split("\n").find((line) => line.startsWith(refusalStart));
+  const refusal = readFileIfThere(join(old, "pg_ctl.conf"))
+    ?.split("\n")
+    .find((line) => line.startsWith(refusalStart));
   if (refusal === undefined || existsSync(entry)) return active;
   mkdirSync(entry, { recursive: true });
   for (const name of ["pg_ctl.conf", "environment"]) replaceFileDurably(join(entry, name), `${refusal}\n`, 0o644);

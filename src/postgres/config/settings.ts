@@ -4,7 +4,7 @@
  * The node's settings are in `pg_replica.conf`, which postgresql.conf includes. They are not in postgresql.auto.conf, where
  * `ALTER SYSTEM RESET ALL` would remove the node's name.
  */
-import { activeConfigFile } from "./active-file.js";
+
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { readFileIfThere } from "../../storage/durable-file.js";
@@ -12,6 +12,7 @@ import { ownWorkers } from "../checks/resources.js";
 import { parseBoolean, parseList } from "../checks/settings.js";
 import { stagingPlace } from "../prepare/mounts.js";
 import { inEnglish, runTool, ToolError } from "../server/tools.js";
+import { activeConfigFile } from "./active-file.js";
 import {
   appendLines,
   changeSettingsFile,

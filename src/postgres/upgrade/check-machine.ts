@@ -1,6 +1,5 @@
 /** The checks of an upgrade that concern a node's installation, files and service. */
-import { activeSuffix } from "../config/active-file.js";
-import { listedMajor } from "../config/debian-listing.js";
+
 import { existsSync, realpathSync } from "node:fs";
 import { link, lstat, opendir, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -8,6 +7,8 @@ import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import { nodeRepository } from "../backups/config-file.js";
 import { whyUnsupported } from "../backups/pgbackrest.js";
+import { activeSuffix } from "../config/active-file.js";
+import { listedMajor } from "../config/debian-listing.js";
 import { readSetting } from "../config/settings.js";
 import { fixedEntry } from "../prepare/entries.js";
 import { readControlFile } from "../server/control-file.js";
@@ -54,7 +55,9 @@ export function installationWarnings({ configFile }: NodeFiles): Problem[] {
   const listed = listedMajor(configFile);
   if (listed === null) return [];
   const problem = `"${configFile}" will be renamed to "${configFile}${activeSuffix}", because purging postgresql-${listed} would otherwise delete this node`;
-  return [{ problem, fix: 'Adjust any tool that edits the file, and run "pg_replica doctor" before you purge that package.' }];
+  return [
+    { problem, fix: 'Adjust any tool that edits the file, and run "pg_replica doctor" before you purge that package.' },
+  ];
 }
 
 /** The two releases would take turns on one Raft log. */

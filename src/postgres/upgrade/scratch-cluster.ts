@@ -122,7 +122,9 @@ export function withScratchServer<T>(
       await work(site, bindir, "pg_ctl", args).catch(async (error: unknown) => {
         if (!(error instanceof ToolError)) throw error;
         const lines = (await readText(log).catch(() => "")).split("\n");
-        const reasons = lines.filter((line) => /^(?:postgres: |FATAL|CONTEXT|DETAIL|LOG: +(?:invalid|could not))/.test(line));
+        const reasons = lines.filter((line) =>
+          /^(?:postgres: |FATAL|CONTEXT|DETAIL|LOG: +(?:invalid|could not))/.test(line),
+        );
         throw reasons.length === 0 ? error : new Error(reasons.join("; ").replace(/\b[A-Z]+: {2}/g, ""));
       });
       return await use([`--host=${sockets}`, "--port=5432", `--username=${superuser}`]);

@@ -84,6 +84,7 @@ stage(
   async (cluster) => {
     await createTables(cluster, 1);
     await ask(cluster, "a", "CREATE EXTENSION pg_stat_statements");
+    await ask(cluster, "a", "CREATE SUBSCRIPTION disabled CONNECTION '' PUBLICATION p WITH (connect = false)");
     const b = cluster.node("b");
     await b.stopHost();
     renameSync(join(b.pgdata, "pg_wal"), `${b.pgdata}-wal`);
@@ -178,37 +179,51 @@ stage("each upgraded node can be the primary, and the archive accepts every new 
 async function blockReplay(cluster: DemoCluster, primary: string, standby: string): Promise<void> {
   await ask(cluster, standby, "ALTER SYSTEM SET max_standby_streaming_delay = -1");
   await ask(cluster, standby, "SELECT pg_reload_conf()");
-  void psql(cluster, cluster.nodeConnectionString(standby), "SELECT pg_sleep(3600) FROM pgbench_branches").catch(() => undefined);
+  void psql(cluster, cluster.nodeConnectionString(standby), "SELECT pg_sleep(3600) FROM pgbench_branches").catch(
+    () => undefined,
+  );
   const sleepers = () => ask(cluster, standby, "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
   await waitFor("the report to run", async () => (await sleepers()).length > 0);
   await ask(cluster, primary, "ALTER TABLE pgbench_branches ALTER filler DROP NOT NULL");
 }
 
-stage("an upgrade carries a subscription and a standby with a long query, and an absent node is cloned on its return", async (cluster) => {
-  const { primary } = await standing(cluster);
-  const absent = cluster.nodes.find(({ name }) => name !== primary) ?? assert.fail();
-  const contents = await expectSameContents(cluster);
-  publisher = new Server(await findPlace({ name: "publisher" }));
-  await (await publisher.initdb([], { wal_level: "logical" })).start();
-  await publisher.query("CREATE TABLE feed AS SELECT 1 AS n; CREATE PUBLICATION p FOR TABLE feed");
-  await ask(cluster, primary, "CREATE TABLE feed (n int)");
-  await ask(cluster, primary, `CREATE SUBSCRIPTION "it's" CONNECTION $$${publisher.dsn}$$ PUBLICATION p WITH (slot_name = s)`);
-  const onPrimary = async (sql: string) => (await ask(cluster, (await standing(cluster)).primary, sql))[0]?.value;
-  const hasRows = async (rows: string) => (await onPrimary("SELECT array_agg(n ORDER BY n)::text AS value FROM feed")) === rows;
-  await waitFor("the initial copy", () => onPrimary("SELECT srsubstate = 'r' AS value FROM pg_subscription_rel"));
-  await publisher.query("INSERT INTO feed VALUES (2)");
-  await waitFor("the subscription to stream", () => hasRows("{1,2}"));
-  const position = await onPrimary("SELECT remote_lsn AS value FROM pg_replication_origin_status");
-  await absent.stopHost();
-  await blockReplay(cluster, primary, cluster.nodes.findLast(({ name }) => name !== primary)?.name ?? assert.fail());
-  const upgraded = await upgrade(cluster, 18, "--yes", "--allow-reclone", "--no-rehearsal");
-  assert.equal(upgraded.code, 0, upgraded.text);
-  assert.match(upgraded.text, new RegExp(`${absent.name}: would be cloned again, because it`));
-  assert.equal(await onPrimary(`SELECT remote_lsn >= '${position}' AS value FROM pg_replication_origin_status`), true);
-  await publisher.query("INSERT INTO feed VALUES (3)");
-  await waitFor("the subscription to resume", () => hasRows("{1,2,3}"));
-  absent.startHost();
-  await waitUntilSettled(cluster);
-  assert.deepEqual(majors(cluster), [18, 18, 18]);
-  assert.deepEqual(await expectSameContents(cluster), contents);
-});
+stage(
+  "an upgrade carries a subscription and a standby with a long query, and an absent node is cloned on its return",
+  async (cluster) => {
+    const { primary } = await standing(cluster);
+    const absent = cluster.nodes.find(({ name }) => name !== primary) ?? assert.fail();
+    const contents = await expectSameContents(cluster);
+    publisher = new Server(await findPlace({ name: "publisher" }));
+    await (await publisher.initdb([], { wal_level: "logical" })).start();
+    await publisher.query("CREATE TABLE feed AS SELECT 1 AS n; CREATE PUBLICATION p FOR TABLE feed");
+    await ask(cluster, primary, "CREATE TABLE feed (n int)");
+    await ask(
+      cluster,
+      primary,
+      `CREATE SUBSCRIPTION "it's" CONNECTION $$${publisher.dsn}$$ PUBLICATION p WITH (slot_name = s)`,
+    );
+    const onPrimary = async (sql: string) => (await ask(cluster, (await standing(cluster)).primary, sql))[0]?.value;
+    const hasRows = async (rows: string) =>
+      (await onPrimary("SELECT array_agg(n ORDER BY n)::text AS value FROM feed")) === rows;
+    await waitFor("the initial copy", () => onPrimary("SELECT srsubstate = 'r' AS value FROM pg_subscription_rel"));
+    await publisher.query("INSERT INTO feed VALUES (2)");
+    await waitFor("the subscription to stream", () => hasRows("{1,2}"));
+    const position = await onPrimary("SELECT remote_lsn AS value FROM pg_replication_origin_status");
+    await absent.stopHost();
+    await blockReplay(cluster, primary, cluster.nodes.findLast(({ name }) => name !== primary)?.name ?? assert.fail());
+    const upgraded = await upgrade(cluster, 18, "--yes", "--allow-reclone", "--no-rehearsal");
+    assert.equal(upgraded.code, 0, upgraded.text);
+    assert.match(upgraded.text, new RegExp(`${absent.name}: would be cloned again, because it`));
+    assert.equal(
+      await onPrimary(`SELECT remote_lsn >= '${position}' AS value FROM pg_replication_origin_status`),
+      true,
+    );
+    assert.equal(await onPrimary("SELECT subenabled AS value FROM pg_subscription WHERE subname = 'disabled'"), false);
+    await publisher.query("INSERT INTO feed VALUES (3)");
+    await waitFor("the subscription to resume", () => hasRows("{1,2,3}"));
+    absent.startHost();
+    await waitUntilSettled(cluster);
+    assert.deepEqual(majors(cluster), [18, 18, 18]);
+    assert.deepEqual(await expectSameContents(cluster), contents);
+  },
+);

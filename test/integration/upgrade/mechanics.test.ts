@@ -5,12 +5,12 @@ import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, truncateSync, 
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { checkStaleIndexes } from "../../../src/postgres/checks/stale-indexes.js";
-import { requireFitForNew } from "../../../src/postgres/upgrade/linked-files.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { launcherVariable } from "../../../src/postgres/upgrade/binaries.js";
 import { checkUpgrade } from "../../../src/postgres/upgrade/check.js";
 import { convertPrimary } from "../../../src/postgres/upgrade/convert.js";
 import { undoUpgrade } from "../../../src/postgres/upgrade/journal.js";
+import { requireFitForNew } from "../../../src/postgres/upgrade/linked-files.js";
 import { keepOriginLimit } from "../../../src/postgres/upgrade/origins.js";
 import { prepareUpgrade } from "../../../src/postgres/upgrade/preparation.js";
 import { stageStandby } from "../../../src/postgres/upgrade/standby.js";
@@ -112,7 +112,10 @@ test("the check names an invalid index and a function in a system schema, which 
 test("the check names settings that prevent a start, a missing extension and a lack of space", async () => {
   const firstProblem = async () => (await check(false)).problems[0]?.problem;
   await primary.query("ALTER SYSTEM SET superuser_reserved_connections = 5000");
-  assert.match((await firstProblem()) ?? "", /PostgreSQL 18 does not start on this node: .*superuser_reserved_connections/);
+  assert.match(
+    (await firstProblem()) ?? "",
+    /PostgreSQL 18 does not start on this node: .*superuser_reserved_connections/,
+  );
   await primary.query("ALTER SYSTEM RESET superuser_reserved_connections");
   await primary.query("UPDATE pg_extension SET extname = 'gone' WHERE extname = 'amcheck'");
   assert.equal(await firstProblem(), 'extension "gone" is not available for PostgreSQL 18');
@@ -151,6 +154,7 @@ test("the rehearsal logs in through PGPASSFILE and carries a slot, and the check
     CREATE FUNCTION stems(text) RETURNS tsvector IMMUTABLE RETURN to_tsvector('german', $1);
     CREATE FUNCTION terms(text) RETURNS text[] IMMUTABLE LANGUAGE sql AS 'SELECT ARRAY[public.stems($1)::text]';
     CREATE INDEX stemmed ON words USING gin (terms(word)); ALTER ROLE CURRENT_USER PASSWORD 'secret'`);
+  await primary.query("CREATE SUBSCRIPTION s CONNECTION '' PUBLICATION p WITH (connect = false, slot_name = NONE)");
   const { ended } = await startConsumer();
   const session = await primary.connect();
   const rules = readFileSync(join(primary.pgdata, "pg_hba.conf"), "utf8");
@@ -161,10 +165,14 @@ test("the rehearsal logs in through PGPASSFILE and carries a slot, and the check
   const { problems, warnings, lostSlots, rehearsalMs } = await check(true);
   primary.write("pg_hba.conf", rules);
   await session.query("SELECT pg_reload_conf(), pg_terminate_backend(active_pid, 60000) FROM pg_replication_slots");
+  await session.query("DROP SUBSCRIPTION s");
   await Promise.all([session.end(), ended]);
   assert.deepEqual({ problems, lostSlots }, { problems: [], lostSlots: [] });
   assert.notEqual(rehearsalMs, null);
-  assert.match(warnings.map(({ problem }) => problem).join("\n"), /^indexes in database "postgres" .* differently: public.stemmed$/);
+  assert.match(
+    warnings.map(({ problem }) => problem).join("\n"),
+    /^indexes in database "postgres" .* differently: public.stemmed$/,
+  );
 });
 
 test("neither version may use a file that was written after pg_upgrade had linked it", async () => {
@@ -261,8 +269,14 @@ test("an upgrade fires no login trigger, and carries an origin that belongs to n
 });
 
 test("an index that an upgrade has made stale is reported until it is rebuilt, also on a promoted standby", async () => {
-  for (const [server, option] of [[primary, ""], [standby, "CONCURRENTLY"]] as const) {
-    assert.match((await checkStaleIndexes(server.pgdata))[0]?.problem ?? "", /: public.stemmed in database "postgres"$/);
+  for (const [server, option] of [
+    [primary, ""],
+    [standby, "CONCURRENTLY"],
+  ] as const) {
+    assert.match(
+      (await checkStaleIndexes(server.pgdata))[0]?.problem ?? "",
+      /: public.stemmed in database "postgres"$/,
+    );
     await server.query(`REINDEX INDEX ${option} stemmed`);
     assert.deepEqual(await checkStaleIndexes(server.pgdata), []);
   }

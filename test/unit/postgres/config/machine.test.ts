@@ -1,5 +1,5 @@
 // The settings and files that depend on a node's machine: its memory, and its entry for Debian's tools.
-import { activeConfigFile } from "../../../../src/postgres/config/active-file.js";
+
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,7 +8,13 @@ import { type TestContext, test } from "node:test";
 import { checkDebianFiles } from "../../../../src/postgres/checks/debian.js";
 import { checkMemoryLimit, memoryLimit } from "../../../../src/postgres/checks/memory-limit.js";
 import { readStartSettings } from "../../../../src/postgres/checks/settings.js";
-import { listingMarker, refreshListing, refusalStart, relistAdopted } from "../../../../src/postgres/config/debian-listing.js";
+import { activeConfigFile } from "../../../../src/postgres/config/active-file.js";
+import {
+  listingMarker,
+  refreshListing,
+  refusalStart,
+  relistAdopted,
+} from "../../../../src/postgres/config/debian-listing.js";
 import {
   memoryFileName,
   resize,
