@@ -43,7 +43,7 @@ export async function runUpgrade(agent: AgentClient, options: UpgradeOptions, te
   if (options.check) return terminal.note(`the cluster can be upgraded from PostgreSQL ${from} to ${to}`);
   const plan = upgradePlan({
     ...{ from, to, primary, standbys, pauseLimitMs, timeoutMs: options.timeoutMs },
-    droppedSlots: report.lostSlots.map(({ name }) => name),
+    droppedSlots: [...new Set(report.lostSlots.map(({ name }) => name))],
     ...(!options.allowReclone && { needsAllStandbys: true }),
     ...(options.bindir !== undefined && { bindir: options.bindir }),
     ...(options.drain && { drain: options.drain }),
