@@ -34,7 +34,7 @@ export async function rehearse(
     await copySchema(site, server, copy);
     for (const slot of brief.slots)
       await runStatements(site, copy, slot.database, [createSlotSql(slot)], ["fsync=off"]);
-    await cp(copy.pgdata, standby.pgdata, { recursive: true });
+    await cp(copy.pgdata, standby.pgdata, { recursive: true, filter: (path) => !path.includes("/pg_replslot/") });
     askForStandby(standby.pgdata);
     await withScratchServer(site, standby, ["hot_standby=off"], async () => undefined);
   } catch (error) {
