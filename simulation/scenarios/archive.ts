@@ -1,5 +1,6 @@
 import { tokensEqual } from "../../src/control/values/token.js";
 import { segmentSize } from "../world/postgres/slots.js";
+import { fromLsn } from "../world/postgres/wal.js";
 import type { Scenario } from "./script.js";
 
 export const timelineBetweenTenures: Scenario = {
@@ -8,15 +9,13 @@ export const timelineBetweenTenures: Scenario = {
   knobs: { retention: true, witnesses: 1, shipRecords: 1 },
   async run(script) {
     const { retention } = script.cluster;
-    const first = await script.steady();
+    const [first, second] = await script.pair();
     const firstToken = await script.until("its token", () => script.state.current);
     await script.until("the archive position to be recorded", () => script.state.archive);
     retention.isArchiveDown = true;
 
-    script.agent(first.id).propose({ type: "handover", from: firstToken, target: null });
-    const second = await script.until("the other node to leave recovery", () =>
-      script.hosts.find((host) => host !== first && host.phase === "primary"),
-    );
+    script.agent(first.id).propose({ type: "handover", from: firstToken, target: second.id });
+    await script.until("the other node to leave recovery", () => second.phase === "primary");
     // The server completes a segment before the agent writes its marker.
     for (let count = 0; count < segmentSize; count++) second.append();
     const beforeMarker = second.written;
@@ -27,5 +26,32 @@ export const timelineBetweenTenures: Scenario = {
     const parent = script.state.promotions.at(-1)?.parent ?? null;
     script.expect(tokensEqual(parent, firstToken), "its own promotion to be the parent");
     retention.isArchiveDown = false;
+  },
+};
+
+export const archiveAheadOfSuccessor: Scenario = {
+  name: "archive-ahead-of-successor",
+  text: "The first segments of a short-lived primary are archived, although its predecessor had archived past their position.",
+  knobs: { retention: true },
+  async run(script) {
+    const { retention } = script.cluster;
+    const [first, ...standbys] = await script.trio();
+    await script.until("the WAL guards", () => script.hosts.every(({ retained }) => retained.isGuarded));
+    script.cutReplication(first.id);
+    const farAhead = first.written + 5 * segmentSize;
+    await script.until("the archive to be ahead", () => fromLsn(script.state.archive?.fromLsn ?? "0/0") > farAhead);
+    retention.isArchiveDown = true;
+    script.crashMachine(first.id, Number.POSITIVE_INFINITY);
+
+    const second = await script.until("a promotion", () => standbys.find(({ phase }) => phase === "primary"));
+    for (let count = 0; count < 2 * segmentSize; count++) second.append();
+    await script.beforeStep(second.id, "review the archive queue");
+    // It never records its own archive position.
+    script.freezeAgent(second.id, script.leaseMs);
+    await script.sleep(script.leaseMs / 2);
+    script.crashMachine(second.id, Number.POSITIVE_INFINITY);
+    script.switchOn(first.id);
+    script.reconnect();
+    await script.successorOf(second);
   },
 };

@@ -20,6 +20,7 @@ export const exitBeforePromotion: Scenario = {
     const { components } = script.agent(chosen).agent;
     await script.until("it to take the lease", () => tokensEqual(components?.lease.token ?? null, token));
 
+    script.stallStorage(chosen, 1);
     script.host(chosen).killPostmaster();
     await script.until("its agent to notice the exit", () => components?.reconciler.serverGone);
     // Its gossip is on the way, but the renunciation of the token is not on disk yet.

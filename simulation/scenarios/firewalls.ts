@@ -1,6 +1,7 @@
 import { tokensEqual } from "../../src/control/values/token.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Rule } from "../engine/firewall.js";
+import { runDoctor } from "./liveness/doctor.js";
 import type { Scenario, Script } from "./script.js";
 
 export const undialedLeader: Scenario = {
@@ -42,6 +43,85 @@ export const noStreamingAnywhere: Scenario = {
     await expectNoFailover(script);
   },
 };
+
+export const standbysApart: Scenario = {
+  name: "standbys-apart",
+  text: "Doctor promises no failover if the standbys' agents cannot reach each other.",
+  async run(script) {
+    const [primary, one, other] = await script.trio();
+    await expectOutlook(script, primary.id, true);
+    script.world.firewall.block("raft", one.id, other.id);
+    script.world.firewall.block("raft", other.id, one.id);
+    await expectOutlook(script, primary.id, false);
+  },
+};
+
+export const doctorUnheard: Scenario = {
+  name: "doctor-unheard",
+  text: "Doctor does not count on a standby that it hears but cannot ask.",
+  async run(script) {
+    const [primary, deaf] = await script.pair();
+    await expectOutlook(script, primary.id, true);
+    script.world.firewall.block("messages", primary.id, deaf.id);
+    await expectOutlook(script, primary.id, false);
+  },
+};
+
+export const strandedLeader: Scenario = {
+  name: "stranded-leader",
+  text: "A stranded primary is replaced although it is the Raft leader and cannot reach one standby's agent.",
+  knobs: { quorum: true },
+  async run(script) {
+    await fullSet(script);
+    const [primary, standby] = await script.pair();
+    await script.lead(primary.id);
+    blockInbound(script, ["postgres", "raft"], primary.id);
+    script.world.firewall.block("raft", primary.id, standby.id);
+    await script.successorOf(primary);
+    await script.acknowledged();
+  },
+};
+
+export const successorReducesSet: Scenario = {
+  name: "successor-reduces-set",
+  text: "A stranded primary moves to a node that can commit only after it has reduced the set.",
+  nodes: 5,
+  knobs: { quorum: true, witnesses: 1 },
+  async run(script) {
+    await script.settledSet(4);
+    const [primary, ...linked] = await script.trio();
+    await script.until("level standbys", () => script.hosts.every(({ flushed }) => flushed === primary.written));
+    for (const from of script.hosts)
+      for (const to of script.hosts)
+        if (from !== to && !(linked.includes(from) && linked.includes(to)))
+          script.world.firewall.block("postgres", from.id, to.id);
+    await script.successorOf(primary);
+    await script.acknowledged();
+  },
+};
+
+export const stalledLeader: Scenario = {
+  name: "stalled-leader",
+  text: "A primary whose storage has stalled is replaced by a standby whose agent it cannot reach.",
+  knobs: { witnesses: 1 },
+  async run(script) {
+    const [primary, standby] = await script.pair();
+    await script.lead(primary.id);
+    await script.sleep(script.leaseMs);
+    script.world.firewall.block("raft", primary.id, standby.id);
+    script.world.firewall.block("raft", standby.id, primary.id);
+    script.stallStorage(primary.id, 100_000);
+    await script.successorOf(primary);
+    // A write that has stalled ends only with its machine.
+    script.crashMachine(primary.id);
+  },
+};
+
+async function expectOutlook(script: Script, id: NodeId, isReady: boolean): Promise<void> {
+  await script.sleep(3 * script.leaseMs);
+  const outlook = await runDoctor(script, script.agent(id));
+  script.expect(outlook?.ready === isReady, `doctor to say that a failover would ${isReady ? "work" : "not work"}`);
+}
 
 async function fullSet(script: Script): Promise<NodeId> {
   await script.until("all nodes to be in the set", () => script.state.durability.members.length === 3);

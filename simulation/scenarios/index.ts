@@ -1,9 +1,19 @@
 /** Every scenario. The unit tests run each with several seeds. */
 
-import { timelineBetweenTenures } from "./archive.js";
+import { archiveAheadOfSuccessor, timelineBetweenTenures } from "./archive.js";
 import { backupAfterFailover, backupOutlivesAgent } from "./backups.js";
+import { crashBeforeReload, missedValidation } from "./configuration.js";
 import { exitBeforePromotion } from "./exit-notice.js";
-import { noStreamingAnywhere, strandedPrimary, undialedLeader } from "./firewalls.js";
+import {
+  doctorUnheard,
+  noStreamingAnywhere,
+  stalledLeader,
+  standbysApart,
+  strandedLeader,
+  strandedPrimary,
+  successorReducesSet,
+  undialedLeader,
+} from "./firewalls.js";
 import {
   earlyCommit,
   lateCommit,
@@ -25,19 +35,31 @@ import {
   lagWithoutCommits,
   onlyStandbyIsDelayed,
 } from "./lag.js";
+import { failoverAfterRenewal, leaderChangeBeforeGrant } from "./leases.js";
 import { lateStepRequests, operationAfterCancellation } from "./operations.js";
+import {
+  confirmingStandbyIsCopied,
+  confirmingStandbyIsDown,
+  restartWithOutdatedSet,
+  standbyOutsideSet,
+} from "./quorum.js";
+import { interruptedReinit } from "./reinit.js";
 import { removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
-import { promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
+import { cascadeLoop, promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
 import { electionDuringSharedStall, electionDuringStall } from "./stalls.js";
 import {
   handoverAfterForcedPromotion,
+  handoverOnLostNode,
   handoverTakenBack,
+  handoverToThirdCluster,
   handoverUsedOnce,
+  reinitAfterDemotion,
   upstreamReusesTimeline,
+  witnessLeadsStandbyCluster,
 } from "./standby.js";
-import { streamsWaitForStandbys } from "./streams.js";
+import { consumerAheadOfSuccessor, streamsWaitForStandbys } from "./streams.js";
 import { bypassedTimeline } from "./timelines.js";
 import { walHandovers } from "./wal-handover.js";
 
@@ -84,4 +106,25 @@ export const scenarios: readonly Scenario[] = [
   passwordTakenBack,
   repeatedCancellations,
   earlyCommit,
+  failoverAfterRenewal,
+  leaderChangeBeforeGrant,
+  confirmingStandbyIsDown,
+  confirmingStandbyIsCopied,
+  standbyOutsideSet,
+  restartWithOutdatedSet,
+  missedValidation,
+  crashBeforeReload,
+  interruptedReinit,
+  archiveAheadOfSuccessor,
+  consumerAheadOfSuccessor,
+  standbysApart,
+  doctorUnheard,
+  strandedLeader,
+  stalledLeader,
+  cascadeLoop,
+  handoverToThirdCluster,
+  handoverOnLostNode,
+  reinitAfterDemotion,
+  witnessLeadsStandbyCluster,
+  successorReducesSet,
 ];

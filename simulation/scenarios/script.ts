@@ -94,6 +94,48 @@ export class Script {
     });
   }
 
+  /** Like `steady`, but also returns a standby. */
+  async pair(): Promise<[primary: AgentHost, standby: AgentHost]> {
+    const primary = await this.steady();
+    return [primary, this.#hostOtherThan(primary)];
+  }
+
+  async trio(): Promise<[primary: AgentHost, standby: AgentHost, other: AgentHost]> {
+    const pair = await this.pair();
+    return [...pair, this.#hostOtherThan(...pair)];
+  }
+
+  #hostOtherThan(...taken: AgentHost[]): AgentHost {
+    const host = this.hosts.find((one) => !taken.includes(one));
+    if (host === undefined) throw new Violation("unexpected", "expected another data node");
+    return host;
+  }
+
+  /** Waits until a durability set of this size is in force. */
+  async settledSet(size: number): Promise<void> {
+    await this.until(`a set of ${size}`, () => {
+      const { members, inForce, target } = this.state.durability;
+      return members.length === size && inForce !== null && target === null;
+    });
+  }
+
+  successorOf(primary: AgentHost): Promise<AgentHost> {
+    return this.until("a new primary", () => this.hosts.find((host) => host !== primary && host.mayWrite()));
+  }
+
+  /** Continues when the node's agent has begun this step of the model, and before the step takes effect. */
+  async beforeStep(id: NodeId, step: string): Promise<void> {
+    const { faults } = this.cluster;
+    const { beforeStep } = faults;
+    let isReached = false;
+    faults.beforeStep = (machine, name) => {
+      isReached ||= machine.id === id && name === step;
+      beforeStep(machine, name);
+    };
+    await this.until(`node ${id} to reach the step "${step}"`, () => isReached);
+    faults.beforeStep = beforeStep;
+  }
+
   /** Waits until another write is acknowledged. */
   async acknowledged(): Promise<void> {
     const { marks } = this.cluster;
@@ -138,6 +180,25 @@ export class Script {
     await this.until(`the new tags of node ${id}`, () =>
       Object.entries(change).every((tag) => committed().some((other) => String(other) === String(tag))),
     );
+  }
+
+  /** Requests a change of the cluster configuration through this node. */
+  configure(id: NodeId, parameters: Record<string, string | number>): void {
+    this.agent(id).command("configChange", { patch: { postgresql: { parameters } } });
+  }
+
+  /** Makes a node the Raft leader. A standby soon passes the leadership back to the primary. */
+  async lead(id: NodeId): Promise<void> {
+    const { machine } = this.host(id);
+    let retryAtMs = 0;
+    await this.until(`node ${id} to lead`, () => {
+      const leader = this.world.nodes.find((node) => node?.leads);
+      if (leader && leader !== machine && this.world.nowMs >= retryAtMs) {
+        retryAtMs = this.world.nowMs + this.leaseMs;
+        this.world.transferLeadership(leader, id);
+      }
+      return machine.leads;
+    });
   }
 
   // ---- faults; those of a server, such as `killPostmaster` and `stop`, are methods of its host

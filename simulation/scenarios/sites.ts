@@ -51,6 +51,19 @@ export const promotionInOtherSite: Scenario = {
   },
 };
 
+export const cascadeLoop: Scenario = {
+  name: "cascade-loop",
+  text: "Two standbys that are tagged to replicate from each other still get the primary's WAL.",
+  async run(script) {
+    const [primary, one, other] = await script.trio();
+    await script.tag(one.id, { replicatefrom: other.config.nodeId });
+    await script.tag(other.id, { replicatefrom: one.config.nodeId });
+    await script.sleep(2 * script.leaseMs);
+    const { written } = primary;
+    await script.until("new WAL on both", () => one.written > written && other.written > written, script.leaseMs);
+  },
+};
+
 /** Tags the standbys, begins quorum mode, and cuts them off. */
 async function expectCommitsToWaitFor(script: Script, standbys: readonly NodeId[]): Promise<void> {
   const { marks } = script.cluster;

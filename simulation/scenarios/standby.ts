@@ -113,6 +113,81 @@ export const handoverTakenBack: Scenario = {
   },
 };
 
+export const handoverToThirdCluster: Scenario = {
+  name: "handover-to-third-cluster",
+  text: "A cluster cannot be promoted by a handover that names another.",
+  knobs: { swaps: quiet },
+  async run(script) {
+    script.swaps.isScripted = true;
+    await following(script);
+    script.cluster.remote.demote("third", 100);
+    await script.sleep(2 * script.leaseMs);
+    script.agent(1).command("promoteCluster", {});
+    await script.sleep(script.leaseMs);
+    script.expect(script.state.standby !== undefined, "the promotion to be refused");
+    script.swaps.isScripted = false;
+  },
+};
+
+export const handoverOnLostNode: Scenario = {
+  name: "handover-on-lost-node",
+  text: "After a planned promotion, the cluster waits for the only node that has the upstream's last WAL.",
+  knobs: { swaps: quiet },
+  async run(script) {
+    const { remote } = script.cluster;
+    await following(script);
+    const leader = script.state.standby!.leader!;
+    script.cutReplication(...script.hosts.map(({ id }) => id).filter((id) => id !== leader));
+    remote.primary!.commit();
+    remote.demote(script.state.clusterId, 100);
+    await script.until("the promotion", () => script.state.origin);
+    script.crashMachine(leader, never);
+    await script.sleep(8 * script.leaseMs);
+    script.expect(script.state.phase.kind === "recruit", "the election to wait");
+  },
+};
+
+export const reinitAfterDemotion: Scenario = {
+  name: "reinit-after-demotion",
+  text: "A reinit does not replace the only copy of a demoted cluster's last WAL.",
+  knobs: { swaps: { ...quiet, startsAsStandby: false } },
+  async run(script) {
+    const { remote } = script.cluster;
+    const [primary, one, other] = await script.trio();
+    await script.sleep(script.leaseMs);
+    remote.replicate();
+    script.cutReplication(one.id, other.id);
+    primary.offUntilMs = never;
+    script.agent(primary.id).command("demoteCluster", { upstream: remoteDsn });
+    await script.until("the demotion", () => script.state.standby?.handedOver);
+    remote.isCutOff = true;
+    const { flushed } = primary;
+    await script.until("another standby leader", () => (script.state.standby?.leader ?? primary.id) !== primary.id);
+    // The pause keeps the role from returning to the former primary.
+    script.agent(one.id).command("pause", {});
+    await script.until("the pause", () => script.state.paused);
+    script.reconnect();
+    script.switchOn(primary.id);
+    await script.sleep(script.leaseMs);
+    script.agent(primary.id).command("reinit", { node: primary.config.nodeId });
+    await script.sleep(script.leaseMs);
+    script.expect(primary.flushed === flushed, "the former primary to keep its WAL");
+    remote.isCutOff = false;
+  },
+};
+
+export const witnessLeadsStandbyCluster: Scenario = {
+  name: "witness-leads-standby-cluster",
+  text: "A standby cluster applies a declared lease while a witness is the Raft leader.",
+  knobs: { swaps: quiet, witnesses: 1, changesConfig: true },
+  async run(script) {
+    await following(script);
+    await script.lead(script.state.members.find(({ kind }) => kind === "witness")!.id);
+    script.configure(1, { "pg_replica.failover_timeout_ms": 2 * script.leaseMs });
+    await script.until("the new lease", () => script.state.leaseMs === 2 * script.leaseMs);
+  },
+};
+
 /** Waits until every node streams the WAL of the other cluster's primary. */
 async function following(script: Script): Promise<void> {
   await script.until("every node to follow the other cluster", () => script.checker.swaps.whyNotFollowing() === null);

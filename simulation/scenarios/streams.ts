@@ -1,3 +1,4 @@
+import { fromLsn } from "../world/postgres/wal.js";
 import type { Scenario } from "./script.js";
 
 export const streamsWaitForStandbys: Scenario = {
@@ -14,5 +15,23 @@ export const streamsWaitForStandbys: Scenario = {
     await script.until("a new primary", () => script.cluster.writable);
     script.expect(script.world.marks.get("streamSurvived") === 1, "the streams to be checked");
     script.reconnect();
+  },
+};
+
+export const consumerAheadOfSuccessor: Scenario = {
+  name: "consumer-ahead-of-successor",
+  text: "A new primary gives up a slot whose consumer has confirmed lost WAL, and records the loss.",
+  knobs: { retention: true, witnesses: 1 },
+  async run(script) {
+    const [primary, standby] = await script.pair();
+    await script.until("a copy of the slot", () => standby.retained.slots.has("cdc0"));
+    script.crashMachine(standby.id, Number.POSITIVE_INFINITY);
+    const { name } = await script.until("a consumer to pass the standby", () =>
+      script.state.slots?.slots.find(({ logical }) => logical && fromLsn(logical.confirmedLsn) > standby.written),
+    );
+    script.crashMachine(primary.id, Number.POSITIVE_INFINITY);
+    script.switchOn(standby.id);
+    await script.successorOf(primary);
+    script.expect(!standby.retained.slots.has(name), `slot ${name} to be dropped`);
   },
 };

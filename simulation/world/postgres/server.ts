@@ -457,8 +457,18 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
       this.stoppedAsPrimary = wasPrimary;
       ship(cluster, this);
       // WAL senders get some time to send the shutdown checkpoint.
-      this.later(cluster.delay(cluster.knobs.shipMeanMs) * 2 + 1, "postmaster ends", () => this.#end(true));
+      this.later(cluster.delay(cluster.knobs.shipMeanMs) * 2 + 1, "postmaster ends", () => this.#endAfterSenders());
     });
+  }
+
+  /** PostgreSQL waits for its connected standbys. A sender that gives up early is a fault, so it does not in a scenario. */
+  #endAfterSenders(): void {
+    const { cluster } = this;
+    const isSending = ([id, { flushed }]: [NodeId, Session]) =>
+      flushed < this.flushed && cluster.dataLinked(this.id, id);
+    if (cluster.world.isScripted && this.stoppedAsPrimary && [...this.downstreams].some(isSending))
+      this.later(1 + cluster.knobs.shipMeanMs, "postmaster ends", () => this.#endAfterSenders());
+    else this.#end(true);
   }
 
   /** Kills the postmaster. A primary's backends keep running as orphans for a while. */
@@ -540,7 +550,9 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   #scheduleStart(): void {
     const { cluster } = this;
     const meanMs = cluster.world.healed ? 20 : cluster.knobs.serverRestartMeanMs;
-    this.later(1 + cluster.delay(meanMs), "start", () => this.start());
+    // A start before the agent has read the shutdown checkpoint makes the stop count as a crash, so it is a fault too.
+    const soonestMs = cluster.world.isScripted && this.shutdownAt !== null ? 100 : 1;
+    this.later(soonestMs + cluster.delay(meanMs), "start", () => this.start());
   }
 
   start(): void {
