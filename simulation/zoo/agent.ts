@@ -1,5 +1,6 @@
 /** Bugs in src/agent, found by schedules that run the real agent. */
-import { bug, type Mutant } from "./mutant.js";
+import { interruptedReinit } from "../scenarios/reinit.js";
+import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { contested, failovers, isolated, slowHook } from "./scenarios.js";
 
 const slowNetwork = { ...failovers, roundTripMs: 700 };
@@ -221,5 +222,15 @@ export const agent: readonly Mutant[] = [
     "src/agent/peers/router.js",
     { "leader.report(from,": "if (from === this.#options.selfId) leader.report(from," },
     failovers,
+  ),
+  exposedBy(
+    interruptedReinit,
+    bug(
+      "agent-keeps-interrupted-reinit",
+      "5",
+      "The order of an interrupted reinit stays until the next start.",
+      "src/agent/agent.js",
+      { "store.withdrawRejoin()": "false" },
+    ),
   ),
 ];

@@ -1,10 +1,10 @@
 /** Bugs in the replication of the cluster configuration. */
-import { bug, type Mutant } from "./mutant.js";
+import { crashBeforeReload, missedValidation } from "../scenarios/configuration.js";
+import { bug, exposedBy, type Mutant } from "./mutant.js";
 
 const rule = "5e";
 const applier = "src/agent/config/applier.js";
 const changes = { changesConfig: true };
-const crashes = { ...changes, stepCrashChance: 0.08 };
 
 export const configuration: readonly Mutant[] = [
   bug(
@@ -23,36 +23,40 @@ export const configuration: readonly Mutant[] = [
     { "if (reply.objection === null)": "if (true)" },
     changes,
   ),
-  bug(
-    "config-installs-unchecked",
-    rule,
-    "A node that missed the validation installs what its server rejects.",
-    applier,
-    { "await this.#requireValid(server, wanted);": "" },
-    crashes,
+  exposedBy(
+    missedValidation,
+    bug(
+      "config-installs-unchecked",
+      rule,
+      "A node that missed the validation installs what its server rejects.",
+      applier,
+      { "await this.#requireValid(server, wanted);": "" },
+    ),
   ),
-  bug(
-    "config-installs-stale-version",
-    rule,
-    "A restarted agent installs a version before it has caught up with the log.",
-    applier,
-    { "if (!readBarrier.caughtUp)": "if (false)" },
-    crashes,
+  exposedBy(
+    crashBeforeReload,
+    bug(
+      "config-installs-stale-version",
+      rule,
+      "A restarted agent installs a version before it has caught up with the log.",
+      applier,
+      { "if (!readBarrier.caughtUp)": "if (false)" },
+    ),
   ),
-  bug(
-    "config-trusts-installed-files",
-    rule,
-    "A restarted agent assumes that the files on disk have been reloaded.",
-    applier,
-    { "this.#context = context;": "this.#context = context; this.#needsReload = false;" },
-    crashes,
+  exposedBy(
+    crashBeforeReload,
+    bug(
+      "config-trusts-installed-files",
+      rule,
+      "A restarted agent assumes that the files on disk have been reloaded.",
+      applier,
+      { "this.#context = context;": "this.#context = context; this.#needsReload = false;" },
+    ),
   ),
-  bug(
-    "config-gives-up",
-    rule,
-    "A version that could not be applied is not tried again.",
-    applier,
-    { "isRecheckDue || clock.now() >= this.#retryAtMs": "false" },
-    crashes,
+  exposedBy(
+    missedValidation,
+    bug("config-gives-up", rule, "A version that could not be applied is not tried again.", applier, {
+      "isRecheckDue || clock.now() >= this.#retryAtMs": "false",
+    }),
   ),
 ];

@@ -1,5 +1,12 @@
 /** Bugs in the failover protocol, found by schedules that run the real agent. */
 
+import { failoverAfterRenewal, leaderChangeBeforeGrant } from "../scenarios/leases.js";
+import {
+  confirmingStandbyIsCopied,
+  confirmingStandbyIsDown,
+  restartWithOutdatedSet,
+  standbyOutsideSet,
+} from "../scenarios/quorum.js";
 import { bypassedTimeline } from "../scenarios/timelines.js";
 import { foreverMs } from "../world/conditions/knobs.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
@@ -16,14 +23,17 @@ const tightTiming = {
 };
 
 export const failover: readonly Mutant[] = [
-  bug(
-    "lease-without-drift",
-    "4.1",
-    "The leader waits D, without allowing for clock drift.",
-    "src/control/failover/lease.js",
-    { "Math.ceil((leaseMs * 101) / 99)": "leaseMs" },
-    isolated,
-    tightTiming,
+  exposedBy(
+    failoverAfterRenewal,
+    bug(
+      "lease-without-drift",
+      "4.1",
+      "The leader waits D, without allowing for clock drift.",
+      "src/control/failover/lease.js",
+      { "Math.ceil((leaseMs * 101) / 99)": "leaseMs" },
+      {},
+      tightTiming,
+    ),
   ),
   bug(
     "lease-without-hold",
@@ -33,23 +43,25 @@ export const failover: readonly Mutant[] = [
     { "Math.max(0, waitOutMs - electionElapsedMs)": "0" },
     contested,
   ),
-  bug(
-    "lease-accepted-not-counted",
-    "4.1",
-    "A leader does not wait for the renewals that it accepted itself.",
-    "src/control/failover/lease.js",
-    { "(this.#lastAcceptedMs ?? Number.NEGATIVE_INFINITY) + waitOutMs": "0" },
-    { ...isolated, operatorEveryMs: 1500 },
-    { ...tightTiming, transferEveryMs: 500 },
+  exposedBy(
+    failoverAfterRenewal,
+    bug(
+      "lease-accepted-not-counted",
+      "4.1",
+      "A leader does not wait for the renewals that it accepted itself.",
+      "src/control/failover/lease.js",
+      { "(this.#lastAcceptedMs ?? Number.NEGATIVE_INFINITY) + waitOutMs": "0" },
+    ),
   ),
-  bug(
-    "lease-granted-on-suspicion",
-    "4.6",
-    "The silence that starts a failover also ends the wait for the old lease.",
-    "src/control/failover/lease.js",
-    { "if (now > waitUntilMs)": "if (now > this.suspectAtMs(state))" },
-    isolated,
-    tightTiming,
+  exposedBy(
+    failoverAfterRenewal,
+    bug(
+      "lease-granted-on-suspicion",
+      "4.6",
+      "The silence that starts a failover also ends the wait for the old lease.",
+      "src/control/failover/lease.js",
+      { "if (now > waitUntilMs)": "if (now > this.suspectAtMs(state))" },
+    ),
   ),
   bug(
     "lease-without-round",
@@ -63,17 +75,18 @@ export const failover: readonly Mutant[] = [
     isolated,
     tightTiming,
   ),
-  bug(
-    "grant-to-promoted",
-    "4.4",
-    "A leader that is elected after the choice takes the chosen node for the holder, and grants at once.",
-    "src/control/failover/lease.js",
-    {
-      "if (state.lastGranted === null) return { ok: true,":
-        "if (state.lastGranted === null || state.current.term < this.#leadership.term) return { ok: true,",
-    },
-    contested,
-    tightTiming,
+  exposedBy(
+    leaderChangeBeforeGrant,
+    bug(
+      "grant-to-promoted",
+      "4.4",
+      "A leader that is elected after the choice takes the chosen node for the holder, and grants at once.",
+      "src/control/failover/lease.js",
+      {
+        "if (state.lastGranted === null) return { ok: true,":
+          "if (state.lastGranted === null || state.current.term < this.#leadership.term) return { ok: true,",
+      },
+    ),
   ),
   bug(
     "no-hold-in-quorum-mode",
@@ -175,34 +188,31 @@ export const failover: readonly Mutant[] = [
       pauseFaultsAfterMs: 15_000,
     },
   ),
-  bug(
-    "one-fewer-position",
-    "3",
-    "An election needs one position too few.",
-    "src/control/failover/durability/rules.js",
-    {
-      "export function neededPositions(":
-        "export const neededPositions = (set) => Math.max(1, needed(set) - 1); function needed(",
-    },
-    { ...lagging, replayMeanMs: 2000 },
+  exposedBy(
+    confirmingStandbyIsDown,
+    bug(
+      "one-fewer-position",
+      "3",
+      "An election needs one position too few.",
+      "src/control/failover/durability/rules.js",
+      {
+        "export function neededPositions(":
+          "export const neededPositions = (set) => Math.max(1, needed(set) - 1); function needed(",
+      },
+    ),
   ),
-  bug(
-    "rejoining-counts",
-    "I14",
-    "In quorum mode, the answer of a rejoining node counts as a position.",
-    "src/control/failover/sufficiency.js",
-    {
-      "if (missing <= 0)":
-        'if (found.length > 0 && missing <= [...input.reports.values()].filter(({ kind }) => kind === "rejoining").length)',
-    },
-    {
-      ...lagging,
-      reinitEveryMs: 2000,
-      copyMeanMs: 3000,
-      primaryFaultEveryMs: never,
-      firstFailoverMs: never,
-      postmasterCrashEveryMs: 2000,
-    },
+  exposedBy(
+    confirmingStandbyIsCopied,
+    bug(
+      "rejoining-counts",
+      "I14",
+      "In quorum mode, the answer of a rejoining node counts as a position.",
+      "src/control/failover/sufficiency.js",
+      {
+        "if (missing <= 0)":
+          'if (found.length > 0 && missing <= [...input.reports.values()].filter(({ kind }) => kind === "rejoining").length)',
+      },
+    ),
   ),
   bug(
     "no-holder-rule",
@@ -247,16 +257,18 @@ export const failover: readonly Mutant[] = [
     { "while (!(await this.#server.isFlushedBy(list, lsn)))": "while (false)" },
     setChanges,
   ),
-  bug(
-    "list-before-commit",
-    "3a",
-    "The primary accepts confirmations from standbys that are not in the committed set.",
-    "src/control/failover/node.js",
-    {
-      "wantedList(state.durability, selfId) : null":
-        "{ ...wantedList(state.durability, selfId), members: [1, 2, 3].filter((id) => id !== selfId) } : null",
-    },
-    setChanges,
+  exposedBy(
+    standbyOutsideSet,
+    bug(
+      "list-before-commit",
+      "3a",
+      "The primary accepts confirmations from standbys that are not in the committed set.",
+      "src/control/failover/node.js",
+      {
+        "wantedList(state.durability, selfId) : null":
+          "{ ...wantedList(state.durability, selfId), members: [1, 2, 3].filter((id) => id !== selfId) } : null",
+      },
+    ),
   ),
   bug(
     "opens-before-proof",
@@ -282,21 +294,15 @@ export const failover: readonly Mutant[] = [
     { "durability.target?.members.includes(node) === true ? durability.target : null": "durability.target" },
     { ...setChanges, reloadMeanMs: 1000 },
   ),
-  bug(
-    "trusts-old-state",
-    "5",
-    "A restarted agent acts on its stored state before it has caught up.",
-    "src/control/failover/node.js",
-    { 'if (!input.caughtUp) return none("waiting': 'if (false) return none("waiting' },
-    {
-      ...failovers,
-      profile: "agentRestarts",
-      witnesses: 1,
-      tagEveryMs: 1000,
-      firstFailoverMs: never,
-      proposerCrashChance: 0.3,
-    },
-    { hostCrashChance: 0 },
+  exposedBy(
+    restartWithOutdatedSet,
+    bug(
+      "trusts-old-state",
+      "5",
+      "A restarted agent acts on its stored state before it has caught up.",
+      "src/control/failover/node.js",
+      { 'if (!input.caughtUp) return none("waiting': 'if (false) return none("waiting' },
+    ),
   ),
   bug(
     "judges-by-timeline",

@@ -12,32 +12,35 @@ export interface Kill {
   readonly schedules: number;
 }
 
-/** Adds the knobs that make the mutant's bug likely to show. */
-export function scheduleFor(mutant: Mutant, options: ScheduleOptions): ScheduleOptions {
-  const { stack = "raft", knobs, scenario } = mutant;
-  // Waiting out this limit is most of the cost of a liveness bug.
-  const clusterKnobs = { recoveryLimitMs: 60_000, ...knobs };
-  const set = { ...mutant.set, ...options.set };
-  return { ...options, stack, clusterKnobs, set, ...(scenario && { scenario }) };
-}
-
+/** Adds the knobs or the scenario that make the mutant's bug likely to show. */
 export function runMutant(mutant: Mutant, options: ScheduleOptions): Promise<ScheduleResult> {
-  return withPatches(mutant.patches, ({ simulate }) => simulate(scheduleFor(mutant, options)));
+  // Waiting out this limit is most of the cost of a liveness bug.
+  const clusterKnobs = { recoveryLimitMs: 60_000, ...mutant.knobs };
+  const set = { ...mutant.set, ...options.set };
+  return withPatches(mutant.patches, ({ simulate, scenarios }) => {
+    // A script that calls the product must call the patched copy.
+    const scenario = scenarios.find(({ name }) => name === mutant.scenario?.name) ?? mutant.scenario;
+    return simulate({ ...options, stack: mutant.stack, clusterKnobs, set, ...(scenario && { scenario }) });
+  });
 }
 
-export async function isKilledBy(mutant: Mutant, { seed, nodes, code }: Kill): Promise<boolean> {
-  return (await runMutant(mutant, { seed, nodes })).violation?.code === code;
+export function clusterSizeFor({ stack, set }: Mutant, seed: number): number {
+  return set?.nodes ?? (stack === "raft" && seed % 2 === 0 ? 5 : 3);
 }
 
-/** Finds a schedule that fails with the mutant and passes without it. Returns null after `limit` schedules. */
+/**
+ * Finds a schedule that fails with the mutant. Returns null after `limit` schedules.
+ * @throws if that schedule also fails on the unmodified code
+ */
 export async function hunt(mutant: Mutant, firstSeed: number, limit: number): Promise<Kill | null> {
   for (let seed = firstSeed; seed < firstSeed + limit; seed++) {
-    const nodes = mutant.set?.nodes ?? ((mutant.stack ?? "raft") !== "raft" || seed % 2 === 1 ? 3 : 5);
-    const { violation } = await runMutant(mutant, { seed, nodes });
+    const schedule = { seed, nodes: clusterSizeFor(mutant, seed) };
+    const { violation } = await runMutant(mutant, schedule);
     if (violation === null) continue;
-    const original = (await runMutant({ ...mutant, patches: [] }, { seed, nodes })).violation;
-    if (original === null) return { seed, nodes, code: violation.code, schedules: seed - firstSeed + 1 };
-    console.error(`seed ${seed} also fails without the patches of ${mutant.name}: ${original.message}`);
+    const original = (await runMutant({ ...mutant, patches: [] }, schedule)).violation;
+    if (original === null) return { ...schedule, code: violation.code, schedules: seed - firstSeed + 1 };
+    const command = `npm run zoo -- --only ${mutant.name} --seed ${seed} --replay --unmodified`;
+    throw new Error(`the unmodified code fails too: ${original.code}: ${original.message}\nreplay: ${command}`);
   }
   return null;
 }

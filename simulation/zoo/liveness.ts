@@ -1,8 +1,12 @@
 /** Bugs that show only while a fault lasts. */
-import { noStreamingAnywhere, strandedPrimary } from "../scenarios/firewalls.js";
+import {
+  noStreamingAnywhere,
+  standbysApart,
+  strandedLeader,
+  strandedPrimary,
+  successorReducesSet,
+} from "../scenarios/firewalls.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
-
-const lasting = (mutant: Mutant): Mutant => ({ ...mutant, stack: "liveness" });
 
 export const liveness: readonly Mutant[] = [
   exposedBy(
@@ -15,7 +19,8 @@ export const liveness: readonly Mutant[] = [
       { "input.state.paused ? undefined : replacementOfStranded(input)": "undefined" },
     ),
   ),
-  lasting(
+  exposedBy(
+    standbysApart,
     bug(
       "doctor-ignores-links-between-standbys",
       "I47",
@@ -32,6 +37,26 @@ export const liveness: readonly Mutant[] = [
       "The primary moves to a node that no standby can connect to either.",
       "src/control/failover/stranded.js",
       { " && canCommit(member)": "", " && ownHandicapOf(input, member) === 0": "" },
+    ),
+  ),
+  exposedBy(
+    successorReducesSet,
+    bug(
+      "stranded-primary-needs-full-set",
+      "I46",
+      "A successor must have enough followers for the present set.",
+      "src/control/failover/stranded.js",
+      { "left.length >= majorityOf(voters.length)": "false" },
+    ),
+  ),
+  exposedBy(
+    strandedLeader,
+    bug(
+      "stranded-leader-stays",
+      "I46",
+      "A primary whose commits wait keeps the Raft leadership.",
+      "src/control/failover/give-way.js",
+      { "whyCommitsWait(input) === null": "true" },
     ),
   ),
 ];

@@ -13,8 +13,7 @@ export interface Mutant {
   readonly rule: string;
   /** What is wrong, in one sentence. */
   readonly text: string;
-  /** Defaults to "raft". */
-  readonly stack?: Stack;
+  readonly stack: Stack;
   /** Makes the fault that exposes the bug frequent. The unmodified product must survive the same schedule. */
   readonly knobs?: Partial<ClusterKnobs>;
   readonly set?: Partial<Knobs>;
@@ -34,7 +33,7 @@ export function raft(
   replace: string,
   ...more: readonly Patch[]
 ): Mutant {
-  return { name, rule, text, patches: [{ file: `src/raft/${file}.js`, find, replace }, ...more] };
+  return { name, rule, text, stack: "raft", patches: [{ file: `src/raft/${file}.js`, find, replace }, ...more] };
 }
 
 /** A further change of `src/raft`, for bugs that show in two places. */
@@ -67,7 +66,7 @@ export function bug(
   };
 }
 
-/** Lets a script expose a mutant, so that it is killed with any seed. */
+/** Lets a script expose a mutant, so that almost any seed kills it. */
 export function exposedBy(scenario: Scenario, mutant: Mutant): Mutant {
   return { ...mutant, scenario, set: { ...mutant.set, nodes: scenario.nodes ?? 3 } };
 }

@@ -25,9 +25,9 @@ export class PatchError extends Error {
   override readonly name = "PatchError";
 }
 
-type Simulator = typeof import("../schedule/simulate.js");
+type Simulator = typeof import("../schedule/simulate.js") & typeof import("../scenarios/index.js");
 
-const entry = "simulation/schedule/simulate.js";
+const entries = ["simulation/schedule/simulate.js", "simulation/scenarios/index.js"];
 const buildDirectory = fileURLToPath(new URL("../../", import.meta.url));
 const sources = new Map<string, string>();
 let copyDirectory: string | undefined;
@@ -39,7 +39,7 @@ function readModule(file: string): void {
   for (const [, target = ""] of text.matchAll(/\b(?:from|import)\s*"(\.[^"]+\.js)"/g))
     readModule(posix.join(posix.dirname(file), target));
 }
-readModule(entry);
+for (const entry of entries) readModule(entry);
 
 function writeCopy(): string {
   const directory = mkdtempSync(join(tmpdir(), "pg_replica-zoo-"));
@@ -59,7 +59,10 @@ function writeCopy(): string {
 export async function withPatches<T>(patches: readonly Patch[], use: (simulator: Simulator) => Promise<T>): Promise<T> {
   copyDirectory ??= writeCopy();
   const url = (file: string) => pathToFileURL(`${copyDirectory}/${file}`);
-  const simulator: Simulator = await import(url(entry).href);
+  const simulator: Simulator = Object.assign(
+    {},
+    ...(await Promise.all(entries.map((entry) => import(url(entry).href)))),
+  );
   const undo: Array<() => void> = [];
   try {
     for (const [file, text] of patchedSources(patches)) {

@@ -1,10 +1,10 @@
 /** Bugs in carrying slots and unarchived WAL across a change of primary. */
-import { timelineBetweenTenures } from "../scenarios/archive.js";
+import { archiveAheadOfSuccessor, timelineBetweenTenures } from "../scenarios/archive.js";
+import { consumerAheadOfSuccessor } from "../scenarios/streams.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
-import { failovers, lagging, never } from "./scenarios.js";
+import { failovers } from "./scenarios.js";
 
 const carrying = { ...failovers, retention: true, permitRollbackChance: 0 };
-const losingCommits = { ...carrying, ...lagging, quorum: false, warmUpMs: 0 };
 const copier = "src/agent/retention/slot-copier.js";
 
 export const retention: readonly Mutant[] = [
@@ -16,21 +16,21 @@ export const retention: readonly Mutant[] = [
     { "await new SlotCopier(local, audit, listing).takeOver(token, marker);": "" },
     carrying,
   ),
-  bug(
-    "retention-slot-ahead",
-    "1",
-    "The chosen node keeps a slot whose consumer has confirmed WAL that was lost.",
-    "src/agent/retention/copy-validity.js",
-    { "isAhead(slot, promotion.marker, listing.lsn)": "false" },
-    losingCommits,
+  exposedBy(
+    consumerAheadOfSuccessor,
+    bug(
+      "retention-slot-ahead",
+      "1",
+      "The chosen node keeps a slot whose consumer has confirmed WAL that was lost.",
+      "src/agent/retention/copy-validity.js",
+      { "isAhead(slot, promotion.marker, listing.lsn)": "false" },
+    ),
   ),
-  bug(
-    "retention-loss-not-recorded",
-    "1",
-    "The chosen node gives up a slot without recording the loss.",
-    copier,
-    { "await this.#recordLosses(token, unguarded, isChecked && !needsAudit);": ";" },
-    carrying,
+  exposedBy(
+    consumerAheadOfSuccessor,
+    bug("retention-loss-not-recorded", "1", "The chosen node gives up a slot without recording the loss.", copier, {
+      "await this.#recordLosses(token, unguarded, isChecked && !needsAudit);": ";",
+    }),
   ),
   bug(
     "retention-keeps-old-readers",
@@ -67,23 +67,14 @@ export const retention: readonly Mutant[] = [
       {},
     ),
   ),
-  bug(
-    "retention-archive-past-switch",
-    "1",
-    "The archive position of an abandoned history is applied to the new one.",
-    "src/control/retention/apply.js",
-    { ".reduce(earlierLsn, archive.fromLsn)": ".reduce((first) => first, archive.fromLsn)" },
-    {
-      ...losingCommits,
-      writeEveryMs: 50,
-      shipRecords: 1,
-      shipMeanMs: 100,
-      dataPartitionEveryMs: never,
-      maximumLag: -1,
-      witnesses: 0,
-      serverRestartMeanMs: 6000,
-      fatalStep: "review the archive queue",
-      fatalStepChance: 0.4,
-    },
+  exposedBy(
+    archiveAheadOfSuccessor,
+    bug(
+      "retention-archive-past-switch",
+      "1",
+      "The archive position of an abandoned history is applied to the new one.",
+      "src/control/retention/apply.js",
+      { ".reduce(earlierLsn, archive.fromLsn)": ".reduce((first) => first, archive.fromLsn)" },
+    ),
   ),
 ];

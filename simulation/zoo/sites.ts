@@ -1,8 +1,9 @@
 /** Bugs in quorum rules, the preferred site and cascading. */
+
 import type { ConfigDocument } from "../../src/control/config/document.js";
-import { promotionInOtherSite, taggedSecondSite } from "../scenarios/sites.js";
+import { cascadeLoop, promotionInOtherSite, taggedSecondSite } from "../scenarios/sites.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
-import { failovers, lagging, never } from "./scenarios.js";
+import { lagging } from "./scenarios.js";
 
 const under = (document: ConfigDocument) => ({ ...lagging, sites: { document, cascades: false } });
 const required = under({ quorum: { second_site: "required" } });
@@ -99,22 +100,17 @@ export const sites: readonly Mutant[] = [
     { "policy.strict === true && acks === 0": "false" },
     { ...under({ quorum: { strict: true } }), witnesses: 1 },
   ),
-  bug(
-    "site-cascade-loop",
-    "5",
-    "A cascaded node follows its tag wherever it leads.",
-    "src/control/failover/sites/cascade.js",
-    {
-      "const ancestors = ancestorsOf(state, self);":
-        "return state.members.find((one) => one !== self && one.name === self.tags.replicatefrom); const ancestors = [];",
-    },
-    {
-      ...failovers,
-      quorum: false,
-      primaryFaultEveryMs: never,
-      faultsMs: 20_000,
-      sites: { document: {}, cascades: true },
-    },
-    { nodes: 5 },
+  exposedBy(
+    cascadeLoop,
+    bug(
+      "site-cascade-loop",
+      "5",
+      "A cascaded node follows its tag wherever it leads.",
+      "src/control/failover/sites/cascade.js",
+      {
+        "const ancestors = ancestorsOf(state, self);":
+          "return state.members.find((one) => one !== self && one.name === self.tags.replicatefrom); const ancestors = [];",
+      },
+    ),
   ),
 ];

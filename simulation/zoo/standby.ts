@@ -2,9 +2,13 @@
 
 import {
   handoverAfterForcedPromotion,
+  handoverOnLostNode,
   handoverTakenBack,
+  handoverToThirdCluster,
   handoverUsedOnce,
+  reinitAfterDemotion,
   upstreamReusesTimeline,
+  witnessLeadsStandbyCluster,
 } from "../scenarios/standby.js";
 import type { SwapKnobs } from "../world/conditions/features.js";
 import { bug, exposedBy, leaseMs, type Mutant } from "./mutant.js";
@@ -68,13 +72,11 @@ export const standby: readonly Mutant[] = [
     { " && compareLsn(own.lsn, lsn) >= 0": "" },
     { ...swapping, shipMeanMs: 600 },
   ),
-  bug(
-    "standby-takes-any-handover",
-    "5f",
-    "A cluster takes a handover that names another.",
-    handover,
-    { "cluster?.handedOver?.to !== state.clusterId": "!cluster?.handedOver" },
-    under({ swapEvery: 1 }),
+  exposedBy(
+    handoverToThirdCluster,
+    bug("standby-takes-any-handover", "5f", "A cluster takes a handover that names another.", handover, {
+      "cluster?.handedOver?.to !== state.clusterId": "!cluster?.handedOver",
+    }),
   ),
   bug(
     "standby-demoted-before-release",
@@ -103,21 +105,25 @@ export const standby: readonly Mutant[] = [
     { "if (standby !== undefined) return null;": "" },
     under({ remoteFailoverEvery: 2 }),
   ),
-  bug(
-    "standby-successor-lacks-handover",
-    "5f",
-    "The successor of the first primary lacks the upstream's last WAL.",
-    "src/control/failover/election.js",
-    { "withOrigin(input.state, recruit, found)": "found" },
-    { ...swapping, ...lagging, fatalStep: "promotion", fatalStepChance: 0.8, serverRestartMeanMs: 4 * leaseMs },
+  exposedBy(
+    handoverOnLostNode,
+    bug(
+      "standby-successor-lacks-handover",
+      "5f",
+      "The successor of the first primary lacks the upstream's last WAL.",
+      "src/control/failover/election.js",
+      { "withOrigin(input.state, recruit, found)": "found" },
+    ),
   ),
-  bug(
-    "standby-trusts-timeline-numbers",
-    "5f",
-    "Timelines with the same number and switch point count as the same.",
-    "src/agent/standby/compare.js",
-    { "(await access.hasSameWal(own, source, point)) !== false": "true" },
-    { ...under({ remoteFailoverEvery: 0.7 }), writeEveryMs: 100 },
+  exposedBy(
+    upstreamReusesTimeline,
+    bug(
+      "standby-trusts-timeline-numbers",
+      "5f",
+      "Timelines with the same number and switch point count as the same.",
+      "src/agent/standby/compare.js",
+      { "(await access.hasSameWal(own, source, point)) !== false": "true" },
+    ),
   ),
   bug(
     "standby-slot-at-leader",
@@ -135,12 +141,24 @@ export const standby: readonly Mutant[] = [
     { "{ maintenance: _, ...member }": "member" },
     { ...under({}), ...lagging, nodeMaintenanceEveryMs: leaseMs },
   ),
-  bug(
-    "standby-reinit-destroys-handover",
-    "5f",
-    "A reinit replaces the only copy of a demoted cluster's last WAL.",
-    upstream,
-    { "comparePoints(point, standby.handedOver) < 0": "false" },
-    { ...under({ startsAsStandby: false, swapEvery: 1 }), ...lagging, reinitEveryMs: leaseMs / 4 },
+  exposedBy(
+    reinitAfterDemotion,
+    bug(
+      "standby-reinit-destroys-handover",
+      "5f",
+      "A reinit replaces the only copy of a demoted cluster's last WAL.",
+      upstream,
+      { "comparePoints(point, standby.handedOver) < 0": "false" },
+    ),
+  ),
+  exposedBy(
+    witnessLeadsStandbyCluster,
+    bug(
+      "standby-lease-not-proposed",
+      "5f",
+      "The standby leader does not propose the declared lease.",
+      "src/agent/membership/member-record.js",
+      { "state.standby?.leader ?? ": "" },
+    ),
   ),
 ];

@@ -2,7 +2,7 @@
 import { type Mutant, raft, withKnobs } from "./mutant.js";
 
 function stored(name: string, rule: string, text: string, file: string, find: string, replace: string): Mutant {
-  return { name, rule, text, patches: [{ file: `src/storage/${file}.js`, find, replace }] };
+  return { name, rule, text, stack: "raft", patches: [{ file: `src/storage/${file}.js`, find, replace }] };
 }
 
 export const storage: readonly Mutant[] = [

@@ -7,7 +7,9 @@ import { outages } from "../../../simulation/world/conditions/agent-knobs.js";
 
 test("real agents keep every guarantee through crashes and outages, and recover afterwards", async () => {
   const marks = new Marks();
-  for (let seed = 1; seed <= 8; seed++) {
+  const expected = [...outages, "opened", "writePromised", "rejoinDone", "machineCrash"];
+  const missing = () => expected.filter((name) => !(marks.get(name) > 0));
+  for (let seed = 1; seed <= 8 || (missing().length > 0 && seed <= 200); seed++) {
     const result = await simulate({
       seed,
       nodes: 2 + (seed % 4),
@@ -17,9 +19,7 @@ test("real agents keep every guarantee through crashes and outages, and recover 
     assert.equal(result.violation, null, `seed ${seed}: ${result.violation?.message}`);
     marks.add(result.marks);
   }
-  for (const name of [...outages, "opened", "writePromised", "rejoinDone", "machineCrash"]) {
-    assert.ok(Reflect.get(marks, name) > 0, `${name} never happened`);
-  }
+  assert.deepEqual(missing(), []);
 });
 
 test("the same seed gives the same events and log lines", async () => {

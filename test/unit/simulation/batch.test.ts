@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 
 const main = fileURLToPath(new URL("../../../simulation/main.js", import.meta.url));
 
-for (const [stack, count] of Object.entries({ agent: 300, features: 60, liveness: 100, raft: 500 })) {
+for (const [stack, count] of Object.entries({ agent: 344, features: 61, liveness: 118, raft: 500 })) {
   test(`${count} schedules of the ${stack} stack on 3 and 5 nodes break no invariant`, () => {
     const batch = ["--stack", stack, "--seed", "1000", "--schedules", String(count), "--nodes", "3,5"];
     const args = [main, ...batch, "--workers", "1", "--no-recorded", "--keep-going", "--json"];

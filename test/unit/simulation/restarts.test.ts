@@ -14,7 +14,7 @@ for (const name of ["restarts", "rollbacks", "maintenance"] as const) {
   test(`real agents keep every guarantee in schedules with ${name}`, async () => {
     const marks = new Marks();
     const missing = () => expected[name].filter((mark) => !(Reflect.get(marks, mark) > 0));
-    for (let seed = 1; seed <= 100 && missing().length > 0; seed++) {
+    for (let seed = 1; seed <= 500 && missing().length > 0; seed++) {
       const result = await simulate({ seed, nodes: 3, stack: "agent", clusterKnobs: restartSchedules[name] });
       assert.equal(result.violation, null, `seed ${seed}: ${result.violation?.message}`);
       marks.add(result.marks);

@@ -1,11 +1,13 @@
-// The simulator detects every known bug. recorded-seeds.test.ts runs the same schedules without the bugs.
+// The simulator detects every known bug, with a schedule that passes without the bug.
 // @tier release
 // @long
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { isKilledBy, runMutant } from "../../../simulation/zoo/hunt.js";
+import type { Scenario } from "../../../simulation/scenarios/script.js";
+import { hunt, runMutant } from "../../../simulation/zoo/hunt.js";
 import { mutants } from "../../../simulation/zoo/index.js";
 import { applyPatch, PatchError, patchedSources } from "../../../simulation/zoo/patched-tree.js";
 import { records } from "../../../simulation/zoo/records.js";
@@ -29,15 +31,30 @@ describe("a mutant is the product's own code with one change", () => {
   });
 });
 
+/** No agent mutant should need more than 25 schedules on average. */
+const searchLimit = 500;
+
 describe("the simulator detects", () => {
-  for (const mutant of mutants) {
+  for (const mutant of mutants.filter(({ stack }) => stack === "raft")) {
     test(`${mutant.name}: ${mutant.text}`, async () => {
-      const record = records[mutant.name];
-      assert.ok(record, `no seed is recorded; run npm run zoo -- --refresh --only ${mutant.name}`);
-      const hint = `the recorded seed no longer kills it; run npm run zoo -- --refresh --only ${mutant.name}`;
-      assert.ok(await isKilledBy(mutant, record), hint);
+      const hint = `no recorded seed kills it; run npm run zoo -- --refresh --only ${mutant.name}`;
+      const { seed, code } = records[mutant.name] ?? assert.fail(hint);
+      assert.equal((await hunt(mutant, seed, 1))?.code, code, hint);
     });
   }
+  for (const mutant of mutants.filter(({ stack }) => stack !== "raft")) {
+    test(`${mutant.name}: ${mutant.text}`, async (t) => {
+      const kill = await hunt(mutant, 1, searchLimit);
+      assert.ok(kill, `it survived ${searchLimit} schedules`);
+      assert.notEqual(kill.code, "threw", "the patched code throws instead of breaking an invariant");
+      t.diagnostic(`${kill.code} with seed ${kill.seed}`);
+    });
+  }
+});
+
+test("a search fails if its schedule also fails on the unmodified code", async () => {
+  const scenario: Scenario = { name: "", text: "", run: async (script) => script.expect(false, "a miracle") };
+  await assert.rejects(hunt({ ...mutants.at(-1)!, scenario }, 1, 1), /the unmodified code fails too: .*a miracle/);
 });
 
 test("a mutant does not affect later schedules", async () => {
@@ -63,7 +80,7 @@ describe("the command line", () => {
     );
   });
 
-  test("refuses a mutant that there is none of with exit status 2", () => {
+  test("--only with an unknown name exits with status 2", () => {
     assert.throws(
       () => run("--only", "unicorn"),
       (error: { status?: number }) => error.status === 2,
