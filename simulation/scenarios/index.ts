@@ -40,6 +40,7 @@ import { lateStepRequests, operationAfterCancellation } from "./operations.js";
 import {
   confirmingStandbyIsCopied,
   confirmingStandbyIsDown,
+  onlyLastPrimaryReports,
   restartWithOutdatedSet,
   standbyOutsideSet,
 } from "./quorum.js";
@@ -127,4 +128,5 @@ export const scenarios: readonly Scenario[] = [
   reinitAfterDemotion,
   witnessLeadsStandbyCluster,
   successorReducesSet,
+  onlyLastPrimaryReports,
 ];

@@ -29,6 +29,21 @@ export const confirmingStandbyIsCopied: Scenario = {
   },
 };
 
+export const onlyLastPrimaryReports: Scenario = {
+  name: "only-last-primary-reports",
+  text: "A restarted primary is chosen again although no standby has a position.",
+  knobs: { quorum: true },
+  async run(script) {
+    await script.settledSet(3);
+    const { id, timeline } = await script.steady();
+    for (const host of script.hosts) {
+      if (host.id !== id) host.offUntilMs = never;
+      host.killPostmaster();
+    }
+    await script.until("its second promotion", () => script.host(id).timeline > timeline, 10 * script.leaseMs);
+  },
+};
+
 export const standbyOutsideSet: Scenario = {
   name: "standby-outside-set",
   text: "A standby outside the set cannot confirm a commit.",

@@ -4,6 +4,7 @@ import { failoverAfterRenewal, leaderChangeBeforeGrant } from "../scenarios/leas
 import {
   confirmingStandbyIsCopied,
   confirmingStandbyIsDown,
+  onlyLastPrimaryReports,
   restartWithOutdatedSet,
   standbyOutsideSet,
 } from "../scenarios/quorum.js";
@@ -214,13 +215,15 @@ export const failover: readonly Mutant[] = [
       },
     ),
   ),
-  bug(
-    "no-holder-rule",
-    "3",
-    "The last primary's report is not sufficient alone.",
-    "src/control/failover/sufficiency.js",
-    { "if (found.some((candidate) => hasEverything(input, candidate)))": "if (false)" },
-    { ...failovers, reinitEveryMs: 1000, copyMeanMs: 20_000 },
+  exposedBy(
+    onlyLastPrimaryReports,
+    bug(
+      "no-holder-rule",
+      "3",
+      "The last primary's report is not sufficient alone.",
+      "src/control/failover/sufficiency.js",
+      { "if (found.some((candidate) => hasEverything(input, candidate)))": "if (false)" },
+    ),
   ),
   bug(
     "nofailover-skipped",

@@ -55,8 +55,8 @@ export const liveness: readonly Mutant[] = [
       "stranded-leader-stays",
       "I46",
       "A primary whose commits wait keeps the Raft leadership.",
-      "src/control/failover/give-way.js",
-      { "whyCommitsWait(input) === null": "true" },
+      "src/control/failover/durability/set-change.js",
+      { "members.length - late.length >= acks": "true" },
     ),
   ),
 ];
