@@ -27,6 +27,7 @@ import {
   restoreWithoutPrimary,
   staleRestorePlan,
 } from "./generations.js";
+import { slowPrePromote } from "./hooks.js";
 import {
   delayedInAsyncMode,
   delayedInQuorumMode,
@@ -61,7 +62,7 @@ import {
   witnessLeadsStandbyCluster,
 } from "./standby.js";
 import { consumerAheadOfSuccessor, streamsWaitForStandbys } from "./streams.js";
-import { bypassedTimeline } from "./timelines.js";
+import { bypassedTimeline, unmarkedTimeline } from "./timelines.js";
 import { walHandovers } from "./wal-handover.js";
 
 export const scenarios: readonly Scenario[] = [
@@ -129,4 +130,6 @@ export const scenarios: readonly Scenario[] = [
   witnessLeadsStandbyCluster,
   successorReducesSet,
   onlyLastPrimaryReports,
+  unmarkedTimeline,
+  slowPrePromote,
 ];

@@ -27,3 +27,20 @@ export const bypassedTimeline: Scenario = {
     await script.until("the other standby to reach its timeline", () => other.timeline === next.timeline);
   },
 };
+
+export const unmarkedTimeline: Scenario = {
+  name: "unmarked-timeline",
+  text: "A former primary is rewound if its WAL ends between its successor's first, unmarked promotion and the second.",
+  knobs: { witnesses: 1 },
+  async run(script) {
+    const [first, second] = await script.pair();
+    await script.sleep(script.leaseMs);
+    script.cutReplication(first.id);
+    await script.until("WAL that the standby lacks", () => first.flushed > second.written + 2);
+    script.crashMachine(first.id, Number.POSITIVE_INFINITY);
+    await script.until("the first promotion", () => second.phase === "primary");
+    while (second.written <= first.written) second.append();
+    second.stop("immediate");
+    await script.successorOf(first);
+  },
+};

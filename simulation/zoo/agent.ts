@@ -1,7 +1,8 @@
 /** Bugs in src/agent, found by schedules that run the real agent. */
+import { slowPrePromote } from "../scenarios/hooks.js";
 import { interruptedReinit } from "../scenarios/reinit.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
-import { contested, failovers, isolated, slowHook } from "./scenarios.js";
+import { contested, failovers, isolated } from "./scenarios.js";
 
 const slowNetwork = { ...failovers, roundTripMs: 700 };
 const vetoes = { ...failovers, vetoChance: 0.5 };
@@ -76,13 +77,15 @@ export const agent: readonly Mutant[] = [
     { 'await this.#components.reconciler.propose({ type: "marked", token, ...fork });': "" },
     failovers,
   ),
-  bug(
-    "agent-promotion-wait-not-sent",
-    "2",
-    "The leader is not told that a promotion is waiting for a hook or a repair.",
-    "src/agent/components.js",
-    { "promotionWait && { promotionWait }": "null" },
-    slowHook,
+  exposedBy(
+    slowPrePromote,
+    bug(
+      "agent-promotion-wait-not-sent",
+      "2",
+      "The leader is not told that a promotion is waiting for a hook or a repair.",
+      "src/agent/components.js",
+      { "promotionWait && { promotionWait }": "null" },
+    ),
   ),
   bug("agent-pledge-not-written", "7", "A pledge is kept only in memory.", "src/agent/failover/node-record.js", {
     "writeNodeState(next)": 'writeNodeState({ ...next, pledge: "0.0" })',

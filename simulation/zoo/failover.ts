@@ -1,5 +1,6 @@
 /** Bugs in the failover protocol, found by schedules that run the real agent. */
 
+import { slowPrePromote } from "../scenarios/hooks.js";
 import { failoverAfterRenewal, leaderChangeBeforeGrant } from "../scenarios/leases.js";
 import {
   confirmingStandbyIsCopied,
@@ -8,10 +9,10 @@ import {
   restartWithOutdatedSet,
   standbyOutsideSet,
 } from "../scenarios/quorum.js";
-import { bypassedTimeline } from "../scenarios/timelines.js";
+import { bypassedTimeline, unmarkedTimeline } from "../scenarios/timelines.js";
 import { foreverMs } from "../world/conditions/knobs.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
-import { contested, crashesAt, failovers, forks, isolated, lagging, never, setChanges, slowHook } from "./scenarios.js";
+import { contested, crashesAt, failovers, forks, isolated, lagging, never, setChanges } from "./scenarios.js";
 
 /** Extreme clock drift, and no delays that would hide an early grant. */
 const tightTiming = {
@@ -324,13 +325,15 @@ export const failover: readonly Mutant[] = [
     },
     { nodes: 5 },
   ),
-  bug(
-    "fork-of-last-timeline",
-    "5",
-    "The recorded switch point ignores an unmarked promotion before it.",
-    "src/agent/failover/promote.js",
-    { "return promotionOf(this.#options.state(), parent)?.timeline ?? null;": "return null;" },
-    { ...crashesAt("marker"), quorum: false, stepMeanMs: 50 },
+  exposedBy(
+    unmarkedTimeline,
+    bug(
+      "fork-of-last-timeline",
+      "5",
+      "The recorded switch point ignores an unmarked promotion before it.",
+      "src/agent/failover/promote.js",
+      { "return promotionOf(this.#options.state(), parent)?.timeline ?? null;": "return null;" },
+    ),
   ),
   bug(
     "waits-for-opened",
@@ -354,13 +357,15 @@ export const failover: readonly Mutant[] = [
       unresponsiveTimeoutMs: foreverMs,
     },
   ),
-  bug(
-    "waiting-holder-replaced",
-    "2",
-    "The open timeout keeps running while the holder waits for pre_promote or a repair.",
-    "src/control/failover/holder.js",
-    { "Math.max(input.phaseSinceMs, last.atMs)": "input.phaseSinceMs" },
-    slowHook,
+  exposedBy(
+    slowPrePromote,
+    bug(
+      "waiting-holder-replaced",
+      "2",
+      "The open timeout keeps running while the holder waits for pre_promote or a repair.",
+      "src/control/failover/holder.js",
+      { "Math.max(input.phaseSinceMs, last.atMs)": "input.phaseSinceMs" },
+    ),
   ),
   bug(
     "fork-segment-incomplete",

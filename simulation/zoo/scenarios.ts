@@ -48,7 +48,6 @@ export const livePrimary: Scenario = {
 export const isolated: Scenario = { ...livePrimary, isolatesPrimary: true };
 export const contested: Scenario = { ...livePrimary, contestedEveryMs: leaseMs, operatorEveryMs: leaseMs };
 export const setChanges: Scenario = { ...lagging, tagEveryMs: leaseMs / 2, nofailoverShare: 0 };
-export const slowHook: Scenario = { ...failovers, slowHookChance: 1, promotionWaitMs: 45_000, faultsMs: 5 * leaseMs };
 export const forks: Scenario = { ...failovers, profile: "forks", pauseFaultsAfterMs: 4 * leaseMs };
 
 /** The agent, its server or its machine often crashes just before `fatalStep`. */
