@@ -27,13 +27,22 @@ const restore: Sample = {
     planRestore(cluster, { node: nodeId, primary: nodeId, target, timeoutMs }),
 };
 
+const overwrite: Sample = {
+  name: "overwrite",
+  actions: ["check", "stop", "archive", "stage", "commit", "open"],
+  plan(script, primary, target) {
+    const node = standbyOf(script, primary).config.nodeId;
+    return planRestore(script.cluster, { node, primary: primary.config.nodeId, target, overwrites: true, timeoutMs });
+  },
+};
+
 const upgrade: Sample = {
   name: "upgrade",
   actions: ["prepare", "stop", "convert", "distribute", "commit", "open", "sample", "extensions", "statistics"],
   plan: ({ state }, { config }) => planUpgrade(state, config.nodeId, timeoutMs),
 };
 
-const samples: readonly Sample[] = [restore, upgrade];
+const samples: readonly Sample[] = [restore, upgrade, overwrite];
 
 /** Moments within the step "open", in which the opener acts without log entries. */
 const opening = {
@@ -67,8 +76,9 @@ export const interruptedGenerations: readonly Scenario[] = samples.flatMap((samp
         script.expect(plan.steps.map(({ action }) => action).join() === sample.actions.join(), "other steps");
         await start(script, plan);
         const isReached = opening[moment as keyof typeof opening];
+        const opener = sample === overwrite ? standbyOf(script, primary) : primary;
         const index = sample.actions.indexOf(moment);
-        await script.until(moment, () => (index < 0 ? isReached(primary) : newest(script).reports.length >= index));
+        await script.until(moment, () => (index < 0 ? isReached(opener) : newest(script).reports.length >= index));
         interruptions[how](script, primary);
         const { status, failure } = await ended(script);
         const isCommitted = script.state.generation !== undefined;

@@ -16,9 +16,9 @@ export async function asClient(cluster: DemoCluster, sql: string): Promise<strin
 }
 
 /** Creates the table, and takes a backup that precedes every later time. */
-export async function prepareRestores(cluster: DemoCluster): Promise<void> {
+export async function prepareRestores(cluster: DemoCluster, ...more: string[]): Promise<void> {
   await asClient(cluster, "CREATE TABLE marks (id int PRIMARY KEY)");
-  await setUpBackups(cluster);
+  await setUpBackups(cluster, ...more);
   // A backup's time is known only to the second.
   const afterMs = Date.now() + 1000;
   await waitFor("the backup's second to pass", async () => Date.now() > afterMs);

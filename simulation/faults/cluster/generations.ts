@@ -17,6 +17,7 @@ export interface RestoreChoices {
   readonly target: WalPosition;
   /** Chooses the plan that stops the cluster first. */
   readonly isLatest?: boolean;
+  readonly overwrites?: boolean;
   readonly timeoutMs: number;
 }
 
@@ -68,10 +69,18 @@ export function startGenerations(cluster: Cluster): void {
     if (active !== undefined || !mayStart || target === undefined) return;
     const primary = healthyPrimary(process.agent.view())?.name ?? null;
     const node = prefersPrimary && primary !== null ? primary : other.name;
+    const overwrites = isLatest === true && primary !== null && node !== primary;
     const plan =
       upgrades && primary !== null
         ? { ...planUpgrade(process.state, primary, timeoutMs), ...(isLatest && { needsAllStandbys: true }) }
-        : planRestore(cluster, { node, primary, target, isLatest: isLatest === true, timeoutMs });
+        : planRestore(cluster, {
+            node,
+            primary,
+            target,
+            isLatest: isLatest === true,
+            ...(overwrites && { overwrites }),
+            timeoutMs,
+          });
     process.command("startOperation", { id: nextOperationId(process.state), plan });
   };
   world.after(random.exponential(leaseMs / 2), "generation", act);

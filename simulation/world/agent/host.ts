@@ -177,6 +177,13 @@ export class AgentHost extends Server<HostCluster> {
     this.rejoin = { token: parseToken(intent.token), method: intent.method, phase: "due" };
   }
 
+  /** A restore takes this node's files. */
+  overwrite(reclone: RejoinIntent): void {
+    this.#intent = reclone;
+    this.rejoin = { token: parseToken(reclone.token), method: "rebuild", phase: "destroyed" };
+    this.#truncate(0);
+  }
+
   reaches(other: Server): boolean {
     const { cluster, id } = this;
     return cluster.dataLinked(other.id, id) && cluster.dataLinked(id, other.id, false);

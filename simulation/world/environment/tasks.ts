@@ -5,6 +5,7 @@ import { sleep } from "../../../src/agent/runtime/clock.js";
 import { finalLsn } from "../../../src/control/generation/rules.js";
 import type { Facts } from "../../../src/control/operations/record.js";
 import type { Restored } from "../../../src/postgres/restore/types.js";
+import type { RejoinIntent } from "../../../src/postgres/types.js";
 import type { Converted } from "../../../src/postgres/upgrade/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { AgentHost } from "../agent/host.js";
@@ -71,6 +72,13 @@ const tasks: Partial<Record<TaskCall["kind"], Record<string, Task>>> = { restore
 export function modelTasks(process: AgentProcess): RunStepTask {
   const { cluster } = process.host;
   return async (call, signal) => {
+    const reclone = call.input.reclone as RejoinIntent | undefined;
+    if (reclone !== undefined) {
+      await onFiles(process, 0, "overwrite the data", () => {
+        process.require(process.isHeld, "swap-under-server", "overwrites data on which its server may start");
+        process.host.overwrite(reclone);
+      });
+    }
     await sleep(process.clock, 1 + cluster.delay(cluster.knobs.copyMeanMs / 4), signal);
     return onFiles(process, 0, `task ${call.name}`, () => {
       signal.throwIfAborted();

@@ -7,7 +7,7 @@ import { describeError } from "../../control/errors.js";
 import type { Generation } from "../../control/generation/record.js";
 import { promotionOf } from "../../control/membership/members.js";
 import { definitionOf } from "../../control/operations/kinds.js";
-import { activeOperation, isPastReturn } from "../../control/operations/progress.js";
+import { activeOperation, currentStep, isPastReturn } from "../../control/operations/progress.js";
 import type { Operation, Plan } from "../../control/operations/record.js";
 import { Queue } from "../../storage/queue.js";
 import type { NodeContext } from "../context.js";
@@ -28,7 +28,7 @@ export interface StagingOptions extends NodeContext {
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly tasks: Pick<NodeTasks, "runAfterwards">;
   readonly inPlace: Pick<RestartInPlace, "expect">;
-  readonly reconciler: { readonly record: Pick<NodeRecord, "saveGeneration"> };
+  readonly reconciler: { readonly record: Pick<NodeRecord, "saveGeneration" | "saveRejoin"> };
 }
 
 const workFile = "staged.json";
@@ -84,8 +84,14 @@ export class Staging {
   /** Call before each task. */
   async record(operation: Operation): Promise<void> {
     const { id, plan } = operation;
-    if (this.#work !== null || !definitionOf(plan).stagesData || isPastReturn(operation)) return;
-    await this.#save({ operation: id, kind: plan.kind, stage: "staged", endLsn: "0/0" });
+    if (!definitionOf(plan).stagesData || isPastReturn(operation)) return;
+    if (this.#work === null) await this.#save({ operation: id, kind: plan.kind, stage: "staged", endLsn: "0/0" });
+    if (plan.kind !== "restore" || !plan.overwrites || currentStep(operation)?.action !== "stage") return;
+    const { state, config, reconciler } = this.#options;
+    const { current } = state();
+    if (config().standsInFor !== "hold" || current === null) throw new Error("this node's server has not stopped");
+    // As in any rejoin, the node no longer vouches for WAL that it has acknowledged.
+    await reconciler.record.saveRejoin(current);
   }
 
   /** Call regularly while the server runs. A swap has to wait for the held agent. */

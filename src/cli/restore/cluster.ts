@@ -26,6 +26,7 @@ import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.
 
 export interface RestoreOptions extends ChangeOptions, WishFlags {
   readonly node?: string | undefined;
+  readonly overwrite?: string | undefined;
   readonly timeoutMs: number;
 }
 
@@ -42,10 +43,14 @@ export async function runClusterRestore(
   const { target } = wish;
   const { agent, view } = await reachMajority(findAgent);
   requireRestorable(view);
-  const { name: node } = chooseNode(view, options.node);
+  const { name: node } = chooseNode(view, options.overwrite ?? options.node);
+  if (options.overwrite === view.primary)
+    throw new CliError("is-primary", `cannot overwrite node "${node}": it has the primary's data`, "Name a standby.");
+  const room = options.overwrite === undefined ? {} : { overwrites: true };
+  const find: Find = (asked) => findSource(agent, { node, ...room, ...asked });
   const primary = healthyPrimary(view)?.name ?? null;
   const unsent = primary === null ? "the cluster has no primary" : await archiveNow(agent, primary);
-  const source = await findSource(agent, node, wish);
+  const source = await find(wish);
   if (wish.backup !== undefined && source.backup.label !== wish.backup)
     throw new CliError("old-member", `node "${node}" does not support --backup`, "Upgrade pg_replica on every node.");
   if (source.systemIdentifier !== view.systemIdentifier) {
@@ -56,10 +61,10 @@ export async function runClusterRestore(
       "Use --into, or build a new cluster with pg_replica setup --restore.",
     );
   }
-  const unarchived = unsent ?? (await whyNotInRepository(agent, node, view, source));
+  const unarchived = unsent ?? (await whyNotInRepository(find, view, source));
   const keepsAllCommits =
     target.kind === "latest" && unarchived === null && source.timeline === healthyPrimary(view)?.timeline;
-  const plan = planClusterRestore({ node, primary, source, keepsAllCommits, timeoutMs: options.timeoutMs });
+  const plan = planClusterRestore({ node, primary, source, keepsAllCommits, ...room, timeoutMs: options.timeoutMs });
   const steps = plan.steps.map(({ text }, at) => `  ${at + 1}. ${text}`);
   for (const line of [...steps, ...consequences(view, plan, target, unarchived)]) terminal.print(printable(line));
   if (!(await isAgreed(terminal, `restore the whole cluster to ${describeTarget(target)}`, options))) return;
@@ -128,13 +133,13 @@ function chooseNode(view: NodeView, wanted: string | undefined): MemberView {
  * An archiver also reports success if its command has been replaced, for example with "true".
  * @param view from before `archiveNow`
  */
-async function whyNotInRepository(agent: AgentClient, node: string, view: NodeView, source: RestorePlan) {
+async function whyNotInRepository(find: Find, view: NodeView, source: RestorePlan) {
   const { name, lsn, timeline } = healthyPrimary(view) ?? {};
   if (!lsn || !timeline) return "the primary's position is unknown";
   try {
     const reaches = (plan: RestorePlan) => plan.timeline === timeline && compareLsn(plan.archivedToLsn, lsn) >= 0;
     // An earlier backup's WAL may have a gap that does not matter for the newest commits.
-    const newest = reaches(source) ? source : await findSource(agent, node, { target: { kind: "latest" }, timeline });
+    const newest = reaches(source) ? source : await find({ target: { kind: "latest" }, timeline });
     if (reaches(newest)) return null;
     return `the repository lacks WAL after ${newest.archivedToLsn} that ${name} has archived; check its archive_command`;
   } catch (error) {
@@ -142,8 +147,10 @@ async function whyNotInRepository(agent: AgentClient, node: string, view: NodeVi
   }
 }
 
-async function findSource(agent: AgentClient, node: string, wish: Wish): Promise<RestorePlan> {
-  const request = { node, id: randomUUID(), ...wish };
+type Find = (wish: Wish) => Promise<RestorePlan>;
+
+async function findSource(agent: AgentClient, asked: Wish & { readonly node: string }): Promise<RestorePlan> {
+  const request = { id: randomUUID(), ...asked };
   for (;;) {
     const found = await patiently(() => agent.call("planRestore", request));
     if (found === null) continue;
@@ -161,7 +168,7 @@ async function findSource(agent: AgentClient, node: string, wish: Wish): Promise
 /** @param unarchived why the newest WAL may be missing from the archive */
 function consequences(
   view: NodeView,
-  { node, source: { archivedToLsn }, keepsAllCommits }: ClusterRestorePlan,
+  { node, source: { archivedToLsn }, keepsAllCommits, overwrites }: ClusterRestorePlan,
   target: RestoreTarget,
   unarchived: string | null,
 ): string[] {
@@ -170,7 +177,10 @@ function consequences(
   const others = view.members.filter(({ name, role }) => name !== node && role !== "witness");
   const absent = others.filter((member) => !isAgentAlive(member, view));
   const namesOf = (members: readonly MemberView[]) => members.map(({ name }) => name).join(", ");
+  const fallback = primary ? `it is cloned again from ${primary.name}` : "any commits that only it has are lost";
+  const overwritten = `The data of ${node} will be overwritten while the cluster is stopped. If the restore fails, ${fallback}.`;
   return [
+    ...(overwrites ? [overwritten] : []),
     keepsAllCommits
       ? "No commit will be discarded."
       : `Every commit after ${describeTarget(target)} will be discarded.${now}`,

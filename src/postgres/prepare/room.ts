@@ -162,7 +162,7 @@ function volumesOf(needs: readonly Need[]): Volume[] {
 }
 
 /** Counts apparent sizes, so that a compressed old copy is credited with what a new one is charged. Follows no link. */
-function addSizes(directory: string, bytesByDevice: Map<number, number>, deadline: Deadline | undefined): void {
+export function addSizes(directory: string, bytesByDevice: Map<number, number>, deadline: Deadline | undefined): void {
   const stat = lstatSync(directory, { throwIfNoEntry: false });
   if (stat?.isDirectory() !== true) return;
   for (const name of readdirSync(directory)) {

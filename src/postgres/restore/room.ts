@@ -2,7 +2,8 @@
 import { statfsSync } from "node:fs";
 import { BackupError } from "../../control/backups/errors.js";
 
-export const moreRoomHint = "Free some space, or choose another node with --node.";
+export const moreRoomHint =
+  "Free some space, choose another node with --node, or reuse a standby's space with --overwrite.";
 
 const lookEveryMs = 100;
 const largestReserveBytes = 2 ** 30;

@@ -1,4 +1,5 @@
-/** Builds the next generation's data from a backup, beside the node's own. */
+/** Builds the next generation's data from a backup, beside the node's own or over it. */
+
 import { existsSync, mkdirSync, readdirSync, statfsSync, statSync } from "node:fs";
 import { cp, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -13,6 +14,8 @@ import { looseSpaces, stagedSpace, stagingDirectory } from "../generation/places
 import { currentLayout, relink } from "../generation/swap.js";
 import { cleanShutdownLsn } from "../server/primary-start.js";
 import { type Bytes, syncDataDirectory } from "../server/tools.js";
+import type { RejoinIntent } from "../types.js";
+import { reusableBytes, stageOwnData } from "./overwrite.js";
 import { type Fitting, fitToCluster } from "./roles.js";
 import { moreRoomHint, whileRoomLasts } from "./room.js";
 import type { Restored } from "./types.js";
@@ -26,6 +29,8 @@ export interface Place {
 export interface StageOptions extends Place, Omit<Fitting, "major"> {
   readonly bindir: string;
   readonly aboveTimeline: number;
+  /** Overwrite the node's data. This request replaces it if the restore is not committed. */
+  readonly reclone?: RejoinIntent | undefined;
   /** shared_preload_libraries. */
   readonly libraries: string;
   readonly progress: (text: string) => void;
@@ -41,6 +46,7 @@ export async function stageBackup(repository: Repository, plan: RestorePlan, opt
   const volumes = Object.entries(await volumesOf(repository, plan, options));
   const places = Object.fromEntries(volumes.map(([oid, volume]) => [oid, stagedSpace(volume)]));
   for (const path of Object.values(places)) mkdirSync(path, { recursive: true, mode: 0o700 });
+  if (options.reclone !== undefined) stageOwnData(options, options.reclone, Object.values(places));
   return whileRoomLasts([options.pgdata, ...volumes.map(([, volume]) => volume)], (isFull) =>
     stageInto(places, repository, plan, { ...options, signal: AbortSignal.any([options.signal, isFull]) }),
   );
@@ -85,17 +91,27 @@ async function stageInto(
 }
 
 /** A restore must not fill the volumes of a running server. @throws BackupError */
-export async function requireRoomToStage(repository: Repository, plan: RestorePlan, place: Place): Promise<void> {
+export async function requireRoomToStage(
+  repository: Repository,
+  plan: RestorePlan,
+  place: Place,
+  overwrites = false,
+): Promise<void> {
+  const reused = overwrites ? reusableBytes(place) : undefined;
   const free = new Map<number, number>();
   for (let path of [place.pgdata, ...Object.values(await volumesOf(repository, plan, place))]) {
     while (!existsSync(path)) path = dirname(path);
     const { bavail, bsize } = statfsSync(path);
-    free.set(statSync(path).dev, bavail * bsize);
+    const { dev } = statSync(path);
+    free.set(dev, bavail * bsize + (reused?.get(dev) ?? 0));
   }
   const megabytes = (bytes: number) => Math.ceil(bytes / 2 ** 20);
-  const [needed, available] = [plan.backup.bytes * spaceFactor, [...free.values()].reduce((a, b) => a + b)];
+  const [needed, available] = [
+    plan.backup.bytes * (overwrites ? 1 : spaceFactor),
+    [...free.values()].reduce((a, b) => a + b),
+  ];
   if (available >= needed) return;
-  const message = `the restore needs ${megabytes(needed)} MB beside the present data, but ${megabytes(available)} MB are free`;
+  const message = `the restore needs ${megabytes(needed)} MB ${overwrites ? "in place of" : "beside"} the present data, but ${megabytes(available)} MB are free`;
   throw new BackupError("no-space", message, moreRoomHint);
 }
 

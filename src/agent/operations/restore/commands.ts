@@ -16,7 +16,11 @@ import { withTimeout } from "../../runtime/clock.js";
 import { failureOf } from "../step.js";
 
 export type PlanRestore = (
-  request: Wish & { readonly clusterId: string; readonly presentTimeline: number | undefined },
+  request: Wish & {
+    readonly overwrites?: boolean | undefined;
+    readonly clusterId: string;
+    readonly presentTimeline: number | undefined;
+  },
   signal: AbortSignal,
 ) => Promise<RestorePlan>;
 
@@ -52,6 +56,7 @@ export const planRestore = command({
     target: v.custom<RestoreTarget>((value) => isTarget(value)),
     timeline: v.optional(v.pipe(v.number(), v.safeInteger(), v.minValue(1))),
     backup: v.optional(v.string()),
+    overwrites: v.optional(v.boolean()),
   }),
   result: outline<Planned | null>(v.nullable(v.object({}))),
   permission: "admin",

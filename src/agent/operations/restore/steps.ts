@@ -1,12 +1,16 @@
 /** The steps of a restore of the whole cluster. The work on the nodes' files is done by tasks. */
+
 import { describeError } from "../../../control/errors.js";
 import { finalLsn } from "../../../control/generation/rules.js";
-import { isElectable, memberById, whyNotElectable } from "../../../control/membership/members.js";
+import { currentHolder, isElectable, memberById, whyNotElectable } from "../../../control/membership/members.js";
 import type { ClusterRestorePlan } from "../../../control/operations/kinds/restore.js";
 import { factsOf } from "../../../control/operations/progress.js";
 import type { StepReport } from "../../../control/operations/record.js";
+import type { ControlState } from "../../../control/types.js";
 import { parseLsn } from "../../../control/values/lsn.js";
+import { formatToken } from "../../../control/values/token.js";
 import type { OwnRole, Restored } from "../../../postgres/restore/types.js";
+import type { RejoinIntent } from "../../../postgres/types.js";
 import { awaitHeld, awaitOpen, commitGeneration, gossipOf, nextTimeline, stopCluster } from "../../generation/steps.js";
 import { onNode } from "../on-node.js";
 import { type Kind, leaderOf, Obsolete, OperationError, type RunContext } from "../step.js";
@@ -40,7 +44,7 @@ export const restore: Kind<ClusterRestorePlan> = {
   },
 };
 
-async function check(context: RunContext, { node, source }: ClusterRestorePlan): Promise<StepReport> {
+async function check(context: RunContext, { node, source, overwrites }: ClusterRestorePlan): Promise<StepReport> {
   const state = leaderOf(context).state();
   const member = state.members.findLast(({ name }) => name === node);
   const refuse = (code: string, message: string) => new OperationError(code, message, "", true);
@@ -48,6 +52,7 @@ async function check(context: RunContext, { node, source }: ClusterRestorePlan):
   if (source.systemIdentifier !== state.systemIdentifier)
     throw refuse("bad-request", "the backup is of another database");
   if (!isElectable(member)) throw refuse("not-electable", `node "${node}" ${whyNotElectable(member)}`);
+  if (overwrites) recloneOf(state, node);
   const roles = await readOwnRoles(context);
   await onNode(context, { node, name: "check", input: { roles } });
   if (roles !== null) return quiet;
@@ -71,13 +76,45 @@ async function readOwnRoles(context: RunContext): Promise<OwnRole[] | null> {
   return null;
 }
 
-async function stage(context: RunContext, { node, timeoutMs }: ClusterRestorePlan): Promise<StepReport> {
-  const { stop, members, credentials } = leaderOf(context).state();
+/** How `node` gets data again if a restore over its own fails. @throws OperationError unless it is a standby */
+function recloneOf(state: ControlState, node: string): RejoinIntent {
+  const { members, current, lastGranted, clusterId, systemIdentifier } = state;
+  const isPrimary = [lastGranted?.holder, currentHolder(state)].some((id) => memberById(state, id ?? 0)?.name === node);
+  const [source, ...candidates] = members.flatMap(({ kind, name, dsn }) =>
+    kind === "data" && name !== node ? [{ node: name, dsn }] : [],
+  );
+  if (isPrimary || source === undefined || current === null)
+    throw new OperationError(
+      "is-primary",
+      `cannot overwrite node "${node}": it has the primary's data`,
+      "Name a standby.",
+      true,
+    );
+  return {
+    ...{ format: 1, method: "rebuild", token: formatToken(current), timeline: 1 },
+    ...{ source, candidates, node, clusterId, systemIdentifier },
+    why: "a restore overwrote this node's data, and was not committed",
+  };
+}
+
+async function stage(
+  context: RunContext,
+  { node, primary, overwrites, timeoutMs }: ClusterRestorePlan,
+): Promise<StepReport> {
+  const state = leaderOf(context).state();
+  const { stop, members, credentials } = state;
+  if (overwrites && primary !== null && finalLsn(state) === null)
+    throw new OperationError(
+      "no-primary",
+      `the primary has not stopped cleanly, so node "${node}" keeps its data`,
+      "Run the restore again.",
+    );
   if (stop !== undefined) await requireHeld(context, node, timeoutMs);
   const input = {
     aboveTimeline: nextTimeline(context) - 1,
     dsn: members.findLast(({ name }) => name === node)?.dsn,
     rotatedRoles: credentials?.rotatedRoles ?? [],
+    ...(overwrites && { reclone: recloneOf(state, node) }),
   };
   const facts = await onNode<Restored>(context, { node, name: "stage", input }).catch((error: unknown) => {
     if (!(error instanceof OperationError) || error.code !== "unreachable-target") throw error;

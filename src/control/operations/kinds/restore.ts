@@ -16,6 +16,8 @@ export interface ClusterRestorePlan extends BasePlan<RestoreStep> {
   readonly source: RestorePlan;
   /** The operator was told that no commit will be discarded. */
   readonly keepsAllCommits?: boolean;
+  /** `node` is a standby, whose data the operator has given up to make room. */
+  readonly overwrites?: boolean;
 }
 
 export const restore: Definition<ClusterRestorePlan> = {
@@ -26,6 +28,7 @@ export const restore: Definition<ClusterRestorePlan> = {
     primary: c.nullable(phrase),
     source: checkRestorePlan,
     keepsAllCommits: c.optional(c.boolean),
+    overwrites: c.optional(c.boolean),
   }),
   rollsBack: true,
   pointOfNoReturn: "commit",
@@ -39,13 +42,14 @@ export const restore: Definition<ClusterRestorePlan> = {
 /**
  * The cluster keeps running while the backup is restored, unless that would lose commits that the target includes, or
  * there is nothing to keep running. A node whose server keeps failing also has a steady agent only while it is held.
+ * A standby is overwritten only in a stopped cluster, where no failover can need it.
  */
 export function planClusterRestore(plan: Omit<ClusterRestorePlan, "kind" | "steps">): ClusterRestorePlan {
-  const { node, primary, source } = plan;
+  const { node, primary, source, overwrites } = plan;
   const step = (action: RestoreStep["action"], text: string) => ({ action, node, text });
-  const stage = [step("stage", `${describePlan(source)}, on ${node}`)];
+  const stage = [step("stage", `${describePlan(source)}, ${overwrites ? "over the data of" : "on"} ${node}`)];
   const stop = [step("stop", "stop every server"), step("archive", "archive the last WAL")];
-  const stopsFirst = primary === null || source.stop.kind === "latest";
+  const stopsFirst = overwrites || primary === null || source.stop.kind === "latest";
   const steps = [
     step("check", `check ${node}`),
     ...(stopsFirst ? [...stop, ...stage] : [...stage, ...stop]),

@@ -1,4 +1,5 @@
 /** The tasks of a restore of the whole cluster (src/agent/operations/restore). */
+
 import { mkdirSync } from "node:fs";
 import { dirname } from "node:path";
 import { BackupError } from "../../../../control/backups/errors.js";
@@ -10,10 +11,12 @@ import { planRestore } from "../../../../postgres/backups/plan-restore.js";
 import { endServersIn } from "../../../../postgres/backups/restore.js";
 import { readOwnSetting } from "../../../../postgres/config/settings.js";
 import { stagingDirectory, stagingNotes } from "../../../../postgres/generation/places.js";
-import { requireSwappable } from "../../../../postgres/generation/swap.js";
+import { removeStaged, requireSwappable } from "../../../../postgres/generation/swap.js";
 import { archiveQueue } from "../../../../postgres/prepare/archive.js";
+import { readPhase } from "../../../../postgres/prepare/state.js";
 import { requireRoomToStage, stageBackup } from "../../../../postgres/restore/stage.js";
 import { cleanShutdownLsn } from "../../../../postgres/server/primary-start.js";
+import type { RejoinIntent } from "../../../../postgres/types.js";
 import { describeFiles, filesToArchive } from "../../../../postgres/wal/archive-status.js";
 import { readFileIfThere, replaceFileDurably } from "../../../../storage/durable-file.js";
 import type { PlanRestore } from "../../../operations/restore/commands.js";
@@ -22,10 +25,15 @@ import type { StepTaskContext, StepTasks } from "./context.js";
 export const restore: StepTasks = {
   /** Also keeps the roles, because no server may be left to ask when they are needed. */
   async check(context) {
-    const { config, input, signal } = context;
+    const { config, input, signal, plan } = context;
     const { pgdata } = config.server;
     requireSwappable(pgdata);
-    await requireRoomToStage(repositoryOf(pgdata), sourceOf(context), { pgdata, stateDir: config.stateDir, signal });
+    await requireRoomToStage(
+      repositoryOf(pgdata),
+      sourceOf(context),
+      { pgdata, stateDir: config.stateDir, signal },
+      plan?.kind === "restore" && plan.overwrites,
+    );
     // The state directory may be elsewhere.
     mkdirSync(dirname(stagingNotes(pgdata)), { recursive: true, mode: 0o700 });
     replaceFileDurably(stagingNotes(pgdata), JSON.stringify(input.roles));
@@ -40,6 +48,7 @@ export const restore: StepTasks = {
       ...{ pgdata, bindir, stateDir: config.stateDir, signal, progress, libraries },
       roles: JSON.parse(readFileIfThere(stagingNotes(pgdata)) ?? "null"),
       rotatedRoles: Array.isArray(input.rotatedRoles) ? input.rotatedRoles.map(String) : [],
+      reclone: input.reclone as RejoinIntent | undefined,
       dsn: String(input.dsn),
       aboveTimeline: Number(input.aboveTimeline),
     });
@@ -56,9 +65,10 @@ export const restore: StepTasks = {
     throw new BackupError("backup-failed", "the restored data has been changed or removed", "Run the restore again.");
   },
 
-  /** The live data is untouched, but a killed task may have left its server running. */
+  /** A killed task may have left its server running, and an overwritten node needs the space for its re-clone. */
   async undo({ config }) {
     await endServersIn(stagingDirectory(config.server.pgdata));
+    if (readPhase(config.stateDir) !== null) await removeStaged(config.server.pgdata);
     return {};
   },
 };
@@ -77,7 +87,7 @@ export async function planClusterRestore(
   const plan = await planRestore(repository, target, { ...request, pgdata, bindir, signal });
   await requireSupported(plan.major);
   requireSwappable(pgdata);
-  await requireRoomToStage(repository, plan, { pgdata, stateDir: config.stateDir, signal });
+  await requireRoomToStage(repository, plan, { pgdata, stateDir: config.stateDir, signal }, request.overwrites);
   return plan;
 }
 
