@@ -117,7 +117,10 @@ export function restoreDatabase(
   return withRepository(request.settings, pgdata, async (repository) => {
     const places = { directory, tablespaces: null, bindir };
     const chosen = await completePlan(repository, request, await checkedPlan(repository, plan, request), places);
-    const { catalog } = await readContents(repository);
+    const all = await readContents(repository);
+    const clusterId = all.branches.find(({ timeline }) => timeline >= chosen.timeline)?.writer;
+    // The newest configuration may be that of a rehearsal.
+    const { catalog } = all.branches.at(-1)?.rival === undefined ? all : await readContents(repository, { clusterId });
     const document = newDocument(catalog?.document ?? {}, request, chosen.major, terminal);
     const bar = new ProgressBar(terminal);
     const { lastCommitAt } = await makeCopy(repository, chosen, {

@@ -49,6 +49,8 @@ export interface History {
 /** The timelines from one restore or upgrade to the next. Failovers connect them, so the last one stands for all. */
 export interface Branch extends History {
   readonly startedAtMs: Millis;
+  /** See `writerOf`. */
+  readonly writer?: string | undefined;
   /** See `rivalOf`. */
   readonly rival?: number | undefined;
 }

@@ -74,8 +74,9 @@ export async function readContents(
     const hasWal = (timeline: number) => database.segments.has(timeline);
     for (const { timeline, startedAtMs } of groupPeriods(periodsOf(database, own), hasWal)) {
       const branch = { ...(await readHistory(database, timeline)), startedAtMs };
-      const isOwn = writerOf(recorded, timeline) === clusterTag(clusterId);
-      branches.push({ ...branch, rival: isOwn ? undefined : rivalOf(recorded, branch) });
+      const writer = writerOf(recorded, timeline);
+      const isOwn = writer === clusterTag(clusterId);
+      branches.push({ ...branch, writer, rival: isOwn ? undefined : rivalOf(recorded, branch) });
       newestTimeline = Math.max(newestTimeline, timeline);
     }
     databases.push(database);
