@@ -61,6 +61,10 @@ export function whyStale({ text, sortsBy, uses, databaseProvider }: IndexFacts, 
   return rules.find(([applies]) => applies)?.[1] ?? null;
 }
 
+/** Stored text need not be convertible to UTF-8, least of all with SQL_ASCII, so it is searched as bytes. */
+const inBytes = (expression: string) => `convert_to(${expression}, getdatabaseencoding())`;
+type IndexRow = Omit<IndexFacts, "text"> & { name: Buffer; text: Buffer; path: string | null };
+
 /** Reading a row as JSON gives null for the columns that an older version lacks. Only a stored expression names its collations. */
 const indexesSql = `
 WITH db AS (
@@ -71,23 +75,27 @@ WITH db AS (
    WHERE collprovider <> 'd' AND coalesce(j->>'colllocale', j->>'colliculocale', j->>'collcollate') NOT IN ('C', 'POSIX')
    UNION ALL SELECT 100, provider FROM db WHERE locale NOT IN ('C', 'POSIX')
 ), providers AS (SELECT jsonb_object_agg(oid, provider) AS by_oid FROM collations)
-SELECT indexrelid::regclass::text AS name, pg_relation_filepath(indexrelid) AS path, db.provider AS "databaseProvider",
-       concat_ws(' ', pg_get_expr(indexprs, indrelid), pg_get_expr(indpred, indrelid),
-                 (SELECT string_agg(opcname, ' ') FROM pg_opclass WHERE oid = ANY (indclass) AND opcmethod = relam)) AS text,
+SELECT convert_to(indexrelid::regclass::text, CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END) AS name,
+       pg_relation_filepath(indexrelid) AS path, db.provider AS "databaseProvider",
+       ${inBytes(`concat_ws(' ', pg_get_expr(indexprs, indrelid), pg_get_expr(indpred, indrelid),
+         (SELECT string_agg(opcname, ' ') FROM pg_opclass WHERE oid = ANY (indclass) AND opcmethod = relam))`)} AS text,
        ARRAY(SELECT by_oid->>id::text FROM unnest(indcollation) id) AS "sortsBy",
        ARRAY(SELECT by_oid->>id[1] FROM regexp_matches(concat(indexprs, indpred, ' collid 100'), 'collid ([0-9]+)', 'g') id) AS uses
   FROM pg_index JOIN pg_class c ON c.oid = indexrelid, db, providers
  WHERE indexrelid >= 16384 AND relkind = 'i' AND relpersistence <> 't' AND relnamespace <> 'pg_toast'::regnamespace ORDER BY 1`;
 
 const functionsSql = `
-SELECT lower(proname) AS name, string_agg(CASE prosrc WHEN '' THEN pg_get_functiondef(oid) ELSE prosrc END, ' ') AS source
+SELECT ${inBytes("lower(proname)")} AS name,
+       ${inBytes("concat(string_agg(CASE prosrc WHEN '' THEN pg_get_functiondef(oid) ELSE prosrc END, ' '))")} AS source
   FROM pg_proc WHERE oid >= 16384 AND prokind = 'f' GROUP BY 1`;
 
 /** PostgreSQL does not record what a function's body calls, so this goes by names. */
 function withCalledFunctions(text: string, sources: ReadonlyMap<string, string>): string {
   const parts = new Set([text]);
   for (const part of parts) {
-    for (const [, quoted, plain] of part.toLowerCase().matchAll(/(?:"([^"]{1,63})"|([\p{L}\d_$]{1,63}))\s*\(/gu))
+    // Like lower() on a name, this folds only ASCII.
+    const folded = part.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+    for (const [, quoted, plain] of folded.matchAll(/(?:"([^"]{1,63})"|([\w$\x80-\xff]{1,63}))\s*\(/g))
       parts.add(sources.get(quoted ?? plain ?? "") ?? "");
   }
   return [...parts].join(" ");
@@ -98,17 +106,17 @@ export async function findStaleIndexes(server: LiveServer, pgdata: string, chang
   const earlier = new Map((await unbuiltIndexes(pgdata)).map(({ path, reason }) => [path, reason]));
   const stale: StaleIndex[] = [];
   for (const database of await server.databases()) {
-    const indexes = await server.rows<IndexFacts & { name: string; path: string | null }>(database, indexesSql);
+    const indexes = await server.rows<IndexRow>(database, indexesSql);
     if (indexes.length === 0) continue;
-    const functions = await server.rows<{ name: string; source: string }>(database, functionsSql);
-    const sources = new Map(functions.map(({ name, source }) => [name, source]));
+    const functions = await server.rows<{ name: Buffer; source: Buffer }>(database, functionsSql);
+    const sources = new Map(functions.map(({ name, source }) => [name.toString("latin1"), source.toString("latin1")]));
     const changedFiles = await filesInUse(server, database, change.changedFiles);
     for (const { name, path, ...facts } of indexes) {
       // It has just been dropped.
       if (path === null) continue;
-      const text = withCalledFunctions(facts.text, sources);
+      const text = withCalledFunctions(facts.text.toString("latin1"), sources);
       const reason = whyStale({ ...facts, text }, { ...change, changedFiles }) ?? earlier.get(path);
-      if (reason !== undefined) stale.push({ database, name, path, reason });
+      if (reason !== undefined) stale.push({ database, name: String(name), path, reason });
     }
   }
   return stale;

@@ -9,8 +9,10 @@ import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { launcherVariable } from "../../../src/postgres/upgrade/binaries.js";
 import { checkUpgrade } from "../../../src/postgres/upgrade/check.js";
 import { convertPrimary } from "../../../src/postgres/upgrade/convert.js";
+import { findStaleIndexes } from "../../../src/postgres/upgrade/indexes.js";
 import { undoUpgrade } from "../../../src/postgres/upgrade/journal.js";
 import { requireFitForNew } from "../../../src/postgres/upgrade/linked-files.js";
+import { LiveServer } from "../../../src/postgres/upgrade/live-server.js";
 import { keepOriginLimit } from "../../../src/postgres/upgrade/origins.js";
 import { prepareUpgrade } from "../../../src/postgres/upgrade/preparation.js";
 import { stageStandby } from "../../../src/postgres/upgrade/standby.js";
@@ -107,6 +109,24 @@ test("the check names an invalid index and a function in a system schema, which 
       'function mine() in database "postgres" is in a system schema, and pg_upgrade would drop it',
     ],
   );
+});
+
+test("the search for indexes to rebuild reads text that cannot be converted to UTF-8", async () => {
+  for (const encoding of ["SQL_ASCII", "WIN1252"]) {
+    await primary.query(`CREATE DATABASE legacy ENCODING '${encoding}' LOCALE 'C' TEMPLATE template0`);
+    const client = await primary.connect({ database: "legacy" });
+    await client.query(String.raw`DO $$ BEGIN EXECUTE E'CREATE TABLE words (word text PRIMARY KEY);
+      CREATE FUNCTION "\xc4ste"(text) RETURNS tsvector IMMUTABLE RETURN to_tsvector(''german'', $1 || ''\x81'');
+      CREATE INDEX stemmed ON words USING gin ("\xc4ste"(word))'; END $$`);
+    await client.end();
+    const change = { from: 17, to: 18, providers: [], changedFiles: [] };
+    const stale = await findStaleIndexes(await LiveServer.open(nodeOf(primary)), primary.pgdata, change);
+    await primary.query("DROP DATABASE legacy WITH (FORCE)");
+    assert.deepEqual(
+      stale.map(({ name }) => name),
+      ["public.stemmed"],
+    );
+  }
 });
 
 test("the check names settings that prevent a start, a missing extension and a lack of space", async () => {
