@@ -2,11 +2,15 @@
 import { createDemoCluster, DemoCluster, type DemoNode, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
 import { bindir, major, temporaryDirectory } from "./installation.js";
 import { trackLog } from "./logs.js";
+import { replicationUser, SecureCluster } from "./secure-cluster.js";
 import { countAsSetUp } from "./set-up-time.js";
 import { clusterTemplate } from "./templates.js";
 import { backOff } from "./wait.js";
 
-export type ClusterOptions = Partial<DemoOptions>;
+export type ClusterOptions = Partial<DemoOptions> & {
+  /** Use TLS and a replication role, as `setup` does. */
+  readonly isSecure?: boolean;
+};
 
 /**
  * Under the test runner, passwords are cheap to check. A benchmark keeps the product's defaults. PostgreSQL 13's initdb would
@@ -28,8 +32,9 @@ function mayUseTemplate(options: ClusterOptions): boolean {
 export async function createCluster(options: ClusterOptions = {}): Promise<DemoCluster> {
   const directory = options.directory ?? temporaryDirectory();
   const template = mayUseTemplate(options) ? await clusterTemplate(bindir) : null;
+  const Base: typeof DemoCluster = options.isSecure ? SecureCluster : DemoCluster;
 
-  class TestCluster extends DemoCluster {
+  class TestCluster extends Base {
     readonly #saveLogs = this.nodes.map((node) => trackLog(node.logFile));
 
     override start(): Promise<void> {
@@ -47,6 +52,11 @@ export async function createCluster(options: ClusterOptions = {}): Promise<DemoC
     }
   }
 
-  const given = { ...defaults, ...(template && { password: template.password }), ...options };
+  const given = {
+    ...defaults,
+    ...(template && { password: template.password }),
+    ...options,
+    ...(options.isSecure && { replicationUser }),
+  };
   return createDemoCluster({ ...given, directory, bindir: options.bindir ?? bindir }, TestCluster);
 }

@@ -4,6 +4,7 @@ import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { Network } from "../lab/network.js";
 import { Load } from "../support/load.js";
 import { type ClusterOptions, createCluster } from "./cluster.js";
+import { needsPlainCluster } from "./secure-cluster.js";
 
 export const failoverTimeoutMs = 2000;
 
@@ -41,7 +42,8 @@ export function useCluster(options: ClusterOptions = {}, prepare: () => Promise<
     await prepare();
     // Standbys refuse the load all the time, and its statements would fill their logs.
     const settings = { log_min_error_statement: "panic", ...options.settings };
-    cluster = await createCluster({ failoverTimeoutMs, asksEveryNode: true, ...options, settings });
+    const isSecure = !needsPlainCluster(process.argv[1] ?? "");
+    cluster = await createCluster({ failoverTimeoutMs, asksEveryNode: true, isSecure, ...options, settings });
     await cluster.start();
   });
   after(async () => {
