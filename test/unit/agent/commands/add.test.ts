@@ -149,7 +149,7 @@ const servers: ReadonlyArray<readonly [string, World, RegExp]> = [
   [
     "of another database",
     { candidate: { systemIdentifier: "8" } },
-    /is not a copy of this database: it has system identifier 8, but the cluster has 7 \| Stop it, empty/,
+    /is not a copy of this database: it has system identifier 8, but the cluster has 7 \| Stop it, move its data directory aside/,
   ],
   [
     "without the library",
