@@ -34,7 +34,13 @@ export function renderConfig(
   { pgdata, port, socketDirectory }: LocalServerPlace,
   workDirectory: string,
 ): string {
-  const own = { "log-level-file": "off", "lock-path": workDirectory, "spool-path": workDirectory };
+  // A backup that is run by hand with this file must not meet the link below, which pgBackRest rejects.
+  const own = {
+    exclude: "pg_replica",
+    "log-level-file": "off",
+    "lock-path": workDirectory,
+    "spool-path": workDirectory,
+  };
   const server = {
     "pg1-path": pgdata,
     ...(port !== undefined && { "pg1-port": String(port) }),

@@ -21,6 +21,7 @@ import { descendantsOf, processTable, sum, totalBytesOf } from "../server/proces
 import { StallGuard, stallLimitOf } from "../server/stall-guard.js";
 import { runTool } from "../server/tools.js";
 import type { RunOptions } from "./pgbackrest.js";
+import { cleanEnvironment } from "./pgbackrest.js";
 
 export type Settings = Readonly<Record<string, string>>;
 
@@ -97,7 +98,7 @@ export class PrivateServer {
     this.#rename("postgresql.auto.conf", "postgresql.auto.conf.restored");
     this.#process = spawn(join(bindir, "postgres"), ["-D", this.#home], {
       stdio: ["ignore", "ignore", "pipe", ...(lockFd === undefined ? [] : [lockFd])],
-      env: { ...process.env, PG_REPLICA_DISABLE: "1" },
+      env: { ...process.env, ...cleanEnvironment(), PG_REPLICA_DISABLE: "1" },
       cwd: directory,
       signal,
       killSignal: "SIGQUIT",
