@@ -3,6 +3,7 @@
 import { archiveAheadOfSuccessor, timelineBetweenTenures } from "./archive.js";
 import { backupAfterFailover, backupOutlivesAgent } from "./backups.js";
 import { crashBeforeReload, missedValidation } from "./configuration.js";
+import { shortDrains } from "./drains.js";
 import { exitBeforePromotion } from "./exit-notice.js";
 import {
   doctorUnheard,
@@ -132,4 +133,5 @@ export const scenarios: readonly Scenario[] = [
   onlyLastPrimaryReports,
   unmarkedTimeline,
   slowPrePromote,
+  shortDrains,
 ];

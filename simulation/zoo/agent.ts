@@ -1,5 +1,7 @@
 /** Bugs in src/agent, found by schedules that run the real agent. */
+
 import { slowPrePromote } from "../scenarios/hooks.js";
+import { failoverAfterRenewal, leaderChangeBeforeGrant } from "../scenarios/leases.js";
 import { interruptedReinit } from "../scenarios/reinit.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { contested, failovers, isolated } from "./scenarios.js";
@@ -156,21 +158,25 @@ export const agent: readonly Mutant[] = [
     { 'this.#problems.tell("could not renew the lease: no Raft leader is known");': "this.confirmed(token, stampNs);" },
     isolated,
   ),
-  bug(
-    "agent-grant-not-delayed",
-    "4.1",
-    "The leader grants a lease without asking whether the previous one has expired.",
-    "src/agent/failover/leader-loop.js",
-    { "this.#grantor.mayGrant(state, now)": '{ ok: true, why: "" }' },
-    contested,
+  exposedBy(
+    failoverAfterRenewal,
+    bug(
+      "agent-grant-not-delayed",
+      "4.1",
+      "The leader grants a lease without asking whether the previous one has expired.",
+      "src/agent/failover/leader-loop.js",
+      { "this.#grantor.mayGrant(state, now)": '{ ok: true, why: "" }' },
+    ),
   ),
-  bug(
-    "agent-new-leader-does-not-wait",
-    "4.2",
-    "A new leader assumes that the leases of its predecessors have expired.",
-    "src/agent/failover/leader-loop.js",
-    { "electionElapsedMs: status.electionElapsedMs, });": "electionElapsedMs: 1e9 });" },
-    contested,
+  exposedBy(
+    leaderChangeBeforeGrant,
+    bug(
+      "agent-new-leader-does-not-wait",
+      "4.2",
+      "A new leader assumes that the leases of its predecessors have expired.",
+      "src/agent/failover/leader-loop.js",
+      { "electionElapsedMs: status.electionElapsedMs, });": "electionElapsedMs: 1e9 });" },
+    ),
   ),
   bug(
     "agent-release-with-orphans",

@@ -37,13 +37,15 @@ export const failover: readonly Mutant[] = [
       tightTiming,
     ),
   ),
-  bug(
-    "lease-without-hold",
-    "4.2",
-    "A new leader does not wait for the leases of its predecessors.",
-    "src/control/failover/lease.js",
-    { "Math.max(0, waitOutMs - electionElapsedMs)": "0" },
-    contested,
+  exposedBy(
+    leaderChangeBeforeGrant,
+    bug(
+      "lease-without-hold",
+      "4.2",
+      "A new leader does not wait for the leases of its predecessors.",
+      "src/control/failover/lease.js",
+      { "Math.max(0, waitOutMs - electionElapsedMs)": "0" },
+    ),
   ),
   exposedBy(
     failoverAfterRenewal,

@@ -1,34 +1,36 @@
 /** Bugs in the preparation of a switchover. */
-import { bug, type Mutant } from "./mutant.js";
+import { shortDrains } from "../scenarios/drains.js";
+import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { livePrimary } from "./scenarios.js";
 
 const file = "src/agent/failover/switchover.js";
-const drains = { ...livePrimary, drains: true, checkpointMs: 1, faultsMs: 15_000 };
 
 export const switchover: readonly Mutant[] = [
-  bug(
-    "drain-ignores-timeout",
-    "5d",
-    "A switchover that is not forced continues after its drain has timed out.",
-    file,
-    { "if (!isForced)": "if (false)" },
-    drains,
+  exposedBy(
+    shortDrains,
+    bug(
+      "drain-ignores-timeout",
+      "5d",
+      "A switchover that is not forced continues after its drain has timed out.",
+      file,
+      { "if (!isForced)": "if (false)" },
+    ),
   ),
-  bug(
-    "drain-trusts-busy-pooler",
-    "5d",
-    "A pooler counts as drained as soon as it has seen the request.",
-    "src/agent/api/poolers.js",
-    { ' && reported === "drained"': "" },
-    drains,
+  exposedBy(
+    shortDrains,
+    bug(
+      "drain-trusts-busy-pooler",
+      "5d",
+      "A pooler counts as drained as soon as it has seen the request.",
+      "src/agent/api/poolers.js",
+      { ' && reported === "drained"': "" },
+    ),
   ),
-  bug(
-    "drain-outlives-cancellation",
-    "5d",
-    "Poolers stay paused after a canceled switchover.",
-    file,
-    { "hook?.abort();": 'this.#report("", true);' },
-    drains,
+  exposedBy(
+    shortDrains,
+    bug("drain-outlives-cancellation", "5d", "Poolers stay paused after a canceled switchover.", file, {
+      "hook?.abort();": 'this.#report("", true);',
+    }),
   ),
   bug(
     "slow-checkpoint-cancels-switchover",
@@ -36,6 +38,6 @@ export const switchover: readonly Mutant[] = [
     "The leader times out a primary that reports progress.",
     "src/control/failover/handover.js",
     { "heard.gossip.switchover?.text ?? null": "null" },
-    { ...drains, checkpointMs: 40_000, faultsMs: 6000 },
+    { ...livePrimary, drains: true, checkpointMs: 40_000, faultsMs: 6000 },
   ),
 ];
