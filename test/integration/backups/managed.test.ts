@@ -6,6 +6,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSy
 import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { readConfig } from "../../../src/postgres/backups/config-file.js";
 import { endAtOnce, serversIn } from "../../../src/postgres/prepare/processes.js";
 import { own, runTool, tryTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
@@ -194,6 +195,14 @@ scenario("a join from the repository continues an interrupted copy, across a cha
   await waitFor("its configuration file", () =>
     /pg1-port/.test(readFileSync(join(node.pgdata, "pg_replica/pgbackrest.conf"), "utf8")),
   );
+});
+
+scenario("pgBackRest takes a backup by hand with the generated file, which hides the passphrase", async (cluster) => {
+  const configFile = join((await cluster.waitForPrimary(names)).pgdata, "pg_replica/pgbackrest.conf");
+  const options = [`--config=${configFile}`, `--stanza=${readConfig({ configFile }).stanza}`];
+  const args = ["pgbackrest", ...options, "--type=incr", "--log-level-console=info", "backup"];
+  const output = await runTool("/usr/bin/env", args, { PGPASSFILE: cluster.passfile });
+  assert.match(output, /new backup label = /);
 });
 
 scenario("reinit re-clones a node from the repository, and backup disable removes the secrets", async (cluster) => {
