@@ -35,7 +35,8 @@ for kept in "$work"/recent/*; do [ "$kept" = "$work/recent/00000001$place" ] || 
 
 /**
  * Writes the script, and returns the command. PostgreSQL takes any exit status up to 125 for the end of the archive, so a
- * repository that fails would otherwise end recovery early, with no error.
+ * repository that fails would otherwise end recovery early, with no error. It asks for a missing segment again on each
+ * earlier timeline, where the same position holds WAL that a failover or restore has discarded.
  */
 export function installFetchScript(repository: Repository, directory: string, bindir: string): string {
   const options = [...commonArguments(repository), `--pg1-path=${directory}`, "--no-archive-async"];
@@ -44,9 +45,11 @@ export function installFetchScript(repository: Repository, directory: string, bi
   const script = `work=${quote(join(directory, workDirectory))}
 file=$work/$1
 case $1 in *.history) ;; *) echo "${fetchingPrefix}$1" >&2 ;; esac
+missing=$work/missing.\${1#????????}
+case $1 in *.history) ;; *) if [ -e "$missing" ] && [ "$(cat "$missing")" != "$1" ]; then exit 1; fi ;; esac
 if [ -e "$file.redirected" ]; then cp "$file.redirected" "$file" || exit 255; else
   ${program} --log-level-console=off --log-level-stderr=error archive-get "$1" "$file"
-  case $? in 0) ;; 1) exit 1 ;; *) exit 255 ;; esac
+  case $? in 0) ;; 1) echo "$1" >"$missing" || exit 255; exit 1 ;; *) exit 255 ;; esac
   case $1 in *.history) mv "$file" "$2" || exit 255; exit ;; esac
   records=$(${waldump} "$file" 2>/dev/null)
   if [ $? -gt 1 ]; then echo "ERROR: could not run pg_waldump" >&2; exit 255; fi

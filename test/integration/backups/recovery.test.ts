@@ -165,6 +165,19 @@ test("after a restore, targets on the abandoned and on the new timeline are both
   assert.deepEqual(again, [[1, 2], 5]);
 });
 
+test("abandoned WAL does not replace the missing first segment of a timeline", async (t) => {
+  const planned = await plan(marks["time 2"], 4);
+  const [segments, lost] = [join(root, `repo/archive/main/${planned.major}-1/0000000400000000`), join(root, "lost")];
+  await restoreFiles(repository, planned, { directory, tablespaces });
+  renameSync(segments, lost);
+  t.after(() => renameSync(lost, segments));
+  const recovery = recoverCopy(repository, planned, { directory, tablespaces, bindir, willArchive: false });
+  await assert.rejects(
+    recovery.then((copy) => copy.stop()),
+    /no commit after that time/,
+  );
+});
+
 test("a time just before DROP DATABASE is refused, with a position that keeps the database", async () => {
   await server.query("CREATE DATABASE shop");
   await insert(5);
