@@ -9,10 +9,13 @@ import { failure, pgbackrest, type RunOptions } from "./pgbackrest.js";
 /** The annotation that names the job which took a backup. */
 export const jobAnnotation = "pg_replica-job";
 
-export interface DatabaseInfo {
+export interface DatabaseIdentity {
   readonly archiveId: string;
   readonly major: number;
   readonly systemIdentifier: string;
+}
+
+export interface DatabaseInfo extends DatabaseIdentity {
   /** Oldest first. */
   readonly backups: ReadonlyArray<BackupSet & { readonly firstSegment: string }>;
   /** See `StoredDatabase`. */
@@ -70,16 +73,36 @@ export async function completeBackups(
   return complete;
 }
 
-/** Returns the stanza's databases, oldest first, or none if there is no such stanza. @throws BackupError */
-export async function readInfo(repository: Repository, run?: RunOptions): Promise<DatabaseInfo[]> {
+interface Index {
+  readonly databases: Array<DatabaseIdentity & { readonly id: number }>;
+  readonly listed: v.InferOutput<typeof stanzaSchema>["backup"];
+}
+
+async function readIndex(repository: Repository, run?: RunOptions): Promise<Index> {
   const text = await pgbackrest(repository, ["info", "--output=json"], run);
   // A system identifier does not fit into a JavaScript number, and an error can quote a file's bytes without escapes.
   const json = text.replace(/("system-id":)(\d+)/g, '$1"$2"').replace(/\p{Cc}/gu, " ");
   const [stanza] = v.parse(v.array(stanzaSchema), JSON.parse(json));
   const problem = stanza?.repo.find(({ status }) => status.code === unreadableStatus)?.status.message;
   if (problem !== undefined) throw failure(repository, "could not read the repository", problem);
-  // The command reads only an index, which still has the backups that a bucket's lifecycle rule has removed.
-  const listed = stanza?.backup ?? [];
+  const databases = (stanza?.db ?? []).map(({ id, version, "system-id": systemIdentifier }) => ({
+    id,
+    archiveId: `${version}-${id}`,
+    major: Number.parseInt(version, 10),
+    systemIdentifier,
+  }));
+  return { databases: databases.sort((a, b) => a.id - b.id), listed: stanza?.backup ?? [] };
+}
+
+/** Returns the stanza's databases, oldest first, or none if there is no such stanza. @throws BackupError */
+export async function readDatabases(repository: Repository, run?: RunOptions): Promise<DatabaseIdentity[]> {
+  return (await readIndex(repository, run)).databases;
+}
+
+/** As `readDatabases`, with their backups. This runs one command for each backup. @throws BackupError */
+export async function readInfo(repository: Repository, run?: RunOptions): Promise<DatabaseInfo[]> {
+  const { databases, listed } = await readIndex(repository, run);
+  // The index still has the backups that a bucket's lifecycle rule has removed.
   const present = new Set(
     await completeBackups(
       repository,
@@ -88,29 +111,25 @@ export async function readInfo(repository: Repository, run?: RunOptions): Promis
     ),
   );
   const whole = listed.filter(({ label, reference }) => [label, ...reference].every((one) => present.has(one)));
-  return (stanza?.db ?? [])
-    .toSorted((a, b) => a.id - b.id)
-    .map(({ id, version, "system-id": systemIdentifier }) => ({
-      archiveId: `${version}-${id}`,
-      major: Number.parseInt(version, 10),
-      systemIdentifier,
-      damaged: whole.flatMap(({ database, error, label }) => (database.id === id && error ? label : [])),
-      incomplete: listed.flatMap((one) => (one.database.id === id && !whole.includes(one) ? one.label : [])),
-      backups: whole.flatMap(({ label, type, database, archive, lsn, timestamp, info, annotation }) => {
-        // A backup of a stopped server has no place in the WAL.
-        if (database.id !== id || archive.start === null || lsn === undefined) return [];
-        return {
-          label,
-          kind: type,
-          timeline: timelineOf(archive.start),
-          startLsn: lsn.start,
-          stopLsn: lsn.stop,
-          stoppedAtMs: (timestamp.stop + 1) * 1000,
-          bytes: info.size,
-          storedBytes: info.repository.delta,
-          job: annotation?.[jobAnnotation] ?? null,
-          firstSegment: archive.start,
-        };
-      }),
-    }));
+  return databases.map(({ id, ...identity }) => ({
+    ...identity,
+    damaged: whole.flatMap(({ database, error, label }) => (database.id === id && error ? label : [])),
+    incomplete: listed.flatMap((one) => (one.database.id === id && !whole.includes(one) ? one.label : [])),
+    backups: whole.flatMap(({ label, type, database, archive, lsn, timestamp, info, annotation }) => {
+      // A backup of a stopped server has no place in the WAL.
+      if (database.id !== id || archive.start === null || lsn === undefined) return [];
+      return {
+        label,
+        kind: type,
+        timeline: timelineOf(archive.start),
+        startLsn: lsn.start,
+        stopLsn: lsn.stop,
+        stoppedAtMs: (timestamp.stop + 1) * 1000,
+        bytes: info.size,
+        storedBytes: info.repository.delta,
+        job: annotation?.[jobAnnotation] ?? null,
+        firstSegment: archive.start,
+      };
+    }),
+  }));
 }

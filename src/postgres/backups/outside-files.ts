@@ -13,7 +13,7 @@ import { type ConfigLine, isInclude, readConfigTree } from "../config/tree.js";
 import { timelineName } from "../prepare/wal-chain.js";
 import { listArchive, readArchived, writeArchived } from "./archive-files.js";
 import type { Repository } from "./config-file.js";
-import { readInfo } from "./info.js";
+import { readDatabases } from "./info.js";
 import type { RunOptions } from "./pgbackrest.js";
 
 interface Configured {
@@ -52,7 +52,7 @@ export async function restoreOutsideFiles(
 ): Promise<void> {
   const name = archivedName(plan.backup.timeline);
   const { archiveId = "" } =
-    (await readInfo(repository, run)).findLast((one) => one.systemIdentifier === plan.systemIdentifier) ?? {};
+    (await readDatabases(repository, run)).findLast((one) => one.systemIdentifier === plan.systemIdentifier) ?? {};
   if (!(await listArchive(repository, archiveId, { ...run, recurse: false })).some((file) => file.name === name))
     return;
   const files = v.safeParse(filesSchema, await readArchived(repository, archiveId, name, run));

@@ -10,7 +10,7 @@ import { withConnection } from "../client/connection.js";
 import { newestTimeline } from "../prepare/wal-chain.js";
 import { listArchive, readArchived, withRepository, writeArchived } from "./archive-files.js";
 import { readContents } from "./contents.js";
-import { readInfo } from "./info.js";
+import { readDatabases } from "./info.js";
 import { type BackupNode, localDsn } from "./node.js";
 import { pgbackrest, requireAnswer } from "./pgbackrest.js";
 import { environmentFindings, ownStanzaHint } from "./sync.js";
@@ -55,10 +55,10 @@ export function probeRepository({ server }: BackupNode, probe: Probe, signal: Ab
     throw new BackupError("bad-repository", "the repository cannot be inside the data directory");
   }
   return withRepository(settings, server.pgdata, async (repository) => {
-    let database = (await readInfo(repository, { signal })).at(-1);
+    let database = (await readDatabases(repository, { signal })).at(-1);
     if (database === undefined && creates) {
       await pgbackrest(repository, ["stanza-create", "--no-online"], { signal });
-      database = (await readInfo(repository, { signal })).at(-1);
+      database = (await readDatabases(repository, { signal })).at(-1);
     }
     const unseen = new BackupError("bad-repository", `${settings.location} lacks what another node wrote`, sharingHint);
     if (database === undefined) throw unseen;

@@ -25,7 +25,7 @@ import { correctHistory, placeholderHistory, readForkLsn, readHistory } from "..
 import { listArchive, readArchived } from "./archive-files.js";
 import type { Repository } from "./config-file.js";
 import { workDirectory } from "./fetch-script.js";
-import { readInfo } from "./info.js";
+import { readDatabases } from "./info.js";
 import { withoutSecrets } from "./pgbackrest.js";
 import type { PrivateServer } from "./private-server.js";
 import { type Reached, Replay, type ReplayOptions } from "./replay.js";
@@ -119,7 +119,7 @@ export class RecoveredCopy {
   async #fetchHistories(aboveTimeline: number): Promise<void> {
     const { repository, plan, options } = this.#parts;
     const { directory } = options;
-    const stored = (await readInfo(repository, options)).findLast(
+    const stored = (await readDatabases(repository, options)).findLast(
       (one) => one.systemIdentifier === plan.systemIdentifier,
     );
     const archiveId = stored?.archiveId ?? "";

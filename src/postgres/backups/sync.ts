@@ -13,7 +13,7 @@ import { listArchive, writeArchived } from "./archive-files.js";
 import { type CatalogEntry, catalogName, readNewestEntry, recordedPeriods } from "./catalog.js";
 import { type Repository, readConfig } from "./config-file.js";
 import { readContents } from "./contents.js";
-import { completeBackups, type DatabaseInfo, listBackupDirectory, readInfo } from "./info.js";
+import { completeBackups, type DatabaseIdentity, listBackupDirectory, readDatabases } from "./info.js";
 import { type BackupNode, forksOf, localDsn, timelineSql } from "./node.js";
 import { pgbackrest, requireSupported } from "./pgbackrest.js";
 
@@ -51,9 +51,13 @@ export function environmentFindings(): Finding[] {
   return [warning("backup", "environment", problem, fix)];
 }
 
-async function newestDatabase(repository: Repository, node: BackupNode, signal: AbortSignal): Promise<DatabaseInfo> {
+async function newestDatabase(
+  repository: Repository,
+  node: BackupNode,
+  signal: AbortSignal,
+): Promise<DatabaseIdentity> {
   await requireSupported(majorOf(node));
-  const newest = (await readInfo(repository, { signal })).at(-1);
+  const newest = (await readDatabases(repository, { signal })).at(-1);
   if (newest === undefined) {
     const hint = 'Mount its volume. If it is lost, run "pg_replica backup setup" again.';
     throw new BackupError("bad-repository", "it is empty, or lacks this cluster's stanza", hint);
