@@ -8,7 +8,7 @@ import { archiveNow } from "../../../postgres/backups/archive-now.js";
 import { takeBackup } from "../../../postgres/backups/backup.js";
 import { readContents } from "../../../postgres/backups/contents.js";
 import { type BackupNode, clusterIdOf, localDsn } from "../../../postgres/backups/node.js";
-import { requireSupported } from "../../../postgres/backups/pgbackrest.js";
+import { requireAnswer, requireSupported } from "../../../postgres/backups/pgbackrest.js";
 import { probeRepository, surveyRepository } from "../../../postgres/backups/probe.js";
 import { checkRepository, syncRepository } from "../../../postgres/backups/sync.js";
 import { verifyBackup } from "../../../postgres/backups/verify.js";
@@ -37,8 +37,10 @@ export const backupTasks = {
   archiveNow: (node: BackupNode) => archiveNow(localDsn(node)),
   checkRepository: (node: BackupNode, { signal }: Context) => checkRepository(repositoryOf(node), node, signal),
   inspectArchiving,
-  listBackups: async (node: BackupNode, { signal }: Context): Promise<Listing> =>
-    listContents(await readContents(repositoryOf(node), { signal, clusterId: await clusterIdOf(node) })),
+  listBackups: async (node: BackupNode, { signal }: Context): Promise<Listing> => {
+    await requireAnswer(repositoryOf(node), undefined, { signal });
+    return listContents(await readContents(repositoryOf(node), { signal, clusterId: await clusterIdOf(node) }));
+  },
   probeRepository: (input: BackupNode & Probe, { signal }: Context) => probeRepository(input, input, signal),
   surveyRepository: (input: BackupNode & Pick<Probe, "settings">, { signal }: Context) =>
     surveyRepository(input, input.settings, signal),
