@@ -168,7 +168,7 @@ async function findSource(agent: AgentClient, asked: Wish & { readonly node: str
 /** @param unarchived why the newest WAL may be missing from the archive */
 function consequences(
   view: NodeView,
-  { node, source: { archivedToLsn }, keepsAllCommits, overwrites }: ClusterRestorePlan,
+  { node, source: { archivedToLsn, timeline }, keepsAllCommits, overwrites }: ClusterRestorePlan,
   target: RestoreTarget,
   unarchived: string | null,
 ): string[] {
@@ -179,7 +179,10 @@ function consequences(
   const namesOf = (members: readonly MemberView[]) => members.map(({ name }) => name).join(", ");
   const fallback = primary ? `it is cloned again from ${primary.name}` : "any commits that only it has are lost";
   const overwritten = `The data of ${node} will be overwritten while the cluster is stopped. If the restore fails, ${fallback}.`;
+  const isLeft = target.kind === "latest" && view.members.some((member) => (member.timeline ?? 0) > timeline);
+  const revived = `The restore follows timeline ${timeline} to its end. The cluster has left it, so commits that were discarded then may return.`;
   return [
+    ...(isLeft ? [revived] : []),
     ...(overwrites ? [overwritten] : []),
     keepsAllCommits
       ? "No commit will be discarded."

@@ -58,17 +58,30 @@ export async function listBackupDirectory(
   return (await pgbackrest(repository, ["repo-ls", path], run)).split("\n");
 }
 
-/** Those of `labels` that have a manifest, which is how pgBackRest tells a complete backup when it changes the repository. */
+/**
+ * Those of `labels` that have a manifest, which is how pgBackRest tells a complete backup when it changes the repository.
+ * @param ifUnreadable what to do about a backup whose directory cannot be listed
+ */
 export async function completeBackups(
   repository: Repository,
   labels: readonly string[],
+  ifUnreadable: "fail" | "include",
   run?: RunOptions,
 ): Promise<string[]> {
+  const hasManifest = (label: string): Promise<boolean> =>
+    listBackupDirectory(repository, label, run).then(
+      (names) => names.includes("backup.manifest"),
+      async (error: unknown) => {
+        if (ifUnreadable === "fail") throw error;
+        // This throws if the fault is that of the whole repository.
+        return (await listBackupDirectory(repository, null, run)).includes(label);
+      },
+    );
   const complete: string[] = [];
   for (let start = 0; start < labels.length; start += parallelListings) {
     const batch = labels.slice(start, start + parallelListings);
-    const names = await Promise.all(batch.map((label) => listBackupDirectory(repository, label, run)));
-    complete.push(...batch.filter((_, index) => names[index]?.includes("backup.manifest")));
+    const found = await Promise.all(batch.map(hasManifest));
+    complete.push(...batch.filter((_, index) => found[index]));
   }
   return complete;
 }
@@ -103,13 +116,8 @@ export async function readDatabases(repository: Repository, run?: RunOptions): P
 export async function readInfo(repository: Repository, run?: RunOptions): Promise<DatabaseInfo[]> {
   const { databases, listed } = await readIndex(repository, run);
   // The index still has the backups that a bucket's lifecycle rule has removed.
-  const present = new Set(
-    await completeBackups(
-      repository,
-      listed.map(({ label }) => label),
-      run,
-    ),
-  );
+  const labels = listed.map(({ label }) => label);
+  const present = new Set(await completeBackups(repository, labels, "include", run));
   const whole = listed.filter(({ label, reference }) => [label, ...reference].every((one) => present.has(one)));
   return databases.map(({ id, ...identity }) => ({
     ...identity,

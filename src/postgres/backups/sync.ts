@@ -151,13 +151,17 @@ async function expire(repository: Repository, { retention, clusterId }: Request,
   const contents = await readContents(repository, { signal, clusterId });
   const expiry = chooseExpiry(contents, retention, Date.now());
   if (expiry === null) return;
+  const listFulls = async () =>
+    (await listBackupDirectory(repository, null, { signal })).filter((name) => /^\d{8}-\d{6}F$/.test(name));
+  // No backup gives way to one that cannot be read.
+  if (expiry.expired.length > 0) await completeBackups(repository, await listFulls(), "fail", { signal });
   for (const label of expiry.expired) await pgbackrest(repository, ["expire", `--set=${label}`], { signal });
   // Keeping as many as there are removes only unfinished backups, and the WAL before the oldest.
-  const fulls = (await listBackupDirectory(repository, null, { signal })).filter((name) => /^\d{8}-\d{6}F$/.test(name));
+  const fulls = await listFulls();
   // Still older backups, which have no place in the WAL, go with the first that expires.
   const [oldest] =
     retention.isChosen && expiry.expired.length > 0 ? contents.databases.flatMap(({ backups }) => backups) : [];
   const kept = fulls.filter((label) => label >= (oldest?.label ?? ""));
-  const { length } = await completeBackups(repository, kept, { signal });
+  const { length } = await completeBackups(repository, kept, "fail", { signal });
   await pgbackrest(repository, ["expire", `--repo1-retention-full=${length}`], { signal });
 }

@@ -1,7 +1,7 @@
 // @postgres 17
 // A repository that is taken over, fills up, loses files, and receives a damaged page.
 import assert from "node:assert/strict";
-import { closeSync, existsSync, openSync, readdirSync, rmSync, writeSync } from "node:fs";
+import { chmodSync, closeSync, existsSync, openSync, readdirSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -63,6 +63,17 @@ scenario("a backup that pg_replica did not take outlasts the default retention",
   const later = [await backUp(cluster), await backUp(cluster)];
   await doctorReports(cluster, /was not taken by pg_replica/);
   assert.deepEqual(fulls(), [first, ...later]);
+});
+
+scenario("an unreadable older backup does not hide the newest", async (cluster) => {
+  const labels = fulls();
+  const oldest = join(backups, labels[0] ?? "");
+  chmodSync(oldest, 0);
+  try {
+    assert.ok((await succeed(cluster, "a", "backup", "list")).includes(labels.at(-1) ?? "?"));
+  } finally {
+    chmodSync(oldest, 0o750);
+  }
 });
 
 scenario("lowering backup.keep frees a full repository", async (cluster) => {

@@ -69,9 +69,12 @@ scenario("a dry run and a refused target change nothing", async (cluster) => {
 });
 
 scenario("a restore after a failover gives every node the rows of its target", async (cluster) => {
+  const { timeline } = await standing(cluster);
   (await losePrimary(cluster)).startHost();
   await add(cluster, 3, 4);
   await cluster.waitForHealthy();
+  const earlier = ["--to", "latest", "--timeline", String(timeline), "--dry-run"];
+  assert.match(await succeed(cluster, "c", "restore", ...earlier), /commits that were discarded then may return/);
   await succeed(cluster, "c", "restore", "--to", times[3] ?? "", "--yes");
   await add(cluster, 5);
   assert.deepEqual(await rowsEverywhere(cluster), [1, 2, 3, 5]);
