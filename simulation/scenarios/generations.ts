@@ -268,6 +268,23 @@ export const outdatedStandbyRuns: Scenario = {
   },
 };
 
+export const outdatedWithoutLogin: Scenario = {
+  name: "outdated-without-login",
+  text: "A standby that never followed a primary is stopped after a restore, although its agent cannot log in.",
+  async run(script) {
+    const isolated = script.host(3);
+    script.cutAgents(isolated.id);
+    const primary = await script.successorOf(isolated);
+    await script.acknowledged();
+    await succeed(script, restore.plan(script, primary, { branch: primary.branch, at: primary.flushed }), primary);
+    isolated.outageUntilMs.failedLogin = never;
+    await script.sleep(4 * script.leaseMs);
+    script.reconnect();
+    await script.until("the outdated node to be held", () => isolated.isHeld);
+    isolated.outageUntilMs.failedLogin = 0;
+  },
+};
+
 export const lateCommit: Scenario = {
   name: "late-commit",
   text: "A commit that follows the cancellation of its restore changes nothing.",

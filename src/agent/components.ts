@@ -617,10 +617,10 @@ export class Components implements NodeContext {
   }
 
   #viewSources(): Parameters<typeof buildView>[0] {
-    const { isOutdated } = this.hold;
+    const { isOutdated, mayBeOutdated } = this.hold;
     const isUnconfirmed = this.peerStatus.isNew && !this.readBarrier.caughtUp;
     return {
-      mayBeOutdated: isOutdated || (isUnconfirmed && this.reconciler.observation?.inRecovery === true),
+      mayBeOutdated: mayBeOutdated || (isUnconfirmed && this.reconciler.observation?.inRecovery === true),
       held: this.held.gossip(),
       config: this.config(),
       selfId: this.selfId,

@@ -43,6 +43,8 @@ export class Hold {
   readonly #problems: Problems;
   /** The content of the file; null if there is none. */
   #text: string | null = null;
+  /** The server's marker as last read; undefined until it has been. A login can fail while the server serves others. */
+  #marker: Token | null | undefined;
 
   constructor(options: HoldOptions, terminate: () => void) {
     this.#options = options;
@@ -62,14 +64,20 @@ export class Hold {
     return newest ?? undefined;
   }
 
+  /** True unless this node's data is known to belong to the newest generation. */
+  get mayBeOutdated(): boolean {
+    const { reconciler, config } = this.#options;
+    const { record, observation } = reconciler;
+    if (observation?.reachable || observation?.replayDone) this.#marker = observation.markerToken;
+    return config().kind !== "witness" && isOutdated(this.generation, record, observation?.markerToken ?? this.#marker);
+  }
+
   /** True if this node's data is known to belong to an earlier generation. */
   get isOutdated(): boolean {
-    const { reconciler, config } = this.#options;
-    const { record, observation, serverGone } = reconciler;
-    if (config().kind === "witness" || !isOutdated(this.generation, record, observation?.markerToken)) return false;
+    const { record, serverGone } = this.#options.reconciler;
     // Only the marker can tell for a node that has never followed a primary.
     const hasRecord = record.pointedAt !== null || record.promotedUnder !== null;
-    return hasRecord || serverGone || observation?.reachable === true || observation?.replayDone === true;
+    return this.mayBeOutdated && (hasRecord || serverGone || this.#marker !== undefined);
   }
 
   /** Call regularly, and after every change of the state. */
