@@ -24,6 +24,7 @@ import {
   missedRestores,
   missedUpgrade,
   outdatedStandbyRuns,
+  outdatedWithoutLogin,
   restoredMarkerUnreadable,
   restoreWithoutPrimary,
   staleRestorePlan,
@@ -47,7 +48,7 @@ import {
   standbyOutsideSet,
 } from "./quorum.js";
 import { interruptedReinit } from "./reinit.js";
-import { removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
+import { novoteTakenBack, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
 import { cascadeLoop, promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
@@ -94,6 +95,7 @@ export const scenarios: readonly Scenario[] = [
   backupOutlivesAgent,
   verifierIsRemoved,
   removedVoterIsNeeded,
+  novoteTakenBack,
   lateStepRequests,
   operationAfterCancellation,
   restoreWithoutPrimary,
@@ -105,6 +107,7 @@ export const scenarios: readonly Scenario[] = [
   leftOutOfUpgrade,
   lostUpgradedCopy,
   outdatedStandbyRuns,
+  outdatedWithoutLogin,
   lateCommit,
   passwordTakenBack,
   repeatedCancellations,

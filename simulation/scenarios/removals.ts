@@ -59,3 +59,27 @@ export const verifierIsRemoved: Scenario = {
     script.expect(components?.peerStatus.isAlive(node) === false, "the removed node not to count as alive");
   },
 };
+
+export const novoteTakenBack: Scenario = {
+  name: "novote-taken-back",
+  text: "A node in maintenance regains its vote in quorum mode if its novote tag is removed as the vote is withdrawn.",
+  knobs: { quorum: true },
+  async run(script) {
+    const [primary, { id }] = await script.pair();
+    await script.tag(id, { nosync: true });
+    await script.settledSet(2);
+    await script.until("the primary to lead", () => primary.machine.leads);
+    const leader = script.agent(primary.id);
+    leader.propose({ type: "maintenance", id, on: true });
+    const member = await script.until("maintenance", () => script.state.members.find((one) => one.maintenance));
+    // The second entry must be appended before the first is applied, and committed after that.
+    const withdrawals = () => script.world.marks.get("voteSurrendered");
+    for (let gapMs = 0.1; withdrawals() === 0; gapMs *= 1.3) {
+      leader.propose({ type: "updateMember", member: { ...member, tags: { ...member.tags, novote: true } } });
+      await script.sleep(gapMs);
+      leader.propose({ type: "updateMember", member });
+      await script.sleep(script.leaseMs);
+    }
+    await script.until("the vote to return", () => script.cluster.voters.includes(id));
+  },
+};

@@ -23,7 +23,7 @@ import { RetentionChecks } from "./retention.js";
 import { checkCopies } from "./sites.js";
 import { StreamChecks } from "./streams.js";
 import { SwapChecks } from "./swaps.js";
-import { checkVoters } from "./votes.js";
+import { VoteChecks } from "./votes.js";
 import { WaitChecks } from "./waits.js";
 
 /** A record that a client has read or had acknowledged. */
@@ -58,6 +58,7 @@ export class Checker implements ClusterObserver {
   /** Token of a switchover whose chosen node has everything up to the shutdown. */
   #planned: Token | null = null;
   readonly #pledged = new Map<NodeId, Token>();
+  readonly #votes = new VoteChecks();
   #firstPrimary = 0;
   acknowledgedSinceHeal = 0;
 
@@ -264,11 +265,12 @@ export class Checker implements ClusterObserver {
   // ---- the log
 
   reconfigured(config: Configuration): void {
-    checkVoters(this.#cluster, config);
+    this.#votes.reconfigured(this.#cluster, config);
   }
 
   committed(command: Command, before: ControlState, state: ControlState): void {
     checkSets(state);
+    this.#votes.committed(state);
     this.backups.committed(command, before, state);
     this.operations.committed(command, before, state);
     this.generations.committed(command, before, this.#acknowledged);

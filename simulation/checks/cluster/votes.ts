@@ -1,20 +1,30 @@
 /** Maintenance must not weaken quorum mode, and every vote must return after it. */
 import { hasSet } from "../../../src/control/failover/durability/rules.js";
-import type { Configuration } from "../../../src/raft/types.js";
+import type { ControlState } from "../../../src/control/types.js";
+import type { Configuration, NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 
-/** Call for each committed Raft configuration, before it replaces the cluster's voters. */
-export function checkVoters({ truth, world, voters }: Cluster, { learners }: Configuration): void {
-  const demoted = learners.find((id) => voters.includes(id));
-  if (demoted === undefined) return;
-  world.marks.count("voteSurrendered");
-  // The novote tag withdraws a vote in either mode.
-  const isForMaintenance = truth.members.some(
-    ({ id, tags, maintenance }) => id === demoted && maintenance && !tags.novote,
-  );
-  if (isForMaintenance && hasSet(truth.durability))
-    throw new Violation("quorum-weakened", `node ${demoted} gives up its vote in quorum mode`);
+export class VoteChecks {
+  /**
+   * The members that have had the novote tag since the last configuration. The tag withdraws a vote in either mode, and
+   * its removal can be committed just ahead of the change that the leader proposed for it.
+   */
+  readonly #tagged = new Set<NodeId>();
+
+  committed({ members }: ControlState): void {
+    for (const { id, tags } of members) if (tags.novote) this.#tagged.add(id);
+  }
+
+  /** Call for each committed Raft configuration, before it replaces the cluster's voters. */
+  reconfigured({ truth, world, voters }: Cluster, { learners }: Configuration): void {
+    const demoted = truth.members.find(({ id }) => learners.includes(id) && voters.includes(id));
+    if (demoted !== undefined) world.marks.count("voteSurrendered");
+    if (demoted?.maintenance && !this.#tagged.has(demoted.id) && hasSet(truth.durability))
+      throw new Violation("quorum-weakened", `node ${demoted.id} gives up its vote in quorum mode`);
+    this.#tagged.clear();
+    this.committed(truth);
+  }
 }
 
 export function whyVoteIsMissing({ truth, voters }: Cluster): string | null {
