@@ -5,12 +5,10 @@ import { agentEntry, bundle } from "./bundle/node.mjs";
 const excluded = [
   /^src\/(cli|page)\//,
   /^src\/agent\/process\/tasks\/(?!(child|protocol)\.ts)/,
-  /^src\/postgres\/backups\/(?!config-file\.ts)/,
+  /^src\/features\/\w+\/(cli|tasks)\//,
   /^src\/postgres\/bootstrap\/(clone|copyable|init|restored-copy)\.ts/,
-  /^src\/postgres\/restore\//,
-  /^src\/postgres\/generation\/swap\.ts/,
+  /^src\/postgres\/generation\/(binaries|swap)\.ts/,
   /^src\/postgres\/checks\/archive\.ts/,
-  /^src\/postgres\/upgrade\//,
   /^src\/postgres\/client\/remote-server\.ts/,
   /^src\/postgres\/prepare\/(archive|copy-check|prepare|reclone|recover|rejoin|rewind|rewind-\w+)\.ts/,
 ];

@@ -36,7 +36,7 @@ async function pageFiles() {
 
 const page = await pageFiles();
 const completeProgram = (define) =>
-  bundle("src/cli/main.ts", { "globalThis.PG_REPLICA_PAGE": JSON.stringify(page), ...define });
+  bundle("src/app/cli-main.ts", { "globalThis.PG_REPLICA_PAGE": JSON.stringify(page), ...define });
 
 if (process.argv[2] === "--standalone") {
   writeFileSync(process.argv[3], (await completeProgram({ "globalThis.PG_REPLICA_STANDALONE": "true" })).text);
@@ -45,7 +45,7 @@ if (process.argv[2] === "--standalone") {
     completeProgram(),
     bundle("src/cli/launcher.ts"),
     bundle(agentEntry),
-    bundle("src/agent/process/tasks/main.ts"),
+    bundle("src/app/tasks-main.ts"),
   ]);
   // V8 keeps the source in memory. Top-level functions, classes and public methods keep their names for stack traces.
   agent.text = (await transform(agent.text, { minify: true, lineLimit: 160, target: "node20" })).code;

@@ -17,9 +17,21 @@ const rules = {
   cli: { folders: ["raft", "control", "storage", "transport", "postgres", "http", "agent"], outside: true },
 };
 
+/** A folder of a feature follows the rules of this folder of the core. */
+const featureParts = {
+  state: "control",
+  agent: "agent",
+  process: "agent/process",
+  tasks: "agent/process",
+  http: "http",
+  cli: "cli",
+};
+const asCore = (path) =>
+  path.replace(/^features\/\w+\/(\w+)\//, (_, part) => `${featureParts[part]}/`).replace(/^app\//, "cli/");
+
 /** The agent's entry points and adapters. The rest of the agent runs in the simulator and must use its `Environment`. */
 const adapters = ["src/agent/process/", "src/agent/api/local-socket.ts", "src/agent/api/http-endpoint.ts"];
-const isAdapter = (path) => adapters.some((adapter) => `src/${path}`.startsWith(adapter));
+const isAdapter = (path) => adapters.some((adapter) => `src/${asCore(path)}`.startsWith(adapter));
 
 /** The only values that the rest of the agent may import from layers that do I/O. */
 const pureImports = new Set([
@@ -40,7 +52,7 @@ function bypasses(file, text) {
   for (const [, clause, target] of code.matchAll(/^(?:import|export) (?!type )([^;"]*) from "([^"]+)"/gm)) {
     const path = relative(root, resolve(root, dirname(file), target)).replace(/\.js$/, ".ts");
     if (target.startsWith(".") ? isAdapter(path) : target !== "valibot") found.push(target);
-    else if (!/^(agent|control|raft)\//.test(path)) {
+    else if (!/^(agent|control|raft)\//.test(asCore(path))) {
       found.push(
         ...clause
           .replace(/\btype \w+/g, "")
@@ -56,7 +68,7 @@ const root = fileURLToPath(new URL("../src", import.meta.url));
 const problems = [];
 const tree = readTree(root);
 for (const [file, { text, imports }] of tree) {
-  const folder = file.split("/")[0];
+  const folder = asCore(file).split("/")[0];
   const rule = rules[folder];
   if (rule === undefined) {
     problems.push(`src/${file}: no layer rule for folder "${folder}"`);
@@ -73,6 +85,7 @@ for (const [file, { text, imports }] of tree) {
       if (!rule.outside) problems.push(`src/${file}: imports "${target}"; ${folder} imports nothing outside itself`);
       continue;
     }
+    if (path.startsWith("features/")) continue;
     const reached = path.split("/")[0];
     if (reached !== folder && !rule.folders.includes(reached)) {
       problems.push(`src/${file}: ${folder} may not import from ${reached} ("${target}")`);

@@ -1,10 +1,10 @@
 /** Kills the primary, a standby or all nodes at each step of an upgrade, and expects one whole generation afterwards. */
 import assert from "node:assert/strict";
-import { upgradePlan } from "../../src/agent/operations/major-upgrade/plan.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { currentStep, isActive } from "../../src/control/operations/progress.js";
 import type { Operation } from "../../src/control/operations/record.js";
-import { dataMajor } from "../../src/postgres/upgrade/binaries.js";
+import { upgradePlan } from "../../src/features/upgrade/agent/plan.js";
+import { dataMajor } from "../../src/postgres/generation/binaries.js";
 import { Hopeless, waitFor } from "../../test/harness/wait.js";
 import { expectStreaming } from "../../test/support/checks.js";
 import { pgReplica } from "../../test/support/commands.js";

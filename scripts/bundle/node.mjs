@@ -6,7 +6,7 @@ import { build } from "esbuild";
 /** Resolves a path in the repository. */
 export const file = (path) => fileURLToPath(new URL(`../../${path}`, import.meta.url));
 
-export const agentEntry = "src/agent/process/entry.ts";
+export const agentEntry = "src/app/agent-main.ts";
 
 const { version } = JSON.parse(readFileSync(file("package.json"), "utf8"));
 

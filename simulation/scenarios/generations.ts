@@ -1,10 +1,10 @@
 /** Restores and upgrades that are interrupted or missed. Each must end with all nodes in one generation. */
 
-import { upgradePlan } from "../../src/agent/operations/major-upgrade/plan.js";
 import { isActive, nextOperationId } from "../../src/control/operations/progress.js";
 import type { Operation, Plan, StepId } from "../../src/control/operations/record.js";
 import type { CommandBody } from "../../src/control/types.js";
 import { tokensEqual } from "../../src/control/values/token.js";
+import { upgradePlan } from "../../src/features/upgrade/agent/plan.js";
 import { planRestore, planUpgrade } from "../faults/cluster/generations.js";
 import type { AgentProcess } from "../world/agent/agent-process.js";
 import type { AgentHost } from "../world/agent/host.js";

@@ -1,8 +1,9 @@
 /** Rotations of the credentials that are interrupted. */
-import { credentials } from "../../src/control/credentials/names.js";
-import { activeRotation, awaitsConfirmation } from "../../src/control/credentials/rotation.js";
+
 import { activeOperation, nextOperationId } from "../../src/control/operations/progress.js";
 import type { Operation } from "../../src/control/operations/record.js";
+import { credentials } from "../../src/features/rotation/state/names.js";
+import { activeRotation, awaitsConfirmation } from "../../src/features/rotation/state/rotation.js";
 import { requestRotation } from "../faults/cluster/rotations.js";
 import type { AgentHost } from "../world/agent/host.js";
 import { replicationRole } from "../world/cluster/credentials.js";

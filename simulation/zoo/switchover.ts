@@ -22,7 +22,7 @@ export const switchover: readonly Mutant[] = [
       "drain-trusts-busy-pooler",
       "5d",
       "A pooler counts as drained as soon as it has seen the request.",
-      "src/agent/api/poolers.js",
+      "src/features/pooler/agent/poolers.js",
       { ' && reported === "drained"': "" },
     ),
   ),

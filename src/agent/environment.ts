@@ -2,6 +2,8 @@
 
 import type { ShutdownProgress } from "../control/server/shutdown-watch.js";
 import type { AgentConfig, ControlState, Lsn, NodeView, Token } from "../control/types.js";
+import type { BackupAccess } from "../features/backups/agent/access.js";
+import type { PlanRestore } from "../features/restore/agent/commands.js";
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
@@ -9,14 +11,12 @@ import type { LocalServer, RestartProbes } from "../postgres/types.js";
 import type { WalEnd } from "../postgres/wal/wal-end.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
-import type { BackupAccess } from "./backups/access.js";
 import type { Caller } from "./commands/access.js";
 import type { Args } from "./commands/context.js";
 import type { Host } from "./commands/host.js";
 import type { DataDirectory } from "./generation/data-directory.js";
 import type { NodeFacts } from "./membership/node-saver.js";
 import type { RunStepTask } from "./operations/node-tasks.js";
-import type { PlanRestore } from "./operations/restore/commands.js";
 import type { Link } from "./process/supervisor-link.js";
 import type { Clock } from "./runtime/clock.js";
 import type { Logger } from "./runtime/logger.js";

@@ -1,9 +1,12 @@
 /** Assembles the command line. Each command loads its implementation only when it runs, which keeps the agent small. */
 
 import { Command } from "commander";
+import { addBackupCommands } from "../features/backups/cli/program.js";
+import { addRestoreCommand } from "../features/restore/cli/program.js";
+import { addRotateCommand } from "../features/rotation/cli/program.js";
+import { addUpgradeCommand } from "../features/upgrade/cli/program.js";
 import { exitCodesHelp } from "./errors.js";
 import type { Terminal } from "./output/terminal.js";
-import { addBackupCommands } from "./program/backup.js";
 import { addConfigCommands } from "./program/config.js";
 import { addFailoverCommands } from "./program/failover.js";
 import { addInspectCommands } from "./program/inspect.js";
@@ -12,14 +15,11 @@ import { addMachineCommands } from "./program/machine.js";
 import { addManageCommands } from "./program/manage.js";
 import { addOperationCommands } from "./program/operation.js";
 import { normalizePaths } from "./program/paths.js";
-import { addRestoreCommand } from "./program/restore.js";
-import { addRotateCommand } from "./program/rotate.js";
 import { addRoutingCommands } from "./program/routing.js";
 import { addInternalCommands, addServiceCommands } from "./program/service.js";
 import { addSetupCommands } from "./program/setup.js";
 import { addStandbyCommands } from "./program/standby.js";
 import { addToolCommands } from "./program/tools.js";
-import { addUpgradeCommand } from "./program/upgrade.js";
 import { addUsageHints } from "./program/usage-hints.js";
 import { version } from "./run.js";
 

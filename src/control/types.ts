@@ -3,12 +3,12 @@
  * HTTP. All are plain data, because they cross process or network boundaries as JSON.
  */
 
+import type { BackupCommand, BackupState } from "../features/backups/state/record.js";
+import type { BackupGossip, BackupsView } from "../features/backups/state/view-types.js";
+import type { CredentialCommand, CredentialRecord } from "../features/rotation/state/record.js";
 import type { LogIndex, Millis, NodeId, Term } from "../raft/types.js";
 import type { Finding, Readiness } from "./api/findings.js";
-import type { BackupCommand, BackupState } from "./backups/record.js";
-import type { BackupGossip, BackupsView } from "./backups/view-types.js";
 import type { ClusterConfig, ConfigDocument } from "./config/document.js";
-import type { CredentialCommand, CredentialRecord } from "./credentials/record.js";
 import type { ClusterStop, Generation, GenerationCommand } from "./generation/record.js";
 import type { Operation, OperationCommand, StepId } from "./operations/record.js";
 import type { ArchiveRecord, SlotRecord } from "./retention/record.js";

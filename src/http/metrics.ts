@@ -10,7 +10,7 @@ import { diagnose } from "../control/api/diagnosis.js";
 import type { Finding } from "../control/api/findings.js";
 import { failoverOutlook } from "../control/api/outlook.js";
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
-import { backupMetrics } from "./backup-metrics.js";
+import { backupMetrics } from "../features/backups/http/metrics.js";
 import { dcsLastSeen, isUnlocked, toBytes } from "./bodies.js";
 import { isStandbyLeader, isUp, isWritablePrimary, ownMember, replicationState } from "./health.js";
 

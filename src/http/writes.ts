@@ -7,13 +7,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { cancellation, hasNewPrimary } from "../control/api/progress.js";
 import type { NodeView } from "../control/types.js";
+import { answerPooler } from "../features/pooler/http/routes.js";
 import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js";
 import { flagField, readBody, textField } from "./body.js";
 import { type Dispatch, onBehalfOf, type RunCommand } from "./commands.js";
 import { hasConfigToken, writeConfig } from "./config.js";
 import { BodyError } from "./errors.js";
 import { reinitialize, reload } from "./node-writes.js";
-import { answerPooler } from "./pooler.js";
 import { json, type Reply, type RequestHead, text } from "./responses.js";
 import { cancelRestart, restart } from "./restart.js";
 

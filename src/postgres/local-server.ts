@@ -1,11 +1,11 @@
 /** The operations that the agent performs on its own running PostgreSQL server. */
 
 import { join } from "node:path";
+import { PoolerRoles } from "../features/pooler/process/roles.js";
 import { countClients } from "./access/end-clients.js";
 import { createLoginAccess } from "./access/login-access.js";
 import { createLoginRoles } from "./access/login-roles.js";
 import { openTransactions } from "./access/open-transactions.js";
-import { PoolerRoles } from "./access/pooler-roles.js";
 import type { Deadlines, ServerAccess } from "./access/types.js";
 import { canUseWorkers, createWorkerAccess, type Workers } from "./access/worker-access.js";
 import { probeConnection } from "./client/connection-probe.js";

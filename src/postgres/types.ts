@@ -3,8 +3,8 @@
 import type { Fork } from "../control/failover/lineage/lineage.js";
 import type { KeptWal } from "../control/failover/lineage/loss.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
+import type { PoolerRoles } from "../features/pooler/process/roles.js";
 import type { LoginRoles } from "./access/login-roles.js";
-import type { PoolerRoles } from "./access/pooler-roles.js";
 import type { ConfigParser } from "./access/types.js";
 import type { Marker } from "./replication/marker.js";
 import type { MarkerDatabase } from "./replication/marker-database.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { endServersIn } from "../../src/postgres/backups/restore.js";
+import { endServersIn } from "../../src/features/backups/tasks/restore.js";
 import { runTool } from "../harness/installation.js";
 import { waitFor } from "../harness/wait.js";
 import { backupsOf, setUpBackups, succeed } from "../support/backups.js";

@@ -14,7 +14,8 @@ const subjects = new Map([
   ["node", ["bad-input", "adopt"]],
   ["patroni", ["patroni-tools", "patroni-migration"]],
   ["retention", ["slots", "archive"]],
-  ["rotate", ["rotation"]],
+  ["pooler", ["pooler", "pgbouncer", "routing"]],
+  ["upgrade", ["upgrade", "major"]],
   ["standby", ["sites"]],
   ["transport", ["security"]],
 ]);

@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { findBinaries } from "../../src/postgres/upgrade/binaries.js";
+import { findBinaries } from "../../src/postgres/generation/binaries.js";
 import type { TestPooler } from "../clients/pooler.js";
 import { account, bindir, runTool } from "../harness/installation.js";
 import { waitFor } from "../harness/wait.js";

@@ -1,6 +1,6 @@
 // Debian 12's pgBackRest supports PostgreSQL up to 15. For later versions, importing this file puts Debian 13's in PATH.
 import { delimiter, join } from "node:path";
-import { whyUnsupported } from "../../src/postgres/backups/pgbackrest.js";
+import { whyUnsupported } from "../../src/features/backups/tasks/pgbackrest.js";
 import { major } from "../harness/installation.js";
 import { debianProgram } from "./debian-programs.js";
 

@@ -1,8 +1,9 @@
 /** A scheduled backup is taken once per cluster, by the primary, and no failover or crash makes it fail. */
-import { scheduleOf } from "../../../src/control/backups/policy.js";
-import { branchOf } from "../../../src/control/backups/schedule.js";
+
 import { currentHolder } from "../../../src/control/membership/members.js";
 import type { Command, ControlState } from "../../../src/control/types.js";
+import { scheduleOf } from "../../../src/features/backups/state/policy.js";
+import { branchOf } from "../../../src/features/backups/state/schedule.js";
 import { Violation } from "../../engine/violation.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import { contains, storedBackups } from "../../world/environment/backups.js";

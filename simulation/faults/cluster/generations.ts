@@ -1,11 +1,12 @@
 /** An operator who restores and upgrades the cluster, and sometimes cancels. */
-import { upgradePlan } from "../../../src/agent/operations/major-upgrade/plan.js";
+
 import { healthyPrimary } from "../../../src/control/api/progress.js";
-import type { RestorePlan } from "../../../src/control/backups/plan.js";
-import type { UpgradePlan } from "../../../src/control/operations/kinds/major-upgrade.js";
-import { type ClusterRestorePlan, planClusterRestore } from "../../../src/control/operations/kinds/restore.js";
 import { activeOperation, nextOperationId } from "../../../src/control/operations/progress.js";
 import type { ControlState } from "../../../src/control/types.js";
+import type { RestorePlan } from "../../../src/features/backups/state/plan.js";
+import { type ClusterRestorePlan, planClusterRestore } from "../../../src/features/restore/state/operation.js";
+import { upgradePlan } from "../../../src/features/upgrade/agent/plan.js";
+import type { UpgradePlan } from "../../../src/features/upgrade/state/operation.js";
 import { Random } from "../../engine/random.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import type { WalPosition } from "../../world/cluster/retention.js";

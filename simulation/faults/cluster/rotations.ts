@@ -1,11 +1,12 @@
 /** An operator who starts, confirms and cancels rotations of the credentials. */
-import type { RotationStatus } from "../../../src/agent/commands/rotation.js";
+
 import { CommandError } from "../../../src/agent/errors.js";
-import { chooseNodes, planRotation, type RotationWish } from "../../../src/agent/operations/rotation/plan.js";
 import { OperationError } from "../../../src/agent/operations/step.js";
-import { credentials } from "../../../src/control/credentials/names.js";
-import { activeRotation, awaitsConfirmation } from "../../../src/control/credentials/rotation.js";
 import { nextOperationId } from "../../../src/control/operations/progress.js";
+import type { RotationStatus } from "../../../src/features/rotation/agent/commands.js";
+import { chooseNodes, planRotation, type RotationWish } from "../../../src/features/rotation/agent/plan.js";
+import { credentials } from "../../../src/features/rotation/state/names.js";
+import { activeRotation, awaitsConfirmation } from "../../../src/features/rotation/state/rotation.js";
 import { Random } from "../../engine/random.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Cluster } from "../../world/cluster/cluster.js";

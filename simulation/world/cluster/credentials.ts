@@ -1,5 +1,5 @@
 /** The credential files of each machine, what its processes have loaded of them, and the roles' passwords in the WAL. */
-import type { StagedCredentials } from "../../../src/agent/credentials/store.js";
+import type { StagedCredentials } from "../../../src/features/rotation/agent/store.js";
 import type { RoleLogin } from "../../../src/postgres/access/login-roles.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import type { Server } from "../postgres/server.js";

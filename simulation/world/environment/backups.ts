@@ -1,8 +1,9 @@
 /** The backup repository. A backup is a position in the WAL, and takes a while. */
-import type { BackupAccess } from "../../../src/agent/backups/access.js";
+
 import { sleep } from "../../../src/agent/runtime/clock.js";
-import { archiveCommand } from "../../../src/control/backups/commands.js";
-import type { JobResult } from "../../../src/control/backups/record.js";
+import type { BackupAccess } from "../../../src/features/backups/agent/access.js";
+import type { JobResult } from "../../../src/features/backups/state/record.js";
+import { archiveCommand } from "../../../src/features/backups/state/shell-commands.js";
 import { Random } from "../../engine/random.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Cluster } from "../cluster/cluster.js";

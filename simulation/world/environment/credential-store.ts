@@ -1,5 +1,5 @@
 /** An agent's access to its credential files and to the roles of its server. The agent can crash before each change. */
-import type { CredentialStore } from "../../../src/agent/credentials/store.js";
+import type { CredentialStore } from "../../../src/features/rotation/agent/store.js";
 import type { LoginRoles, RoleLogin } from "../../../src/postgres/access/login-roles.js";
 import { ServerError } from "../../../src/postgres/errors.js";
 import type { AgentProcess } from "../agent/agent-process.js";

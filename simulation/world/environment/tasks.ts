@@ -4,9 +4,9 @@ import type { RunStepTask, TaskCall } from "../../../src/agent/operations/node-t
 import { sleep } from "../../../src/agent/runtime/clock.js";
 import { finalLsn } from "../../../src/control/generation/rules.js";
 import type { Facts } from "../../../src/control/operations/record.js";
-import type { Restored } from "../../../src/postgres/restore/types.js";
+import type { Restored } from "../../../src/features/restore/tasks/types.js";
+import type { Converted } from "../../../src/features/upgrade/tasks/types.js";
 import type { RejoinIntent } from "../../../src/postgres/types.js";
-import type { Converted } from "../../../src/postgres/upgrade/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { AgentHost } from "../agent/host.js";
 import { Branch, branchAt, toLsn } from "../postgres/wal.js";

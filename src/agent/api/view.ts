@@ -2,7 +2,6 @@
 
 import type { Readiness } from "../../control/api/findings.js";
 import { memberViews, primaryPosition } from "../../control/api/view.js";
-import { backupsView } from "../../control/backups/view.js";
 import { reportedProgress } from "../../control/failover/handover.js";
 import { lagLimits } from "../../control/failover/lag.js";
 import { mayHaveDiverged, mayHoldOwnCommits } from "../../control/failover/lineage/divergence.js";
@@ -26,6 +25,7 @@ import type {
 } from "../../control/types.js";
 import { lsnDifference } from "../../control/values/lsn.js";
 import { formatToken, tokensEqual } from "../../control/values/token.js";
+import { backupsView } from "../../features/backups/state/view.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import type { ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId, Status } from "../../raft/types.js";

@@ -1,7 +1,8 @@
 /** What commands need of the machine: arbitrary paths, credential files, and servers outside the cluster. */
+
+import type { CredentialStore } from "../../features/rotation/agent/store.js";
+import type { CheckRequest, NodeCheck } from "../../features/upgrade/tasks/types.js";
 import type { Candidate } from "../../postgres/client/remote-server.js";
-import type { CheckRequest, NodeCheck } from "../../postgres/upgrade/types.js";
-import type { CredentialStore } from "../credentials/store.js";
 import type { CommandContext } from "./context.js";
 import type { Applicant, Grant, InheritedConfig, TokenRow } from "./provisioning-messages.js";
 

@@ -11,7 +11,26 @@ import {
   setRepository,
   startBackup,
   surveyRepository,
-} from "../backups/commands.js";
+} from "../../features/backups/agent/commands.js";
+import {
+  admitPooler,
+  configurePooler,
+  hasPoolerLookup,
+  pooler,
+  poolerLookups,
+  revokePooler,
+} from "../../features/pooler/agent/commands.js";
+import { archiveWal, ownRoles, planRestore } from "../../features/restore/agent/commands.js";
+import {
+  confirmRotation,
+  dismissRotation,
+  newCredentials,
+  roleVerifiers,
+  rotationStatus,
+  rotationStep,
+  secretInUse,
+} from "../../features/rotation/agent/commands.js";
+import { checkUpgrade, upgradeParcel } from "../../features/upgrade/agent/commands.js";
 import type { Components } from "../components.js";
 import {
   awaitConfig,
@@ -22,7 +41,6 @@ import {
   publicConfig,
   revisions,
 } from "../config/commands.js";
-import { archiveWal, ownRoles, planRestore } from "../operations/restore/commands.js";
 import { demoteCluster, promoteCluster, setUpstream } from "../standby/commands.js";
 import { clusterRole } from "../standby/role-report.js";
 import { add } from "./add.js";
@@ -33,7 +51,6 @@ import { join } from "./join.js";
 import { maintenance } from "./maintenance.js";
 import { reinit } from "./node.js";
 import { pause, resume } from "./pause.js";
-import { admitPooler, configurePooler, hasPoolerLookup, pooler, poolerLookups, revokePooler } from "./pooler.js";
 import { check, preflight } from "./preflight.js";
 import {
   createToken,
@@ -47,15 +64,6 @@ import {
 import { reload } from "./reload.js";
 import { remove } from "./remove.js";
 import { pendingRestart, previewRestart, restart, scheduleRestart, unscheduleRestart } from "./restart.js";
-import {
-  confirmRotation,
-  dismissRotation,
-  newCredentials,
-  roleVerifiers,
-  rotationStatus,
-  rotationStep,
-  secretInUse,
-} from "./rotation.js";
 import { runTask } from "./run-task.js";
 import { schedule, unschedule } from "./schedule.js";
 import { startOperation } from "./start-operation.js";
@@ -63,7 +71,6 @@ import { history, members, nodeView, readiness, status, view } from "./status.js
 import { awaitSwitchover, cancelSwitchover } from "./switchover.js";
 import { checkSpace, lookAtSpace } from "./tablespace.js";
 import { unloggedBytes, unloggedWarning } from "./unlogged.js";
-import { checkUpgrade, upgradeParcel } from "./upgrade.js";
 
 const clusterCommands = {
   // Status

@@ -1,18 +1,18 @@
 /** Changes the cluster configuration: validates on every affected node, commits, and waits for the nodes to reload. */
 
-import { endsArchiving } from "../../control/backups/commands.js";
 import { withAdmission } from "../../control/config/allow.js";
 import { rolledBack } from "../../control/config/credentials.js";
 import { type Difference, diffDocuments, summarize } from "../../control/config/diff.js";
 import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/config/document.js";
 import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/config/input.js";
 import { declaredSettings } from "../../control/config/parameters.js";
-import { type PoolerLookup, withLookupRules } from "../../control/config/pooler-rules.js";
 import { revisionsOf } from "../../control/config/revisions.js";
 import { describeError } from "../../control/errors.js";
 import { policyProblems } from "../../control/failover/sites/refusal.js";
 import { currentHolder, memberById } from "../../control/membership/members.js";
 import type { Member } from "../../control/types.js";
+import { endsArchiving } from "../../features/backups/state/shell-commands.js";
+import { type PoolerLookup, withLookupRules } from "../../features/pooler/state/rules.js";
 import type { Objection, Validation } from "../../postgres/cluster-config/types.js";
 import { accepted, type CommandContext } from "../commands/context.js";
 import { CommandError } from "../errors.js";

@@ -12,8 +12,8 @@ import {
 } from "../../control/failover/handover.js";
 import type { CommandBody, ControlState, DrainOptions, Lsn, SwitchoverProgress } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
+import type { Poolers } from "../../features/pooler/agent/poolers.js";
 import type { LocalServer, OpenTransaction } from "../../postgres/types.js";
-import type { Poolers } from "../api/poolers.js";
 import type { NodeContext } from "../context.js";
 import { CommandError } from "../errors.js";
 import type { Cancellation } from "../runtime/cancellation.js";

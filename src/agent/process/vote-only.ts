@@ -8,7 +8,7 @@ import { createInterface } from "node:readline";
 import { healthyPrimary } from "../../control/api/progress.js";
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
-import { nodeRepository } from "../../postgres/backups/config-file.js";
+import { nodeRepository } from "../../features/backups/process/config-file.js";
 import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
 import { readMeta } from "../../storage/index.js";
 import { Agent } from "../agent.js";

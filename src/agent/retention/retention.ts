@@ -17,11 +17,11 @@ import {
 import type { Lsn, Token } from "../../control/types.js";
 import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { tokensEqual } from "../../control/values/token.js";
+import type { BackupAccess } from "../../features/backups/agent/access.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { Queue } from "../../storage/queue.js";
-import type { BackupAccess } from "../backups/access.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";

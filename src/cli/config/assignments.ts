@@ -1,6 +1,7 @@
 /** Turns the arguments of `config set` and `config unset` into a merge patch. */
-import { backupPolicyKeys } from "../../control/backups/policy.js";
+
 import { isMapping, sectionNames } from "../../control/config/input.js";
+import { backupPolicyKeys } from "../../features/backups/state/policy.js";
 import { CliError } from "../errors.js";
 
 type Patch = Record<string, unknown>;

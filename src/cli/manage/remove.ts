@@ -1,11 +1,11 @@
 /** `remove`: removes a node from the cluster permanently. */
 import { healthyPrimary } from "../../control/api/progress.js";
 import type { MemberView, NodeView } from "../../control/types.js";
+import { offerRotation } from "../../features/rotation/cli/offer.js";
 import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
-import { offerRotation } from "../rotate/offer.js";
 import { memberNamed, propose, runFailover } from "./failover.js";
 import { dryRun } from "./preflight.js";
 

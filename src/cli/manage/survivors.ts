@@ -1,11 +1,11 @@
 /** Finds the other members that still respond, before force-quorum turns one node into a new cluster. */
 import { resolve } from "node:path";
-import { poolerKeyId } from "../../control/api/pooler-keys.js";
 import { splitAddress } from "../../control/api/view.js";
 import { isCompeting, mayLackAcknowledged } from "../../control/membership/force-quorum.js";
 import { majorityOf, nodeName } from "../../control/membership/members.js";
 import type { ControlState, Member, NodeView } from "../../control/types.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import { poolerKeyId } from "../../features/pooler/state/keys.js";
 import { type Configured, readOwnSetting } from "../../postgres/config/settings.js";
 import type { ControlFileDetails } from "../../postgres/server/control-file.js";
 import type { NodeId } from "../../raft/types.js";

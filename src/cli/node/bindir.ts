@@ -2,7 +2,7 @@
 import { accessSync, constants, readdirSync, realpathSync } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
 import { useLibpqOf } from "../../postgres/client/libpq.js";
-import { binariesFor } from "../../postgres/upgrade/binaries.js";
+import { binariesFor } from "../../postgres/generation/binaries.js";
 import { CliError } from "../errors.js";
 
 const debianRoot = "/usr/lib/postgresql";

@@ -145,7 +145,8 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   await requireUnusedState(flags);
   const source = (isHalfClone(flags.pgdata) ? null : await nearbyStandby(flags, info, terminal)) ?? primary;
   if (flags.cloneCommand === undefined || flags.cloneFallback === true) requireWholeSource(source.name, info);
-  const fill = flags.fromRepository && (await (await import("../backups/join.js")).repositoryFiller(flags, info));
+  const fill =
+    flags.fromRepository && (await (await import("../../features/backups/cli/join.js")).repositoryFiller(flags, info));
   const how = fill ? " from the backup repository" : flags.cloneCommand === undefined ? "" : " with the clone command";
   if (flags.dryRun === true) {
     if (flags.cloneCommand === undefined) await requireReplicationLogin(primary);

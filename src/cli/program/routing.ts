@@ -1,9 +1,9 @@
 /** Commands that configure proxies for the cluster. */
 import type { Command } from "commander";
+import type { GenerateOptions } from "../../features/pooler/cli/generate.js";
 import type { TargetOptions } from "../client/agent-client.js";
 import type { Terminal } from "../output/terminal.js";
 import type { HaproxyOptions } from "../routing/haproxy.js";
-import type { GenerateOptions } from "../routing/pgbouncer/generate.js";
 import { agentOf, withTarget } from "./options.js";
 import { collectList, keywordOption, seconds, wholeNumber } from "./values.js";
 
@@ -41,14 +41,14 @@ function addPgbouncerCommands(pgbouncer: Command, terminal: Terminal): void {
     .option("--server-ca <file>", "require TLS to PostgreSQL, and verify the servers with this CA certificate")
     .option("--cacert <file>", "CA certificate of the nodes' HTTPS endpoints")
     .action(async (flags: TargetOptions & GenerateOptions) =>
-      (await import("../routing/pgbouncer/generate.js")).runGenerate(await agentOf(flags), flags, terminal),
+      (await import("../../features/pooler/cli/generate.js")).runGenerate(await agentOf(flags), flags, terminal),
     );
   pgbouncer
     .command("follow")
     .description("keep the PgBouncer on this host pointed at the primary; runs until stopped")
     .requiredOption("--directory <directory>", "directory with the pooler's files")
     .action(async ({ directory }: { readonly directory: string }) =>
-      (await import("../routing/pgbouncer/follow.js")).runFollow(directory, terminal),
+      (await import("../../features/pooler/cli/follow.js")).runFollow(directory, terminal),
     );
   withTarget(
     pgbouncer.command("revoke <id>").description("revoke a pooler key, and end the access of its poolers"),

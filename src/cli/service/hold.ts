@@ -1,11 +1,11 @@
 /** The part of `prepare` that waits while a restore or an upgrade keeps the server down (src/agent/generation/hold.ts). */
 import { join } from "node:path";
+import { endInterruptedUpgrade } from "../../features/upgrade/tasks/journal.js";
 import { endOrphans } from "../../postgres/prepare/orphans.js";
 import { isHeld } from "../../postgres/prepare/state.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { discardStartTicket } from "../../postgres/server/primary-start.js";
 import { holdFile } from "../../postgres/types.js";
-import { endInterruptedUpgrade } from "../../postgres/upgrade/journal.js";
 import { CliError, exitCodes } from "../errors.js";
 import { VoteOnlyAgent } from "./vote-only.js";
 

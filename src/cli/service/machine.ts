@@ -1,10 +1,10 @@
 /** The parts of `prepare` that fit a node to its machine and its version. None may prevent a start, for example on a full disk. */
 import { join } from "node:path";
+import { keepOriginLimit } from "../../features/upgrade/tasks/origins.js";
 import { refreshListing, relistAdopted } from "../../postgres/config/debian-listing.js";
 import { resize } from "../../postgres/config/memory-sizing.js";
 import { majorVersionOf } from "../../postgres/prepare/index.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
-import { keepOriginLimit } from "../../postgres/upgrade/origins.js";
 import { describeError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 

@@ -4,6 +4,7 @@ import { existsSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs"
 import { join, resolve } from "node:path";
 import type { ClusterFacts } from "../../agent/commands/provisioning-messages.js";
 import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
+import { type RestoreRequest, restoreDatabase } from "../../features/restore/cli/setup.js";
 import { isHalfClone } from "../../postgres/bootstrap/clone.js";
 import { findPassword } from "../../postgres/client/conninfo.js";
 import { startSizing, stopSizing } from "../../postgres/config/memory-sizing.js";
@@ -20,7 +21,6 @@ import type { Terminal } from "../output/terminal.js";
 import type { Plan } from "./layout.js";
 import { requireLocales } from "./locales.js";
 import { credentialFlags, initialHba, nodeFlags, withReplicationRules } from "./node-flags.js";
-import { type RestoreRequest, restoreDatabase } from "./restore.js";
 import { isMovingWal, moveWal } from "./wal-directory.js";
 
 /** Long enough for a failover to finish. */

@@ -1,4 +1,4 @@
-import type { RepositoryFlags } from "../backups/settings.js";
+import type { RepositoryFlags } from "../../features/backups/cli/settings.js";
 import type { InitdbChoices } from "../node/initdb-options.js";
 
 export interface SetupFlags extends RepositoryFlags {

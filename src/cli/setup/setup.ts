@@ -8,6 +8,7 @@ import { credentialsDirectory, readClusterFacts } from "../../agent/process/prov
 import { isAgentAlive } from "../../control/api/outlook.js";
 import { healthyPrimary } from "../../control/api/progress.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
+import { type RestoreRequest, readRestoreRequest } from "../../features/restore/cli/setup.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
@@ -22,7 +23,6 @@ import { serverAccount } from "./host.js";
 import { type OwnCertificates, readOwnCertificates, readToken } from "./inputs.js";
 import { configDirectory, type Plan, readPlan, savePlan } from "./layout.js";
 import { isFinal, makePlan } from "./plan.js";
-import { type RestoreRequest, readRestoreRequest } from "./restore.js";
 import { createServerDirectory } from "./server-directory.js";
 import { type Service, serviceFor, writeEnvironmentFile } from "./service.js";
 import { runAsServerUser } from "./steps.js";

@@ -8,6 +8,7 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
+import { handOver, previewRestore, type RestoreRequest } from "../../features/restore/cli/setup.js";
 import { debianConfigRoot } from "../../postgres/config/debian-listing.js";
 import type { TokenContents } from "../../transport/join-token.js";
 import { CliError, describeError, exitCodeOf, exitCodes, hintOf } from "../errors.js";
@@ -21,7 +22,6 @@ import { checkPlan } from "./dry-run.js";
 import { becomeServerUser, cleanEnvironment } from "./host.js";
 import type { OwnCertificates } from "./inputs.js";
 import type { Plan } from "./layout.js";
-import { handOver, previewRestore, type RestoreRequest } from "./restore.js";
 
 export type Step = { readonly plan: Plan } & (
   | { readonly kind: "credentials" | "check"; readonly own: OwnCertificates; readonly token: TokenContents | null }

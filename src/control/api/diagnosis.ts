@@ -1,7 +1,7 @@
 /** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
 
-import { backupFindings } from "../backups/view.js";
-import { credentialFindings } from "../credentials/findings.js";
+import { backupFindings } from "../../features/backups/state/view.js";
+import { credentialFindings } from "../../features/rotation/state/findings.js";
 import { policyProblems } from "../failover/sites/refusal.js";
 import { operationFindings } from "../operations/view.js";
 import type { MemberView, NodeView } from "../types.js";

@@ -5,8 +5,8 @@
  * exists that does not know the section, also list it in `commandVersions`.
  */
 
+import { type BackupPolicy, checkBackupPolicy } from "../../features/backups/state/policy.js";
 import type { Millis } from "../../raft/types.js";
-import { type BackupPolicy, checkBackupPolicy } from "../backups/policy.js";
 import { checkQuorumPolicy, checkSitePolicy, type QuorumPolicy, type SitePolicy } from "../failover/sites/policy.js";
 import * as c from "../values/check.js";
 

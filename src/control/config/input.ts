@@ -1,5 +1,5 @@
 /** Turns a document or a patch, as a user wrote it, into a canonical `ConfigDocument`. */
-import { type BackupPolicy, parseAnchor, parseInterval, parseKeep } from "../backups/policy.js";
+import { type BackupPolicy, parseAnchor, parseInterval, parseKeep } from "../../features/backups/state/policy.js";
 import type { QuorumPolicy, SitePolicy } from "../failover/sites/policy.js";
 import {
   type ConfigDocument,

@@ -3,9 +3,9 @@
  * decoded would halt every node that applies it.
  */
 
-import { backupCommandFields, checkBackupState } from "../backups/record.js";
+import { backupCommandFields, checkBackupState } from "../../features/backups/state/record.js";
+import { checkCredentialRecord } from "../../features/rotation/state/record.js";
 import { checkClusterConfig, checkDocument } from "../config/document.js";
-import { checkCredentialRecord } from "../credentials/record.js";
 import { ControlError, describeError } from "../errors.js";
 import { noDurability } from "../failover/durability/rules.js";
 import type { ClusterStop, Generation } from "../generation/record.js";

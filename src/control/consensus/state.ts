@@ -3,10 +3,15 @@
  * repeated one is refused at apply, the same way on every node. Refusals change nothing.
  */
 
-import { setPoolerKey } from "../api/pooler-keys.js";
-import { applyBackupCommand } from "../backups/apply.js";
+import { applyBackupCommand } from "../../features/backups/state/apply.js";
+import { setPoolerKey } from "../../features/pooler/state/keys.js";
+import {
+  afterRemoval,
+  dismissRotation,
+  rotationProgress,
+  withRemovedNode,
+} from "../../features/rotation/state/apply.js";
 import { configure } from "../config/revisions.js";
-import { afterRemoval, dismissRotation, rotationProgress, withRemovedNode } from "../credentials/apply.js";
 import {
   beginSetChange,
   changingTo,

@@ -1,4 +1,7 @@
 /** Join tokens in the replicated state. Only hashes are stored, so the log and snapshots reveal no token. */
+
+import { withNodeEnrolled } from "../../features/rotation/state/apply.js";
+import { activeRotation } from "../../features/rotation/state/rotation.js";
 import type { Millis } from "../../raft/types.js";
 import {
   type Applied,
@@ -10,8 +13,6 @@ import {
   refusal,
   refuse,
 } from "../consensus/outcome.js";
-import { withNodeEnrolled } from "../credentials/apply.js";
-import { activeRotation } from "../credentials/rotation.js";
 import type { ControlState, JoinToken } from "../types.js";
 
 export const maxTokenUses = 16;

@@ -1,10 +1,11 @@
 /** Every kind of operation, under its name in the log. */
+
+import { restore } from "../../features/restore/state/operation.js";
+import { rotation } from "../../features/rotation/state/operation.js";
+import { majorUpgrade } from "../../features/upgrade/state/operation.js";
 import * as c from "../values/check.js";
 import type { Definition } from "./definition.js";
-import { majorUpgrade } from "./kinds/major-upgrade.js";
-import { restore } from "./kinds/restore.js";
 import { rollingRestart } from "./kinds/rolling-restart.js";
-import { rotation } from "./kinds/rotation.js";
 
 const definitions = {
   rollingRestart,

@@ -35,9 +35,9 @@ import { dataDirectoriesOf } from "../prepare/spaces.js";
 import { dropRejoin, type Layout, layoutSchema, readLayout, surveyLayout } from "../prepare/state.js";
 import { isPostgresName, isStray } from "../prepare/strays.js";
 import { cleanShutdownLsn } from "../server/primary-start.js";
-import { dataMajor } from "../upgrade/binaries.js";
 import { forgetTablespaceRecords } from "../volumes/records.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
+import { dataMajor } from "./binaries.js";
 import {
   looseSpaces,
   retiredDirectory,

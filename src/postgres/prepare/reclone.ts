@@ -16,16 +16,16 @@ import {
   considersStandbys,
   describeCloneSource,
 } from "../../control/failover/lineage/clone-source.js";
+import { restoreFromRepository } from "../../features/backups/cli/from-repository.js";
+import { nodeRepository } from "../../features/backups/process/config-file.js";
+import { walSinceBackup } from "../../features/backups/tasks/clone.js";
 import { errorCode } from "../../storage/errors.js";
-import { walSinceBackup } from "../backups/clone.js";
-import { nodeRepository } from "../backups/config-file.js";
 import { runBaseBackup, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { runTrialBackup, whyNotCopyable } from "./copy-check.js";
 import { deleteEntries, moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";
-import { restoreFromRepository } from "./from-repository.js";
 import { keepDivergedWal } from "./keep-wal.js";
 import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
 import { replacedByCopy } from "./reclone-room.js";

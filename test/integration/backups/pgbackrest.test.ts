@@ -5,10 +5,10 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { withRepository } from "../../../src/postgres/backups/archive-files.js";
-import type { Repository } from "../../../src/postgres/backups/config-file.js";
-import { readInfo } from "../../../src/postgres/backups/info.js";
-import { pgbackrest, requireAnswer } from "../../../src/postgres/backups/pgbackrest.js";
+import type { Repository } from "../../../src/features/backups/process/config-file.js";
+import { withRepository } from "../../../src/features/backups/tasks/archive-files.js";
+import { readInfo } from "../../../src/features/backups/tasks/info.js";
+import { pgbackrest, requireAnswer } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { runTool, temporaryDirectory } from "../../harness/installation.js";
 import "../../support/pgbackrest.js";
 

@@ -5,7 +5,7 @@ import { chmodSync, closeSync, existsSync, openSync, readdirSync, rmSync, writeS
 import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { programDirectory } from "../../../src/postgres/backups/pgbackrest.js";
+import { programDirectory } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { runTool, temporaryDirectory } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";

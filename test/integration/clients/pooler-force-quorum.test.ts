@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { findAgent } from "../../../src/cli/client/agent-client.js";
-import { poolerKeyId, poolerRoleName } from "../../../src/control/api/pooler-keys.js";
-import { poolerKeyDigest } from "../../../src/http/pooler.js";
+import { poolerKeyDigest } from "../../../src/features/pooler/http/routes.js";
+import { poolerKeyId, poolerRoleName } from "../../../src/features/pooler/state/keys.js";
 import { scramVerifier } from "../../../src/postgres/client/scram.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";

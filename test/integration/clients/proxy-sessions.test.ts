@@ -8,7 +8,7 @@ import pg from "pg";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { freePort, freePorts } from "../../../src/cli/demo/free-ports.js";
-import { poolerPaths, primaryIni } from "../../../src/cli/routing/pgbouncer/files.js";
+import { poolerPaths, primaryIni } from "../../../src/features/pooler/cli/files.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";

@@ -2,9 +2,9 @@
 // @postgres 13 18
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
-import { PoolerRoles } from "../../../src/postgres/access/pooler-roles.js";
+import { loginEnvironment } from "../../../src/features/backups/tasks/node.js";
+import { PoolerRoles } from "../../../src/features/pooler/process/roles.js";
 import type { Statements } from "../../../src/postgres/access/types.js";
-import { loginEnvironment } from "../../../src/postgres/backups/node.js";
 import { replicationRoleSql } from "../../../src/postgres/bootstrap/replication-role.js";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { withParameters } from "../../../src/postgres/client/conninfo.js";

@@ -150,7 +150,7 @@ const runsToEnd = (action: string) => `
   import { runToEnd } from ${JSON.stringify(new URL("../../../src/cli/run.js", import.meta.url))};
   runToEnd(new Command("x").action(${action}), ["node", "x"]);`;
 
-const main = fileURLToPath(new URL("../../../src/cli/main.js", import.meta.url));
+const main = fileURLToPath(new URL("../../../src/app/cli-main.js", import.meta.url));
 
 test("an empty PGDATA names no data directory", () => {
   const env = { ...process.env, PGDATA: "" };

@@ -2,15 +2,15 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { haproxyConfig } from "../../../src/cli/routing/haproxy.js";
+import { tcpTimeouts } from "../../../src/cli/routing/timeouts.js";
+import { clientUri, proxyAdvice } from "../../../src/cli/routing/uri.js";
 import {
   parseFollowerSettings,
   pgbouncerIni,
   primaryIni,
   userList,
   versionIni,
-} from "../../../src/cli/routing/pgbouncer/files.js";
-import { tcpTimeouts } from "../../../src/cli/routing/timeouts.js";
-import { clientUri, proxyAdvice } from "../../../src/cli/routing/uri.js";
+} from "../../../src/features/pooler/cli/files.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
 
 test("no generated setting limits a slow peer by default", () => {

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { warning } from "../../../src/control/api/findings.js";
-import type { BackupsView } from "../../../src/control/backups/view-types.js";
 import { noSlots } from "../../../src/control/retention/record.js";
 import { retentionView } from "../../../src/control/retention/view.js";
+import type { BackupsView } from "../../../src/features/backups/state/view-types.js";
 import { type PageState, pageState } from "../../../src/http/page-model.js";
 import { activities, archiveSummary, backupSummary, poolerSummary, slotStatus } from "../../../src/page/summaries.js";
 import { fakeMember, primaryView } from "./fake-view.js";

@@ -26,7 +26,7 @@ describe("a mutant is the product's own code with one change", () => {
   });
 
   test("a change of a file that the program does not use is refused", () => {
-    const elsewhere = { ...patch, file: "src/cli/main.js" };
+    const elsewhere = { ...patch, file: "src/app/cli-main.js" };
     assert.throws(() => patchedSources([elsewhere]), PatchError);
   });
 });

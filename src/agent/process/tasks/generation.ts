@@ -1,9 +1,9 @@
 /** The tasks behind `DataDirectory`. */
 import { join } from "node:path";
+import { switchBinaries } from "../../../postgres/generation/binaries.js";
 import { removeRemains, type SwapOptions, swapData } from "../../../postgres/generation/swap.js";
 import { cleanShutdownLsn, writeStartTicket } from "../../../postgres/server/primary-start.js";
 import { holdFile } from "../../../postgres/types.js";
-import { switchBinaries } from "../../../postgres/upgrade/binaries.js";
 import { removeFileDurably } from "../../../storage/durable-file.js";
 
 export const generationTasks = {

@@ -3,21 +3,21 @@
  * See docs/contributing/tasks.md.
  */
 
-import { whyNoRepository } from "../../../postgres/backups/clone.js";
+import { whyNoRepository } from "../../../features/backups/tasks/clone.js";
+import { backupTasks } from "../../../features/backups/tasks/table.js";
+import { planClusterRestore } from "../../../features/restore/tasks/steps.js";
+import { createNextAuthority, findRotationObstacles } from "../../../features/rotation/tasks/table.js";
+import { checkUpgrade } from "../../../features/upgrade/tasks/check.js";
+import type { CheckRequest } from "../../../features/upgrade/tasks/types.js";
 import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-server.js";
 import type { Configured } from "../../../postgres/config/settings.js";
 import { archiveLeftovers } from "../../../postgres/prepare/archive.js";
 import { whyNotCopyable } from "../../../postgres/prepare/copy-check.js";
 import { type NodeDirectories, whyNoRoom } from "../../../postgres/prepare/reclone-room.js";
-import { checkUpgrade } from "../../../postgres/upgrade/check.js";
-import type { CheckRequest } from "../../../postgres/upgrade/types.js";
 import type { LeftoverRequest } from "../../../postgres/wal/leftover-wal.js";
-import { backupTasks } from "./backups.js";
 import { checkCopying } from "./copying.js";
 import { generationTasks } from "./generation.js";
-import { planClusterRestore } from "./operations/restore.js";
 import { operationTask } from "./operations/table.js";
-import { createNextAuthority, findRotationObstacles } from "./rotation.js";
 
 export interface TaskContext {
   /** Aborted when the caller cancels the task, or the agent exits. */

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { upgradePlan } from "../../../../src/agent/operations/major-upgrade/plan.js";
 import { NodeTasks, type NodeTasksOptions } from "../../../../src/agent/operations/node-tasks.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { newOperation } from "../../../../src/control/operations/progress.js";
+import { upgradePlan } from "../../../../src/features/upgrade/agent/plan.js";
 
 test("a task's failure is given to every leader that asks, until the log shows that its step is retried", async () => {
   const choices = { primary: "a", standbys: [], droppedSlots: [], pauseLimitMs: 1, timeoutMs: 1 };

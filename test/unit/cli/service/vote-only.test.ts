@@ -40,7 +40,7 @@ function start(t: TestContext, script: string): Run {
   return { directory, standIn, warnings, pids };
 }
 
-const main = fileURLToPath(new URL("../../../../src/cli/main.js", import.meta.url));
+const main = fileURLToPath(new URL("../../../../src/app/cli-main.js", import.meta.url));
 
 const isGone = (pid: number) => !existsSync(`/proc/${pid}`);
 

@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { isOutdated, predatesGeneration, stagedMarker } from "../../../../src/control/generation/rules.js";
 import { currentHolder } from "../../../../src/control/membership/members.js";
-import { planClusterRestore } from "../../../../src/control/operations/kinds/restore.js";
 import type { CommandBody } from "../../../../src/control/types.js";
+import { planClusterRestore } from "../../../../src/features/restore/state/operation.js";
 import { steadyCluster } from "../fixtures.js";
 
 const backup = { label: "F", kind: "full", timeline: 2, startLsn: "0/1", stopLsn: "0/2", stoppedAtMs: 0 } as const;

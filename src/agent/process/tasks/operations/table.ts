@@ -2,10 +2,10 @@
 
 import type { Facts, Plan } from "../../../../control/operations/record.js";
 import type { AgentConfig } from "../../../../control/types.js";
+import { restore } from "../../../../features/restore/tasks/steps.js";
+import { majorUpgradeTasks } from "../../../../features/upgrade/tasks/steps.js";
 import type { TaskCall } from "../../../operations/node-tasks.js";
 import type { StepTasks } from "./context.js";
-import { majorUpgradeTasks } from "./major-upgrade.js";
-import { restore } from "./restore.js";
 
 const tables: { readonly [K in Plan["kind"]]?: StepTasks } = {
   majorUpgrade: majorUpgradeTasks,

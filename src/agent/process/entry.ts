@@ -1,6 +1,0 @@
-/** The entry point of agent/agent.cjs, which contains only what a running agent needs. */
-import { dirname } from "node:path";
-import { openInstalledParts } from "./installed-parts.js";
-import { runAgent } from "./main.js";
-
-void runAgent(() => openInstalledParts(dirname(process.argv[1] ?? "")));

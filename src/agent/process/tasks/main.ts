@@ -1,5 +1,0 @@
-/** The entry point of agent/tasks.cjs. */
-import { serveTask } from "./serve.js";
-import { tasks } from "./table.js";
-
-serveTask(tasks);

@@ -1,0 +1,94 @@
+/** What the agent needs of pgBackRest and the repository. The simulator has a model of it. */
+import type { Finding } from "../../../control/api/findings.js";
+import type { ConfigDocument } from "../../../control/config/document.js";
+import type { ArchiveLeftovers } from "../../../postgres/wal/leftover-wal.js";
+import type { Millis } from "../../../raft/types.js";
+import type { Retention } from "../state/expiry.js";
+import type { BackupKind, JobResult, Range } from "../state/record.js";
+import type { RepositorySettings } from "../state/repository.js";
+
+export interface JobRun {
+  readonly signal: AbortSignal;
+  readonly onPercent: (percent: number) => void;
+}
+
+export interface SyncRequest {
+  readonly clusterId: string;
+  readonly branch: string;
+  /** When this primary opened. */
+  readonly startedAtMs: Millis;
+  readonly document: ConfigDocument;
+  readonly retention: Retention;
+  /** Whether to apply it now. */
+  readonly expires: boolean;
+}
+
+export interface BackupAccess {
+  /** Writes pgBackRest's configuration file, or removes it. */
+  install(settings: RepositorySettings | null): Promise<void>;
+  /** Of the running server. `command` is empty while archive_mode is off. */
+  archiver(): Promise<{ readonly command: string; readonly archivedAtMs: Millis | null }>;
+  /** Rejects unless this node could archive to the repository. */
+  check(signal: AbortSignal): Promise<Finding[]>;
+  /** For the primary: records its timeline and the configuration, and returns what can be restored. */
+  sync(request: SyncRequest, signal: AbortSignal): Promise<{ range: Range | null; findings: Finding[] }>;
+  /** Returns the backup of an earlier attempt with the same `name`, if that can be used. */
+  backup(request: { readonly kind: BackupKind; readonly name: string }, run: JobRun): Promise<JobResult>;
+  verify(request: { readonly directory: string | null }, run: JobRun): Promise<JobResult>;
+  /** Present if `prepare` has kept unarchived WAL, whatever the archive_command is. */
+  readonly archiveLeftovers?: ArchiveLeftovers | undefined;
+  /** What commands ask of this node. Absent in the simulator. */
+  readonly queries?: BackupQueries;
+}
+
+export interface Probe {
+  readonly settings: RepositorySettings;
+  /** Creates the stanza first. */
+  readonly creates: boolean;
+  /** What another node has written, and this one must read. */
+  readonly expects: string | null;
+  readonly writes: string;
+}
+
+/** A parameter that bears on archiving. Its value is not sent, because it may contain a password. */
+export interface ArchiveSetting {
+  readonly state: "unset" | "own" | "other";
+  /** True if ALTER SYSTEM has set it, which the cluster configuration cannot override. */
+  readonly isLocal: boolean;
+}
+
+export type ArchiveSettings = Readonly<
+  Record<"archive_mode" | "archive_command" | "archive_library" | "archive_timeout" | "restore_command", ArchiveSetting>
+>;
+
+/** The output of `backup list`. Times are in the form that `restore --to` takes. */
+export interface Listing {
+  readonly backups: ReadonlyArray<{
+    readonly label: string;
+    readonly type: BackupKind;
+    readonly finished: string;
+    readonly postgresql: number;
+    readonly timeline: number;
+    readonly stop_lsn: string;
+    readonly bytes: number;
+    readonly stored_bytes: number;
+  }>;
+  /** One for each branch of the history, oldest first. */
+  readonly recoverable: ReadonlyArray<{ readonly timeline: number; readonly from: string; readonly until: string }>;
+  /** About backups that are damaged or left out. Absent before 0.5.0. */
+  readonly warnings?: readonly string[];
+}
+
+export interface Survey extends Listing {
+  /** The number of backups that pg_replica did not take. */
+  readonly foreign: number;
+}
+
+export interface BackupQueries {
+  /** Also checks that pgBackRest is installed and new enough. */
+  inspect(): Promise<ArchiveSettings>;
+  probe(probe: Probe): Promise<void>;
+  survey(settings: RepositorySettings): Promise<Survey>;
+  list(): Promise<Listing>;
+  archiveNow(): Promise<void>;
+}

@@ -1,0 +1,206 @@
+/** The commands behind `pg_replica backup`. */
+import * as v from "valibot";
+import { command } from "../../../agent/commands/command.js";
+import { accepted, type CommandContext, namedMember, requester } from "../../../agent/commands/context.js";
+import { noArgs, nodeArg, noResult, onlyNode, operationId, outline, userArg } from "../../../agent/commands/schemas.js";
+import type { Network } from "../../../agent/environment.js";
+import { CommandError, hintOf } from "../../../agent/errors.js";
+import { withTimeout } from "../../../agent/runtime/clock.js";
+import { describeError } from "../../../control/errors.js";
+import { jobKinds } from "../state/record.js";
+import { type RepositorySettings, requireValidSettings } from "../state/repository.js";
+import type { ArchiveSettings, BackupAccess, BackupQueries, Listing, Survey } from "./access.js";
+
+interface BackupNode {
+  readonly backupAccess: BackupAccess | undefined;
+  readonly network: Pick<Network, "isAuthenticated">;
+}
+
+const line = v.pipe(v.string(), v.regex(/^\P{Cc}{1,1000}$/u));
+const settings = v.object({ location: line, stanza: v.string(), options: v.record(v.string(), v.string()) });
+/** See `patiently`. */
+const ticket = v.optional(line);
+const listing = v.object({ backups: v.array(v.object({})), recoverable: v.array(v.object({})) });
+
+/** Well below the time for which a member waits for another's answer. */
+const answerWithinMs = 3000;
+const outcomeKeptMs = 60_000;
+const underWay = new Map<string, Promise<unknown>>();
+
+export const inspectArchiving = command({
+  args: onlyNode,
+  result: outline<ArchiveSettings>(v.object({})),
+  permission: "operate",
+  runsOn: "namedNode",
+  protocol: 3,
+  run: (_context, _args, node: BackupNode) => ask(node, (queries) => queries.inspect()),
+});
+
+/** pgBackRest's options can name programs, so they need the same authority as the cluster configuration. */
+export const probeRepository = command({
+  args: v.object({ node: nodeArg, settings, creates: v.boolean(), expects: v.nullable(line), writes: line, ticket }),
+  result: noResult,
+  permission: "admin",
+  runsOn: "namedNode",
+  protocol: 3,
+  async run(context, probe, node: BackupNode) {
+    requireAuthenticated(node);
+    requireValid(probe.settings);
+    await patiently(context, probe, () => ask(node, (queries) => queries.probe(probe)));
+    return null;
+  },
+});
+
+export const surveyRepository = command({
+  args: v.object({ node: nodeArg, settings, ticket }),
+  result: outline<Survey>(listing),
+  permission: "admin",
+  runsOn: "namedNode",
+  protocol: 4,
+  run(context, args, node: BackupNode) {
+    requireAuthenticated(node);
+    requireValid(args.settings);
+    return patiently(context, args, () => ask(node, (queries) => queries.survey(args.settings)));
+  },
+});
+
+export const setRepository = command({
+  args: v.object({ settings: v.nullable(settings) }),
+  result: noResult,
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 3,
+  async run(context, { settings: repository }, node: BackupNode) {
+    requireAuthenticated(node);
+    if (repository !== null) requireValid(repository);
+    accepted(context, await context.submit({ type: "setRepository", repository }));
+    await context.confirmState?.();
+    return null;
+  },
+});
+
+/** For a node that joins from the repository. */
+export const getRepository = command({
+  args: noArgs,
+  result: settings,
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 3,
+  run: requireRepository,
+});
+
+/** The caller chooses the ID, which follows that of the last job. A backup runs on the primary, and a verification on `on`. */
+export const startBackup = command({
+  args: v.object({
+    id: operationId,
+    kind: v.picklist(jobKinds),
+    on: nodeArg,
+    directory: v.optional(v.pipe(line, v.startsWith("/"))),
+  }),
+  result: noResult,
+  permission: "operate",
+  runsOn: "receiver",
+  protocol: 3,
+  async run(context, { id, kind, on, directory }) {
+    requireRepository(context);
+    const member = kind === "verify" ? namedMember(context, on) : null;
+    if (member?.kind === "witness") throw new CommandError("witness", `${member.name} is a witness: it has no server`);
+    if (member !== null && !context.isAlive(member.id))
+      throw new CommandError("unreachable", `node "${member.name}" is unreachable`);
+    if (member === null && context.state().standby !== undefined)
+      throw new CommandError("standby-cluster", "a standby cluster takes no backups", "Back up its upstream.");
+    const job = { id, kind, node: member?.id ?? null, ...(directory !== undefined && { directory }) };
+    accepted(context, await context.submit({ type: "startBackupJob", job }));
+    return null;
+  },
+});
+
+export const cancelBackup = command({
+  args: v.object({ id: operationId, user: userArg }),
+  result: noResult,
+  permission: "operate",
+  runsOn: "receiver",
+  protocol: 3,
+  async run(context, { id, user }) {
+    const message = `canceled by ${requester(context, user)}`;
+    accepted(context, await context.submit({ type: "failBackupJob", id, message, isCanceled: true }));
+    return null;
+  },
+});
+
+/** This starts programs and reads the repository, which is more than "read" allows. */
+export const listBackups = command({
+  args: v.object({ node: nodeArg, ticket }),
+  result: outline<Listing>(listing),
+  permission: "operate",
+  runsOn: "namedNode",
+  protocol: 3,
+  run(context, args, node: BackupNode) {
+    requireRepository(context);
+    return patiently(context, args, () => ask(node, (queries) => queries.list()));
+  },
+});
+
+export const archiveNow = command({
+  args: onlyNode,
+  result: noResult,
+  permission: "operate",
+  runsOn: "namedNode",
+  protocol: 3,
+  async run(context, _args, node: BackupNode) {
+    requireRepository(context);
+    await ask(node, (queries) => queries.archiveNow());
+    return null;
+  },
+});
+
+function requireRepository({ state }: CommandContext): RepositorySettings {
+  const repository = state().backups?.repository;
+  if (repository) return repository;
+  throw new CommandError("no-repository", "backups are not set up", 'Run "pg_replica backup setup".');
+}
+
+function requireAuthenticated({ network }: BackupNode): void {
+  if (network.isAuthenticated()) return;
+  const hint = "Set pg_replica.secret_file on every node first.";
+  throw new CommandError("not-authenticated", "backups require a cluster secret or certificates", hint);
+}
+
+function requireValid(given: RepositorySettings): void {
+  try {
+    requireValidSettings(given);
+  } catch (error) {
+    throw new CommandError("bad-request", describeError(error), "", "22023");
+  }
+}
+
+/** A request with a ticket is answered with "in-progress" while its work goes on, and the caller then repeats it. */
+export async function patiently<T>(
+  { clock }: Pick<CommandContext, "clock">,
+  { ticket: key }: { readonly ticket?: string | undefined },
+  start: () => Promise<T>,
+): Promise<T> {
+  if (key === undefined) return start();
+  const work =
+    (underWay.get(key) as Promise<T> | undefined) ??
+    start().finally(() => clock.after(outcomeKeptMs, () => underWay.delete(key)));
+  underWay.set(key, work);
+  if (
+    await withTimeout(
+      clock,
+      answerWithinMs,
+      work.then(() => true),
+    )
+  )
+    return work;
+  throw new CommandError("in-progress", "the repository is still being read");
+}
+
+async function ask<T>({ backupAccess }: BackupNode, query: (queries: BackupQueries) => Promise<T>): Promise<T> {
+  if (backupAccess?.queries === undefined) throw new CommandError("no-server", "this node has no running server");
+  try {
+    return await query(backupAccess.queries);
+  } catch (error) {
+    throw new CommandError("backup-failed", describeError(error), hintOf(error));
+  }
+}

@@ -1,0 +1,184 @@
+/** Keeps this node able to use the repository, and the repository informed about the cluster. Idle unless backups are set up. */
+
+import { hintOf } from "../../../agent/errors.js";
+import { type Finding, warning } from "../../../control/api/findings.js";
+import { describeError } from "../../../control/errors.js";
+import type { Gossip, Token } from "../../../control/types.js";
+import { formatToken, tokensEqual } from "../../../control/values/token.js";
+import { scheduleOf } from "../state/policy.js";
+import type { BackupState, Range } from "../state/record.js";
+import { branchOf, isHeldByOperation } from "../state/schedule.js";
+import { isOwnCommand } from "../state/shell-commands.js";
+import type { BackupAccess } from "./access.js";
+import { BackupJobs, type JobContext } from "./jobs.js";
+
+export interface KeeperContext extends Omit<JobContext, "ownToken"> {
+  readonly backupAccess: BackupAccess | undefined;
+  readonly readBarrier: { readonly caughtUp: boolean };
+  readonly lease: { readonly token: Token | null; readonly open: boolean };
+}
+
+const lookEveryMs = 10_000;
+const visitEveryMs = 3_600_000;
+const firstRetryMs = 2000;
+const longestRetryMs = 60_000;
+
+export class BackupKeeper {
+  readonly #context: KeeperContext;
+  #jobs: BackupJobs | null = null;
+  #installedVersion = -1;
+  #archiver: Awaited<ReturnType<BackupAccess["archiver"]>> | null = null;
+  #lookAtMs = 0;
+  #isLooking = false;
+  /** What the repository was last told, or checked for. */
+  #visitedFor = "";
+  #visitAtMs = 0;
+  #retryMs = firstRetryMs;
+  #visit: { readonly token: Token | null; readonly version: number; readonly stop: AbortController } | null = null;
+  #isExpiryDue = false;
+  #problem: Finding | null = null;
+  /** From the last visit that succeeded. */
+  #found: Finding[] = [];
+
+  constructor(context: KeeperContext) {
+    this.#context = context;
+  }
+
+  get findings(): Finding[] {
+    if (!this.#context.state().backups?.repository) return [];
+    const findings = this.#problem === null ? this.#found : [this.#problem, ...this.#found];
+    if (this.#archiver === null || isOwnCommand(this.#archiver.command)) return findings;
+    const fix = 'Run "pg_replica restart --rolling --pending", or else "pg_replica backup setup" again.';
+    return [...findings, warning("backup", "archive_command", "the server does not archive to the repository", fix)];
+  }
+
+  gossip(): Gossip["backup"] {
+    const [archivedAtMs, percent] = [this.#archiver?.archivedAtMs, this.#jobs?.percent];
+    if (!this.#context.state().backups?.repository) return undefined;
+    return { ...(archivedAtMs && this.#ownToken() && { archivedAtMs }), ...(percent !== undefined && { percent }) };
+  }
+
+  /** Call this every second and after each applied entry. */
+  poll(): void {
+    const { state, backupAccess: access, readBarrier, isServerUp, clock } = this.#context;
+    const { backups, phase } = state();
+    if (backups === undefined || access === undefined) return;
+    this.#jobs?.stopIfObsolete();
+    const token = this.#ownToken();
+    if (this.#visit?.token && !tokensEqual(this.#visit.token, token)) this.#visit.stop.abort();
+    // New settings must not wait for a repository that hangs.
+    if (this.#visit?.version !== backups.version) this.#visit?.stop.abort();
+    // A restarted agent replays old entries, and a failover needs the machine for itself.
+    if (!readBarrier.caughtUp || !isServerUp() || phase.kind !== "steady") return;
+    if (backups.repository === null && backups.version === this.#installedVersion) return;
+    if (!this.#isLooking && clock.now() >= this.#lookAtMs) void this.#look(access);
+    const reason = this.#reasonToVisit(backups, token);
+    if (this.#visit === null && (reason !== this.#visitedFor || clock.now() >= this.#visitAtMs)) {
+      void this.#visitRepository(access, backups, token, reason);
+    }
+    // A backup needs the stanza of this version, and its timeline must be on record.
+    if (this.#visit !== null || backups.version !== this.#installedVersion || this.#archiver === null) return;
+    this.#jobs ??= new BackupJobs({ ...this.#context, ownToken: () => this.#ownToken() }, access, (result) => {
+      this.#isExpiryDue ||= result.kind === "full";
+      this.#visitAtMs = 0;
+    });
+    this.#jobs.poll(isOwnCommand(this.#archiver.command));
+  }
+
+  #ownToken(): Token | null {
+    const { lease, state, isServerUp } = this.#context;
+    const { current, phase } = state();
+    return lease.open && phase.kind === "steady" && tokensEqual(lease.token, current) && isServerUp() ? current : null;
+  }
+
+  async #look(access: BackupAccess): Promise<void> {
+    const { backups } = this.#context.state();
+    this.#isLooking = true;
+    // Archiving fails without this file. The next visit reports why it cannot be written.
+    if (this.#visit === null && backups?.version === this.#installedVersion)
+      await access.install(backups.repository).catch(() => undefined);
+    this.#archiver = await access.archiver().catch(() => this.#archiver);
+    const isReady = isOwnCommand(this.#archiver?.command ?? "");
+    this.#lookAtMs = this.#context.clock.now() + (isReady ? lookEveryMs : firstRetryMs);
+    this.#isLooking = false;
+  }
+
+  /** A notice in the history may report a gap in the archive, and a failed backup may have filled the repository. */
+  #reasonToVisit({ version, failures }: BackupState, token: Token | null): string {
+    const { config, history } = this.#context.state();
+    if (token === null) return String(version);
+    const notice = history.findLast(({ kind }) => kind === "notice");
+    return [version, formatToken(token), config?.version, notice?.index, failures.at(-1)?.atMs].join(" ");
+  }
+
+  async #visitRepository(
+    access: BackupAccess,
+    backups: BackupState,
+    token: Token | null,
+    reason: string,
+  ): Promise<void> {
+    const { clock, log } = this.#context;
+    const stop = new AbortController();
+    this.#visit = { token, version: backups.version, stop };
+    this.#visitedFor = reason;
+    this.#visitAtMs = clock.now() + visitEveryMs;
+    try {
+      await access.install(backups.repository);
+      this.#installedVersion = backups.version;
+      if (backups.repository !== null)
+        this.#found = await (token === null
+          ? access.check(stop.signal)
+          : this.#sync(access, backups, token, stop.signal));
+      this.#problem = null;
+      this.#retryMs = firstRetryMs;
+    } catch (error) {
+      const problem = `cannot use the backup repository: ${describeError(error)}`;
+      const isObsolete = stop.signal.aborted || (token !== null && !tokensEqual(token, this.#ownToken()));
+      if (!isObsolete && problem !== this.#problem?.problem) log.warning(problem);
+      const fix = hintOf(error) || "Check that this node reaches the repository.";
+      if (!isObsolete) this.#problem = warning("backup", "repository", problem, fix);
+      this.#visitAtMs = clock.now() + this.#retryMs;
+      this.#retryMs = Math.min(2 * this.#retryMs, longestRetryMs);
+    }
+    this.#visit = null;
+    this.poll();
+  }
+
+  async #sync(access: BackupAccess, backups: BackupState, token: Token, signal: AbortSignal): Promise<Finding[]> {
+    const { lastBackup, lastFull, lastVerification, failures, job } = backups;
+    const { clock, submit } = this.#context;
+    const state = this.#context.state();
+    const { clusterId, config, history } = state;
+    const opened = history.findLast((entry) => entry.kind === "opened" && tokensEqual(entry.token, token));
+    const { keep, verifyMs } = scheduleOf(config?.document.backup);
+    const isVerifying = Number.isFinite(verifyMs) || failures.some(({ kind }) => kind === "verify");
+    // A full repository takes no further backup, so expiry cannot wait for one.
+    const mayBeFull = this.#problem !== null || failures.some(({ kind }) => kind !== "verify");
+    const isInUse =
+      isHeldByOperation(state) || (job !== undefined && (job.kind === "verify" || this.#jobs?.isRunning === true));
+    const expires = (this.#isExpiryDue || mayBeFull) && !isInUse;
+    const request = {
+      clusterId,
+      branch: branchOf(state),
+      startedAtMs: opened?.atMs ?? clock.wallMs(),
+      document: config?.document ?? {},
+      expires,
+      retention: {
+        keep,
+        isChosen: config?.document.backup?.keep !== undefined,
+        accepted: lastFull?.label ?? null,
+        verified: isVerifying ? (lastVerification?.label ?? null) : null,
+      },
+    };
+    const record = (range: Range | null) =>
+      submit({ type: "recordBackupRange", token, after: lastBackup?.label ?? "", range });
+    const { range, findings } = await access.sync(request, signal).catch(async (error: { code?: unknown }) => {
+      // The repository has answered, and does not have this cluster's backups.
+      if (error.code === "bad-repository" && state.backups?.range) await record(null);
+      throw error;
+    });
+    if (expires) this.#isExpiryDue = false;
+    if (!(await record(range)).ok) this.#visitAtMs = clock.now() + firstRetryMs;
+    return findings;
+  }
+}

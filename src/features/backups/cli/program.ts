@@ -1,0 +1,86 @@
+/** The subcommands of `backup`, and the options that name a repository. */
+import type { Command } from "commander";
+import type { Terminal } from "../../../cli/output/terminal.js";
+import {
+  type ChangeFlags,
+  type TargetFlags,
+  withChange,
+  withFormat,
+  withTarget,
+} from "../../../cli/program/options.js";
+import { absolutePath } from "../../../cli/program/paths.js";
+import { collect, keywordOption, wholeNumber } from "../../../cli/program/values.js";
+import type { BackupKind } from "../state/record.js";
+import type { JobFlags } from "./jobs.js";
+import type { BackupSetupFlags } from "./setup.js";
+
+export function withRepository(command: Command): Command {
+  return command
+    .option("--repo <location>", "backup repository: an absolute path, or s3://BUCKET/PATH")
+    .option("--stanza <name>", "name of this cluster in the repository (default: main)")
+    .option("--region <name>", "region of the S3 bucket")
+    .option("--endpoint <url>", "address of an S3-compatible service, as https://HOST[:PORT]")
+    .option("--passphrase-file <file>", "file containing the passphrase that encrypts the repository")
+    .option("--option <name=value>", "pgBackRest option (can be repeated)", (value, before?: readonly string[]) =>
+      collect(value, before ?? []),
+    )
+    .option("--options-file <file>", "file with a pgBackRest option on each line, such as the S3 keys");
+}
+
+export function withRestoreTarget(command: Command): Command {
+  return command
+    .option(
+      "--to <target>",
+      'what to restore: a time with its UTC offset, a WAL position, a restore point, a backup or "latest"',
+    )
+    .option("--backup <label>", "backup to start from (default: the last one before the target)")
+    .option(
+      "--timeline <number>",
+      "timeline to follow (default: the cluster's at the target)",
+      wholeNumber(1, 2 ** 32 - 1),
+    );
+}
+
+export function addBackupCommands(program: Command, terminal: Terminal): void {
+  const backup = program.command("backup").description("set up, take, list and verify backups");
+  const command = (name: string, description: string) => withTarget(backup.command(name).description(description));
+  const noWait = ["--no-wait", "return once it has been requested"] as const;
+  withChange(withRepository(command("setup", "make every node archive to a repository, and take the first backup")))
+    .option("--replace-archive-command", "end the archiving that is configured now")
+    .option("--no-restart", "leave the restart for archive_mode to the operator")
+    .option("--no-wait", "do not wait for the first backup")
+    .addHelpText("after", "\nExample: pg_replica backup setup --repo /mnt/backups")
+    .action(async (flags: BackupSetupFlags) => (await import("./setup.js")).runBackupSetup(flags, terminal));
+  command("now", "take a backup")
+    .addOption(keywordOption("--type <type>", "kind of backup", ["full", "diff", "incr"]))
+    .option(...noWait)
+    .action(async (flags: JobFlags & { readonly type: BackupKind }) =>
+      (await import("./jobs.js")).runJob(flags.type, flags, terminal),
+    );
+  withFormat(withRepository(command("list", "show the backups, and the times that can be restored"))).action(
+    async (flags: TargetFlags) => (await import("./list.js")).runList(flags, terminal),
+  );
+  command("verify", "restore the newest backup into a scratch directory, replay the archive and check the result")
+    .option("--node <name>", "node that does the work (default: this one)")
+    .option(
+      "--directory <directory>",
+      "where on that node (default: backup.scratch_directory, or /var/tmp)",
+      absolutePath,
+    )
+    .option(...noWait)
+    .action(async (flags: JobFlags) => (await import("./jobs.js")).runJob("verify", flags, terminal));
+  command("cancel", "end the running backup or verification").action(async (flags: TargetFlags) =>
+    (await import("./jobs.js")).runCancel(flags, terminal),
+  );
+  withChange(command("disable", "stop taking backups and archiving WAL")).action(async (flags: ChangeFlags) =>
+    (await import("./setup.js")).runBackupDisable(flags, terminal),
+  );
+}
+
+/** The options of `restore` that only `runRestoreInto` uses. */
+export function addIntoOptions(command: Command): Command {
+  return withRepository(command.option("--into <directory>", "start a separate read-only copy there instead")).option(
+    "--bindir <directory>",
+    "with --into: directory of the PostgreSQL executables (default: detected)",
+  );
+}

@@ -1,0 +1,229 @@
+/** `backup setup` and `backup disable`. Both can be repeated after an interruption. */
+import { randomUUID } from "node:crypto";
+import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
+import { CliError, exitCodes } from "../../../cli/errors.js";
+import { runRestart } from "../../../cli/manage/restart.js";
+import { isAgreed, type Terminal } from "../../../cli/output/terminal.js";
+import { agentOf, type ChangeFlags, changeOf } from "../../../cli/program/options.js";
+import { isAgentAlive } from "../../../control/api/outlook.js";
+import type { NodeView } from "../../../control/types.js";
+import type { ArchiveSettings, Survey } from "../agent/access.js";
+import { defaultPolicy } from "../state/policy.js";
+import type { RepositorySettings } from "../state/repository.js";
+import {
+  archiveCommand,
+  isOwnCommand,
+  restoreCommand,
+  withOwnCommand,
+  withoutOwnCommand,
+} from "../state/shell-commands.js";
+import { untilAnswered } from "./ask.js";
+import { takeFirstBackup } from "./jobs.js";
+import { type RepositoryFlags, readSettings } from "./settings.js";
+
+export interface BackupSetupFlags extends ChangeFlags, RepositoryFlags {
+  readonly replaceArchiveCommand?: boolean;
+  readonly restart: boolean;
+  readonly wait: boolean;
+}
+
+type Found = ReadonlyMap<string, ArchiveSettings>;
+type Parameters = Readonly<Record<string, string>>;
+
+const restartLimitMs = 300_000;
+
+export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal): Promise<void> {
+  const settings = await readSettings(flags);
+  if (settings === null) throw new CliError("bad-usage", "backup setup requires --repo");
+  const agent = await agentOf(flags);
+  const view = await readView(agent);
+  const isInUse = view.backups?.location === settings.location && view.backups.stanza === settings.stanza;
+  const { nodes, absent } = dataNodes(view, isInUse);
+  const found = new Map<string, ArchiveSettings>();
+  for (const node of nodes) found.set(node, await agent.call("inspectArchiving", { node }));
+  const replaced = requireReplaceable(found, flags);
+  const major = (await agent.call("nodeView", { node: nodes[0] })).self.serverVersionNum ?? 0;
+  const { document } = await agent.call("configGet");
+  const present = document.postgresql?.parameters ?? {};
+  const parameters = chooseParameters(settings, found, present, Math.floor(major / 10_000));
+  // backup.keep stays unset, because setting it is the consent to remove backups that pg_replica did not take.
+  const { keep: _, ...schedule } = defaultPolicy;
+  const patch = { postgresql: { parameters }, backup: { ...schedule, ...document.backup } };
+  const overriding = Object.entries(document.nodes ?? {}).find(([, own]) =>
+    Object.keys(own.parameters ?? {}).some((name) => /^archive_(mode|command|library)$/.test(name)),
+  );
+  if (overriding !== undefined) {
+    const hint = `Remove them with "pg_replica config unset --node ${overriding[0]}".`;
+    throw new CliError("has-archive", `node "${overriding[0]}" has archive parameters of its own`, hint);
+  }
+  await agent.call("configChange", { patch, dry_run: true });
+  const survey = await surveyOn(agent, settings, nodes);
+
+  const changes = [
+    `keep backups and WAL in ${settings.location}`,
+    ...(isInUse || survey === null ? [] : fateOfBackups(survey, document.backup?.keep)),
+    ...absent.map((node) => `give ${node} the settings when it returns, without trying them there`),
+    ...(replaced.length > 0 ? [`stop the present archiving on ${replaced.join(", ")}`] : []),
+    ...("archive_mode" in parameters &&
+    flags.restart &&
+    [...found.values()].some((one) => one.archive_mode.state !== "own")
+      ? ["restart every server in turn for archive_mode, which includes a switchover"]
+      : []),
+  ];
+  if (!(await isAgreed(terminal, changes.join("; "), changeOf(flags)))) return;
+  await proveShared(agent, settings, nodes);
+  terminal.print(`${nodes.join(", ")} can read and write the same repository`);
+  await agent.call("setRepository", { settings });
+  await changeConfig(agent, patch, absent);
+  if (await needsRestart(agent, nodes)) {
+    if (!flags.restart) return terminal.print('backups begin after "pg_replica restart --rolling --pending"');
+    const order = { node: null, rolling: true, pendingOnly: true, inPlace: false, candidate: null };
+    await runRestart(agent, { ...order, yes: true, dryRun: false, deadlineMs: restartLimitMs }, terminal);
+  }
+  const before = view.backups?.lastBackup?.label;
+  const hasBackup = isInUse && view.backups?.recoverable !== null && (survey === null || canRestore(survey, before));
+  // The schedule takes the first backup in a new repository, but does not know that one in use has been emptied.
+  if (!hasBackup && (flags.wait || isInUse)) await takeFirstBackup(agent, before, flags.wait ? terminal : null);
+  if (hasBackup || !flags.wait) terminal.print('backups are set up; "pg_replica backup list" shows them');
+}
+
+function canRestore({ backups, recoverable }: Survey, label: string | undefined): boolean {
+  const backup = backups.find((one) => one.label === label);
+  return backup !== undefined && recoverable.some(({ timeline }) => timeline >= backup.timeline);
+}
+
+/** Returns what the first node sees, or null if all of them run a release before 0.5.0. */
+async function surveyOn(
+  agent: AgentClient,
+  settings: RepositorySettings,
+  nodes: readonly string[],
+): Promise<Survey | null> {
+  let first: Survey | null = null;
+  for (const node of nodes) {
+    const survey = await untilAnswered((ticket) => agent.call("surveyRepository", { node, settings, ticket })).catch(
+      (error: unknown) =>
+        error instanceof CliError && error.code === "unknown-command" ? null : Promise.reject(error),
+    );
+    first ??= survey;
+  }
+  return first;
+}
+
+/** For a repository that is new to the cluster. @throws CliError */
+function fateOfBackups({ backups, foreign }: Survey, keep: string | undefined): string[] {
+  // Release 0.4.0 wrote the default into the configuration.
+  if (foreign > 0 && keep === defaultPolicy.keep) {
+    const message = `backup.keep=${keep} would remove backups in this repository that pg_replica did not take`;
+    const hint = 'Run "pg_replica config unset backup.keep" first. They then stay until you set it again.';
+    throw new CliError("has-archive", message, hint);
+  }
+  const spared = keep === undefined ? foreign : 0;
+  return [
+    ...(backups.length > spared ? [`remove the backups there beyond backup.keep=${keep ?? defaultPolicy.keep}`] : []),
+    ...(spared > 0 ? ["keep the backups that pg_replica did not take until you set backup.keep"] : []),
+  ];
+}
+
+/** The primary comes first. Keys must be replaceable at any time, so only a new repository needs every node. @throws CliError */
+function dataNodes(view: NodeView, isInUse: boolean): { nodes: string[]; absent: string[] } {
+  if (view.standbyCluster !== undefined)
+    throw new CliError("standby-cluster", "a standby cluster takes no backups", "Set them up after its promotion.");
+  const members = view.members.filter(({ role }) => role !== "witness");
+  const absent = members
+    .filter((member) => !isAgentAlive(member, view) || member.role === "stopped")
+    .map(({ name }) => name);
+  if (absent.length > 0 && !isInUse) {
+    const hint = "Every data node must show that it reaches a new repository.";
+    throw new CliError("not-ready", `node "${absent[0]}" is not running`, hint, exitCodes.failed);
+  }
+  if (view.primary === null) throw new CliError("not-ready", "the cluster has no primary", "", exitCodes.failed);
+  const running = members.map(({ name }) => name).filter((name) => !absent.includes(name));
+  return { nodes: [...new Set([view.primary, ...running])], absent };
+}
+
+/** Returns the nodes whose archiving would end. @throws CliError */
+function requireReplaceable(found: Found, { replaceArchiveCommand }: BackupSetupFlags): string[] {
+  for (const [node, settings] of found) {
+    for (const name of ["archive_mode", "archive_command", "archive_library"] as const) {
+      const { isLocal, state } = settings[name];
+      if (!isLocal || state === (name === "archive_library" ? "unset" : "own")) continue;
+      const hint = `Run "ALTER SYSTEM RESET ${name}" there, and then this command at once.`;
+      throw new CliError("has-archive", `ALTER SYSTEM has set ${name} on node "${node}"`, hint);
+    }
+  }
+  const archiving = [...found].flatMap(([node, { archive_command, archive_library }]) =>
+    archive_command.state === "other" || archive_library.state === "other" ? [node] : [],
+  );
+  if (archiving.length === 0 || replaceArchiveCommand === true) return archiving;
+  throw new CliError(
+    "has-archive",
+    `an archive_command or archive_library is already set on ${archiving.join(", ")}`,
+    "Add --replace-archive-command to end that archive. Its backups could not be restored beyond that moment.",
+  );
+}
+
+/** The operator's restore_command and archive_timeout stay. */
+function chooseParameters(
+  { stanza }: RepositorySettings,
+  found: Found,
+  present: Parameters,
+  major: number,
+): Parameters {
+  const some = (name: keyof ArchiveSettings) => [...found.values()].some((one) => one[name].state === "other");
+  return {
+    archive_mode: "on",
+    archive_command: withOwnCommand(present.archive_command ?? "", archiveCommand, stanza),
+    ...(some("archive_library") && { archive_library: "" }),
+    ...(!some("archive_timeout") && { archive_timeout: "60s" }),
+    // On PostgreSQL 13, a clone that starts with this command needs a restart before it can be promoted.
+    ...(major >= 14 &&
+      !some("restore_command") && {
+        restore_command: withOwnCommand(present.restore_command ?? "", restoreCommand, stanza),
+      }),
+  };
+}
+
+/** Each node reads what the one before it has written, and the primary closes the ring. */
+async function proveShared(agent: AgentClient, settings: RepositorySettings, nodes: readonly string[]): Promise<void> {
+  let expects: string | null = null;
+  for (const node of nodes.length === 1 ? nodes : [...nodes, nodes[0]]) {
+    const writes = randomUUID();
+    const probe = { node, settings, creates: expects === null, expects, writes };
+    await untilAnswered((ticket) => agent.call("probeRepository", { ...probe, ticket }));
+    expects = writes;
+  }
+}
+
+async function changeConfig(agent: AgentClient, patch: object, absent: readonly string[]): Promise<void> {
+  const failed = (await agent.call("configChange", { patch })).nodes.find(
+    ({ node, state }) => state !== "applied" && !absent.includes(node),
+  );
+  if (failed === undefined) return;
+  const message = `node "${failed.node}" has not applied the configuration: ${failed.error ?? "it did not answer"}`;
+  throw new CliError("not-applied", message, "Run this command again.", exitCodes.failed);
+}
+
+async function needsRestart(agent: AgentClient, nodes: readonly string[]): Promise<boolean> {
+  const pending = await Promise.all(nodes.map((node) => agent.call("pendingRestart", { node })));
+  return pending.some(({ settings }) => settings.includes("archive_mode"));
+}
+
+/** archive_mode changes only at a restart. Until then, a command that does nothing keeps the WAL from piling up. */
+export async function runBackupDisable(flags: ChangeFlags, terminal: Terminal): Promise<void> {
+  const agent = await agentOf(flags);
+  const { backups } = await readView(agent);
+  const current = (await agent.call("configGet")).document.postgresql?.parameters ?? {};
+  const { archive_command: archiving = "", restore_command: restoring = "" } = current;
+  if (backups === undefined && !isOwnCommand(archiving)) return terminal.print("backups are not set up");
+  const what = `stop taking backups and archiving WAL to ${backups?.location ?? "the repository"}, which keeps its files`;
+  const rest = withoutOwnCommand(archiving, archiveCommand, ":");
+  const effect = rest === null ? "turn archive_mode off" : "keep the rest of archive_command";
+  if (!(await isAgreed(terminal, isOwnCommand(archiving) ? `${what}; ${effect}` : what, changeOf(flags)))) return;
+  const parameters = {
+    ...(isOwnCommand(archiving) && { archive_command: rest ?? ":", ...(rest === null && { archive_mode: "off" }) }),
+    ...(isOwnCommand(restoring) && { restore_command: withoutOwnCommand(restoring, restoreCommand, "false") }),
+  };
+  await agent.call("setRepository", { settings: null });
+  await agent.call("configChange", { patch: { postgresql: { parameters } } });
+  terminal.print("backups are disabled");
+}

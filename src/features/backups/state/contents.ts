@@ -1,0 +1,150 @@
+/** What a repository holds, and which backups and WAL belong to which history. */
+
+import { compareLsn, formatLsn, type Lsn, parseLsn } from "../../../control/values/lsn.js";
+import type { Millis } from "../../../raft/types.js";
+import type { BackupKind } from "./record.js";
+
+export interface BackupSet {
+  readonly label: string;
+  readonly kind: BackupKind;
+  readonly timeline: number;
+  readonly startLsn: Lsn;
+  readonly stopLsn: Lsn;
+  /** Rounded up to a second, so that the backup can be restored to this time. */
+  readonly stoppedAtMs: Millis;
+  /** The size of the restored database. */
+  readonly bytes: number;
+  /** What this backup added to the repository. */
+  readonly storedBytes: number;
+  /** Identifies the job that took it; null for a backup that was taken with pgBackRest alone. */
+  readonly job: string | null;
+}
+
+/** One major version of the database. An upgrade adds another. */
+export interface StoredDatabase {
+  /** Its directory in the archive, such as "15-1". */
+  readonly archiveId: string;
+  readonly major: number;
+  readonly systemIdentifier: string;
+  readonly segmentBytes: number;
+  readonly superuser: string;
+  /** Oldest first. */
+  readonly backups: readonly BackupSet[];
+  /** The labels of those in which pgBackRest found invalid pages. */
+  readonly damaged?: readonly string[];
+  /** The labels of other backups, which pgBackRest still lists although their files are gone. */
+  readonly incomplete?: readonly string[];
+  /** The times at which segments were archived, by timeline and segment number. */
+  readonly segments: ReadonlyMap<number, ReadonlyMap<number, Millis>>;
+}
+
+/** A timeline with its ancestors. */
+export interface History {
+  readonly database: StoredDatabase;
+  readonly timeline: number;
+  /** Where each ancestor was left, oldest first. */
+  readonly forks: ReadonlyArray<{ readonly timeline: number; readonly lsn: Lsn }>;
+}
+
+/** The timelines from one restore or upgrade to the next. Failovers connect them, so the last one stands for all. */
+export interface Branch extends History {
+  readonly startedAtMs: Millis;
+  /** See `writerOf`. */
+  readonly writer?: string | undefined;
+  /** See `rivalOf`. */
+  readonly rival?: number | undefined;
+}
+
+export interface RepositoryContents {
+  /** Oldest first, as are the branches. */
+  readonly databases: readonly StoredDatabase[];
+  readonly branches: readonly Branch[];
+  /** The highest timeline that has any file. */
+  readonly newestTimeline: number;
+}
+
+/** When a timeline became the cluster's. `branch` is null if no agent recorded that, and the time is then an estimate. */
+export interface Period {
+  readonly timeline: number;
+  readonly startedAtMs: Millis;
+  readonly branch: string | null;
+}
+
+/**
+ * Returns each branch's start and its last timeline with WAL. A timeline without a record may come from a restore. It
+ * therefore forms a branch of its own, unless it lies between two timelines of one branch.
+ */
+export function groupPeriods(periods: readonly Period[], hasWal: (timeline: number) => boolean): Period[] {
+  const sorted = periods.toSorted((a, b) => a.timeline - b.timeline);
+  const branches: Period[] = [];
+  for (const [index, period] of sorted.entries()) {
+    const last = branches.at(-1);
+    const branch = sorted.slice(index).find((one) => one.branch !== null)?.branch;
+    if (last !== undefined && last.branch === branch) {
+      if (hasWal(period.timeline)) branches[branches.length - 1] = { ...last, timeline: period.timeline };
+    } else if (period.branch !== null || hasWal(period.timeline)) {
+      branches.push(period);
+    }
+  }
+  return branches;
+}
+
+/** A backup that ended after its timeline was left has changes that the history lacks. */
+export function isOnHistory({ timeline, forks }: Omit<History, "database">, backup: BackupSet): boolean {
+  const left = forks.find((fork) => fork.timeline === backup.timeline);
+  return backup.timeline === timeline || (left !== undefined && compareLsn(backup.stopLsn, left.lsn) <= 0);
+}
+
+/** Oldest first. */
+export function backupsOn(history: History): BackupSet[] {
+  return history.database.backups.filter((backup) => isOnHistory(history, backup));
+}
+
+/** The timeline that wrote the WAL just before `lsn`. */
+export function timelineAt({ timeline, forks }: History, lsn: Lsn): number {
+  return forks.find((fork) => compareLsn(lsn, fork.lsn) <= 0)?.timeline ?? timeline;
+}
+
+export function segmentAt({ database }: History, lsn: Lsn): number {
+  return Number(parseLsn(lsn) / BigInt(database.segmentBytes));
+}
+
+export function segmentStart({ database }: History, segment: number): Lsn {
+  return formatLsn(BigInt(segment) * BigInt(database.segmentBytes));
+}
+
+/** A segment in which the timeline changed is complete only on the new one. */
+export function timelineOfSegment(history: History, segment: number): number {
+  return history.forks.find(({ lsn }) => segment < segmentAt(history, lsn))?.timeline ?? history.timeline;
+}
+
+export interface Reach {
+  /** The first segment that the archive lacks. */
+  readonly segment: number;
+  /** When the one before it was archived, or null if there is none. */
+  readonly archivedAtMs: Millis | null;
+  /** True if the archive has later WAL of this history. */
+  readonly isGap: boolean;
+}
+
+/** How far recovery from `backup` can get. */
+export function reachOf(history: History, backup: BackupSet): Reach {
+  const { segments } = history.database;
+  let segment = segmentAt(history, backup.startLsn);
+  let archivedAtMs: Millis | null = null;
+  for (; ; segment += 1) {
+    const atMs = segments.get(timelineOfSegment(history, segment))?.get(segment);
+    if (atMs === undefined) break;
+    archivedAtMs = atMs;
+  }
+  const isGap = [...(segments.get(history.timeline)?.keys() ?? [])].some((later) => later > segment);
+  return { segment, archivedAtMs, isGap };
+}
+
+/** The oldest backup from which recovery reaches the end of the archive. */
+export function oldestRecoverable(history: History): BackupSet | undefined {
+  return backupsOn(history).find((backup) => {
+    const { isGap, archivedAtMs } = reachOf(history, backup);
+    return !isGap && archivedAtMs !== null;
+  });
+}

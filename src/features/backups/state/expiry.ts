@@ -1,0 +1,61 @@
+/** Decides which backups are removed. A full backup takes those that build on it along. */
+import type { Millis } from "../../../raft/types.js";
+import { type BackupSet, backupsOn, type History, type RepositoryContents } from "./contents.js";
+import { restorableBackups } from "./listing.js";
+import type { Keep } from "./policy.js";
+
+export interface Retention {
+  readonly keep: Keep;
+  /** False while `keep` is only the default. */
+  readonly isChosen: boolean;
+  /** The newest full backup that the cluster has accepted. A later one may be a replaced primary's. */
+  readonly accepted: string | null;
+  /** The last backup that passed a verification, if the cluster relies on those. */
+  readonly verified: string | null;
+}
+
+export interface Expiry {
+  /** Labels of full backups, oldest first. */
+  readonly expired: readonly string[];
+  /** Those that stay only because pg_replica did not take them. */
+  readonly foreign: readonly string[];
+}
+
+/** How long the history that a restore or an upgrade has left stays restorable. */
+export const undoMs = 7 * 86_400_000;
+
+const fullOf = (label: string) => label.replace(/_.*/, "");
+
+/** Returns null if the repository lacks the accepted backup, and nothing may be removed. */
+export function chooseExpiry(contents: RepositoryContents, retention: Retention, nowMs: Millis): Expiry | null {
+  const { keep, isChosen, accepted, verified } = retention;
+  const { databases, branches } = contents;
+  const backups = databases.flatMap((database) => database.backups);
+  const fulls = backups.filter(({ kind }) => kind === "full");
+  const restorable = restorableBackups(contents).filter(({ kind }) => kind === "full");
+  const counted = restorable.slice(0, restorable.findIndex(({ label }) => label === accepted) + 1);
+  if (counted.length === 0) return null;
+  const oldestKept =
+    keep.unit === "days"
+      ? counted.findLast(({ stoppedAtMs }) => stoppedAtMs < nowMs - keep.amount * 86_400_000)
+      : counted.at(-keep.amount);
+
+  const isSound = ({ label }: BackupSet) => !databases.some(({ damaged }) => damaged?.includes(label));
+  /** The last sound backup that is on all of these histories, or else the last one. */
+  const bestOn = (...histories: readonly History[]) => {
+    const shared = counted.filter((backup) => histories.every((history) => backupsOn(history).includes(backup)));
+    return (shared.findLast(isSound) ?? shared.at(-1))?.label;
+  };
+  const forUndoing = branches.flatMap((left, index) => {
+    const next = branches[index + 1];
+    return next !== undefined && nowMs - next.startedAtMs < undoMs ? [bestOn(left), bestOn(left, next)] : [];
+  });
+  const needed = [bestOn(), bestOn(...branches.slice(-1)), ...forUndoing, verified && fullOf(verified)];
+  const surplus = fulls
+    .slice(0, oldestKept === undefined ? 0 : fulls.indexOf(oldestKept))
+    .map(({ label }) => label)
+    .filter((label) => !needed.includes(label));
+  const isForeign = (full: string) =>
+    !isChosen && backups.some(({ label, job }) => job === null && fullOf(label) === full);
+  return { expired: surplus.filter((label) => !isForeign(label)), foreign: surplus.filter(isForeign) };
+}

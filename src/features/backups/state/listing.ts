@@ -1,0 +1,69 @@
+/** What can be restored from a repository. */
+import { compareLsn } from "../../../control/values/lsn.js";
+import {
+  type BackupSet,
+  backupsOn,
+  type History,
+  oldestRecoverable,
+  type RepositoryContents,
+  reachOf,
+  segmentStart,
+} from "./contents.js";
+import type { Range } from "./record.js";
+import { formatTime } from "./time.js";
+
+/** The period in which every moment can be restored. The end is when the last segment was archived. */
+export function rangeOf(history: History): Range | null {
+  const oldest = oldestRecoverable(history);
+  if (oldest === undefined) return null;
+  const fromMs = oldest.stoppedAtMs;
+  return { fromMs, untilMs: Math.max(fromMs, reachOf(history, oldest).archivedAtMs ?? 0) };
+}
+
+/** The backups that belong to a branch, and have the WAL that makes them consistent. Oldest first. */
+export function restorableBackups({ databases, branches }: RepositoryContents): BackupSet[] {
+  const hasWal = (history: History, backup: BackupSet) =>
+    compareLsn(segmentStart(history, reachOf(history, backup).segment), backup.stopLsn) >= 0;
+  const found = new Set(branches.flatMap((branch) => backupsOn(branch).filter((backup) => hasWal(branch, backup))));
+  return databases.flatMap(({ backups }) => backups.filter((backup) => found.has(backup)));
+}
+
+export function describeDamage(label: string): string {
+  return `backup ${label} contains pages with invalid checksums`;
+}
+
+export function listContents(contents: RepositoryContents) {
+  const { databases, branches } = contents;
+  const restorable = new Set(restorableBackups(contents));
+  const warnings = databases.flatMap(({ backups: sets, damaged = [], incomplete = [] }) => [
+    ...incomplete.map((label) => `backup ${label} cannot be restored: files that it needs have been removed`),
+    ...sets
+      .filter((backup) => !restorable.has(backup))
+      .map(({ label }) => `backup ${label} is not listed: it lacks its WAL, or is not of the cluster's history`),
+    ...damaged.map(describeDamage),
+  ]);
+  const backups = databases.flatMap(({ major, backups: sets }) =>
+    sets
+      .filter((backup) => restorable.has(backup))
+      .map(({ label, kind, stoppedAtMs, timeline, stopLsn, bytes, storedBytes }) => ({
+        label,
+        type: kind,
+        finished: formatTime(stoppedAtMs),
+        postgresql: major,
+        timeline,
+        stop_lsn: stopLsn,
+        bytes,
+        stored_bytes: storedBytes,
+      })),
+  );
+  const recoverable = branches.flatMap((branch, index) => {
+    const range = rangeOf(branch);
+    if (range === null) return [];
+    // A time belongs to the branch that was the cluster's then.
+    const fromMs = index === 0 ? range.fromMs : Math.max(range.fromMs, Math.ceil(branch.startedAtMs / 1000) * 1000);
+    return [
+      { timeline: branch.timeline, from: formatTime(fromMs), until: formatTime(Math.max(fromMs, range.untilMs)) },
+    ];
+  });
+  return { backups, recoverable, warnings };
+}

@@ -1,0 +1,163 @@
+/**
+ * Chooses the backup and the timeline for a restore. Left to themselves, pgBackRest and PostgreSQL take the newest of each,
+ * which after an earlier restore silently gives the data of another branch.
+ */
+
+import * as c from "../../../control/values/check.js";
+import { compareLsn, type Lsn } from "../../../control/values/lsn.js";
+import type { Millis } from "../../../raft/types.js";
+import {
+  type BackupSet,
+  type Branch,
+  backupsOn,
+  type History,
+  type RepositoryContents,
+  reachOf,
+  segmentAt,
+  segmentStart,
+  timelineAt,
+} from "./contents.js";
+import { BackupError } from "./errors.js";
+import { backupKinds } from "./record.js";
+import { checkTarget, describeTarget, type RestoreTarget } from "./target.js";
+import { formatTime } from "./time.js";
+
+/** Where recovery stops. A restore point or a backup has been replaced by its position. */
+export type Stop = Exclude<RestoreTarget, { kind: "name" | "backup" }>;
+
+export interface RestorePlan {
+  readonly backup: BackupSet;
+  /** Recovery follows the history of this timeline. */
+  readonly timeline: number;
+  readonly stop: Stop;
+  /** The end of the WAL that recovery could reach when the plan was made. */
+  readonly archivedToLsn: Lsn;
+  readonly major: number;
+  readonly systemIdentifier: string;
+  readonly superuser: string;
+  /** The highest timeline in the repository. */
+  readonly newestTimeline: number;
+}
+
+export const checkRestorePlan = c.object<RestorePlan>({
+  backup: c.object<BackupSet>({
+    label: c.name,
+    kind: c.oneOf(...backupKinds),
+    timeline: c.integer(1),
+    startLsn: c.name,
+    stopLsn: c.name,
+    stoppedAtMs: c.millis,
+    bytes: c.integer(0),
+    storedBytes: c.integer(0),
+    job: c.nullable(c.text),
+  }),
+  timeline: c.integer(1),
+  stop: c.where(
+    checkTarget,
+    ({ kind }) => kind !== "name" && kind !== "backup",
+    "a time, a position or the end",
+  ) as c.Check<Stop>,
+  archivedToLsn: c.name,
+  major: c.integer(1),
+  systemIdentifier: c.name,
+  superuser: c.name,
+  newestTimeline: c.integer(1),
+});
+
+/** The archive's file times come from the storage's clock. */
+const clockToleranceMs = 60_000;
+const listHint = '"pg_replica backup list" shows what can be restored.';
+export const earlierBackupHint =
+  'If that backup is damaged, a restore can start from an earlier one with --backup; see "pg_replica backup list".';
+
+/**
+ * @param chosen the history of the timeline that the operator named, if any
+ * @param label the backup that the operator named, if any
+ * @throws BackupError
+ */
+export function choosePlan(
+  contents: RepositoryContents,
+  stop: Stop,
+  nowMs: Millis,
+  chosen?: History,
+  label?: string,
+): RestorePlan {
+  if (stop.kind === "time" && stop.atMs > nowMs) throw unreachable(stop, "that time is in the future", "");
+  const history = chosen ?? undisputed(historyFor(contents, stop));
+  if (history === undefined) throw unreachable(stop, "the repository has no backup");
+  const backups = backupsOn(history);
+  const backup = backups.findLast((one) => precedes(one, stop) && one.label === (label ?? one.label));
+  if (backup === undefined && label !== undefined)
+    throw unreachable(stop, `the history of timeline ${history.timeline} has no backup "${label}" before it`);
+  if (backup === undefined) {
+    const [oldest] = backups;
+    if (oldest === undefined) throw unreachable(stop, `timeline ${history.timeline} has no backup`);
+    throw unreachable(stop, `the oldest backup ended at ${formatTime(oldest.stoppedAtMs)} (${oldest.stopLsn})`);
+  }
+  const archivedToLsn = requireWal(history, backup, stop);
+  return planFrom(history, backup, { stop, archivedToLsn, newestTimeline: contents.newestTimeline });
+}
+
+export function planFrom(
+  { database, timeline }: History,
+  backup: BackupSet,
+  rest: Pick<RestorePlan, "stop" | "archivedToLsn" | "newestTimeline">,
+): RestorePlan {
+  const { major, systemIdentifier, superuser } = database;
+  return { backup, timeline, major, systemIdentifier, superuser, ...rest };
+}
+
+function undisputed(branch: Branch | undefined): History | undefined {
+  if (branch?.rival === undefined) return branch;
+  const message = `two clusters have written to this repository: the original on timeline ${branch.rival}, and one that was made from it on timeline ${branch.timeline}`;
+  throw new BackupError("ambiguous-target", message, "Choose one with --timeline.");
+}
+
+function historyFor({ branches }: RepositoryContents, stop: Stop): Branch | undefined {
+  if (stop.kind === "latest") return branches.at(-1);
+  if (stop.kind === "time") return branches.findLast(({ startedAtMs }) => startedAtMs <= stop.atMs) ?? branches[0];
+  const reaching = branches.filter((branch) => {
+    const backup = backupsOn(branch).findLast((one) => precedes(one, stop));
+    return backup !== undefined && segmentAt(branch, stop.lsn) < reachOf(branch, backup).segment;
+  });
+  const timelines = [...new Set(reaching.map((branch) => timelineAt(branch, stop.lsn)))];
+  if (timelines.length <= 1) return reaching.at(-1) ?? branches.at(-1);
+  const message = `WAL position ${stop.lsn} exists on timelines ${timelines.join(" and ")}, with different data`;
+  throw new BackupError("ambiguous-target", message, "Choose one with --timeline, or specify a time.");
+}
+
+function precedes(backup: BackupSet, stop: Stop): boolean {
+  if (stop.kind === "time") return backup.stoppedAtMs <= stop.atMs;
+  return stop.kind === "latest" || compareLsn(backup.stopLsn, stop.lsn) <= 0;
+}
+
+/** Returns the end of the usable WAL. Only recovery can tell whether a commit follows a time in the last segments. */
+function requireWal(history: History, backup: BackupSet, stop: Stop): Lsn {
+  const { segment, archivedAtMs, isGap } = reachOf(history, backup);
+  const end = segmentStart(history, segment);
+  const limit = `the archive ${isGap ? "has a gap" : "ends"} at ${end}`;
+  if (archivedAtMs === null || compareLsn(end, backup.stopLsn) < 0) {
+    throw unreachable(stop, `${limit}, before the end of backup ${backup.label}`);
+  }
+  if (stop.kind === "latest" && !history.database.segments.has(history.timeline)) {
+    const hint = "Wait for the archiver, or choose an earlier timeline with --timeline.";
+    throw unreachable(stop, `no WAL of timeline ${history.timeline} has been archived`, hint);
+  }
+  const isBeyond =
+    stop.kind === "time"
+      ? stop.atMs > archivedAtMs + clockToleranceMs
+      : stop.kind === "lsn"
+        ? compareLsn(stop.lsn, end) >= 0
+        : isGap;
+  if (isBeyond) throw unreachable(stop, `${limit}, which was archived at ${formatTime(archivedAtMs)}`);
+  return end;
+}
+
+export function unreachable(target: RestoreTarget, cause: string, hint = listHint): BackupError {
+  return new BackupError("unreachable-target", `cannot restore to ${describeTarget(target)}: ${cause}`, hint);
+}
+
+export function describePlan({ backup, timeline, stop }: RestorePlan): string {
+  const taken = formatTime(backup.stoppedAtMs);
+  return `restore backup ${backup.label} of ${taken}, and replay timeline ${timeline} up to ${describeTarget(stop)}`;
+}

@@ -1,0 +1,86 @@
+/** The section "backup" of the cluster configuration. */
+
+import * as c from "../../../control/values/check.js";
+import { parseDurationMs } from "../../../control/values/quantity.js";
+import type { Millis } from "../../../raft/types.js";
+
+/** As the operator wrote it. */
+export interface BackupPolicy {
+  readonly full_every?: string;
+  readonly incremental_every?: string;
+  readonly verify_every?: string;
+  /** One instant of the schedule in UTC, such as "sun 02:00". The intervals count from there. */
+  readonly at?: string;
+  /** A number of full backups, or of days. */
+  readonly keep?: string;
+  /** Where verifications restore to. */
+  readonly scratch_directory?: string;
+}
+
+export const defaultPolicy = {
+  full_every: "7d",
+  incremental_every: "1d",
+  verify_every: "off",
+  at: "sun 00:00",
+  keep: "2",
+} as const;
+
+const setting = c.optional(c.text);
+const policyFields = {
+  full_every: setting,
+  incremental_every: setting,
+  verify_every: setting,
+  at: setting,
+  keep: setting,
+  scratch_directory: setting,
+};
+export const checkBackupPolicy = c.object<BackupPolicy>(policyFields);
+export const backupPolicyKeys: readonly string[] = Object.keys(policyFields);
+
+/** Returns infinity for "off", and null for invalid text. A number needs a unit. */
+export function parseInterval(text: string): Millis | null {
+  if (text.toLowerCase() === "off") return Number.POSITIVE_INFINITY;
+  const ms = /[a-z]\s*$/i.test(text) ? parseDurationMs(text, "s") : null;
+  return ms !== null && ms >= 1000 ? ms : null;
+}
+
+/** The epoch was a Thursday. */
+const weekdays = ["thu", "fri", "sat", "sun", "mon", "tue", "wed"];
+
+/** Returns the first such instant after the epoch, or null. */
+export function parseAnchor(text: string): Millis | null {
+  const [, day = "sun", hour, minute] = /^(?:([a-z]{3}) +)?([01]?\d|2[0-3]):([0-5]\d)$/.exec(text.toLowerCase()) ?? [];
+  if (hour === undefined || !weekdays.includes(day)) return null;
+  return ((weekdays.indexOf(day) * 24 + Number(hour)) * 60 + Number(minute)) * 60_000;
+}
+
+export interface Keep {
+  readonly amount: number;
+  readonly unit: "backups" | "days";
+}
+
+export function parseKeep(text: string): Keep | null {
+  const [, amount, days] = /^([1-9]\d{0,4}) *(d|days?)?$/i.exec(text) ?? [];
+  return amount === undefined ? null : { amount: Number(amount), unit: days === undefined ? "backups" : "days" };
+}
+
+export interface Schedule {
+  readonly fullMs: Millis;
+  readonly incrementalMs: Millis;
+  readonly verifyMs: Millis;
+  readonly anchorMs: Millis;
+  readonly keep: Keep;
+}
+
+/** A value that only a later release understands turns its job off, or keeps every backup. */
+export function scheduleOf(policy: BackupPolicy | undefined): Schedule {
+  const { full_every, incremental_every, verify_every, at, keep } = { ...defaultPolicy, ...policy };
+  const interval = (text: string) => parseInterval(text) ?? Number.POSITIVE_INFINITY;
+  return {
+    fullMs: interval(full_every),
+    incrementalMs: interval(incremental_every),
+    verifyMs: interval(verify_every),
+    anchorMs: parseAnchor(at) ?? 0,
+    keep: parseKeep(keep) ?? { amount: 99_999, unit: "backups" },
+  };
+}

@@ -1,0 +1,74 @@
+/**
+ * Lists, reads and writes the files in a repository's archive. pgBackRest archives a file of any name, encrypts it like the
+ * WAL, and lets it be replaced unless it is a segment. That is how pg_replica's own small files get there.
+ */
+
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
+import { type Repository, readConfig, renderConfig } from "../process/config-file.js";
+import type { RepositorySettings } from "../state/repository.js";
+import { pgbackrest, type RunOptions } from "./pgbackrest.js";
+
+export interface ArchivedFile {
+  readonly name: string;
+  readonly atMs: number;
+}
+
+function pathOf(repository: Repository, archiveId: string): string {
+  return `archive/${readConfig(repository).stanza}/${archiveId}`;
+}
+
+/** @param recurse whether to include the segments, which are in subdirectories */
+export async function listArchive(
+  repository: Repository,
+  archiveId: string,
+  { recurse, ...run }: RunOptions & { readonly recurse: boolean },
+): Promise<ArchivedFile[]> {
+  const args = ["repo-ls", "--output=json", ...(recurse ? ["--recurse"] : []), pathOf(repository, archiveId)];
+  const entries: Record<string, { type: string; time?: number }> = JSON.parse(await pgbackrest(repository, args, run));
+  return Object.entries(entries).flatMap(([path, { type, time = 0 }]) =>
+    type === "file" ? [{ name: basename(path), atMs: time * 1000 }] : [],
+  );
+}
+
+/** Not for segments, which are compressed. */
+export function readArchived(
+  repository: Repository,
+  archiveId: string,
+  name: string,
+  run?: RunOptions,
+): Promise<string> {
+  return pgbackrest(repository, ["repo-get", `${pathOf(repository, archiveId)}/${name}`], run);
+}
+
+/** Writes to the archive of the newest database, which must be the one in the configured data directory. */
+export function writeArchived(repository: Repository, name: string, text: string, run?: RunOptions): Promise<void> {
+  return withScratch(async (directory) => {
+    await writeFile(join(directory, name), text);
+    await pgbackrest(repository, ["archive-push", join(directory, name)], run);
+  });
+}
+
+/** Calls `use` with a private temporary directory. */
+export async function withScratch<T>(use: (directory: string) => Promise<T>): Promise<T> {
+  const directory = await mkdtemp(join(tmpdir(), "pg_replica-"));
+  try {
+    return await use(directory);
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+/** Reaches a repository that this machine has no configuration file for. */
+export function withRepository<T>(
+  settings: RepositorySettings,
+  pgdata: string,
+  use: (repository: Repository) => Promise<T>,
+): Promise<T> {
+  return withScratch(async (directory) => {
+    const configFile = join(directory, "pgbackrest.conf");
+    await writeFile(configFile, renderConfig(settings, { pgdata }, directory), { mode: 0o600 });
+    return use({ configFile });
+  });
+}

@@ -1,0 +1,44 @@
+/** Makes a database of its own from the repository. */
+
+import { parseList, readStartSettings } from "../../../postgres/checks/settings.js";
+import { formatLibraries, namesLibrary } from "../../../postgres/config/settings.js";
+import type { Bytes } from "../../../postgres/server/tools.js";
+import type { Repository } from "../process/config-file.js";
+import type { RestorePlan } from "../state/plan.js";
+import { restoreOutsideFiles } from "./outside-files.js";
+import { type RecoveredCopy, type RecoveryOptions, recoverCopy } from "./recovery.js";
+import type { Reached } from "./replay.js";
+import { restoreFiles } from "./restore.js";
+
+export interface CopyOptions extends Omit<RecoveryOptions, "onProgress"> {
+  readonly onProgress?: (step: "restore" | "replay", progress: Bytes) => void;
+  /** Runs when the copy accepts writes. */
+  readonly change?: (copy: RecoveredCopy) => Promise<void>;
+}
+
+/** Restores, recovers and promotes. Leaves a data directory that was shut down cleanly. @throws BackupError */
+export async function makeCopy(repository: Repository, plan: RestorePlan, options: CopyOptions): Promise<Reached> {
+  const { onProgress, change } = options;
+  await restoreFiles(repository, plan, { ...options, onProgress: (progress) => onProgress?.("restore", progress) });
+  await restoreOutsideFiles(repository, plan, options.directory, { signal: options.signal });
+  const copy = await recoverCopy(repository, plan, {
+    ...options,
+    libraries: options.libraries ?? (await librariesIn(options.directory)),
+    onProgress: (progress) => onProgress?.("replay", progress),
+  });
+  try {
+    await copy.promote();
+    await change?.(copy);
+  } catch (error) {
+    await copy.stop().catch(() => undefined);
+    throw error;
+  }
+  await copy.stop();
+  return copy.reached;
+}
+
+/** The libraries that a server's tables and indexes may need, which are all but pg_replica's. */
+export async function librariesIn(pgdata: string, configFile = `${pgdata}/postgresql.conf`): Promise<string> {
+  const { values } = await readStartSettings({ pgdata, configFile });
+  return formatLibraries(parseList(values.get("shared_preload_libraries") ?? "").filter((name) => !namesLibrary(name)));
+}

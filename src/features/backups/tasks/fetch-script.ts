@@ -1,0 +1,65 @@
+/** The restore_command of a private recovery. */
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { Repository } from "../process/config-file.js";
+import { commonArguments, programDirectory } from "./pgbackrest.js";
+
+/** In the copy, so that a fetched segment is on the same file system as pg_wal. */
+export const workDirectory = "pg_replica.recovery";
+/** The script logs this and the name of each segment that recovery asks for. */
+export const fetchingPrefix = "fetching segment ";
+/** It logs this and the name of a segment that it has left in the work directory, because it creates a tablespace. */
+export const heldPrefix = "holding segment ";
+
+const quote = (word: string) => `'${word.replaceAll("'", "'\\''")}'`;
+
+/**
+ * A record that begins in one segment and ends in the next is in the dump of neither. This keeps the previous segment, under
+ * the same timeline, and reads the pages around the boundary. A record that has been redirected has no location. pg_waldump
+ * would wait 5 s for a missing segment.
+ */
+const refuseSplitRecord = (waldump: string) => `place=\${1#????????}
+ln -f "$file" "$work/recent/00000001$place" || exit 255
+size=$(wc -c <"$file")
+start=$(((0x\${place%????????} << 32) + 0x\${place#????????} * size))
+lsn() { printf %X/%X $(($1 >> 32)) $(($1 & 0xFFFFFFFF)); }
+previous=$(printf 00000001%08X%08X $(((start - 1) >> 32)) $((((start - 1) & 0xFFFFFFFF) / size)))
+if [ -e "$work/recent/$previous" ]; then
+  case $(${waldump} -p "$work/recent" -s "$(lsn $((start - 8192)))" -e "$(lsn $((start + 4096)))" 2>/dev/null) in
+    *'desc: CREATE '*' "/'*)
+      echo "ERROR: cannot safely replay the CREATE TABLESPACE at $(lsn $start); choose an earlier target, or a later backup" >&2
+      exit 255 ;;
+  esac
+fi
+for kept in "$work"/recent/*; do [ "$kept" = "$work/recent/00000001$place" ] || rm "$kept"; done`;
+
+/**
+ * Writes the script, and returns the command. PostgreSQL takes any exit status up to 125 for the end of the archive, so a
+ * repository that fails would otherwise end recovery early, with no error. It asks for a missing segment again on each
+ * earlier timeline, where the same position holds WAL that a failover or restore has discarded.
+ */
+export function installFetchScript(repository: Repository, directory: string, bindir: string): string {
+  const options = [...commonArguments(repository), `--pg1-path=${directory}`, "--no-archive-async"];
+  const program = [join(programDirectory(), "pgbackrest"), ...options].map(quote).join(" ");
+  const waldump = `${quote(join(bindir, "pg_waldump"))} -r Tablespace`;
+  const script = `work=${quote(join(directory, workDirectory))}
+file=$work/$1
+case $1 in *.history) ;; *) echo "${fetchingPrefix}$1" >&2 ;; esac
+missing=$work/missing.\${1#????????}
+case $1 in *.history) ;; *) if [ -e "$missing" ] && [ "$(cat "$missing")" != "$1" ]; then exit 1; fi ;; esac
+if [ -e "$file.redirected" ]; then cp "$file.redirected" "$file" || exit 255; else
+  ${program} --log-level-console=off --log-level-stderr=error archive-get "$1" "$file"
+  case $? in 0) ;; 1) echo "$1" >"$missing" || exit 255; exit 1 ;; *) exit 255 ;; esac
+  case $1 in *.history) mv "$file" "$2" || exit 255; exit ;; esac
+  records=$(${waldump} "$file" 2>/dev/null)
+  if [ $? -gt 1 ]; then echo "ERROR: could not run pg_waldump" >&2; exit 255; fi
+  case $records in *'desc: CREATE '*) echo "${heldPrefix}$1" >&2; exit 255 ;; esac
+fi
+${refuseSplitRecord(waldump)}
+mv "$file" "$2" || exit 255
+`;
+  rmSync(join(directory, workDirectory), { recursive: true, force: true });
+  mkdirSync(join(directory, workDirectory, "recent"), { recursive: true, mode: 0o700 });
+  writeFileSync(join(directory, workDirectory, "fetch"), script);
+  return `/bin/sh ${workDirectory}/fetch %f "%p"`;
+}

@@ -1,0 +1,187 @@
+/**
+ * Runs pgBackRest. Secrets reach it only through its configuration file. A command may take any time while it makes progress,
+ * so callers set no deadlines. Those that must fail quickly call `requireAnswer` first.
+ */
+import { accessSync, constants } from "node:fs";
+import { delimiter, isAbsolute, join } from "node:path";
+import { hidden } from "../../../control/config/secrets.js";
+import { stallVariable } from "../../../postgres/server/stall-guard.js";
+import { runTool, ToolError } from "../../../postgres/server/tools.js";
+import { type Repository, readConfig } from "../process/config-file.js";
+import { BackupError } from "../state/errors.js";
+import { isSecretOption } from "../state/repository.js";
+
+export interface RunOptions {
+  readonly signal?: AbortSignal | undefined;
+  /** See `ToolOptions`. */
+  readonly lockFd?: number | undefined;
+  /** Receives each of pgBackRest's warnings, also if the command then fails. */
+  readonly onWarning?: ((warning: string) => void) | undefined;
+}
+
+interface Run extends RunOptions {
+  readonly environment?: Readonly<Record<string, string | undefined>>;
+  /** Fails on an option in the configuration file that pgBackRest would only warn of. */
+  readonly isStrict?: boolean;
+  /** Replaces the usual limit on time without progress. */
+  readonly stallLimitMs?: number;
+  /** Receives the percentage of the files' bytes that has been copied. */
+  readonly onPercent?: ((percent: number) => void) | undefined;
+}
+
+const tool = "pgbackrest";
+const installHint = 'Install it on every data node, for example with "apt install pgbackrest".';
+/** The first version with annotations, by which a job recognizes its backup. */
+const oldestVersion = "2.41";
+const versionForMajor: Readonly<Record<number, string>> = { 16: "2.46", 17: "2.53.1", 18: "2.55" };
+
+/** The directory in PATH that has the program. @throws BackupError */
+export function programDirectory(): string {
+  const found = (process.env.PATH ?? "").split(delimiter).find((directory) => {
+    try {
+      accessSync(join(directory, tool), constants.X_OK);
+      return isAbsolute(directory);
+    } catch {
+      return false;
+    }
+  });
+  if (found !== undefined) return found;
+  throw new BackupError("no-pgbackrest", "pgBackRest is not installed, or not in PATH", installHint);
+}
+
+/** Returns null if the installed pgBackRest works with that major version of PostgreSQL. */
+export async function whyUnsupported(major: number): Promise<string | null> {
+  try {
+    const [line = ""] = await runTool({ bindir: programDirectory(), tool, args: ["version"] });
+    return whyTooOld(/\d+(\.\d+)+/.exec(line)?.[0] ?? "0", major);
+  } catch (error) {
+    if (error instanceof BackupError || error instanceof ToolError) return error.message;
+    throw error;
+  }
+}
+
+export function whyTooOld(version: string, major: number): string | null {
+  const needed = versionForMajor[major] ?? oldestVersion;
+  if (version.localeCompare(needed, "en", { numeric: true }) >= 0) return null;
+  return `pgBackRest ${version} is too old; PostgreSQL ${major} needs ${needed} or later`;
+}
+
+/** @throws BackupError */
+export async function requireSupported(major: number): Promise<void> {
+  const problem = await whyUnsupported(major);
+  if (problem === null) return;
+  throw new BackupError("no-pgbackrest", problem, "Install a current pgBackRest package on every data node.");
+}
+
+/** The options with which every command begins. */
+export function commonArguments(repository: Repository): string[] {
+  return [`--config=${repository.configFile}`, `--stanza=${readConfig(repository).stanza}`];
+}
+
+/** Unsets the inherited variables that would override the configuration file, or redirect the login. */
+export function cleanEnvironment(): Record<string, undefined> {
+  const inherited = Object.keys(process.env).filter((name) => /^PG(?!PASSFILE$)[A-Z]/.test(name));
+  return Object.fromEntries(inherited.map((name) => [name, undefined]));
+}
+
+/** Returns the standard output, unless the command reports progress there. @throws BackupError */
+export async function pgbackrest(repository: Repository, args: readonly string[], run: Run = {}): Promise<string> {
+  const { signal, lockFd, onPercent, onWarning, stallLimitMs } = run;
+  const output: string[] = [];
+  const warnings = new Set<string>();
+  const noteWarning = (line: string) => {
+    const warning = /^(?:P\d+ +)?WARN: (.*)/.exec(line)?.[1];
+    if (warning === undefined || warnings.has(warning)) return;
+    warnings.add(warning);
+    onWarning?.(withoutSecrets(repository, warning));
+  };
+  const onOutput = (line: string) => {
+    if (onPercent === undefined) return void output.push(line);
+    const percent = /, (\d+\.\d+)%\)/.exec(line)?.[1];
+    if (percent === undefined) noteWarning(line);
+    else onPercent(Number(percent));
+  };
+  // Only the last lines of standard error are kept, so a command with a line for each file warns on standard output.
+  const [console, stderr] = onPercent ? ["detail", "error"] : ["off", "warn"];
+  const logging = [`--log-level-console=${console}`, `--log-level-stderr=${stderr}`, "--no-log-timestamp"];
+  const outcome = await runTool({
+    bindir: programDirectory(),
+    tool,
+    args: [...commonArguments(repository), ...logging, ...args],
+    // A background process would work on the queue of the node's own server.
+    environment: { ...cleanEnvironment(), PGBACKREST_ARCHIVE_ASYNC: "n", ...run.environment },
+    cwd: "/",
+    onOutput,
+    ...(signal && { signal }),
+    ...(lockFd !== undefined && { lockFd }),
+    ...(stallLimitMs !== undefined && { stallLimitMs }),
+  }).catch((error: unknown) => (error instanceof ToolError ? error : Promise.reject(error)));
+  for (const line of outcome instanceof ToolError ? outcome.lastLines : outcome) noteWarning(line);
+  const ignored = [...warnings].map((line) => /^configuration file contains (.*)/.exec(line)?.[1]).find(Boolean);
+  if (run.isStrict && ignored) throw new BackupError("bad-repository", `pgBackRest rejects an option: ${ignored}`);
+  if (outcome instanceof ToolError) throw commandFailure(repository, args, outcome);
+  return output.join("\n");
+}
+
+/**
+ * Makes one small request. pgBackRest would retry for minutes before it reports, for example, an untrusted certificate.
+ * @throws BackupError if the repository refuses, or is silent for `answerMs`
+ */
+export async function requireAnswer(repository: Repository, answerMs = 15_000, run: RunOptions = {}): Promise<void> {
+  const path = `backup/${readConfig(repository).stanza}/backup.info`;
+  const args = ["repo-get", "--raw", "--ignore-missing", `--io-timeout=${Math.ceil(answerMs / 3000)}`, path];
+  await pgbackrest(repository, args, { ...run, stallLimitMs: answerMs }).catch((error: unknown) => {
+    // This is the answer that there is no such file.
+    if (!(error instanceof BackupError && /exited with status 1\b/.test(error.message))) throw error;
+  });
+}
+
+function commandFailure(repository: Repository, args: readonly string[], error: ToolError): BackupError {
+  const [command = "", file] = args.filter((one) => !one.startsWith("-"));
+  const [ending = ""] = error.message.split("; last output");
+  const idle = /after (\S+ s) without progress/.exec(ending)?.[1];
+  if (idle === undefined) {
+    const first = error.lastLines.findIndex((line) => /ERROR: /.test(line));
+    const said = first < 0 ? ending : error.lastLines.slice(first).join("\n");
+    return failure(repository, `pgbackrest ${command === "help" ? `${file} would fail` : `${command} failed`}`, said);
+  }
+  const { options } = readConfig(repository);
+  const place = `the backup repository at ${options.get("repo1-s3-endpoint") ?? options.get("repo1-path")}`;
+  const message = ["backup", "restore"].includes(command)
+    ? `pgbackrest ${command} has copied nothing between this node and ${place} for ${idle}`
+    : `${place} has not answered for ${idle} (pgbackrest ${[command, file].join(" ").trim()})`;
+  const hint = `Check the storage, and the network between this node and it. ${stallVariable} changes the limit.`;
+  return new BackupError("backup-failed", message, hint);
+}
+
+const hints: ReadonlyArray<readonly [RegExp, string]> = [
+  [/unable to verify certificate/, "For a private CA, add --option repo1-storage-ca-file=FILE."],
+  [/NoSuchBucket/, "Create the bucket, or correct --repo."],
+  [/failed with 40[13]/, "Check the access key, its secret and its permissions."],
+  [/No space left|quota exceeded/, 'If it is the repository that is full, enlarge it or lower "backup.keep".'],
+];
+
+/** Condenses an error of pgBackRest, which for a cloud service includes the whole request and response. */
+export function failure(repository: Repository, what: string, said: string): BackupError {
+  // A wrong passphrase yields random bytes, which pgBackRest would quote.
+  if (/unable to load info file/.test(said) && /FormatError|CryptoError: (cipher header|unable to flush)/.test(said)) {
+    const cause = !readConfig(repository).options.has("repo1-cipher-pass")
+      ? "it is encrypted and no passphrase was given"
+      : /cipher header invalid/.test(said)
+        ? "a passphrase was given but it is not encrypted"
+        : "the passphrase is wrong";
+    const hint = "Use --passphrase-file as when the repository was created. Quotes count as part of the passphrase.";
+    const message = `could not read the repository: ${cause}, or else its info files are damaged`;
+    return new BackupError("backup-failed", message, hint);
+  }
+  const [head = ""] = said.replace(/^.*ERROR: \[\d+\]:/, "").split(/\n\s*(?:\*\*\*|P\d+ |ERROR: |\[RETRY)/);
+  const answer = ["Code", "Message"].flatMap((tag) => new RegExp(`<${tag}>([^<]+)<`).exec(said)?.[1] ?? []).join(": ");
+  const cause = [...head.split("\n").slice(0, 4), answer].join(" ").replace(/\s+/g, " ").trim();
+  const hint = hints.find(([pattern]) => pattern.test(cause))?.[1];
+  return new BackupError("backup-failed", withoutSecrets(repository, `${what}: ${cause}`), hint);
+}
+
+export function withoutSecrets(repository: Repository, text: string): string {
+  const secrets = [...readConfig(repository).options].filter(([name]) => isSecretOption(name));
+  return secrets.reduce((rest, [, value]) => rest.replaceAll(value, hidden), text);
+}

@@ -1,0 +1,123 @@
+/** Turns an operator's target into a plan. This only reads the repository. */
+
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import { describeError } from "../../../control/errors.js";
+import type { Lsn } from "../../../control/types.js";
+import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
+import { segmentName } from "../../../postgres/prepare/wal-chain.js";
+import { readControlFile } from "../../../postgres/server/control-file.js";
+import type { Repository } from "../process/config-file.js";
+import { backupsOn, type History, segmentAt, segmentStart, timelineOfSegment } from "../state/contents.js";
+import { choosePlan, type RestorePlan, type Stop, unreachable } from "../state/plan.js";
+import type { RestoreTarget, Wish } from "../state/target.js";
+import { withScratch } from "./archive-files.js";
+import { type ReadOptions, readContents } from "./contents.js";
+import { pgbackrest, requireAnswer } from "./pgbackrest.js";
+import { dumpRecords } from "./wal-records.js";
+
+export interface PlanOptions extends ReadOptions, Omit<Wish, "target"> {
+  /** The timeline of the cluster's last primary. */
+  readonly presentTimeline?: number | undefined;
+  /** Any copy of the database, and its binaries. Only the search for a restore point needs them. */
+  readonly pgdata: string;
+  readonly bindir: string;
+}
+
+/** @throws BackupError */
+export async function planRestore(
+  repository: Repository,
+  target: RestoreTarget,
+  options: PlanOptions,
+): Promise<RestorePlan> {
+  const { signal, clusterId, presentTimeline } = options;
+  await requireAnswer(repository, undefined, { signal });
+  const contents = await readContents(repository, { signal, clusterId });
+  const label = options.backup ?? (target.kind === "backup" ? target.label : undefined);
+  const named = contents.databases
+    .flatMap(({ backups }) => backups)
+    .find((one) => target.kind === "backup" && one.label === target.label);
+  const timeline = options.timeline ?? named?.timeline;
+  const followed = timeline ?? (target.kind === "latest" ? presentTimeline : undefined);
+  if (followed !== undefined && contents.foreignTimelines.has(followed)) {
+    const hint =
+      'Choose a timeline from "pg_replica backup list" with --timeline, and give this cluster a --stanza of its own with "pg_replica backup setup".';
+    throw unreachable(target, `timeline ${followed} in the repository may have been written by another cluster`, hint);
+  }
+  const chosen = timeline === undefined ? undefined : await contents.historyOf(timeline);
+  if (timeline !== undefined && chosen === undefined) {
+    throw unreachable(target, `the archive has no WAL of timeline ${timeline}`);
+  }
+  const planTo = (stop: Stop, history = chosen) => choosePlan(contents, stop, Date.now(), history, label);
+  if (target.kind === "backup") {
+    if (named === undefined) throw unreachable(target, "there is no such backup");
+    return planTo({ kind: "lsn", lsn: named.stopLsn });
+  }
+  if (target.kind !== "name") return planTo(target);
+  const systemIdentifier = identifierIn(options.pgdata, target);
+  const searched = new Set<string>();
+  for (const history of chosen === undefined ? contents.branches.toReversed() : [chosen]) {
+    if (history.database.systemIdentifier !== systemIdentifier) continue;
+    const lsn = await findRestorePoint(repository, history, target.name, searched, options);
+    if (lsn !== null) return planTo({ kind: "lsn", lsn }, history);
+  }
+  const hint =
+    'Check the name that was given to pg_create_restore_point(). A time needs the form "2030-01-31 14:05+01".';
+  if (contents.branches.every(({ database }) => database.systemIdentifier === systemIdentifier))
+    throw unreachable(target, "it is not in the WAL that was archived since the oldest backup", hint);
+  const earlier = "For a point before a major upgrade, give restore --into a time instead.";
+  throw unreachable(target, "it is not in the WAL of this major version", `${hint} ${earlier}`);
+}
+
+/** pgBackRest fetches WAL only for a data directory that has its control file. */
+function identifierIn(pgdata: string, target: RestoreTarget): string {
+  try {
+    return readControlFile(pgdata).systemIdentifier;
+  } catch (error) {
+    const hint =
+      'Specify a time or a WAL position. "restore --into" with --repo prints the position of a restore point.';
+    throw unreachable(target, describeError(error), hint);
+  }
+}
+
+/**
+ * Returns the position just after the newest restore point of that name. The search goes backwards, because the point is
+ * usually recent, and because the backup to start from depends on the answer.
+ */
+function findRestorePoint(
+  repository: Repository,
+  history: History,
+  name: string,
+  searched: Set<string>,
+  { pgdata, bindir, signal }: PlanOptions,
+): Promise<Lsn | null> {
+  const { segments, segmentBytes } = history.database;
+  const [oldest] = backupsOn(history);
+  const own = [...(segments.get(history.timeline)?.keys() ?? [])];
+  const last = own.reduce((a, b) => Math.max(a, b), segmentAt(history, history.forks.at(-1)?.lsn ?? "0/0"));
+  const nameOf = (timeline: number, segment: number) => segmentName(timeline, BigInt(segment), BigInt(segmentBytes));
+  return withScratch(async (directory) => {
+    // pg_waldump reads one timeline, so all files get the same one.
+    const pathOf = (segment: number) => join(directory, nameOf(history.timeline, segment));
+    let hasNext = false;
+    for (let segment = last; oldest !== undefined && segment >= segmentAt(history, oldest.startLsn); segment -= 1) {
+      const timeline = timelineOfSegment(history, segment);
+      const file = nameOf(timeline, segment);
+      if (searched.has(file) || !segments.get(timeline)?.has(segment)) {
+        hasNext = false;
+        continue;
+      }
+      searched.add(file);
+      await pgbackrest(repository, [`--pg1-path=${pgdata}`, "archive-get", file, pathOf(segment)], { signal });
+      // The last record can continue on the first page of the next segment.
+      const end = formatLsn(parseLsn(segmentStart(history, segment + 1)) + (hasNext ? 8192n : 0n));
+      const range = ["-p", directory, "-t", String(history.timeline), "-s", segmentStart(history, segment), "-e", end];
+      const records = await dumpRecords(bindir, "XLOG", range);
+      const found = records.findLast(({ description }) => description === `RESTORE_POINT ${name}`);
+      if (found !== undefined) return formatLsn(found.lsn + BigInt(found.bytes));
+      await rm(pathOf(segment + 1), { force: true });
+      hasNext = true;
+    }
+    return null;
+  });
+}

@@ -1,0 +1,245 @@
+/** Replays the archive in a restored copy, up to the target of a plan. */
+
+import { renameSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { describeError } from "../../../control/errors.js";
+import type { Lsn } from "../../../control/types.js";
+import { lsnDifference, parseLsn } from "../../../control/values/lsn.js";
+import { oneRow, withConnection } from "../../../postgres/client/connection.js";
+import { Deadline } from "../../../postgres/deadline.js";
+import { segmentOf } from "../../../postgres/prepare/wal-chain.js";
+import { readControlFile } from "../../../postgres/server/control-file.js";
+import { stallLimitOf, stallVariable } from "../../../postgres/server/stall-guard.js";
+import type { Bytes } from "../../../postgres/server/tools.js";
+import type { Repository } from "../process/config-file.js";
+import { BackupError } from "../state/errors.js";
+import { type RestorePlan, unreachable } from "../state/plan.js";
+import { objectsIn } from "./backup-set.js";
+import { requireNoPartialDrop } from "./dropped-database.js";
+import { fetchingPrefix, heldPrefix, installFetchScript, workDirectory } from "./fetch-script.js";
+import { type RunOptions, withoutSecrets } from "./pgbackrest.js";
+import { isRefusedLogin, PrivateServer, recordedSettings, type Settings } from "./private-server.js";
+import { redirectTablespaces } from "./wal-records.js";
+
+export interface ReplayOptions extends RunOptions {
+  readonly directory: string;
+  readonly bindir: string;
+  /** True if the copy becomes a cluster's database. Its new timeline is then queued for archiving, but not archived. */
+  readonly willArchive: boolean;
+  /** shared_preload_libraries. They are loaded only if the WAL cannot be replayed without them. */
+  readonly libraries?: string | undefined;
+  /** Further settings, such as shared_buffers. */
+  readonly settings?: Settings | undefined;
+  /** Counts WAL. The total is an upper bound. */
+  readonly onProgress?: ((progress: Bytes) => void) | undefined;
+}
+
+export interface Reached {
+  readonly lsn: Lsn;
+  /** The time of the last commit; null if there was none since the backup began. */
+  readonly lastCommitAt: string | null;
+}
+
+const pollMs = 50;
+/** A standby asks again and again for a segment that is missing or damaged. */
+const mostRequests = 8;
+
+const stateSql = `
+SELECT pg_last_wal_replay_lsn()::text AS lsn, pg_last_xact_replay_timestamp()::text AS "lastCommitAt",
+       EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup'
+                  AND wait_event IN ('RecoveryPause', 'RecoveryRetrieveRetryInterval')) AS "isWaiting"`;
+
+export class Replay {
+  /** The original locations of the tablespaces that replay has created, by OID. */
+  readonly redirected = new Map<string, string>();
+  readonly #repository: Repository;
+  readonly #plan: RestorePlan;
+  readonly #options: ReplayOptions;
+  #libraries = "";
+  #segment = "";
+  #requests = 0;
+  #isPaused = false;
+  #held: string | null = null;
+
+  constructor(repository: Repository, plan: RestorePlan, options: ReplayOptions) {
+    this.#repository = repository;
+    this.#plan = plan;
+    this.#options = options;
+  }
+
+  /** Leaves the server waiting at the target. Starts it again whenever the WAL calls for other settings. @throws BackupError */
+  async run(): Promise<{ readonly server: PrivateServer; readonly reached: Reached }> {
+    const { directory, bindir, signal } = this.#options;
+    const { databases } = await objectsIn(this.#repository, this.#plan, { signal });
+    const command = installFetchScript(this.#repository, directory, bindir);
+    // Without a target, only a standby waits at the end of the archive.
+    writeFileSync(join(directory, this.#plan.stop.kind === "latest" ? "standby.signal" : "recovery.signal"), "");
+    for (let recorded = await recordedSettings(directory, bindir); ; ) {
+      const server = this.#start({ ...recorded, restore_command: command }, databases);
+      try {
+        const reached = await this.#follow(server);
+        signal?.throwIfAborted();
+        const needed = withHigherLimits(await recordedSettings(directory, bindir), recorded);
+        const isChanged = JSON.stringify(needed) !== JSON.stringify(recorded);
+        if (reached !== null && !isChanged) {
+          await requireNoPartialDrop(server, this.#plan, { directory, bindir, lsn: reached.lsn });
+          return { server, reached: this.#requireEnd(reached) };
+        }
+        await server.stop("fast");
+        if (!(await this.#removeObstacle(server)) && !isChanged) throw this.#failure(server);
+        recorded = needed;
+      } catch (error) {
+        await server.stop("immediate");
+        throw error;
+      }
+    }
+  }
+
+  #start(base: Settings, databases: readonly string[]): PrivateServer {
+    const { backup, timeline, stop, superuser } = this.#plan;
+    const settings = {
+      ...this.#options.settings,
+      ...base,
+      shared_preload_libraries: this.#libraries,
+      archive_mode: this.#options.willArchive ? "on" : "off",
+      max_standby_archive_delay: "0",
+      wal_retrieve_retry_interval: "1s",
+      // A number needs a history file, which the backup's own timeline may lack.
+      recovery_target_timeline: timeline === backup.timeline ? "current" : String(timeline),
+      ...(stop.kind === "time" && { recovery_target_time: stop.time }),
+      ...(stop.kind === "lsn" && { recovery_target_lsn: stop.lsn, recovery_target_inclusive: "off" }),
+    };
+    this.#requests = 0;
+    this.#isPaused = false;
+    return new PrivateServer({
+      ...this.#options,
+      superuser,
+      databases,
+      settings,
+      onLine: (line) => this.#noteLine(line),
+    });
+  }
+
+  #noteLine(line: string): void {
+    if (/^LOG: +(recovery has paused|pausing at the end of recovery)/.test(line)) this.#isPaused = true;
+    if (line.startsWith(heldPrefix)) this.#held = line.slice(heldPrefix.length);
+    if (!line.startsWith(fetchingPrefix)) return;
+    // The same segment is requested from each timeline.
+    const [name, before] = [line.slice(fetchingPrefix.length), this.#segment];
+    if (name.slice(8) !== before.slice(8)) this.#requests = 0;
+    if (name.slice(8) !== before.slice(8) || name >= before) {
+      this.#segment = name;
+      this.#requests += 1;
+    }
+  }
+
+  /** Resolves when replay waits, or with null if the server has exited. */
+  async #follow(server: PrivateServer): Promise<Reached | null> {
+    const limitMs = stallLimitOf({}) || Number.POSITIVE_INFINITY;
+    const segmentBytes = BigInt(readControlFile(this.#options.directory).walSegmentBytes);
+    let [deadline, mark] = [new Deadline(limitMs), ""];
+    const pause = async (lsn: Lsn) => {
+      if (mark !== `${this.#segment} ${lsn}`) [deadline, mark] = [new Deadline(limitMs), `${this.#segment} ${lsn}`];
+      if (deadline.passed) {
+        const where =
+          this.#segment === ""
+            ? "before its first WAL segment"
+            : `while fetching or replaying WAL segment ${this.#segment}`;
+        const message = `recovery made no progress for ${limitMs / 1000} s ${where} (${stallVariable} changes this limit)`;
+        throw new BackupError("backup-failed", message);
+      }
+      if (this.#segment !== "") this.#report(segmentOf(this.#segment, segmentBytes) * segmentBytes);
+      await sleep(pollMs);
+    };
+    // Until then the server reports no position, and it first flushes all of the copy's files.
+    await server.whileWorking(async () => {
+      while (server.isRunning && !server.isReady) {
+        if (this.#requests > mostRequests) throw this.#damaged();
+        deadline = new Deadline(limitMs);
+        await pause("");
+      }
+    });
+    while (server.isRunning) {
+      const hasEnded = this.#isPaused || this.#requests > mostRequests;
+      try {
+        await server.chooseDatabase();
+        return await withConnection(server.dsn(), { query_timeout: 60_000 }, async (client) => {
+          for (;;) {
+            const { isWaiting, ...reached } = await oneRow<Reached & { isWaiting: boolean }>(client, stateSql);
+            if (isWaiting) return server.chooseDatabase().then(() => reached);
+            await pause(reached.lsn);
+          }
+        });
+      } catch (error) {
+        if (error instanceof BackupError) throw error;
+        // Replay ends sessions that are in its way. It may also create the role, or open a database.
+        if (hasEnded && isRefusedLogin(error)) {
+          throw new BackupError("backup-failed", `could not log in to the restored server: ${describeError(error)}`);
+        }
+        await pause(mark.split(" ")[1] ?? "");
+      }
+    }
+    return null;
+  }
+
+  #report(position: bigint): void {
+    const { backup, stop, archivedToLsn } = this.#plan;
+    const totalBytes = lsnDifference(stop.kind === "lsn" ? stop.lsn : archivedToLsn, backup.startLsn);
+    const doneBytes = Math.max(0, Math.min(totalBytes, Number(position - parseLsn(backup.startLsn))));
+    this.#options.onProgress?.({ doneBytes, totalBytes });
+  }
+
+  /** A standby also waits at a damaged record. The last record can begin in the last segment and end beyond it. */
+  #requireEnd(reached: Reached): Reached {
+    const { walSegmentBytes } = readControlFile(this.#options.directory);
+    const { stop, archivedToLsn } = this.#plan;
+    if (stop.kind !== "latest" || lsnDifference(archivedToLsn, reached.lsn) <= walSegmentBytes) return reached;
+    throw unreachable(stop, `replay stopped at ${reached.lsn}, but the archive ends at ${archivedToLsn}`, damagedHint);
+  }
+
+  /** Returns true if another start can get further. */
+  async #removeObstacle(server: PrivateServer): Promise<boolean> {
+    const { directory, bindir, libraries = "" } = this.#options;
+    if (this.#held !== null) {
+      const path = join(directory, workDirectory, this.#held);
+      this.#held = null;
+      const locations = await redirectTablespaces(bindir, path, readControlFile(directory));
+      for (const [oid, location] of locations) this.redirected.set(oid, location);
+      if (locations.size > 0) renameSync(path, `${path}.redirected`);
+      return locations.size > 0;
+    }
+    if (this.#libraries === libraries || !/resource manager with ID \d+ not registered/.test(server.problem))
+      return false;
+    this.#libraries = libraries;
+    return true;
+  }
+
+  #damaged(): BackupError {
+    return unreachable(this.#plan.stop, `WAL segment ${this.#segment} is missing or damaged`, damagedHint);
+  }
+
+  #failure({ problem }: PrivateServer): BackupError {
+    const { stop } = this.#plan;
+    if (!/recovery ended before configured recovery target/.test(problem)) {
+      return new BackupError(
+        "backup-failed",
+        withoutSecrets(
+          this.#repository,
+          `recovery failed${this.#segment && ` at WAL segment ${this.#segment}`}: ${problem}`,
+        ),
+      );
+    }
+    const cause = stop.kind === "time" ? "the archive has no commit after that time" : "the archive ends before it";
+    const hint = `Choose an earlier target, or "latest" with --timeline ${this.#plan.timeline}.`;
+    return unreachable(stop, cause, hint);
+  }
+}
+
+const damagedHint = "Choose a target before that position, and take a new backup if the cluster is running.";
+
+/** Replay may pass a time with higher limits again after a restart. */
+function withHigherLimits(settings: Settings, earlier: Settings): Settings {
+  const choose = (name: string, value: string) => (Number(earlier[name]) > Number(value) ? earlier[name] : value);
+  return Object.fromEntries(Object.entries(settings).map(([name, value]) => [name, choose(name, value) ?? value]));
+}

@@ -1,0 +1,167 @@
+/** What each node regularly does with the repository. */
+import { isDeepStrictEqual } from "node:util";
+import { type Finding, warning } from "../../../control/api/findings.js";
+import { oneRow, withConnection } from "../../../postgres/client/connection.js";
+import { timelineName } from "../../../postgres/prepare/wal-chain.js";
+import { readHistory } from "../../../postgres/wal/timeline-history.js";
+import { type Repository, readConfig } from "../process/config-file.js";
+import type { StoredDatabase } from "../state/contents.js";
+import { BackupError } from "../state/errors.js";
+import { chooseExpiry, type Retention } from "../state/expiry.js";
+import { describeDamage, rangeOf } from "../state/listing.js";
+import type { Range } from "../state/record.js";
+import { listArchive, writeArchived } from "./archive-files.js";
+import { type CatalogEntry, catalogName, readNewestEntry, recordedPeriods } from "./catalog.js";
+import { readContents } from "./contents.js";
+import { completeBackups, type DatabaseIdentity, listBackupDirectory, readDatabases } from "./info.js";
+import { type BackupNode, forksOf, localDsn, timelineSql } from "./node.js";
+import { pgbackrest, requireSupported } from "./pgbackrest.js";
+
+interface Request {
+  readonly clusterId: string;
+  readonly branch: string;
+  readonly startedAtMs: number;
+  readonly document: unknown;
+  readonly retention: Retention;
+  readonly expires: boolean;
+}
+
+const factsSql = `
+SELECT ${timelineSql} AS timeline, current_user::text AS superuser, bytes_per_wal_segment AS "segmentBytes"
+  FROM pg_control_init()`;
+
+const majorOf = ({ server }: BackupNode) => Math.floor(server.versionNum / 10_000);
+
+/** An older major version is accepted, because the primary brings the stanza up to date. @throws BackupError */
+export async function checkRepository(
+  repository: Repository,
+  node: BackupNode,
+  signal: AbortSignal,
+): Promise<Finding[]> {
+  await newestDatabase(repository, node, signal);
+  return environmentFindings();
+}
+
+/** The server passes its environment on to archive_command, which would then not use the settings that all else does. */
+export function environmentFindings(): Finding[] {
+  const names = Object.keys(process.env).filter((name) => /^PGBACKREST_(?!STANZA$|CONFIG$|LOG_)/.test(name));
+  if (names.length === 0) return [];
+  const problem = `the server's environment overrides the backup settings with ${names.join(", ")}`;
+  const fix = 'Remove that from the service and restart it. Give pgBackRest\'s options to "pg_replica backup setup".';
+  return [warning("backup", "environment", problem, fix)];
+}
+
+async function newestDatabase(
+  repository: Repository,
+  node: BackupNode,
+  signal: AbortSignal,
+): Promise<DatabaseIdentity> {
+  await requireSupported(majorOf(node));
+  const newest = (await readDatabases(repository, { signal })).at(-1);
+  if (newest === undefined) {
+    const hint = 'Mount its volume. If it is lost, run "pg_replica backup setup" again.';
+    throw new BackupError("bad-repository", "it is empty, or lacks this cluster's stanza", hint);
+  }
+  if (newest.systemIdentifier === node.server.systemIdentifier || newest.major < majorOf(node)) return newest;
+  throw new BackupError("bad-repository", "its stanza belongs to another database", ownStanzaHint);
+}
+
+export const ownStanzaHint = 'Give each cluster a repository or --stanza of its own, with "pg_replica backup setup".';
+
+/** For the primary. Returns what can be restored on its history. @throws BackupError */
+export async function syncRepository(
+  repository: Repository,
+  node: BackupNode,
+  request: Request,
+  signal: AbortSignal,
+): Promise<{ range: Range | null; findings: Finding[] }> {
+  const options = { application_name: "pg_replica backup", query_timeout: 30_000 };
+  const { timeline, ...facts } = await withConnection(localDsn(node), options, (client) =>
+    oneRow<{ timeline: number; superuser: string; segmentBytes: number }>(client, factsSql),
+  );
+  let database = await newestDatabase(repository, node, signal);
+  if (database.major < majorOf(node)) {
+    await pgbackrest(repository, ["stanza-upgrade", "--no-online"], { signal });
+    database = await newestDatabase(repository, node, signal);
+  }
+  const { archiveId } = database;
+  const files = await listArchive(repository, archiveId, { signal, recurse: false });
+  const periods = recordedPeriods(files);
+  const newest = periods.at(-1);
+  if (newest !== undefined && newest.timeline > timeline) {
+    const message = `another cluster has written timeline ${newest.timeline} to it, but this one is on ${timeline}`;
+    throw new BackupError("bad-repository", message, ownStanzaHint);
+  }
+  // This comes first, because nothing can be written to a full repository. Its failure must not prevent the records.
+  const expiry = request.expires ? expire(repository, request, signal) : null;
+  await expiry?.catch(() => undefined);
+  // The archiver skips the history of a timeline that began before archiving did.
+  const [historyName, history] = [`${timelineName(timeline)}.history`, readHistory(node.server.pgdata, timeline)];
+  if (history !== "" && !files.some(({ name }) => name === historyName)) {
+    await writeArchived(repository, historyName, history, { signal });
+  }
+  const entry: CatalogEntry = { clusterId: request.clusterId, ...facts, document: request.document };
+  const isRecorded = newest?.timeline === timeline;
+  const stored = isRecorded ? await readNewestEntry(repository, archiveId, files, { signal }) : null;
+  if (!isDeepStrictEqual(stored, entry)) {
+    const name = catalogName(isRecorded ? newest : { ...request, timeline });
+    await writeArchived(repository, name, JSON.stringify(entry), { signal });
+  }
+  await expiry;
+  const contents = await readContents(repository, { signal, clusterId: request.clusterId });
+  const current = contents.databases.at(-1);
+  if (current === undefined) return { range: null, findings: [] };
+  const foreign = chooseExpiry(contents, request.retention, Date.now())?.foreign ?? [];
+  return {
+    range: rangeOf({ database: current, timeline, forks: forksOf(history) }),
+    findings: [...environmentFindings(), ...repositoryFindings(repository, current, foreign)],
+  };
+}
+
+function repositoryFindings(repository: Repository, database: StoredDatabase, foreign: readonly string[]): Finding[] {
+  const { backups, damaged = [], incomplete = [] } = database;
+  const { options } = readConfig(repository);
+  const newest = backups.at(-1)?.label ?? "";
+  const findings: Finding[] = [];
+  const report = (subject: string, problem: string, fix: string) =>
+    findings.push(warning("backup", subject, problem, fix));
+  if (damaged.includes(newest)) {
+    const fix =
+      '"pg_replica backup now" names the files. Switch over to a standby that can read them, and take a full backup.';
+    report("pages", describeDamage(newest), fix);
+  }
+  if (incomplete.length > 0) {
+    const fix =
+      'Let nothing else delete from the repository, such as a lifecycle rule, and run "pg_replica backup now".';
+    report("files", `files of backup ${incomplete[0]} have been removed from the repository`, fix);
+  }
+  if (foreign.length > 0) {
+    const problem = `backup ${foreign[0]} was not taken by pg_replica, so it and all later WAL never expire`;
+    report("backup.keep", problem, 'Set "backup.keep", which then applies to every backup.');
+  }
+  if (options.has("repo1-cipher-pass") && (options.get("repo1-cipher-type") ?? "none") === "none") {
+    const fix = 'Run "pg_replica backup setup" with a new repository and --passphrase-file.';
+    report("encryption", "the repository is not encrypted, although repo1-cipher-pass is set", fix);
+  }
+  return findings;
+}
+
+/** Removes backups by name, because pgBackRest's own retention would count those that cannot be restored. */
+async function expire(repository: Repository, { retention, clusterId }: Request, signal: AbortSignal): Promise<void> {
+  const contents = await readContents(repository, { signal, clusterId });
+  const expiry = chooseExpiry(contents, retention, Date.now());
+  if (expiry === null) return;
+  const listFulls = async () =>
+    (await listBackupDirectory(repository, null, { signal })).filter((name) => /^\d{8}-\d{6}F$/.test(name));
+  // No backup gives way to one that cannot be read.
+  if (expiry.expired.length > 0) await completeBackups(repository, await listFulls(), "fail", { signal });
+  for (const label of expiry.expired) await pgbackrest(repository, ["expire", `--set=${label}`], { signal });
+  // Keeping as many as there are removes only unfinished backups, and the WAL before the oldest.
+  const fulls = await listFulls();
+  // Still older backups, which have no place in the WAL, go with the first that expires.
+  const [oldest] =
+    retention.isChosen && expiry.expired.length > 0 ? contents.databases.flatMap(({ backups }) => backups) : [];
+  const kept = fulls.filter((label) => label >= (oldest?.label ?? ""));
+  const { length } = await completeBackups(repository, kept, "fail", { signal });
+  await pgbackrest(repository, ["expire", `--repo1-retention-full=${length}`], { signal });
+}

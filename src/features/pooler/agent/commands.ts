@@ -1,0 +1,249 @@
+/** Registers and revokes poolers, and answers their polls. */
+
+import * as v from "valibot";
+import { command } from "../../../agent/commands/command.js";
+import { accepted, type CommandContext, requireCaughtUp } from "../../../agent/commands/context.js";
+import { checkedByHandler, flag, lenient, noArgs, outline } from "../../../agent/commands/schemas.js";
+import { CommandError } from "../../../agent/errors.js";
+import { nodeConfig } from "../../../control/config/document.js";
+import { describeError } from "../../../control/errors.js";
+import { currentHolder, memberById } from "../../../control/membership/members.js";
+import type { LocalServer } from "../../../postgres/types.js";
+import { poolerKeyId, poolerRoleName } from "../state/keys.js";
+import type { Route } from "../state/route.js";
+import { lookupRule, type PoolerLookup, poolerMethods } from "../state/rules.js";
+
+export type RoleSecret = { readonly name: string; readonly secret: string };
+
+export interface Admission {
+  /** The databases that the pooler's users may connect to. */
+  readonly databases: readonly string[];
+  /** The pooler's users that are superusers. */
+  readonly superusers: readonly string[];
+  /** True if the cluster configuration has rules of its own. Any change of it generates those for the lookup role. */
+  readonly hasManagedRules: boolean;
+  /** True if the primary's pg_hba.conf names one of the users in a rule for which none is generated. */
+  readonly hasOtherRules: boolean;
+}
+
+interface NodeWithServer {
+  readonly server: Pick<LocalServer, "inspect" | "poolerRoles">;
+}
+
+const problemSchema = v.object({
+  level: v.picklist(["error", "warning", "unknown"]),
+  successor: v.optional(v.string()),
+  problem: v.string(),
+  fix: v.string(),
+});
+
+/** A `PoolerReport`, and the digest of the pooler's key. */
+const pollArgs = v.object({
+  digest: checkedByHandler<string>(),
+  name: checkedByHandler<string>(),
+  revision: lenient(v.string()),
+  state: lenient(v.picklist(["serving", "drained", "down"])),
+  usesLookup: flag,
+  canCheck: flag,
+  checked: lenient(v.object({ id: v.number(), problems: v.pipe(v.array(problemSchema), v.readonly()) })),
+  isTrial: flag,
+});
+export type PoolerPoll = v.InferOutput<typeof pollArgs>;
+
+const keyArgs = v.object({
+  digest: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
+  users: v.array(v.pipe(v.unknown(), v.transform(String))),
+});
+const admitArgs = v.object({
+  ...keyArgs.entries,
+  verifier: v.pipe(v.string(), v.regex(/^SCRAM-SHA-256\$[\w+/=:$]+$/)),
+  isNew: flag,
+  isForwarded: flag,
+});
+
+function invalidArgument(path: string): CommandError {
+  const needed = path === "verifier" ? "a SCRAM secret for its lookup role" : "a key digest and a list of roles";
+  return badPooler(`a pooler needs ${needed}`, "Use pg_replica pgbouncer.");
+}
+
+export const pooler = command({
+  args: pollArgs,
+  result: outline<Route>(v.object({ revision: v.string(), status: v.string() })),
+  permission: "poolerKey",
+  runsOn: "receiver",
+  protocol: 2,
+  run: (_context, args, node: { readonly poolers: { poll(args: PoolerPoll): Promise<Route> } }) =>
+    node.poolers.poll(args),
+});
+
+/** The receiver checks every member, and then passes the command on to the primary. */
+export const admitPooler = command({
+  args: admitArgs,
+  invalidArgument,
+  result: outline<Admission>(v.object({ databases: v.array(v.string()), superusers: v.array(v.string()) })),
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 3,
+  run: admit,
+});
+
+/** For a pooler that cannot use a lookup role yet: registers the key, and returns the SCRAM secrets of `users`. */
+export const configurePooler = command({
+  args: keyArgs,
+  invalidArgument,
+  result: v.array(v.object({ name: v.string(), secret: v.string() })),
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 2,
+  async run(context, { digest, users }, { server }: NodeWithServer) {
+    const roles = await readRoles(server, users);
+    await register(context, digest);
+    return roles.map(({ name, secret }) => ({ name, secret }));
+  },
+});
+
+export const revokePooler = command({
+  args: v.object({ id: checkedByHandler<string>() }),
+  result: v.string(),
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 2,
+  async run(context, { id }) {
+    const { poolerKeys = [] } = context.state();
+    const digest = poolerKeys.find((known) => poolerKeyId(known) === id);
+    if (digest === undefined) {
+      const known = poolerKeys.map(poolerKeyId).join(", ") || "none";
+      throw badPooler(`pooler key "${String(id)}" does not exist`, `Registered keys: ${known}.`);
+    }
+    accepted(context, await context.submit({ type: "poolerKey", digest, valid: false }));
+    return `pooler key ${id} revoked`;
+  },
+});
+
+export const hasPoolerLookup = command({
+  args: noArgs,
+  result: v.boolean(),
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 3,
+  run: answersAuthQuery,
+});
+
+export const poolerLookups = command({
+  args: noArgs,
+  result: outline<PoolerLookup[]>(v.array(v.object({ role: v.string(), entries: v.array(v.string()) }))),
+  permission: "read",
+  runsOn: "receiver",
+  protocol: 3,
+  run: readLookups,
+});
+
+/**
+ * Registers the key with that `digest`, and lets its lookup role, whose own secret is `verifier`, read the secrets of `users`.
+ * Unless the key `isNew`, it must still be registered: a revoked key stays revoked.
+ */
+async function admit(
+  context: CommandContext,
+  args: v.InferOutput<typeof admitArgs>,
+  { server }: NodeWithServer,
+): Promise<Admission> {
+  const { digest, users, verifier, isNew, isForwarded } = args;
+  requireCaughtUp(context);
+  const state = context.state();
+  if (isNew !== true && !state.poolerKeys?.includes(digest)) throw revokedKey(digest);
+  if (isForwarded !== true) await requireLookupEverywhere(context);
+  const holder = memberById(state, currentHolder(state) ?? 0);
+  if (holder !== undefined && holder.id !== context.selfId && isForwarded !== true) {
+    return (await context.askMember(holder, "admitPooler", { ...args, isForwarded: true })) as Admission;
+  }
+  if (!context.view().self.writable || server.poolerRoles === undefined) {
+    throw new CommandError("no-primary", "there is no healthy primary", "See pg_replica list.");
+  }
+  const roles = await readRoles(server, users);
+  await register(context, digest);
+  const name = poolerRoleName(digest);
+  const databases = await server.poolerRoles.admit({ name, clusterId: state.clusterId, verifier, users });
+  const lookup = (await readLookups(context)).find(({ role }) => role === name) ?? { role: name, entries: users };
+  const document = context.state().config?.document ?? {};
+  const managed = nodeConfig(document, holder?.name ?? "").pg_hba.filter((rule) => lookupRule(rule, lookup) !== null);
+  const named = await server.inspect(
+    `SELECT 1 FROM pg_catalog.pg_hba_file_rules
+      WHERE type <> 'local' AND auth_method = ANY ($2::text[]) AND user_name && $1::text[]`,
+    [lookup.entries, poolerMethods],
+  );
+  return {
+    databases,
+    hasManagedRules: [document.postgresql, ...Object.values(document.nodes ?? {})].some((part) => part?.pg_hba),
+    hasOtherRules: named.length > managed.length,
+    superusers: roles.flatMap((role) => (role.isSuperuser ? role.name : [])),
+  };
+}
+
+/** The lookup roles of the registered keys, as the local server has them. */
+async function readLookups({ inspect, state }: CommandContext): Promise<PoolerLookup[]> {
+  const rows = (await inspect(
+    `WITH RECURSIVE served (role, member, named) AS (
+       SELECT l.rolname, u.oid, true
+         FROM pg_roles l, unnest(l.rolconfig) setting, regexp_matches(setting, '"((?:[^"]|"")*)"', 'g') quoted, pg_roles u
+        WHERE starts_with(setting, 'pg_replica.pooler_roles=') AND u.rolname::text = replace(quoted[1], '""', '"')
+       UNION SELECT role, m.roleid, false FROM served s JOIN pg_auth_members m ON m.member = s.member)
+     SELECT role::text, pg_get_userbyid(member)::text AS name, named FROM served`,
+  ).catch((error: unknown) => {
+    throw new CommandError("no-server", `could not read the poolers' lookup roles: ${describeError(error)}`);
+  })) as ReadonlyArray<{ readonly role: string; readonly name: string; readonly named: boolean }>;
+  return (state().poolerKeys ?? []).map(poolerRoleName).map((role) => ({
+    role,
+    entries: rows.flatMap((row) => (row.role === role ? [`+${row.name}`, ...(row.named ? [row.name] : [])] : [])),
+  }));
+}
+
+/** True if the running server's library answers a pooler's auth_query. */
+async function answersAuthQuery({ inspect }: CommandContext): Promise<boolean> {
+  return (await inspect("SELECT 1 WHERE current_setting('pg_replica.pooler_lookup', true) IS NOT NULL")).length > 0;
+}
+
+/** Any data node may become the primary. One that is down cannot be checked, and does not hold up the command. */
+async function requireLookupEverywhere(context: CommandContext): Promise<void> {
+  for (const member of context.state().members) {
+    if (member.kind !== "data" || !context.isAlive(member.id)) continue;
+    const answer =
+      member.id === context.selfId ? answersAuthQuery(context) : context.askMember(member, "hasPoolerLookup", {});
+    if (await answer.catch((error) => !(error instanceof CommandError && error.code === "unknown-command"))) continue;
+    const message = `node "${member.name}" is still running a release before 0.4.0`;
+    throw new CommandError("old-member", message, 'Finish the upgrade with "pg_replica restart --rolling".');
+  }
+}
+
+async function readRoles(server: Pick<LocalServer, "inspect">, users: readonly string[]) {
+  const roles = await server.inspect<RoleSecret & { readonly isSuperuser: boolean }>(
+    `SELECT a.rolname AS name, coalesce(a.rolpassword, '') AS secret, a.rolsuper AS "isSuperuser"
+       FROM pg_catalog.pg_authid a WHERE a.rolcanlogin AND a.rolname::text = ANY ($1::text[]) ORDER BY 1`,
+    [users],
+  );
+  for (const user of users) {
+    const role = roles.find(({ name }) => name === user);
+    if (role === undefined) throw badPooler(`login role "${user}" does not exist`, "Create the role first.");
+    if (!role.secret.startsWith("SCRAM-SHA-256$")) {
+      const hint = "Set password_encryption to scram-sha-256, and then set the role's password.";
+      throw badPooler(`role "${user}" has no SCRAM password`, hint);
+    }
+  }
+  return roles;
+}
+
+async function register(context: CommandContext, digest: string): Promise<void> {
+  if (context.state().poolerKeys?.includes(digest)) return;
+  accepted(context, await context.submit({ type: "poolerKey", digest, valid: true }));
+}
+
+export function revokedKey(digest: string): CommandError {
+  return new CommandError(
+    "revoked-key",
+    `pooler key ${poolerKeyId(digest)} is not registered`,
+    "Run pg_replica pgbouncer again.",
+  );
+}
+
+function badPooler(message: string, hint: string): CommandError {
+  return new CommandError("bad-pooler", message, hint, "22023");
+}

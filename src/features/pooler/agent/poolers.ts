@@ -1,0 +1,278 @@
+/** Answers the long polls of `pg_replica pgbouncer follow`, and knows which poolers have drained. */
+
+import type { NodeContext } from "../../../agent/context.js";
+import type { Network } from "../../../agent/environment.js";
+import { CommandError } from "../../../agent/errors.js";
+import type { LeaseKeeper } from "../../../agent/failover/lease.js";
+import { sleep } from "../../../agent/runtime/clock.js";
+import { type Finding, skipped, warning } from "../../../control/api/findings.js";
+import { splitAddress } from "../../../control/api/view.js";
+import { currentHolder, isElectable, isReleased, memberById } from "../../../control/membership/members.js";
+import type { Member, SwitchoverProgress } from "../../../control/types.js";
+import { tokensEqual } from "../../../control/values/token.js";
+import { parseConninfo } from "../../../postgres/client/conninfo.js";
+import { poolerKeyId } from "../state/keys.js";
+import { plannedPause } from "../state/pause.js";
+import { type CheckRequest, type Route, routeExpiryMs, routePollMs, type ServerAddress } from "../state/route.js";
+import { PoolerCheck } from "./check.js";
+import { type PoolerPoll, revokedKey } from "./commands.js";
+import { PoolerSweep, type PoolerSweepOptions } from "./sweep.js";
+
+export interface PoolersOptions extends NodeContext, Pick<PoolerSweepOptions, "server"> {
+  readonly network?: Pick<Network, "authorities">;
+  readonly readBarrier: { readonly caughtUp: boolean };
+  readonly lease: Pick<LeaseKeeper, "token" | "live" | "open">;
+  readonly driver: { status(): { readonly applied: number } };
+  readonly reconciler: {
+    readonly leaving: boolean;
+    readonly serverGone: boolean;
+    readonly switchover: { readonly progress: SwitchoverProgress | null };
+  };
+}
+
+/** How long poolers need to find an agent that has just started. */
+const reconnectMs = 1000;
+/** A shorter absence may be a restart. */
+const absenceMs = 10_000;
+/** After this long, a pooler is taken to have been retired. */
+const forgetMs = 3_600_000;
+
+interface Seen {
+  readonly atMs: number;
+  readonly digest: unknown;
+  /** Identifies a drain by its progress object. */
+  readonly drainedFor: SwitchoverProgress | null;
+  readonly usesLookup: boolean;
+  readonly canCheck: boolean;
+}
+
+export class Poolers {
+  readonly #options: PoolersOptions;
+  readonly #startedAtMs: number;
+  readonly #sweep: PoolerSweep;
+  readonly #check: PoolerCheck;
+  readonly #seen = new Map<string, Seen>();
+  readonly #lost = new Map<string, Seen>();
+  /** The open polls, with the revision that each already has. */
+  readonly #polls = new Map<AbortController, string>();
+
+  constructor(options: PoolersOptions) {
+    this.#options = options;
+    this.#startedAtMs = options.clock.now();
+    this.#sweep = new PoolerSweep(options);
+    this.#check = new PoolerCheck(options);
+  }
+
+  /** False while running poolers may not have reconnected to this agent yet. */
+  get areKnown(): boolean {
+    const { state, clock } = this.#options;
+    return state().poolerKeys === undefined || clock.now() - this.#startedAtMs >= reconnectMs;
+  }
+
+  connected(): string[] {
+    const now = this.#options.clock.now();
+    for (const [name, { atMs, digest }] of this.#seen)
+      if (now - atMs >= routeExpiryMs || !this.#isRegistered(digest)) this.#lose(name);
+    for (const [name, { atMs, digest }] of this.#lost)
+      if (now - atMs >= forgetMs || !this.#isRegistered(digest) || this.#seen.has(name)) this.#lost.delete(name);
+    return [...this.#seen.keys()].sort();
+  }
+
+  #lose(name: string): void {
+    const seen = this.#seen.get(name);
+    if (seen !== undefined) this.#lost.set(name, seen);
+    this.#seen.delete(name);
+  }
+
+  /** The connected poolers, by the ID of each registered key. */
+  byKey(): Record<string, string[]> {
+    const usersOf = (digest: string) => this.connected().filter((name) => this.#seen.get(name)?.digest === digest);
+    return Object.fromEntries((this.#options.state().poolerKeys ?? []).map((one) => [poolerKeyId(one), usersOf(one)]));
+  }
+
+  /** Every node hears the same poolers, so only the primary reports them. */
+  get findings(): Finding[] {
+    if (currentHolder(this.#options.state()) !== this.#options.selfId) return [];
+    const ofConnected = this.connected().flatMap((name) => {
+      const { usesLookup, canCheck } = this.#seen.get(name) ?? {};
+      const outdated = usesLookup ? (canCheck ? [] : [cannotCheck(name)]) : [hasCopies(name)];
+      return [...outdated, ...(canCheck ? this.#check.findingsOf(name) : [])];
+    });
+    return [...ofConnected, ...this.#missing()];
+  }
+
+  /** On the primary, renews the findings about new connections of the poolers. */
+  async check(): Promise<void> {
+    const { gossip, clock, selfId, state, leaseMs } = this.#options;
+    const able = this.connected().filter((name) => this.#seen.get(name)?.canCheck);
+    if (able.length === 0 || !this.#isAuthoritative) return;
+    const nodes = state()
+      .members.toSorted((a, b) => Number(b.id === selfId) - Number(a.id === selfId))
+      .flatMap((member) => {
+        const heard = gossip.get(member.id);
+        const isSelf = member.id === selfId;
+        if (!isSelf && (heard === undefined || clock.now() - heard.receivedAtMs > leaseMs())) return [];
+        const mayServe = isSelf || (isElectable(member) && heard?.gossip.role === "standby");
+        return { name: member.name, agent: agentUrl(member), server: mayServe ? serverAddress(member) : null };
+      });
+    const finished = this.#check.run(able, nodes);
+    this.#wake();
+    await finished;
+  }
+
+  /** A pooler that is not connected would stay with this primary. */
+  #missing(): Finding[] {
+    const { clock, state } = this.#options;
+    if (clock.now() - this.#startedAtMs < absenceMs) return [];
+    const lost = [...this.#lost].filter(([, { atMs }]) => clock.now() - atMs >= absenceMs);
+    const digests = [...this.#seen.values(), ...this.#lost.values()].map(({ digest }) => digest);
+    const unused = (state().poolerKeys ?? []).filter((digest) => !digests.includes(digest)).map(poolerKeyId);
+    const fix = "Check that PgBouncer and its follower are running, and see the follower's log.";
+    return [
+      ...lost.map(([name]) => warning("pooler", name, `pooler ${name} no longer follows the cluster`, fix)),
+      ...unused.map((id) =>
+        warning(
+          "pooler",
+          id,
+          `no pooler with key ${id} follows the cluster`,
+          `${fix} If the key is not needed, run "pg_replica pgbouncer revoke ${id}".`,
+        ),
+      ),
+    ];
+  }
+
+  /** The connected poolers that may still send a transaction to this server. */
+  undrained(): string[] {
+    const { progress } = this.#options.reconciler.switchover;
+    return this.connected().filter((name) => this.#seen.get(name)?.drainedFor !== progress);
+  }
+
+  /** Resolves when there is something new for the pooler. */
+  async poll(report: PoolerPoll): Promise<Route> {
+    const { digest, revision, state: reported, usesLookup = false, canCheck = false, checked } = report;
+    const name = String(report.name);
+    const { clock } = this.#options;
+    this.#requireKey(digest);
+    if (report.isTrial) return this.#route(name);
+    if (checked !== undefined) this.#check.answered(name, checked);
+    const isCurrent = revision === this.#revision();
+    const isDraining = this.#status() === "drain";
+    // A report that predates this drain says nothing about it: the pooler may be about to resume.
+    const drainedFor =
+      isCurrent && isDraining && reported === "drained" ? this.#options.reconciler.switchover.progress : null;
+    if (reported === "down") this.#lose(name);
+    else this.#seen.set(name, { atMs: clock.now(), digest, drainedFor, usesLookup, canCheck });
+    // A pooler has one request open at a time, so one that is still draining or checking must be free to report again.
+    if (isCurrent && !(isDraining && reported === "serving") && this.#checkFor(name) === null) {
+      const poll = new AbortController();
+      this.#polls.set(poll, revision);
+      await sleep(clock, routePollMs, poll.signal);
+      this.#polls.delete(poll);
+      this.#requireKey(digest);
+    }
+    return this.#route(name);
+  }
+
+  /** Call when the route may have changed. */
+  notify(): void {
+    if (this.#isAuthoritative) void this.#sweep.poll();
+    if (this.#seen.size > 0 && this.#check.isDue && this.#options.state().handover === null) void this.check();
+    this.#wake();
+  }
+
+  #wake(): void {
+    if (this.#polls.size === 0) return;
+    const current = this.#revision();
+    for (const [poll, revision] of this.#polls) if (revision !== current) poll.abort();
+  }
+
+  #isRegistered(digest: unknown): boolean {
+    return this.#options.state().poolerKeys?.some((known) => known === digest) === true;
+  }
+
+  /** True on the serving primary. Keys are registered through it, whereas another node may not know a new key yet. */
+  get #isAuthoritative(): boolean {
+    const { state, selfId, readBarrier } = this.#options;
+    return currentHolder(state()) === selfId && readBarrier.caughtUp && this.#status() !== "hold";
+  }
+
+  /** A follower closes its pooler when it is told "revoked-key". */
+  #requireKey(digest: unknown): void {
+    if (this.#isRegistered(digest)) return;
+    if (this.#isAuthoritative) throw revokedKey(String(digest));
+    throw new CommandError("not-authenticated", "the pooler key is not registered", "Run pg_replica pgbouncer again.");
+  }
+
+  /** A check must not delay a pause. */
+  #checkFor(pooler: string): CheckRequest | null {
+    return this.#status() === "open" ? this.#check.requestFor(pooler) : null;
+  }
+
+  #revision(): string {
+    return `${this.#options.driver.status().applied} ${this.#status()} ${this.#check.id}`;
+  }
+
+  #status(): Route["status"] {
+    const { selfId, lease, reconciler, gossip } = this.#options;
+    const state = this.#options.state();
+    const holder = currentHolder(state);
+    // Only the primary knows when it stops and when it is back.
+    const pause = plannedPause(state);
+    if (pause !== null && (pause.outlastsOpening || holder !== selfId)) return "hold";
+    if (holder === selfId) {
+      const isWritable = lease.open && lease.live && tokensEqual(lease.token, state.current);
+      if (!isWritable || reconciler.leaving || reconciler.serverGone) return "hold";
+      return reconciler.switchover.progress?.draining ? "drain" : "open";
+    }
+    if (holder === null || state.phase.kind !== "steady" || isReleased(state)) return "hold";
+    const said = gossip.get(holder)?.gossip;
+    if (said?.restartWaitMs !== undefined) return "hold";
+    const isLeaving = said?.switchover?.draining || said?.state === "stopping" || said?.state === "stopped";
+    return state.handover !== null && isLeaving ? "hold" : "open";
+  }
+
+  #route(pooler: string): Route {
+    const state = this.#options.state();
+    const holder = memberById(state, currentHolder(state) ?? 0);
+    const pause = plannedPause(state);
+    const fromHolder = holder?.id === this.#options.selfId;
+    const authorities = fromHolder && this.#options.network?.authorities?.();
+    const check = this.#checkFor(pooler);
+    return {
+      revision: this.#revision(),
+      token: state.current ?? { term: 0, index: 0 },
+      applied: this.#options.driver.status().applied,
+      fromHolder,
+      status: this.#status(),
+      ...(pause && { holdMs: pause.holdMs }),
+      primary: holder === undefined ? null : serverAddress(holder),
+      agents: state.members.flatMap((member) => agentUrl(member) ?? []),
+      ...(authorities && { authorities }),
+      ...(check && { check }),
+    };
+  }
+}
+
+function agentUrl({ httpAddress }: Member): string | null {
+  return httpAddress === null || httpAddress.startsWith("https://") ? httpAddress : `http://${httpAddress}`;
+}
+
+function hasCopies(name: string): Finding {
+  return warning(
+    "pooler",
+    name,
+    `pooler ${name} uses copies of the passwords, as in 0.3.0, and ignores changes to the roles`,
+    "Upgrade pg_replica on its host, stop the pooler, run pg_replica pgbouncer again, and start it.",
+  );
+}
+
+function cannotCheck(name: string): Finding {
+  const fix = "Upgrade pg_replica on its host, and restart the follower.";
+  return { ...skipped("pooler", `the follower of pooler ${name} is older than 0.5.0`, fix), subject: name };
+}
+
+function serverAddress({ name, dsn, address }: Member): ServerAddress {
+  const parameters = parseConninfo(dsn);
+  const host = parameters.get("host") ?? splitAddress(address).host;
+  return { name, host, port: Number(parameters.get("port") ?? 5432) };
+}

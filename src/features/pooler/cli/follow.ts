@@ -1,0 +1,178 @@
+/** `pg_replica pgbouncer follow`: polls every agent, and pauses, repoints and resumes the PgBouncer on this host. */
+
+import { hostname } from "node:os";
+import { resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { CliError, describeError } from "../../../cli/errors.js";
+import type { Terminal } from "../../../cli/output/terminal.js";
+import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
+import { Queue } from "../../../storage/queue.js";
+import { type CheckAnswer, type CheckRequest, type PoolerReport, type Route, RouteTable } from "../state/route.js";
+import { withAuthorities } from "./authorities.js";
+import { Checker } from "./checker.js";
+import { copiesSecrets, type FollowerSettings, parseFollowerSettings, poolerPaths } from "./files.js";
+import { Pooler } from "./pooler.js";
+import { pollRoute, RevokedKeyError } from "./route-client.js";
+
+const retryMs = 250;
+const drainPollMs = 5;
+/** A pooler that is still draining reports this often. */
+const drainReportMs = 200;
+/** So does one that is still checking. It cannot hear of a failover in between. */
+const checkReportMs = 50;
+/** Lets the agents answer before a follower that restarts during a switchover concludes that it is cut off. */
+const startupMs = 1000;
+
+export function runFollow(directory: string, terminal: Terminal): Promise<never> {
+  const file = poolerPaths(resolve(directory)).follower;
+  const settings = parseFollowerSettings(readFileIfThere(file));
+  if (settings === null) {
+    throw new CliError("no-pooler", `"${file}" is missing or invalid`, "Generate it with pg_replica pgbouncer.");
+  }
+  const log = (text: string) => terminal.note(`${new Date().toISOString()} ${text}`);
+  return new Follower(resolve(directory), settings, log).run();
+}
+
+class Follower {
+  readonly #file: string;
+  readonly #usesLookup: boolean;
+  readonly #log: (text: string) => void;
+  readonly #pooler: Pooler;
+  readonly #checker: Checker;
+  readonly #report: PoolerReport;
+  readonly #routes = new RouteTable();
+  readonly #polled = new Set<string>();
+  /** The last problem logged for each subject. */
+  readonly #problems = new Map<string, string>();
+  #settings: FollowerSettings;
+  /** The CA in the file when it was last read or written. */
+  #savedCa: string | undefined;
+  #check: { readonly id: number; readonly answer: Promise<CheckAnswer> } | null = null;
+  #isRevoked = false;
+  readonly #passes = new Queue();
+  #next: Promise<PoolerReport["state"]> | null = null;
+
+  constructor(directory: string, settings: FollowerSettings, log: (text: string) => void) {
+    this.#file = poolerPaths(directory).follower;
+    this.#usesLookup = !copiesSecrets(readFileIfThere(poolerPaths(directory).config) ?? "");
+    this.#settings = settings;
+    this.#log = log;
+    this.#pooler = new Pooler(directory, settings.port, log);
+    this.#savedCa = settings.ca;
+    const name = `${hostname()}:${settings.port}`;
+    this.#report = { name, revision: "", state: "serving", usesLookup: this.#usesLookup, canCheck: true };
+    const trial = { ...this.#report, isTrial: true };
+    this.#checker = new Checker(directory, settings.port, (agent) => pollRoute(agent, this.#settings, trial));
+  }
+
+  async run(): Promise<never> {
+    if (!this.#usesLookup) {
+      this.#log(
+        "this pooler uses copies of the passwords, as in 0.3.0; stop it, run pg_replica pgbouncer again, and start it",
+      );
+    }
+    this.#trackMembers();
+    for (await sleep(startupMs); ; await sleep(retryMs)) {
+      await this.#converge();
+      this.#trackMembers();
+      const route = this.#routes.best(performance.now());
+      if (route?.status === "open" && route.primary !== null)
+        this.#checker.noteRoles(this.#pooler.pools, route.primary);
+    }
+  }
+
+  #trackMembers(): void {
+    try {
+      this.#updateSettings(this.#routes.best(performance.now()));
+    } catch (error) {
+      this.#logOnce(`could not update "${this.#file}"`, error);
+    }
+    for (const agent of this.#settings.agents) if (!this.#polled.has(agent)) void this.#poll(agent);
+  }
+
+  /** Saves the members and the CA, so that the follower still finds a cluster in which they have all been replaced. */
+  #updateSettings(route: Route | undefined): void {
+    // The directory may have been generated again, with another --cacert.
+    const { ca: savedCa } = parseFollowerSettings(readFileIfThere(this.#file)) ?? { ca: this.#savedCa };
+    if (savedCa !== this.#savedCa) this.#settings = { ...this.#settings, ca: savedCa };
+    this.#savedCa = savedCa;
+    if (route?.status !== "open") return;
+    const ca = withAuthorities(this.#settings.ca, route.authorities);
+    if (ca === this.#settings.ca && route.agents.join() === this.#settings.agents.join()) return;
+    if (ca !== this.#settings.ca) this.#log("updated the cluster's CA certificates");
+    this.#settings = { ...this.#settings, agents: [...route.agents], ca };
+    replaceFileDurably(this.#file, JSON.stringify(this.#settings));
+    this.#savedCa = ca;
+  }
+
+  async #poll(agent: string): Promise<void> {
+    const subject = `could not poll ${agent}`;
+    let report = this.#report;
+    this.#polled.add(agent);
+    while (this.#settings.agents.includes(agent)) {
+      try {
+        const { authorities, ...rest } = await pollRoute(agent, this.#settings, report);
+        // Only a node that the present CA vouches for may name the next one.
+        const route: Route = agent.startsWith("https:") ? { ...rest, authorities } : rest;
+        // A node that lags may still accept a revoked key.
+        if (route.fromHolder) this.#isRevoked = false;
+        this.#problems.delete(subject);
+        this.#routes.heard(agent, route, performance.now());
+        const state = await (route.status === "drain" ? this.#drain() : this.#converge());
+        const checked = route.check && (await this.#answer(route.check));
+        report = { ...report, revision: route.revision, state, checked };
+      } catch (error) {
+        this.#logOnce(subject, error);
+        if (error instanceof RevokedKeyError) this.#noteRevoked();
+        this.#routes.lost(agent);
+        report = { ...report, revision: "" };
+        await sleep(retryMs);
+      }
+    }
+    this.#polled.delete(agent);
+  }
+
+  /** The answer travels in a poll, because the poll's connection may be the only one that the follower can still use. */
+  #answer(request: CheckRequest): Promise<CheckAnswer | undefined> {
+    if (this.#check?.id !== request.id) this.#check = { id: request.id, answer: this.#checker.check(request) };
+    return Promise.race([this.#check.answer, sleep(checkReportMs, undefined)]);
+  }
+
+  /** The directory may have been generated again, with a new key. The sessions of the old key end in any case. */
+  #noteRevoked(): void {
+    this.#isRevoked = true;
+    this.#settings = parseFollowerSettings(readFileIfThere(this.#file)) ?? this.#settings;
+    void this.#converge();
+  }
+
+  async #drain(): Promise<PoolerReport["state"]> {
+    for (const untilMs = performance.now() + drainReportMs; ; await sleep(drainPollMs)) {
+      const state = await this.#converge();
+      if (state !== "serving" || performance.now() >= untilMs) return state;
+    }
+  }
+
+  /** Resolves with the result of a pass that starts after this call. Passes run one at a time. */
+  #converge(): Promise<PoolerReport["state"]> {
+    const subject = "could not control PgBouncer";
+    this.#next ??= this.#passes.run(async () => {
+      this.#next = null;
+      try {
+        if (this.#isRevoked) return await this.#pooler.close().then(() => "down" as const);
+        const state = await this.#pooler.converge(this.#routes.goal(performance.now()));
+        this.#problems.delete(subject);
+        return state;
+      } catch (error) {
+        this.#logOnce(subject, error);
+        return "down";
+      }
+    });
+    return this.#next;
+  }
+
+  #logOnce(subject: string, error: unknown): void {
+    const problem = describeError(error);
+    if (this.#problems.get(subject) !== problem) this.#log(`${subject}: ${problem}`);
+    this.#problems.set(subject, problem);
+  }
+}

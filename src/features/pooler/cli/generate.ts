@@ -1,0 +1,177 @@
+/** `pg_replica pgbouncer`: writes a pooler's directory and registers its key. A second run keeps the key, certificate and local.ini. */
+import { execFileSync } from "node:child_process";
+import { createPrivateKey, X509Certificate } from "node:crypto";
+import { existsSync, mkdirSync, readdirSync } from "node:fs";
+import { hostname, userInfo } from "node:os";
+import { join, resolve } from "node:path";
+import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
+import { CliError, describeError, exitCodes } from "../../../cli/errors.js";
+import type { Terminal } from "../../../cli/output/terminal.js";
+import { lastingProgram } from "../../../cli/run.js";
+import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
+import { readTextSync } from "../../../storage/limited-read.js";
+import { poolerKeyDigest } from "../http/routes.js";
+import { poolerKeyId } from "../state/keys.js";
+import { obtainCredentials } from "./credentials.js";
+import {
+  checkLayout,
+  copiesSecrets,
+  type PoolerLayout,
+  parseFollowerSettings,
+  pgbouncerIni,
+  poolerPaths,
+  primaryIni,
+  systemdUnits,
+  unitName,
+  versionIni,
+} from "./files.js";
+
+export interface GenerateOptions
+  extends Pick<PoolerLayout, "directory" | "bind" | "port" | "poolMode" | "socketTimeout"> {
+  readonly user: readonly string[];
+  readonly cert?: string;
+  readonly key?: string;
+  readonly serverCa?: string;
+  readonly cacert?: string;
+}
+
+export async function runGenerate(agent: AgentClient, options: GenerateOptions, terminal: Terminal): Promise<void> {
+  const { port } = options;
+  const directory = resolve(options.directory);
+  const paths = poolerPaths(directory);
+  requireOwnDirectory(directory);
+  const { primary, agents, leaseMs } = await readCluster(agent);
+  const serverCa = readCertificate(options.serverCa, "--server-ca");
+  const verifiesServers = serverCa !== undefined || existsSync(paths.serverCa);
+  const layout = { ...options, directory, leaseMs, verifiesServers };
+  checkLayout(layout);
+  const target = primaryIni(primary);
+  const tls = readKeyPair(options) ?? (existsSync(paths.cert) ? null : selfSignedKeyPair());
+  const before = parseFollowerSettings(readFileIfThere(paths.follower));
+  const ca = readCertificate(options.cacert, "--cacert") ?? before?.ca;
+  const hadCopies = copiesSecrets(readFileIfThere(paths.config) ?? "");
+  createDirectory(directory);
+  const { key, lookupRole, userList, warnings } = await obtainCredentials(agent, {
+    directory,
+    users: options.user,
+    primary,
+    key: before?.key,
+    serverCa: verifiesServers ? resolve(options.serverCa ?? paths.serverCa) : undefined,
+  });
+
+  replaceFileDurably(paths.follower, JSON.stringify({ port, key, agents, ca }));
+  replaceFileDurably(paths.users, userList);
+  if (tls !== null) {
+    replaceFileDurably(paths.key, tls.key);
+    replaceFileDurably(paths.cert, tls.cert, 0o644);
+  }
+  if (serverCa !== undefined) replaceFileDurably(paths.serverCa, serverCa);
+  if (key !== before?.key || !existsSync(paths.primary)) replaceFileDurably(paths.primary, target);
+  if (!existsSync(paths.version)) replaceFileDurably(paths.version, versionIni());
+  if (!existsSync(paths.local)) replaceFileDurably(paths.local, "; Your own settings for the [pgbouncer] section.\n");
+  replaceFileDurably(paths.config, pgbouncerIni(layout, lookupRole));
+  const units = systemdUnits({
+    directory,
+    port,
+    user: userInfo().username,
+    pgbouncer: findPgbouncer(),
+    pgReplica: lastingProgram(),
+  });
+  for (const [name, text] of Object.entries(units)) replaceFileDurably(join(directory, name), text, 0o644);
+
+  const id = poolerKeyId(poolerKeyDigest(key));
+  terminal.print(`wrote ${directory} for ${options.user.join(", ")} (pooler key ${id})`);
+  if (lookupRole !== null)
+    terminal.print(
+      `Admit these roles from the pooler's host with "pg_replica config allow", which also admits ${lookupRole}.`,
+    );
+  for (const warning of warnings) terminal.note(`warning: ${warning}`);
+  const verb = key !== before?.key || (hadCopies && lookupRole !== null) ? "restart" : "reload";
+  terminal.print(
+    before?.port === port
+      ? `To apply it, run as root:\n  systemctl ${verb} ${unitName(port)}`
+      : `To start the pooler, run as root:\n  cp ${directory}/${unitName(port)}{,-follow}.service /etc/systemd/system/\n  systemctl enable --now ${unitName(port)}`,
+  );
+}
+
+/** Falls back to Debian's path, since the directory may be meant for another host. */
+export function findPgbouncer(): string {
+  const candidates = (process.env.PATH ?? "").split(":").map((directory) => resolve(directory, "pgbouncer"));
+  return candidates.find((path) => existsSync(path)) ?? "/usr/sbin/pgbouncer";
+}
+
+function requireOwnDirectory(directory: string): void {
+  if (process.getuid?.() === 0) {
+    const hint = "Run this command as the user that will run PgBouncer, for example with sudo -u postgres.";
+    throw new CliError("bad-usage", "PgBouncer cannot run as root", hint);
+  }
+  if (existsSync(directory) && !existsSync(poolerPaths(directory).follower) && readdirSync(directory).length > 0) {
+    throw new CliError("not-empty", `directory "${directory}" is not empty`, "Name a new or empty directory.");
+  }
+}
+
+function createDirectory(directory: string): void {
+  try {
+    mkdirSync(directory, { recursive: true, mode: 0o700 });
+  } catch (error) {
+    const message = `could not create directory "${directory}": ${describeError(error)}`;
+    throw new CliError("bad-directory", message, "Name a directory that this user can write to.");
+  }
+}
+
+async function readCluster(agent: AgentClient) {
+  const { members, primary: name, leaseMs } = await readView(agent);
+  const primary = members.findLast((member) => member.name === name);
+  if (primary === undefined) throw new CliError("no-primary", "the cluster has no primary yet", "", exitCodes.failed);
+  const closed = members.find(({ role, apiUrl }) => role !== "witness" && apiUrl === null);
+  if (closed !== undefined) {
+    const message = `node "${closed.name}" has no HTTP endpoint for the pooler to follow`;
+    throw new CliError("no-http", message, "Set pg_replica.http_port on every node.");
+  }
+  return { primary, leaseMs, agents: members.flatMap(({ apiUrl }) => apiUrl?.replace(/\/patroni$/, "") ?? []) };
+}
+
+function readPem(file: string, option: string, parse: (text: string) => unknown): string {
+  let text: string | undefined;
+  try {
+    text = readTextSync(file);
+    parse(text);
+    return text;
+  } catch (error) {
+    const why = text === undefined ? describeError(error) : "it does not hold the expected unencrypted PEM data";
+    throw new CliError("unreadable", `could not read "${file}": ${why}`, `Check ${option}.`);
+  }
+}
+
+function readCertificate(file: string | undefined, option: string): string | undefined {
+  return file === undefined ? undefined : readPem(file, option, (text) => new X509Certificate(text));
+}
+
+type KeyPair = { readonly cert: string; readonly key: string };
+
+function readKeyPair(options: GenerateOptions): KeyPair | null {
+  const cert = readCertificate(options.cert, "--cert");
+  if (cert === undefined && options.key === undefined) return null;
+  if (cert === undefined || options.key === undefined) {
+    throw new CliError("incomplete-tls", "--cert and --key must be used together");
+  }
+  const key = readPem(options.key, "--key", createPrivateKey);
+  if (new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))) return { cert, key };
+  throw new CliError("bad-usage", `key "${options.key}" does not match certificate "${options.cert}"`);
+}
+
+function selfSignedKeyPair(): KeyPair {
+  const request = [
+    ...["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", "-"],
+    ...["-days", "3650", "-subj", "/CN=pgbouncer"],
+    ...["-addext", `subjectAltName=DNS:${hostname()},DNS:localhost,IP:127.0.0.1`],
+  ];
+  try {
+    const pem = execFileSync("openssl", request, { encoding: "utf8", stdio: "pipe" });
+    const split = pem.indexOf("-----BEGIN CERTIFICATE");
+    return { key: pem.slice(0, split), cert: pem.slice(split) };
+  } catch (error) {
+    const message = `could not create a certificate: ${describeError(error)}`;
+    throw new CliError("no-certificate", message, "Install openssl, or use --cert and --key.");
+  }
+}

@@ -1,0 +1,124 @@
+/** Brings one PgBouncer to the wanted state from any state, including one left by a follower that was killed. */
+import { renameSync, writeFileSync } from "node:fs";
+import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
+import type { PoolerGoal, PoolerReport, ServerAddress } from "../state/route.js";
+import { AdminConsole, type Pool } from "./console.js";
+import { poolerPaths, primaryIni, revokedIni, versionIni } from "./files.js";
+import { StrandedClients } from "./stranded.js";
+import { Watchdog } from "./watchdog.js";
+
+export class Pooler {
+  readonly #console: AdminConsole;
+  readonly #watchdog: Watchdog;
+  readonly #stranded: StrandedClients;
+  readonly #primaryFile: string;
+  readonly #versionFile: string;
+  readonly #log: (text: string) => void;
+  #state: "unknown" | "serving" | "paused" = "unknown";
+  #pausedAtMs = 0;
+  #target: string | null;
+  /** The node that `#target` names; null until an agent has named one. */
+  #primary: ServerAddress | null = null;
+  /** True until the connections to a replaced primary are closed. */
+  #mustLetGo = false;
+  /** True until PgBouncer has forgotten the parameters that it reports to new clients, such as server_version. */
+  #mustForget = false;
+
+  constructor(directory: string, port: number, log: (text: string) => void) {
+    const paths = poolerPaths(directory);
+    this.#console = new AdminConsole(directory, port);
+    this.#watchdog = new Watchdog(paths.pid);
+    this.#stranded = new StrandedClients(this.#console, log);
+    this.#primaryFile = paths.primary;
+    this.#versionFile = paths.version;
+    this.#target = readFileIfThere(paths.primary);
+    this.#log = log;
+  }
+
+  /** As last seen while serving. */
+  get pools(): readonly Pool[] {
+    return this.#stranded.pools;
+  }
+
+  /** Must be called at least once a second while paused, or the watchdog resumes PgBouncer. Calls must not overlap. */
+  async converge(goal: PoolerGoal): Promise<PoolerReport["state"]> {
+    try {
+      return await this.#converge(goal);
+    } catch (error) {
+      this.#console.close();
+      throw error;
+    }
+  }
+
+  /** Ends all sessions, and leaves no target for a PgBouncer that is started again. A later `converge` restores it. */
+  async close(): Promise<void> {
+    const wasOpen = this.#writeTarget(revokedIni);
+    this.#watchdog.disarm();
+    try {
+      await this.#console.connect();
+      if (!wasOpen && (await this.#console.pools()).length === 0) return;
+      await this.#console.shutDown();
+      this.#log("stopped PgBouncer, because the pooler key was revoked");
+    } finally {
+      this.#console.close();
+    }
+  }
+
+  async #converge({ paused, primary, isHolderAlive, isPlanned }: PoolerGoal): Promise<PoolerReport["state"]> {
+    if (isPlanned) this.#mustForget = true;
+    // The file comes first, so that a PgBouncer that is down starts with the right target.
+    const hasMoved = primary !== null && this.#writeTarget(primaryIni(primary));
+    // A primary that has only changed its address is still working on its transactions.
+    if (hasMoved && primary.name !== this.#primary?.name) this.#mustLetGo = true;
+    this.#primary = primary ?? this.#primary;
+    if (!this.#console.isConnected || (this.#state === "paused" && !this.#watchdog.isArmed)) this.#state = "unknown";
+    if (this.#state === "serving" && !paused && !hasMoved) {
+      await this.#stranded.check(performance.now());
+      return "serving";
+    }
+    await this.#console.connect();
+    if (this.#state === "unknown") await this.#writeVersion();
+    await this.#watchdog.arm();
+    // RELOAD aborts logins as well, so it too happens under a pause.
+    if (this.#state !== "paused") {
+      // Logins to a lost primary would never finish.
+      if ((primary !== null || isHolderAlive) && !hasMoved) await this.#console.finishLogins();
+      this.#pausedAtMs = performance.now();
+      await this.#console.pause();
+      this.#state = "paused";
+      if (paused) this.#log("paused");
+    }
+    if (paused) return (await this.#console.isDrained()) ? "drained" : "serving";
+    // After a restart or a reload, PgBouncer may already have busy connections to the new primary, and cannot spare them.
+    if (this.#mustLetGo && this.#primary !== null && !(await this.#console.isPointedAt(this.#primary))) {
+      // A dead or frozen host never closes these connections, and they count against the size of their pools.
+      const count = await this.#console.closeBusyServers(this.#pausedAtMs);
+      if (count > 0)
+        this.#log(`closed ${count} busy ${count === 1 ? "connection" : "connections"} to the former primary`);
+    }
+    this.#mustLetGo = false;
+    if (this.#mustForget) await this.#console.reconnect();
+    this.#mustForget = false;
+    await this.#console.resume();
+    this.#watchdog.disarm();
+    this.#stranded.forget();
+    this.#state = "serving";
+    this.#log(primary === null ? "serving, but no primary is known" : `serving node "${primary.name}"`);
+    return "serving";
+  }
+
+  /** The next reload applies it. A directory from before 0.5.0 has no such file. */
+  async #writeVersion(): Promise<void> {
+    const text = versionIni(await this.#console.settings("default"));
+    if ((readFileIfThere(this.#versionFile) ?? text) !== text) replaceFileDurably(this.#versionFile, text);
+  }
+
+  /** Returns true if the file changed. It is not synced: clients are waiting, and the next start repairs it. */
+  #writeTarget(text: string): boolean {
+    if (text === this.#target) return false;
+    writeFileSync(`${this.#primaryFile}.new`, text, { mode: 0o600 });
+    renameSync(`${this.#primaryFile}.new`, this.#primaryFile);
+    this.#target = text;
+    return true;
+  }
+}

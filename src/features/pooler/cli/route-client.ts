@@ -1,0 +1,55 @@
+/** One long poll of an agent's POST /pooler. */
+import http from "node:http";
+import https from "node:https";
+import { text } from "node:stream/consumers";
+import * as v from "valibot";
+import { type PoolerReport, type Route, routeExpiryMs } from "../state/route.js";
+import type { FollowerSettings } from "./files.js";
+
+const serverSchema = v.nullable(v.object({ name: v.string(), host: v.string(), port: v.number() }));
+const nodeSchema = v.object({ name: v.string(), agent: v.nullable(v.pipe(v.string(), v.url())), server: serverSchema });
+const routeSchema = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.object({
+    revision: v.string(),
+    token: v.object({ term: v.number(), index: v.number() }),
+    applied: v.number(),
+    fromHolder: v.boolean(),
+    status: v.picklist(["open", "drain", "hold"]),
+    holdMs: v.optional(v.number()),
+    primary: serverSchema,
+    agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
+    authorities: v.optional(v.string()),
+    check: v.optional(v.object({ id: v.number(), nodes: v.array(nodeSchema) })),
+  }),
+);
+
+const revocationSchema = v.pipe(v.string(), v.parseJson(), v.object({ error: v.literal("revoked-key") }));
+
+/** The primary has rejected the key. Any other node may just not know it yet. */
+export class RevokedKeyError extends Error {}
+
+/** A trial makes a connection of its own. Other polls keep using theirs, however old it is. */
+export async function pollRoute(agent: string, { key, ca }: FollowerSettings, report: PoolerReport): Promise<Route> {
+  const signal = AbortSignal.timeout(routeExpiryMs);
+  const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
+  const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
+    (agent.startsWith("https:") ? https : http)
+      .request(
+        `${agent}/pooler`,
+        { method: "POST", headers, ca, signal, ...(report.isTrial && { agent: false }) },
+        resolve,
+      )
+      .on("error", (error) => reject(signal.aborted ? new Error("the agent does not answer") : error))
+      .end(JSON.stringify(report));
+  });
+  const body = await text(response);
+  const route = v.safeParse(routeSchema, body);
+  if (route.success) return route.output;
+  if (response.statusCode === 401) {
+    const message = "the pooler key is not registered; run pg_replica pgbouncer again";
+    throw v.safeParse(revocationSchema, body).success ? new RevokedKeyError(message) : new Error(message);
+  }
+  throw new Error(`unexpected answer with HTTP status ${response.statusCode}`);
+}

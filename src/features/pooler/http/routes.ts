@@ -1,0 +1,29 @@
+/** POST /pooler: the long poll of `pg_replica pgbouncer follow`. It takes a pooler key, which permits nothing else. */
+
+import { createHash } from "node:crypto";
+import * as v from "valibot";
+import { readBody } from "../../../http/body.js";
+import type { RunCommand } from "../../../http/commands.js";
+import { json, type Reply } from "../../../http/responses.js";
+
+const reportSchema = v.object({
+  name: v.pipe(v.string(), v.regex(/^[!-~]{1,100}$/)),
+  revision: v.string(),
+  state: v.picklist(["serving", "drained", "down"]),
+  usesLookup: v.optional(v.boolean()),
+  canCheck: v.optional(v.boolean()),
+  checked: v.optional(v.unknown()),
+  isTrial: v.optional(v.boolean()),
+});
+
+const maxReportBytes = 32 * 1024;
+
+export function poolerKeyDigest(key: string): string {
+  return createHash("sha256").update(key).digest("hex");
+}
+
+export async function answerPooler(request: Request, { command }: { readonly command: RunCommand }): Promise<Reply> {
+  const key = request.headers.get("authorization")?.replace(/^Bearer +/i, "") ?? "";
+  const report = await readBody(request, reportSchema, maxReportBytes);
+  return json(200, await command("pooler", { ...report, digest: poolerKeyDigest(key) }));
+}

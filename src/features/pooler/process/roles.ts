@@ -1,0 +1,100 @@
+/** The roles with which poolers look up secrets (extension/config/pooler_lookup.c). They need a writable server. */
+import pg from "pg";
+import type { Statements } from "../../../postgres/access/types.js";
+
+export interface LookupRole {
+  readonly name: string;
+  readonly clusterId: string;
+  /** The SCRAM secret of its own password. */
+  readonly verifier: string;
+  /** The roles that it may look up. */
+  readonly users: readonly string[];
+}
+
+export class PoolerRoles {
+  readonly #sql: Statements;
+
+  constructor(sql: Statements) {
+    this.#sql = sql;
+  }
+
+  /** Creates or updates the role. @returns the databases that its users, and now the role too, may connect to */
+  async admit({ name, clusterId, verifier, users }: LookupRole): Promise<string[]> {
+    const role = identifier(name);
+    const list = users.map(pg.escapeIdentifier).join(",");
+    const [before] = await this.#sql.query<{ isCurrent: boolean | null }>(
+      `SELECT $2 = ANY (rolconfig) AS "isCurrent" FROM pg_roles WHERE rolname = $1`,
+      [name, `pg_replica.pooler_roles=${list}`],
+    );
+    const attributes = "LOGIN NOSUPERUSER NOCREATEDB NOCREATEROLE NOREPLICATION NOBYPASSRLS NOINHERIT";
+    await this.#execute([
+      `${before ? "ALTER" : "CREATE"} ROLE ${role} ${attributes} PASSWORD ${pg.escapeLiteral(verifier)} VALID UNTIL 'infinity'`,
+      `COMMENT ON ROLE ${role} IS ${pg.escapeLiteral(comment(clusterId))}`,
+      `ALTER ROLE ${role} SET pg_replica.pooler_roles = ${pg.escapeLiteral(list)}`,
+      // These override what the owner of a database may set.
+      `ALTER ROLE ${role} SET search_path = pg_catalog`,
+      `ALTER ROLE ${role} SET role = 'none'`,
+      `ALTER ROLE ${role} SET default_transaction_read_only = on`,
+    ]);
+    // A session keeps the list that it started with.
+    if (!before?.isCurrent) await this.#endSessions(name);
+    const databases = await this.#sql.query<{ name: string; isOpen: boolean }>(
+      `SELECT d.datname AS name, has_database_privilege($1::name, d.oid, 'CONNECT') AS "isOpen" FROM pg_database d
+        WHERE d.datallowconn AND d.datconnlimit <> -2
+          AND EXISTS (SELECT FROM unnest($2::name[]) u WHERE has_database_privilege(u, d.oid, 'CONNECT'))
+        ORDER BY d.datistemplate, d.oid DESC`,
+      [name, users],
+    );
+    const closed = databases.filter(({ isOpen }) => !isOpen);
+    await this.#execute(closed.map((database) => `GRANT CONNECT ON DATABASE ${identifier(database.name)} TO ${role}`));
+    return databases.map((database) => database.name);
+  }
+
+  /** A copy of the data, such as a standby cluster, also has the roles of another cluster. Those are left out. */
+  async list(clusterIds: readonly string[]): Promise<string[]> {
+    const rows = await this.#sql.query<{ name: string }>(
+      `SELECT rolname AS name FROM pg_roles
+        WHERE starts_with(rolname::text, 'pgreplica_pooler_') AND shobj_description(oid, 'pg_authid') = ANY ($1::text[])`,
+      [clusterIds.map(comment)],
+    );
+    return rows.map(({ name }) => name);
+  }
+
+  /** Ends the role's access, also in its open sessions. */
+  async disable(name: string): Promise<void> {
+    await this.#execute([`ALTER ROLE ${identifier(name)} NOLOGIN PASSWORD NULL`]);
+    await this.#endSessions(name);
+  }
+
+  /** @throws ServerError if objects depend on the role */
+  async drop(name: string): Promise<void> {
+    const role = identifier(name);
+    const granted = await this.#sql.query<{ name: string }>(
+      `SELECT DISTINCT d.datname AS name FROM pg_database d, aclexplode(d.datacl) a, pg_roles r
+        WHERE a.grantee = r.oid AND r.rolname = $1`,
+      [name],
+    );
+    await this.#execute([
+      ...granted.map((database) => `REVOKE ALL ON DATABASE ${identifier(database.name)} FROM ${role}`),
+      `DROP ROLE ${role}`,
+    ]);
+  }
+
+  async #endSessions(name: string): Promise<void> {
+    await this.#sql.query("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1", [name]);
+  }
+
+  /** In one transaction. */
+  async #execute(statements: readonly string[]): Promise<void> {
+    if (statements.length > 0) await this.#sql.query(statements.join("; "));
+  }
+}
+
+function comment(clusterId: string): string {
+  return `Looks up passwords for a pooler of pg_replica cluster ${clusterId}`;
+}
+
+/** Also escapes the characters to which `bindParameters` gives a meaning. */
+export function identifier(name: string): string {
+  return `U&"${name.replace(/["'$\\]/g, (character) => `\\00${character.charCodeAt(0).toString(16)}`)}"`;
+}

@@ -1,0 +1,143 @@
+/**
+ * Where poolers send their clients. Every node describes the route as it knows it, and a pooler acts on the best current
+ * description. There is no "resume" message that could be lost: a pause lasts only while some node keeps asking for it,
+ * or, if an operation stops all servers, for the time that it has announced.
+ */
+
+import type { Token } from "../../../control/types.js";
+import { compareTokens } from "../../../control/values/token.js";
+import type { Millis } from "../../../raft/types.js";
+
+/** An agent answers a pooler's request after this long even if nothing has changed. */
+export const routePollMs = 1500;
+/** Agents and poolers disregard each other after this much silence. */
+export const routeExpiryMs = 3000;
+/** The longest pause while the cluster has no writable primary. */
+export const holdLimitMs = 30_000;
+
+export interface ServerAddress {
+  readonly name: string;
+  readonly host: string;
+  readonly port: number;
+}
+
+export interface Route {
+  /** Changes whenever another field does. */
+  readonly revision: string;
+  readonly token: Token;
+  readonly applied: number;
+  /** True if the holder of `token` itself sent this. */
+  readonly fromHolder: boolean;
+  /** `drain`: the primary waits for the pooler to pause. `hold`: no primary accepts new transactions. */
+  readonly status: "open" | "drain" | "hold";
+  /** Set during a planned pause. It replaces `holdLimitMs`, and the hold then also lasts while no node answers. */
+  readonly holdMs?: Millis | undefined;
+  readonly primary: ServerAddress | null;
+  /** The base URLs of the members' HTTP endpoints. */
+  readonly agents: readonly string[];
+  /** The certificates of the cluster's own CAs, as PEM text. Only a primary that uses HTTPS sends them. */
+  readonly authorities?: string | undefined;
+  /** Set while the primary waits for this pooler's `CheckAnswer`. */
+  readonly check?: CheckRequest | undefined;
+}
+
+export interface CheckRequest {
+  readonly id: number;
+  /** The running members, the primary first. Only it and its possible successors have a `server`. */
+  readonly nodes: ReadonlyArray<{
+    readonly name: string;
+    readonly agent: string | null;
+    readonly server: ServerAddress | null;
+  }>;
+}
+
+/** No node has this name. */
+export const anySuccessor = "*";
+
+export interface PoolerProblem {
+  readonly level: "error" | "warning" | "unknown";
+  /** The node to which the pooler could not follow a switchover, or `anySuccessor`. */
+  readonly successor?: string | undefined;
+  /** Completes a sentence that begins with the pooler's name. */
+  readonly problem: string;
+  readonly fix: string;
+}
+
+export interface CheckAnswer {
+  readonly id: number;
+  readonly problems: readonly PoolerProblem[];
+}
+
+export interface PoolerReport {
+  readonly name: string;
+  /** The revision that the pooler last received from this agent, and has acted on. */
+  readonly revision: string;
+  /** `drained`: paused, with no transaction running. `down`: PgBouncer does not answer. */
+  readonly state: "serving" | "drained" | "down";
+  /** False if the pooler has copies of the passwords. A 0.3.0 follower does not say. */
+  readonly usesLookup?: boolean;
+  /** Followers before 0.5.0 ignore a `CheckRequest`. */
+  readonly canCheck?: boolean;
+  readonly checked?: CheckAnswer | undefined;
+  /** The request only tests a new connection, and says nothing about the pooler. */
+  readonly isTrial?: boolean;
+}
+
+export interface PoolerGoal {
+  readonly paused: boolean;
+  /** Null keeps the current target. */
+  readonly primary: ServerAddress | null;
+  /** Set if the primary's own agent asks for the hold. Its server may be healthy, as after a restart of that agent. */
+  readonly isHolderAlive?: true;
+  /** Set during a planned pause, after which the server may have another version. */
+  readonly isPlanned?: true;
+}
+
+/** A pooler's knowledge of the cluster. */
+export class RouteTable {
+  readonly #answers = new Map<string, { readonly route: Route; readonly atMs: Millis }>();
+  /** Outlasts the answers, so that a node that is cut off cannot lead the pooler back to a replaced primary. */
+  #newest: Token = { term: 0, index: 0 };
+  #holdSinceMs: Millis | null = null;
+  /** The planned hold that is in force. */
+  #planned: { readonly applied: number; readonly holdMs: Millis } | null = null;
+
+  heard(agent: string, route: Route, now: Millis): void {
+    this.#answers.set(agent, { route, atMs: now });
+    if (compareTokens(route.token, this.#newest) > 0) this.#newest = route.token;
+  }
+
+  lost(agent: string): void {
+    this.#answers.delete(agent);
+  }
+
+  best(now: Millis): Route | undefined {
+    return [...this.#answers.values()]
+      .filter(({ route, atMs }) => now - atMs < routeExpiryMs && compareTokens(route.token, this.#newest) === 0)
+      .map(({ route }) => route)
+      .sort((a, b) => Number(b.fromHolder) - Number(a.fromHolder) || b.applied - a.applied)[0];
+  }
+
+  goal(now: Millis): PoolerGoal {
+    const route = this.best(now);
+    // A node that has not learned of the pause, as just after its start, cannot end it.
+    if (this.#planned !== null && (route === undefined || route.applied < this.#planned.applied)) {
+      if (now - (this.#holdSinceMs ?? now) < this.#planned.holdMs)
+        return { paused: true, primary: null, isPlanned: true };
+    }
+    this.#planned = null;
+    if (route === undefined) return { paused: false, primary: null };
+    if (route.status === "hold") {
+      this.#holdSinceMs ??= now;
+      if (route.holdMs !== undefined) this.#planned = { applied: route.applied, holdMs: route.holdMs };
+      return {
+        paused: now - this.#holdSinceMs < (route.holdMs ?? holdLimitMs),
+        primary: null,
+        ...(route.fromHolder && { isHolderAlive: true }),
+        ...(this.#planned !== null && { isPlanned: true }),
+      };
+    }
+    this.#holdSinceMs = null;
+    return { paused: route.status === "drain", primary: route.primary };
+  }
+}

@@ -1,0 +1,48 @@
+/**
+ * A pooler logs in as its lookup role before it logs in as the client's role. So each pg_hba.conf rule of the cluster
+ * configuration that names one of a pooler's roles is followed by a generated rule for the lookup role.
+ */
+import type { ConfigDocument, ServerConfig } from "../../../control/config/document.js";
+
+export interface PoolerLookup {
+  readonly role: string;
+  /** The entries of a rule's user field that match one of the pooler's roles, such as "app" and "+readers". */
+  readonly entries: readonly string[];
+}
+
+/** The authentication methods that a pooler can pass with a client's SCRAM keys. */
+export const poolerMethods: readonly string[] = ["scram-sha-256", "md5", "trust"];
+
+const marker = " # generated for a pooler";
+const field = String.raw`((?:"[^"]*"|,\s*|[^\s",#])+)`;
+const hostRule = new RegExp(
+  String.raw`^(host\w*)\s+${field}\s+${field}\s+(\S+(?:\s+[\da-f]*[.:][\da-f.:]*)?)\s+([\w-]+)(.*)`,
+);
+
+/** Returns null if the rule does not admit one of the pooler's roles by name. */
+export function lookupRule(rule: string, { role, entries }: PoolerLookup): string | null {
+  const [, type, databases = "", users = "", address, method = "", options = ""] = hostRule.exec(rule) ?? [];
+  if (!poolerMethods.includes(method)) return null;
+  // These would select other databases for the lookup role.
+  if (/(^|,\s*)same(user|role|group)(,|$)/.test(databases) || databases === "replication") return null;
+  const names = users.match(/(?:"[^"]*"|[^\s",])+/g) ?? [];
+  if (!names.some((name) => entries.includes(name.replaceAll('"', "")))) return null;
+  const clientCertificate = /\sclientcert=\S+/.exec(options.replace(/#.*/, ""))?.[0] ?? "";
+  return `${type} ${databases} ${role} ${address} scram-sha-256${clientCertificate}${marker}`;
+}
+
+/** Replaces all generated rules, so that they disappear with the rule or the pooler that they were made for. */
+export function withLookupRules(document: ConfigDocument, lookups: readonly PoolerLookup[]): ConfigDocument {
+  const update = (section: ServerConfig): ServerConfig => {
+    const rules = section.pg_hba
+      ?.filter((rule) => !rule.endsWith(marker))
+      .flatMap((rule) => [rule, ...lookups.flatMap((lookup) => lookupRule(rule, lookup) ?? [])]);
+    return rules === undefined ? section : { ...section, pg_hba: rules };
+  };
+  const { postgresql, nodes } = document;
+  return {
+    ...document,
+    ...(postgresql && { postgresql: update(postgresql) }),
+    ...(nodes && { nodes: Object.fromEntries(Object.entries(nodes).map(([name, own]) => [name, update(own)])) }),
+  };
+}

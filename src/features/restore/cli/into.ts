@@ -1,0 +1,164 @@
+/** `restore --into`: starts a read-only copy beside the cluster, which it does not touch. */
+
+import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { findAgent, readView } from "../../../cli/client/agent-client.js";
+import { CliError, describeError } from "../../../cli/errors.js";
+import { configuredBindir, findBindir, findNodeBindir } from "../../../cli/node/bindir.js";
+import { ProgressBar } from "../../../cli/output/progress.js";
+import { shellCommand } from "../../../cli/output/shell.js";
+import type { Terminal } from "../../../cli/output/terminal.js";
+import type { ChangeFlags } from "../../../cli/program/options.js";
+import { becomeServerUser, serverAccount } from "../../../cli/setup/host.js";
+import { createServerDirectory } from "../../../cli/setup/server-directory.js";
+import { useLibpqOf } from "../../../postgres/client/libpq.js";
+import { changeSettings } from "../../../postgres/config/parser.js";
+import { lastConfigFile } from "../../../postgres/config/settings.js";
+import { findBinaries } from "../../../postgres/generation/binaries.js";
+import { runTool } from "../../../postgres/server/tools.js";
+import { archiveNow } from "../../backups/cli/archive-present.js";
+import { type RepositoryFlags, readSettings } from "../../backups/cli/settings.js";
+import { nodeRepository, type Repository } from "../../backups/process/config-file.js";
+import { describePlan, type RestorePlan } from "../../backups/state/plan.js";
+import { describeTarget, parseWish, type Wish } from "../../backups/state/target.js";
+import { withRepository } from "../../backups/tasks/archive-files.js";
+import { librariesIn, makeCopy } from "../../backups/tasks/copy.js";
+import { isolation, recordedSettings } from "../../backups/tasks/private-server.js";
+import { requireRoom } from "../../backups/tasks/restore.js";
+import { completePlan, planRoughly, requireBinaries } from "./plan.js";
+
+export interface IntoFlags extends ChangeFlags, RepositoryFlags {
+  readonly into: string;
+  readonly to?: string;
+  readonly timeline?: number;
+  readonly backup?: string;
+  readonly bindir?: string;
+}
+
+/** Marks a directory as an unfinished copy, which may be overwritten. */
+const unfinishedFile = "restore.unfinished";
+/** A Unix socket's path has at most 107 bytes. */
+const maxDirectoryBytes = 93;
+
+export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Promise<void> {
+  const wish = parseWish(flags);
+  const settings = await readSettings(flags);
+  const home = resolve(flags.into);
+  requireUsable(home);
+  const pgdata = settings === null && flags.pgdata ? resolve(flags.pgdata) : null;
+  const bindir = pgdata === null ? findBindir(flags.bindir) : findNodeBindir(pgdata, flags.bindir);
+  const own = pgdata === null ? null : nodeRepository(pgdata);
+  if (settings === null && own === null) {
+    const hint = "Name a node that has backups with -D, or the repository with --repo.";
+    throw new CliError("no-repository", "could not find a backup repository", hint);
+  }
+  if (process.geteuid?.() === 0 && flags.dryRun !== true) createServerDirectory(home, 0o700, serverAccount());
+  becomeServerUser();
+  useLibpqOf(bindir);
+  const otherBindirs = flags.bindir === undefined ? [] : [configuredBindir(flags.bindir) ?? ""];
+  const restore = (repository: Repository) =>
+    restoreInto(repository, { wish, home, bindir, otherBindirs, pgdata, isDryRun: flags.dryRun === true }, terminal);
+  if (settings !== null) return withRepository(settings, home, restore);
+  if (flags.dryRun !== true) await archivePresent(flags, terminal);
+  if (own !== null) await restore(own);
+}
+
+function requireUsable(home: string): void {
+  if (Buffer.byteLength(home) > maxDirectoryBytes || /[\p{Cc},"]/u.test(home))
+    throw new CliError("bad-usage", `"${home}" cannot hold a Unix socket`, "Choose a shorter, plain path.");
+  const entries = existsSync(home) ? readdirSync(home).filter((name) => name !== "lost+found") : [];
+  if (entries.length > 0 && !entries.includes(unfinishedFile))
+    throw new CliError("not-empty", `directory "${home}" is not empty`, "Choose a new directory.");
+}
+
+/** A recent target is not in the archive yet. An older one can be restored while the cluster is down. */
+async function archivePresent(flags: IntoFlags, terminal: Terminal): Promise<void> {
+  try {
+    const agent = await findAgent(flags);
+    const { primary } = await readView(agent);
+    const problem = primary === null ? "the cluster has no primary" : await archiveNow(agent, primary);
+    if (problem !== null) throw new Error(problem);
+  } catch (error) {
+    terminal.note(`warning: the primary's newest WAL may not be archived: ${describeError(error)}`);
+  }
+}
+
+interface Request {
+  readonly wish: Wish;
+  readonly home: string;
+  readonly bindir: string;
+  readonly otherBindirs: readonly string[];
+  readonly pgdata: string | null;
+  readonly isDryRun: boolean;
+}
+
+async function restoreInto(repository: Repository, request: Request, terminal: Terminal): Promise<void> {
+  const { wish, home, pgdata } = request;
+  const rough = await planRoughly(repository, wish, pgdata, request.bindir);
+  // The target may be from before a major upgrade.
+  const bindir = findBinaries(rough.major, [...request.otherBindirs, request.bindir]) ?? request.bindir;
+  await requireBinaries(bindir, rough);
+  const directory = join(home, "data");
+  if (!existsSync(directory)) requireRoom(home, rough, "Choose a directory on another volume.");
+  const isOpen = wish.target.kind === "name" && pgdata === null;
+  const what = isOpen ? `look for ${describeTarget(wish.target)}, and restore it` : describePlan(rough);
+  if (request.isDryRun) return terminal.print(`would do: ${what} in ${home}`);
+  terminal.note(what);
+  mkdirSync(home, { recursive: true });
+  // Whoever can reach the socket can log in.
+  chmodSync(home, 0o700);
+  writeFileSync(join(home, unfinishedFile), "");
+  const places = { directory, tablespaces: join(home, "tablespaces"), bindir };
+  const plan = await completePlan(repository, wish, rough, places);
+  const libraries = pgdata === null ? undefined : await librariesIn(pgdata, lastConfigFile(pgdata));
+  const bar = new ProgressBar(terminal);
+  const { lsn, lastCommitAt } = await makeCopy(repository, plan, {
+    ...places,
+    libraries,
+    willArchive: false,
+    onProgress: (step, progress) => bar.update(step, progress),
+  }).finally(() => bar.end());
+  await startReadOnly(home, bindir, libraries ?? (await librariesIn(directory)));
+  rmSync(join(home, unfinishedFile));
+  terminal.print(`restored to ${lsn}${lastCommitAt === null ? "" : `; the last commit was at ${lastCommitAt}`}`);
+  terminal.print(instructions(home, bindir, plan));
+}
+
+/** A standby without an upstream cannot be written to, and runs no subscriptions or job schedulers. */
+async function startReadOnly(home: string, bindir: string, libraries: string): Promise<void> {
+  const directory = join(home, "data");
+  const settings = {
+    ...(await recordedSettings(directory, bindir)),
+    ...isolation,
+    unix_socket_directories: `"${home}"`,
+    port: "5432",
+    shared_preload_libraries: libraries,
+    allow_in_place_tablespaces: "on",
+  };
+  const files = {
+    "postgresql.conf": changeSettings("", settings),
+    "postgresql.auto.conf": "",
+    "pg_hba.conf": "local all all trust\n",
+    "pg_ident.conf": "",
+    "standby.signal": "",
+  };
+  // With its original's pg_replica.conf, the copy could be taken for that node.
+  for (const name of readdirSync(directory).filter((one) => /^pg_replica($|\.c)/.test(one)))
+    rmSync(join(directory, name), { recursive: true });
+  for (const [name, text] of Object.entries(files)) {
+    const path = join(directory, name);
+    if (existsSync(path)) renameSync(path, `${path}.original`);
+    writeFileSync(path, text, { mode: 0o600 });
+  }
+  await runTool({ bindir, tool: "pg_ctl", args: ["-D", directory, "-l", join(home, "server.log"), "-w", "start"] });
+}
+
+function instructions(home: string, bindir: string, { superuser }: RestorePlan): string {
+  const login = ["-h", home, "-p", "5432", "-U", superuser];
+  return [
+    "A read-only copy is running. As the server's operating system user, fetch a table with",
+    `  ${shellCommand(["pg_dump", ...login, "-t", "TABLE", "DATABASE"])}`,
+    "and remove the copy with",
+    `  ${shellCommand([join(bindir, "pg_ctl"), "-D", join(home, "data"), "stop"])} && ${shellCommand(["rm", "-r", home])}`,
+  ].join("\n");
+}

@@ -1,0 +1,212 @@
+/** `setup --restore`: makes the first node's database from a repository, and gives the new cluster the old one's configuration. */
+
+import { existsSync, mkdirSync, rmSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { findAgent } from "../../../cli/client/agent-client.js";
+import { CliError, describeError } from "../../../cli/errors.js";
+import { ProgressBar } from "../../../cli/output/progress.js";
+import type { Terminal } from "../../../cli/output/terminal.js";
+import type { SetupFlags } from "../../../cli/setup/flags.js";
+import type { Plan } from "../../../cli/setup/layout.js";
+import { initialHba } from "../../../cli/setup/node-flags.js";
+import { type ConfigDocument, nodeConfig } from "../../../control/config/document.js";
+import { parseDocument, patchDocument } from "../../../control/config/input.js";
+import { useLibpqOf } from "../../../postgres/client/libpq.js";
+import { installBeforeFirstStart } from "../../../postgres/cluster-config/server-configuration.js";
+import { changeSettings, changeSettingsFile, parseSettings } from "../../../postgres/config/parser.js";
+import { writeNodeConfiguration } from "../../../postgres/config/settings.js";
+import { parkingPlace } from "../../../postgres/replication/marker.js";
+import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
+import { secretsDirectory } from "../../../storage/secrets.js";
+import { readSettings } from "../../backups/cli/settings.js";
+import { installNodeConfig, type Repository } from "../../backups/process/config-file.js";
+import { describePlan, type RestorePlan } from "../../backups/state/plan.js";
+import type { RepositorySettings } from "../../backups/state/repository.js";
+import { archiveCommand, isOwnCommand, restoreCommand } from "../../backups/state/shell-commands.js";
+import { describeTarget, parseWish, type Wish } from "../../backups/state/target.js";
+import { withRepository } from "../../backups/tasks/archive-files.js";
+import { readContents } from "../../backups/tasks/contents.js";
+import { makeCopy } from "../../backups/tasks/copy.js";
+import { requireSupported } from "../../backups/tasks/pgbackrest.js";
+import { recordedSettings } from "../../backups/tasks/private-server.js";
+import type { RecoveredCopy } from "../../backups/tasks/recovery.js";
+import { requireRoom } from "../../backups/tasks/restore.js";
+import { completePlan, planRoughly, requireBinaries } from "./plan.js";
+
+/** It has the repository's secrets, so it is not part of the saved plan. */
+export interface RestoreRequest extends Wish {
+  readonly settings: RepositorySettings;
+  readonly continuesBackups: boolean;
+}
+
+/** What the new cluster must be told once it runs. */
+interface Handover {
+  readonly settings: RepositorySettings | null;
+  readonly document: ConfigDocument;
+}
+
+const handoverFile = `pg_replica/${secretsDirectory}/restored.json`;
+/** These named the original node, its files and its place in the old cluster. */
+const nodeSettings =
+  /^(pg_replica\.(node_id|peers|bootstrap|site|tags|state_dir|advertise_dsn|replication_user|listen_addresses|required_standbys|reload_generation|\w+_(port|file))|port|(data|stats_temp)_directory|(hba|ident|external_pid)_file|unix_socket_directories|primary_(conninfo|slot_name)|synchron(ous_standby_names|ized_standby_slots)|recovery_min_apply_delay|ssl_(cert|key|ca|crl)_file|ssl_crl_dir|archive_(mode|command|library))$/;
+
+/** Returns null if this run restores nothing. @throws CliError */
+export async function readRestoreRequest(
+  flags: SetupFlags,
+  plan: Plan,
+  isFinal: boolean,
+): Promise<RestoreRequest | null> {
+  const settings = await readSettings(flags);
+  if (flags.fromRepository && plan.role !== "standby")
+    throw new CliError("bad-usage", "--from-repository requires --join", "For a first node, use --restore.");
+  if (flags.restore !== true) {
+    if (
+      [settings ?? undefined, flags.to, flags.timeline, flags.backup, flags.withoutBackups].some(
+        (one) => one !== undefined,
+      )
+    )
+      throw new CliError("bad-usage", "--repo, --to, --timeline, --backup and --without-backups require --restore");
+    if (plan.restored !== true || isFinal) return null;
+    throw new CliError("bad-usage", "an earlier run began a restore", "Repeat --restore and the repository's options.");
+  }
+  if (settings === null) throw new CliError("bad-usage", "--restore requires --repo");
+  if (plan.restored !== true) {
+    const hint = 'To take its cluster back in time, use "pg_replica restore".';
+    throw new CliError("is-node", `this machine is already set up as node "${plan.nodeId}"`, hint);
+  }
+  const wish = parseWish(flags);
+  return isFinal ? null : { ...wish, settings, continuesBackups: flags.withoutBackups !== true };
+}
+
+/** Tells the operator what would be restored. Changes nothing. */
+export function previewRestore(plan: Plan, request: RestoreRequest, terminal: Terminal): Promise<void> {
+  return withRepository(request.settings, plan.pgdata, async (repository) => {
+    const rough = await checkedPlan(repository, plan, request);
+    if (!existsSync(join(plan.pgdata, "setup.unfinished"))) requireRoom(plan.pgdata, rough, "Choose another -D.");
+    const { target, settings, continuesBackups } = request;
+    const what = target.kind === "name" ? `look for ${describeTarget(target)}, and restore it` : describePlan(rough);
+    terminal.note(`Setup will ${what}.`);
+    if (continuesBackups)
+      terminal.note(`The new cluster will write to ${settings.location}, so the old one must never run again.`);
+  });
+}
+
+async function checkedPlan(repository: Repository, { bindir }: Plan, request: RestoreRequest): Promise<RestorePlan> {
+  const rough = await planRoughly(repository, request, null, bindir);
+  await requireBinaries(bindir, rough);
+  await requireSupported(rough.major);
+  const newest = (await readContents(repository)).databases.at(-1);
+  if (!request.continuesBackups || newest?.systemIdentifier === rough.systemIdentifier) return rough;
+  const hint = 'Add --without-backups, and afterwards run "pg_replica backup setup" with another --stanza.';
+  throw new CliError(
+    "wrong-major",
+    "the target is from before a major upgrade, so its stanza cannot be continued",
+    hint,
+  );
+}
+
+/** Leaves a stopped database in `directory` that `init` can adopt. Continues an interrupted run. */
+export function restoreDatabase(
+  plan: Plan,
+  directory: string,
+  request: RestoreRequest,
+  terminal: Terminal,
+): Promise<void> {
+  const { bindir, pgdata, nodeId } = plan;
+  useLibpqOf(bindir);
+  return withRepository(request.settings, pgdata, async (repository) => {
+    const places = { directory, tablespaces: null, bindir };
+    const chosen = await completePlan(repository, request, await checkedPlan(repository, plan, request), places);
+    const all = await readContents(repository);
+    const clusterId = all.branches.find(({ timeline }) => timeline >= chosen.timeline)?.writer;
+    // The newest configuration may be that of a rehearsal.
+    const { catalog } = all.branches.at(-1)?.rival === undefined ? all : await readContents(repository, { clusterId });
+    const document = newDocument(catalog?.document ?? {}, request, chosen.major, terminal);
+    const bar = new ProgressBar(terminal);
+    const { lastCommitAt } = await makeCopy(repository, chosen, {
+      ...places,
+      willArchive: request.continuesBackups,
+      onProgress: (step, progress) => bar.update(step, progress),
+      change: forgetOldCluster,
+    }).finally(() => bar.end());
+    if (lastCommitAt !== null) terminal.note(`the last restored commit was at ${lastCommitAt}`);
+    await configure(plan, directory);
+    const configFile = join(directory, "postgresql.conf");
+    await installBeforeFirstStart({ pgdata: directory, bindir, configFile }, nodeConfig(document, nodeId));
+    const settings = request.continuesBackups ? request.settings : null;
+    mkdirSync(dirname(join(directory, handoverFile)), { recursive: true, mode: 0o700 });
+    await installNodeConfig(settings, plan, directory);
+    replaceFileDurably(join(directory, handoverFile), JSON.stringify({ settings, document } satisfies Handover));
+  });
+}
+
+/** The old cluster's marker would outrank the new cluster's tokens. Dropping the extension would lose what depends on it. */
+async function forgetOldCluster(copy: RecoveredCopy): Promise<void> {
+  for (const { name } of await copy.query<{ name: string }>(
+    "SELECT datname AS name FROM pg_database WHERE datallowconn AND datconnlimit <> -2",
+  )) {
+    const installed = await copy.query("SELECT FROM pg_extension WHERE extname = 'pg_replica'", [], name);
+    if (installed.length > 0) await copy.query("COMMENT ON FUNCTION pg_replica._mark(text) IS NULL", [], name);
+  }
+  await copy.query(`DELETE FROM ${parkingPlace}`);
+}
+
+/** One node cannot satisfy rules about standbys and sites. */
+function newDocument(stored: unknown, request: RestoreRequest, major: number, terminal: Terminal): ConfigDocument {
+  const { quorum, sites, ...document } = parseDocument(stored);
+  for (const [section, rules] of Object.entries({ quorum, sites })) {
+    const assignments = Object.entries(rules ?? {}).map(([name, value]) => `${section}.${name}=${value}`);
+    if (assignments.length > 0)
+      terminal.note(`warning: when all nodes have joined, run "pg_replica config set ${assignments.join(" ")}"`);
+  }
+  const { stanza } = request.settings;
+  const restores = isOwnCommand(document.postgresql?.parameters?.restore_command ?? "") && major >= 14;
+  const parameters = request.continuesBackups
+    ? {
+        archive_mode: "on",
+        archive_command: archiveCommand(stanza),
+        restore_command: restores ? restoreCommand(stanza) : null,
+      }
+    : { archive_mode: "off", archive_command: null, restore_command: null };
+  return patchDocument(document, { postgresql: { parameters } });
+}
+
+/** A backup that was taken with pgBackRest alone lacks any configuration files outside the data directory. */
+async function configure({ bindir, port }: Plan, directory: string): Promise<void> {
+  for (const name of ["pg_replica", "pg_replica.cluster.conf", "pg_replica.cluster.state"])
+    rmSync(join(directory, name), { recursive: true, force: true });
+  const {
+    max_replication_slots: _,
+    max_active_replication_origins: __,
+    ...limits
+  } = await recordedSettings(directory, bindir);
+  const defaults = { "postgresql.conf": changeSettings("", limits), "pg_hba.conf": initialHba, "pg_ident.conf": "" };
+  for (const [name, text] of Object.entries(defaults)) {
+    if (!existsSync(join(directory, name))) replaceFileDurably(join(directory, name), text);
+  }
+  for (const path of ["postgresql.conf", "postgresql.auto.conf", "pg_replica.conf"].map((name) =>
+    join(directory, name),
+  )) {
+    const names = [...parseSettings(readFileIfThere(path) ?? "").keys()].filter((name) => nodeSettings.test(name));
+    if (names.length > 0) changeSettingsFile(path, Object.fromEntries(names.map((name) => [name, null])));
+  }
+  writeNodeConfiguration(directory, { port: String(port) });
+}
+
+/** Runs once the node is the primary. The schedule then takes a full backup. */
+export async function handOver({ pgdata }: Plan, terminal: Terminal): Promise<void> {
+  const path = join(pgdata, handoverFile);
+  const text = readFileIfThere(path);
+  if (text === null) return;
+  const { settings, document }: Handover = JSON.parse(text);
+  const agent = await findAgent({ pgdata });
+  // The repository comes last, so that the configuration in it is not replaced with an empty one.
+  await agent.call("configChange", { document }).catch((error: unknown) => {
+    if (!(error instanceof CliError) || error.code !== "invalid-config") throw error;
+    const saved = join(dirname(path), "restored-configuration.json");
+    replaceFileDurably(saved, JSON.stringify(document, null, 2));
+    terminal.note(`warning: correct "${saved}" and run "pg_replica config apply" on it: ${describeError(error)}`);
+  });
+  if (settings !== null) await agent.call("setRepository", { settings });
+  removeFileDurably(path);
+}

@@ -1,0 +1,20 @@
+/** What the steps of a restore and its tasks exchange. */
+import type { Lsn } from "../../../control/types.js";
+
+/** A role whose password a node or a pooler has in its files, as it is before the restore. */
+export type OwnRole = {
+  readonly name: string;
+  readonly secret: string;
+  readonly validUntil: string;
+  /** For a pooler's role, the quoted names that it may look up. */
+  readonly poolerRoles: string | null;
+  readonly clusterId: string;
+};
+
+export type Restored = {
+  readonly timeline: number;
+  readonly forkLsn: Lsn;
+  readonly endLsn: Lsn;
+  readonly lastCommitAt: string | null;
+  readonly warnings: readonly string[];
+};

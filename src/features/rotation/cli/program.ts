@@ -1,0 +1,46 @@
+/** The command `rotate`. */
+import { Argument, type Command, Option } from "commander";
+import type { Terminal } from "../../../cli/output/terminal.js";
+import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/program/options.js";
+import { seconds } from "../../../cli/program/values.js";
+import { credentials } from "../state/names.js";
+
+interface RotateFlags extends TimedFlags {
+  readonly skip?: readonly string[];
+  readonly force?: boolean;
+  readonly confirm?: boolean;
+  readonly dismiss?: boolean;
+}
+
+export const rotationTimeoutSeconds = 300;
+
+export function addRotateCommand(program: Command, terminal: Terminal): void {
+  const rotate = program.command("rotate").description("replace the cluster secret, the database passwords or the CA");
+  withChange(withTarget(rotate))
+    .addArgument(new Argument("[credential...]", "what to replace").choices([...credentials, "all"]))
+    .option("--skip <nodes>", "nodes that are down and enroll again later, separated by commas", nodeList)
+    .option("--force", "replace the passwords even if other programs are logged in with them")
+    .option("--confirm", "confirm that clients trust the new CA; with a credential, do not wait for them")
+    .addOption(
+      new Option("--dismiss", "replace nothing, and end doctor's warnings").conflicts(["skip", "force", "confirm"]),
+    )
+    .option("--timeout <seconds>", "how long a step may wait for a node", seconds(1, 3600), rotationTimeoutSeconds)
+    .action(async (names: string[], flags: RotateFlags) => {
+      const { checkUsage, runRotate } = await import("./rotate.js");
+      const options = {
+        ...changeOf(flags),
+        credentials: credentials.filter((one) => names.includes(one) || names.includes("all")),
+        skip: flags.skip ?? [],
+        force: flags.force === true,
+        isConfirmed: flags.confirm === true,
+        dismiss: flags.dismiss === true,
+        timeoutMs: flags.timeout * 1000,
+      };
+      checkUsage(options);
+      await runRotate(await agentOf(flags), options, terminal);
+    });
+}
+
+function nodeList(text: string, earlier: readonly string[] = []): string[] {
+  return [...earlier, ...text.split(",").map((name) => name.trim())];
+}

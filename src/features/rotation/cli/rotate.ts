@@ -1,0 +1,114 @@
+/** `rotate`: plans a rotation of the credentials, and follows it to its end or to the wait for the operator. */
+
+import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
+import { CliError } from "../../../cli/errors.js";
+import { propose } from "../../../cli/manage/failover.js";
+import { rethrowForCli } from "../../../cli/operations/errors.js";
+import { follow } from "../../../cli/operations/follow.js";
+import { progressPrinter, requireSuccess } from "../../../cli/operations/progress.js";
+import { startOperation, userName } from "../../../cli/operations/run.js";
+import { type ChangeOptions, isAgreed, type Terminal } from "../../../cli/output/terminal.js";
+import type { Operation } from "../../../control/operations/record.js";
+import type { RotationStatus } from "../agent/commands.js";
+import { chooseNodes, planRotation, type RotationWish } from "../agent/plan.js";
+import { describeCredentials } from "../state/names.js";
+import type { RotationPlan } from "../state/operation.js";
+import { activeRotation, awaitsConfirmation } from "../state/rotation.js";
+import { describeClients, describePlan, describeWait, whatRemains } from "./advice.js";
+
+export interface RotateOptions extends RotationWish, ChangeOptions {
+  readonly force: boolean;
+  readonly dismiss: boolean;
+}
+
+export function checkUsage({ credentials, dismiss, isConfirmed, skip, force }: RotateOptions): void {
+  if (credentials.length > 0 && dismiss) throw new CliError("bad-usage", "--dismiss does not take a credential");
+  if (credentials.length > 0 || dismiss || (isConfirmed && skip.length === 0 && !force)) return;
+  throw new CliError("bad-usage", "no credential was named", "Name secret, password, ca or all.");
+}
+
+export async function runRotate(agent: AgentClient, options: RotateOptions, terminal: Terminal): Promise<void> {
+  if (options.dismiss) {
+    if (!(await isAgreed(terminal, "dismiss the warnings about the credentials", options))) return;
+    await agent.call("dismissRotation", { user: userName() });
+    terminal.print("the warnings about the credentials were dismissed");
+  } else if (options.credentials.length === 0) await resume(agent, options, terminal);
+  else await start(agent, options, terminal);
+}
+
+async function start(agent: AgentClient, options: RotateOptions, terminal: Terminal): Promise<void> {
+  const { plan, statuses } = await makePlan(agent, options).catch(rethrowForCli);
+  const clients = [...statuses.values()].flatMap((status) => status.clients);
+  const lockedOut = clients.filter(({ role }) => plan.roles.includes(role));
+  if (lockedOut.length > 0 && !options.force) {
+    throw new CliError(
+      "cannot-rotate",
+      `other programs are logged in with the passwords: ${describeClients(lockedOut)}`,
+      "Give them roles of their own. Or add --force, and then give them the new passwords.",
+    );
+  }
+  terminal.print(describePlan(plan));
+  if (!(await isAgreed(terminal, `replace ${describeCredentials(plan.credentials)}`, options))) return;
+  const id = await startOperation(agent, plan, terminal);
+  await accompany(agent, id, plan, options, terminal, progressPrinter(terminal));
+}
+
+async function makePlan(agent: AgentClient, wish: RotationWish) {
+  // The node itself comes first, so that a cluster that cannot be rotated at all is told so.
+  const view = await readView(agent);
+  await statusOf(agent, view.self.name);
+  const names = chooseNodes(view, wish).map(({ name }) => name);
+  const statuses = new Map<string, RotationStatus>();
+  for (const name of names) statuses.set(name, await statusOf(agent, name));
+  return { plan: planRotation(view, wish, statuses), statuses };
+}
+
+function statusOf(agent: AgentClient, node: string): Promise<RotationStatus> {
+  return agent.call("rotationStatus", { node });
+}
+
+async function resume(agent: AgentClient, options: RotateOptions, terminal: Terminal): Promise<void> {
+  const view = await readView(agent);
+  const active = activeRotation(view);
+  if (active === undefined || !awaitsConfirmation(view))
+    throw new CliError("no-operation", "no rotation is waiting for a confirmation", 'See "pg_replica operation show".');
+  if (!(await isAgreed(terminal, "switch to the new CA, which all clients trust", options))) return;
+  await confirmCa(agent, active.id, active.plan, terminal);
+  await accompany(agent, active.id, active.plan, options, terminal, progressPrinter(terminal, active.index));
+}
+
+async function confirmCa(agent: AgentClient, id: number, plan: RotationPlan, terminal: Terminal): Promise<void> {
+  const isDone = async () => !awaitsConfirmation(await readView(agent));
+  await propose(agent, "confirmRotation", { id, user: userName() }, { deadlineMs: plan.timeoutMs, terminal, isDone });
+}
+
+async function accompany(
+  agent: AgentClient,
+  id: number,
+  plan: RotationPlan,
+  { yes, isConfirmed }: RotateOptions,
+  terminal: Terminal,
+  print: (operation: Operation) => void,
+): Promise<void> {
+  const isWaiting = (operation: Operation) => awaitsConfirmation({ operations: [operation] });
+  let operation = await follow(agent, id, plan.timeoutMs, terminal, print, isConfirmed ? undefined : isWaiting);
+  if (isWaiting(operation)) {
+    terminal.print(`\n${describeWait(await primaryStatus(agent))}\n`);
+    const answer = terminal.interactive && !yes ? await terminal.ask("Do all clients trust the new CA? [y/N] ") : "";
+    if (!/^y(es)?$/i.test(answer.trim())) {
+      terminal.print('The rotation is waiting. To finish it, run "pg_replica rotate --confirm".');
+      return;
+    }
+    await confirmCa(agent, id, plan, terminal);
+    operation = await follow(agent, id, plan.timeoutMs, terminal, print);
+  }
+  requireSuccess(operation);
+  terminal.print(`\n${whatRemains(plan, await primaryStatus(agent))}`);
+}
+
+/** Only for advice, which is given without it during a failover. */
+async function primaryStatus(agent: AgentClient): Promise<RotationStatus | null> {
+  return readView(agent)
+    .then(({ primary, self }) => statusOf(agent, primary ?? self.name))
+    .catch(() => null);
+}

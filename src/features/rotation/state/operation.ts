@@ -1,0 +1,56 @@
+/** The plan of a rotation of the credentials (docs/internals/rotation.md). */
+
+import {
+  type BasePlan,
+  type BaseStep,
+  type Definition,
+  phrase,
+  plainStep,
+  planFields,
+  stepFields,
+} from "../../../control/operations/definition.js";
+import * as c from "../../../control/values/check.js";
+import { type Credential, credentials } from "./names.js";
+
+const credentialActions = ["suspend", "share", "confirm", "use", "drop"] as const;
+
+type CredentialStep = BaseStep & {
+  readonly action: (typeof credentialActions)[number];
+  readonly credential: Credential;
+};
+
+/** Every step concerns all nodes. Its `node` is the source. */
+export type RotationStep = (BaseStep & { readonly action: "restrict" }) | CredentialStep;
+
+export interface RotationPlan extends BasePlan<RotationStep> {
+  readonly kind: "rotation";
+  readonly credentials: readonly Credential[];
+  /** The members that take part, with the digests of their public keys. */
+  readonly nodes: ReadonlyArray<{ readonly name: string; readonly key: string }>;
+  readonly skipped: readonly string[];
+  /** The data node that generates the new credentials. */
+  readonly source: string;
+  /** The roles that get a new password: the replication role, and perhaps the superuser. */
+  readonly roles: readonly string[];
+}
+
+const credential = c.oneOf(...credentials);
+const credentialStep = c.object<CredentialStep>({ action: c.oneOf(...credentialActions), ...stepFields, credential });
+const step = c.tagged<RotationStep>("action", {
+  restrict: plainStep("restrict"),
+  ...Object.fromEntries(credentialActions.map((action) => [action, credentialStep])),
+});
+
+export const rotation: Definition<RotationPlan> = {
+  title: "credential rotation",
+  checkPlan: c.object<RotationPlan>({
+    ...planFields("rotation", step),
+    credentials: c.list(credential),
+    nodes: c.list(c.object<RotationPlan["nodes"][number]>({ name: phrase, key: phrase })),
+    skipped: c.list(phrase),
+    source: phrase,
+    roles: c.list(phrase),
+  }),
+  lengthy: ["confirm"],
+  toleratesRestarts: true,
+};

@@ -1,0 +1,125 @@
+/** The parts of a rotation that need not stay in the agent. */
+import { X509Certificate } from "node:crypto";
+import { lstat, rm, writeFile } from "node:fs/promises";
+import {
+  credentialsDirectory,
+  credentialFiles as files,
+  readClusterFacts,
+} from "../../../agent/process/provisioning/files.js";
+import { parsePasswords } from "../../../agent/process/provisioning/password-file.js";
+import { describeError } from "../../../control/errors.js";
+import type { AgentConfig } from "../../../control/types.js";
+import { findPassword, parseConninfo } from "../../../postgres/client/conninfo.js";
+import { readBytes, readText } from "../../../storage/limited-read.js";
+import {
+  createAuthority,
+  createRequest,
+  findIssuer,
+  generateKey,
+  isOwnAuthority,
+  parseCertificates,
+} from "../../../transport/pki.js";
+import { formatSecretFile, parseSecretFile } from "../../../transport/secret-text.js";
+import type { Obstacles } from "../agent/store.js";
+
+interface NodeFacts {
+  readonly config: AgentConfig;
+  /** The server's settings that name TLS files. Empty without a server. */
+  readonly settings: Readonly<Record<string, string>>;
+  /** Of all data nodes. */
+  readonly dsns: readonly string[];
+}
+
+export async function createNextAuthority(_: null): Promise<{ certificate: string; key: string }> {
+  const key = generateKey();
+  const certificate = await withFile(key, createAuthority);
+  return { certificate: new X509Certificate(certificate).toString(), key };
+}
+
+export async function findRotationObstacles(facts: NodeFacts): Promise<Obstacles> {
+  const obstacles: Record<string, string> = {};
+  for (const [credential, check] of Object.entries({ secret: checkSecret, password: checkPassword, ca: checkCa })) {
+    try {
+      await withFile("", async () => undefined).catch((error: unknown) => {
+        throw new Error(`the agent cannot write to directory "${credentialsDirectory}": ${describeError(error)}`);
+      });
+      await check(facts);
+    } catch (error) {
+      obstacles[credential] = describeError(error);
+    }
+  }
+  return obstacles;
+}
+
+async function checkSecret({ config }: NodeFacts): Promise<void> {
+  requireSetting("pg_replica.secret_file", config.secretFile, files.secret);
+  await requireOwnFile(files.secret);
+  const parse = (content: Buffer) => parseSecretFile(content, files.secret).secrets;
+  const secrets = parse(await readBytes(files.secret));
+  const rewritten = parse(Buffer.from(formatSecretFile(secrets.map(String), files.secret)));
+  if (!secrets.every((secret, at) => rewritten[at]?.equals(secret))) throw new Error(`"${files.secret}" is not text`);
+}
+
+async function checkPassword({ config, dsns }: NodeFacts): Promise<void> {
+  if (config.kind === "witness") return;
+  const role = (await readClusterFacts()).replicationUser;
+  // The vote-only agent does not know the setting.
+  if (config.standsInFor === undefined) requireSetting("pg_replica.replication_user", config.replicationUser, role);
+  await requireOwnFile(files.passwords);
+  const password = parsePasswords(await readText(files.passwords)).get(role);
+  if (password === undefined) throw new Error(`"${files.passwords}" has no line that begins with *:*:*:${role}:`);
+  for (const dsn of dsns) {
+    requireSetting(
+      "passfile in a node's pg_replica.advertise_dsn",
+      parseConninfo(dsn).get("passfile"),
+      files.passwords,
+    );
+    if ([dsn, `${dsn} dbname=replication`].every((one) => findPassword(one) === password)) continue;
+    throw new Error(`another password overrides the line *:*:*:${role}: in "${files.passwords}"`);
+  }
+}
+
+async function checkCa({ config, settings, dsns }: NodeFacts): Promise<void> {
+  requireSetting("pg_replica.tls_ca_file", config.tlsCaFile, files.ca);
+  const ca = await readText(files.ca);
+  const own = new X509Certificate(await readText(files.cert));
+  const isOurs = parseCertificates(ca).some((one) => isOwnAuthority(one) && own.checkIssued(one));
+  if (!isOurs || !(await readClusterFacts()).issuesCertificates) throw new Error("the CA was not created by setup");
+  const isData = config.kind !== "witness";
+  for (const file of [files.ca, files.cert, ...(isData ? [files.caKey] : [])]) await requireOwnFile(file);
+  if (isData && findIssuer(ca, await readText(files.caKey)) === undefined) {
+    throw new Error(`no certificate in "${files.ca}" matches "${files.caKey}"`);
+  }
+  // A revocation list of the old CA would make the server reject every new certificate.
+  const wanted: Record<string, string> = { ssl_cert_file: files.cert, ssl_ca_file: files.ca };
+  for (const [name, value] of Object.entries(settings)) requireSetting(name, value, wanted[name] ?? "");
+  for (const dsn of isData ? dsns : []) {
+    const parameters = parseConninfo(dsn);
+    for (const [name, file] of Object.entries({ sslrootcert: files.ca, sslcert: files.cert }))
+      requireSetting(`${name} in a node's pg_replica.advertise_dsn`, parameters.get(name), file);
+  }
+  // Fails without the openssl program.
+  await createRequest(files.key);
+}
+
+function requireSetting(name: string, actual: string | undefined, wanted: string): void {
+  if ((actual ?? "") !== wanted) throw new Error(`${name} is "${actual ?? ""}" instead of "${wanted}"`);
+}
+
+/** Whatever has put a link or another user's file there would put the old content back. */
+async function requireOwnFile(file: string): Promise<void> {
+  const found = await lstat(file);
+  if (!found.isFile()) throw new Error(`"${file}" is a link`);
+  if (found.uid !== process.geteuid?.()) throw new Error(`"${file}" belongs to another user`);
+  if ((found.mode & 0o200) === 0) throw new Error(`"${file}" is read-only`);
+}
+
+async function withFile<T>(content: string, use: (file: string) => Promise<T>): Promise<T> {
+  const file = `${credentialsDirectory}/.${content === "" ? "probe" : "new-ca.key"}`;
+  await writeFile(file, content, { mode: 0o600 });
+  try {
+    return await use(file);
+  } finally {
+    await rm(file, { force: true });
+  }
+}

@@ -1,0 +1,53 @@
+/** The commands that a major upgrade needs besides its operation. */
+import * as v from "valibot";
+import { command } from "../../../agent/commands/command.js";
+import { requireNoOperation } from "../../../agent/commands/context.js";
+import type { Host, UpgradeAccess } from "../../../agent/commands/host.js";
+import { nodeArg, outline } from "../../../agent/commands/schemas.js";
+import { CommandError } from "../../../agent/errors.js";
+import { activeOperation } from "../../../control/operations/progress.js";
+import type { NodeCheck } from "../tasks/types.js";
+
+interface NodeWithHost {
+  readonly host: Pick<Host, "upgrade">;
+}
+
+function accessOf({ host }: NodeWithHost): UpgradeAccess {
+  if (host.upgrade !== undefined) return host.upgrade;
+  throw new CommandError("no-server", "a witness has no server");
+}
+
+const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+
+/** Starts a check, and is then repeated with the same `id` until it returns the result instead of null. */
+export const checkUpgrade = command({
+  args: v.object({
+    node: nodeArg,
+    id: v.string(),
+    major: count,
+    bindir: v.optional(v.pipe(v.string(), v.startsWith("/"))),
+    rehearses: v.boolean(),
+  }),
+  result: outline<NodeCheck | null>(v.nullable(v.object({ problems: v.array(v.unknown()) }))),
+  permission: "admin",
+  runsOn: "namedNode",
+  protocol: 3,
+  run(context, { id, major, bindir, rehearses }, node: NodeWithHost) {
+    requireNoOperation(context);
+    const isPrimary = context.view().self.role === "primary";
+    return accessOf(node).check(id, { target: { major, bindir }, isPrimary, rehearses });
+  },
+});
+
+/** Returns one part of what the standbys need, in base64. It contains the catalogs, and with them the roles' secrets. */
+export const upgradeParcel = command({
+  args: v.object({ part: count }),
+  result: v.string(),
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 3,
+  run(context, { part }, node: NodeWithHost) {
+    if (activeOperation(context.state())?.plan.kind === "majorUpgrade") return accessOf(node).parcelPart(part);
+    throw new CommandError("no-operation", "no major upgrade is in progress");
+  },
+});

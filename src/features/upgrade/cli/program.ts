@@ -1,0 +1,61 @@
+/** The declaration of `upgrade`. */
+import type { Command } from "commander";
+import type { Terminal } from "../../../cli/output/terminal.js";
+import { type DrainFlags, drainOf, withDrain } from "../../../cli/program/drain.js";
+import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/program/options.js";
+import { absolutePath } from "../../../cli/program/paths.js";
+import { keywordOption, seconds, wholeNumber } from "../../../cli/program/values.js";
+
+interface UpgradeFlags extends TimedFlags, DrainFlags {
+  readonly to: number;
+  readonly check?: true;
+  readonly newBindir?: string;
+  readonly rehearsal: boolean;
+  readonly dropSlots?: true;
+  readonly dropCommitTimestamps?: true;
+  readonly allowReclone?: true;
+  readonly maxPause?: number;
+}
+
+export function addUpgradeCommand(program: Command, terminal: Terminal): void {
+  const upgrade = program.command("upgrade").description("upgrade the cluster to a newer major version of PostgreSQL");
+  withChange(withDrain(withTarget(upgrade)))
+    .requiredOption("--to <version>", "the new major version", wholeNumber(14, 18))
+    .option("--check", "check every node and estimate the pause, but change nothing")
+    .option(
+      "--new-bindir <directory>",
+      "directory of the new executables on the nodes (default: detected)",
+      absolutePath,
+    )
+    .option("--no-rehearsal", "do not try the upgrade on a copy of the schema first")
+    .option("--drop-slots", "accept the loss of the replication slots that cannot be carried over")
+    .option("--drop-commit-timestamps", "accept the loss of what track_commit_timestamp has recorded")
+    .option("--allow-reclone", "accept that absent, delayed and failing standbys are cloned again")
+    .option(
+      "--max-pause <seconds>",
+      "roll back after this time (default: 3 times the estimate, at least 45)",
+      seconds(1, 86_400),
+    )
+    .option("--timeout <seconds>", "how long to wait for a node to stop or start", seconds(1, 3600), 120)
+    .addOption(
+      keywordOption("-f, --format <format>", "format of the check's result", ["pretty", "json"]).default("pretty"),
+    )
+    .action(async (flags: UpgradeFlags) => {
+      const { runUpgrade } = await import("./upgrade.js");
+      const options = {
+        ...changeOf(flags),
+        to: flags.to,
+        bindir: flags.newBindir,
+        rehearsal: flags.rehearsal,
+        check: flags.check === true,
+        json: flags.format === "json",
+        dropSlots: flags.dropSlots === true,
+        dropCommitTimestamps: flags.dropCommitTimestamps === true,
+        allowReclone: flags.allowReclone === true,
+        maxPauseMs: flags.maxPause === undefined ? undefined : Math.ceil(flags.maxPause * 1000),
+        timeoutMs: Math.ceil(flags.timeout * 1000),
+        drain: drainOf(flags),
+      };
+      await runUpgrade(await agentOf(flags), options, terminal);
+    });
+}

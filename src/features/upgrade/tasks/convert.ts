@@ -1,0 +1,174 @@
+/** Upgrades the stopped primary's data into a new directory. The old one stays usable until the commit. */
+import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import type { Lsn } from "../../../control/types.js";
+import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
+import { staleIndexesFile } from "../../../postgres/checks/stale-indexes.js";
+import { askForStandby } from "../../../postgres/config/standby-signal.js";
+import { archiveQueue } from "../../../postgres/prepare/archive.js";
+import { stagingPlace } from "../../../postgres/prepare/mounts.js";
+import { newestTimeline, timelineName } from "../../../postgres/prepare/wal-chain.js";
+import { readControlFile } from "../../../postgres/server/control-file.js";
+import { waitForShutdownCheckpoint } from "../../../postgres/server/postmaster.js";
+import { describeFiles, filesToArchive } from "../../../postgres/wal/archive-status.js";
+import { readHistory } from "../../../postgres/wal/timeline-history.js";
+import { removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
+import { UpgradeError } from "./errors.js";
+import { syncAll } from "./files.js";
+import {
+  beginChanges,
+  handOver,
+  lostBackupRoles,
+  restoreStartOptions,
+  revokeBackupGrant,
+  savedSlots,
+} from "./journal.js";
+import { recordStamps, requireFitForNew } from "./linked-files.js";
+import { describeUpgrade, findLinks } from "./manifest.js";
+import { writeParcel } from "./parcel.js";
+import { runPgUpgrade } from "./pg-upgrade.js";
+import { tryStart } from "./scratch-cluster.js";
+import { runStatements } from "./single-user.js";
+import { createSlotSql, hideSlots, requireKnownSlots, slotNames } from "./slots.js";
+import { readProgress, type Statement } from "./subscriptions.js";
+import type { Converted } from "./types.js";
+import { type Worksite, work } from "./workers.js";
+import { type Brief, versionDirectories, Workspace } from "./workspace.js";
+
+export interface Conversion {
+  readonly pgdata: string;
+  /** Where the new directory is to be. It must not exist. */
+  readonly staging: string;
+  /** The lowest number that the new timeline may have. */
+  readonly timeline: number;
+  /** The slots whose loss the operator has accepted. */
+  readonly droppedSlots: readonly string[];
+  /** Receives the output of a failed pg_upgrade. The default is `failureLog`. */
+  readonly logFile?: string;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export const failureLog = (pgdata: string) => join(stagingPlace(pgdata), "upgrade.log");
+
+/** Needs the workspace that `prepareUpgrade` has left. After a failure, call `undoUpgrade`. */
+export async function convertPrimary(job: Conversion): Promise<Converted> {
+  const { pgdata } = job;
+  const space = new Workspace(pgdata);
+  const site = { root: space.root, signal: job.signal };
+  const brief = space.readBrief();
+  if (existsSync(space.journal)) throw new UpgradeError("pg-upgrade", "pg_upgrade was interrupted");
+  // pg_upgrade starts the old server, which moves its checkpoint past the standbys'. It therefore runs only once.
+  const { state, systemIdentifier, timeline, checkpointLsn, dataChecksums } = readControlFile(pgdata);
+  if (state !== "shut down") throw new UpgradeError("pg-upgrade", `the primary's data is "${state}", not shut down`);
+  requireKnownSlots(pgdata, [...job.droppedSlots, ...brief.slots.map(({ name }) => name)]);
+  await finishArchiving(pgdata, brief);
+  beginChanges(pgdata, space, brief);
+  await recordStamps(pgdata, space);
+  // Otherwise the old server would start in recovery, and pg_upgrade would refuse it.
+  removeFileDurably(join(pgdata, "standby.signal"));
+  await hideSlots(pgdata, savedSlots(space), brief);
+  await revokeBackupGrant(site, pgdata, space, brief);
+  const progress = await readProgress(site, pgdata, brief);
+  const { superuser } = brief;
+  const old = { ...brief.old, pgdata, major: brief.from };
+  const target = { pgdata: space.data, bindir: brief.bindir, major: brief.to, superuser };
+  await runPgUpgrade(site, { old, target, superuser, logFile: job.logFile ?? failureLog(pgdata) });
+  askForStandby(pgdata);
+  restoreStartOptions(pgdata, space);
+  await tryStart(site, target, old, true);
+  const lowest = Math.max(job.timeline, timeline + 1, newestTimeline(readdirSync(join(pgdata, "pg_wal"))) + 1);
+  const carriedSlots = slotNames(space.data);
+  const forkLsn = await continueTimelines(
+    site,
+    space,
+    brief,
+    { timeline, history: readHistory(pgdata, timeline) },
+    lowest,
+  );
+  await completeCluster(site, space, brief, carriedSlots, progress);
+  const links = await findLinks(old, target);
+  await requireFitForNew(pgdata, space, links);
+  listStaleIndexes(space, brief, links);
+  const control = readControlFile(space.data);
+  const { manifest, created } = describeUpgrade(target, links, {
+    systemIdentifier,
+    timeline,
+    checkpointLsn,
+    dataChecksums,
+  });
+  const unsynced = [...created, "."].map((path) => join(space.data, path));
+  await Promise.all([
+    writeParcel(space.parcel, { pgdata: space.data, systemIdentifier: control.systemIdentifier }, manifest),
+    syncAll([...unsynced, ...versionDirectories(pgdata, brief.to).map(({ path }) => dirname(path))]),
+  ]);
+  const endLsn = await waitForShutdownCheckpoint(space.data, 0);
+  handOver(space, job.staging);
+  return { systemIdentifier: control.systemIdentifier, timeline: control.timeline, forkLsn, endLsn, carriedSlots };
+}
+
+function listStaleIndexes({ data }: Workspace, { staleIndexes }: Brief, links: ReadonlyMap<string, string>): void {
+  const list = staleIndexes.map((index) => ({ ...index, path: links.get(index.path) })).filter(({ path }) => path);
+  if (list.length > 0)
+    writeFileSync(join(data, staleIndexesFile), `${JSON.stringify(list, null, 2)}\n`, { mode: 0o640 });
+}
+
+/** The swap discards the old WAL, and a backup tool refuses it once it has seen the new version's. */
+async function finishArchiving(pgdata: string, { old }: Brief): Promise<void> {
+  let problem = "";
+  const log = (level: string, message: string) => {
+    if (level === "warning") problem = message.replace(/^.*Cause: /s, "");
+  };
+  await archiveQueue({ ...old, pgdata, log });
+  const left = filesToArchive(pgdata);
+  if (problem === "" || left.length === 0) return;
+  // The command's output can contain its credentials.
+  replaceFileDurably(failureLog(pgdata), `${problem}\n`);
+  const hint = `Let the archiver catch up first. The cause is in "${failureLog(pgdata)}" on that node.`;
+  throw new UpgradeError("not-archived", `could not archive ${describeFiles(left)}`, hint);
+}
+
+/**
+ * pg_upgrade returns to timeline 1. The next promotions would then reuse the names of history files in the archive, which
+ * an archive command must refuse. Returns the switch point.
+ */
+async function continueTimelines(
+  site: Worksite,
+  { data }: Workspace,
+  { bindir }: Brief,
+  parent: { readonly timeline: number; readonly history: string },
+  timeline: number,
+): Promise<Lsn> {
+  await work(site, bindir, "pg_resetwal", ["-l", `${timelineName(timeline)}${"0".repeat(16)}`, "-D", data]);
+  const { redoLsn, walSegmentBytes } = readControlFile(data);
+  const forkLsn = formatLsn(parseLsn(redoLsn) - (parseLsn(redoLsn) % BigInt(walSegmentBytes)));
+  const name = `${timelineName(timeline)}.history`;
+  const history = `${parent.history}${parent.timeline}\t${forkLsn}\tmajor upgrade\n`;
+  writeFileSync(join(data, "pg_wal", name), history, { mode: 0o640 });
+  writeFileSync(join(data, "pg_wal", "archive_status", `${name}.ready`), "", { mode: 0o640 });
+  return forkLsn;
+}
+
+/**
+ * Creates the carried slots again, because pg_resetwal has removed their WAL. The start also records wal_level, without
+ * which a standby would refuse the data.
+ */
+async function completeCluster(
+  site: Worksite,
+  space: Workspace,
+  brief: Brief,
+  carried: readonly string[],
+  progress: readonly Statement[],
+): Promise<void> {
+  const roles = lostBackupRoles(brief);
+  for (const name of carried) rmSync(join(space.data, "pg_replslot", name), { recursive: true });
+  const statements = [
+    ...(roles === null ? [] : [{ database: brief.database, sql: `GRANT pg_checkpoint TO ${roles}` }]),
+    ...progress,
+    ...brief.slots.filter(({ name }) => carried.includes(name)).map((slot) => ({ ...slot, sql: createSlotSql(slot) })),
+  ];
+  const cluster = { pgdata: space.data, bindir: brief.bindir };
+  for (const database of new Set([brief.database, ...statements.map(({ database }) => database)])) {
+    const list = statements.flatMap((statement) => (statement.database === database ? statement.sql : []));
+    await runStatements(site, cluster, database, list, ["fsync=off"]);
+  }
+}

@@ -1,0 +1,120 @@
+/** The changes that an upgrade makes outside its workspace before the commit, and their undoing. */
+import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import pg from "pg";
+import { askForStandby } from "../../../postgres/config/standby-signal.js";
+import { dataMajor } from "../../../postgres/generation/binaries.js";
+import { copyFileDurably, fsyncDirectory, markDurably, removeFileDurably } from "../../../storage/durable-file.js";
+import { UpgradeError } from "./errors.js";
+import { requireFitForOld } from "./linked-files.js";
+import { isolatedSettings } from "./pg-upgrade.js";
+import { runStatements } from "./single-user.js";
+import { restoreSlots } from "./slots.js";
+import { endWorkers, type Worksite } from "./workers.js";
+import { type Brief, versionDirectories, Workspace } from "./workspace.js";
+
+export const savedSlots = (space: Workspace) => join(space.root, "slots");
+const startOptions = "postmaster.opts";
+const revokedNote = (space: Workspace) => join(space.root, "revoked");
+
+/** From here on, the new version's directories in the tablespaces are this upgrade's. @throws UpgradeError */
+export function beginChanges(pgdata: string, space: Workspace, { to }: Brief): void {
+  const [taken] = versionDirectories(pgdata, to);
+  if (taken !== undefined) throw new UpgradeError("in-the-way", `directory "${taken.path}" already exists`);
+  // pg_upgrade's start of the old server replaces this file, which tells the next start where postgresql.conf is.
+  if (existsSync(join(pgdata, startOptions)))
+    copyFileDurably(join(pgdata, startOptions), join(space.root, startOptions));
+  markDurably(space.journal);
+  fsyncDirectory(dirname(space.root));
+}
+
+/** The roles need pg_start_backup for a rewind. PostgreSQL 15 has replaced it, so pg_upgrade would fail on the grant. */
+export function lostBackupRoles({ from, to, backupRoles }: Brief): string | null {
+  return from < 15 && to >= 15 && backupRoles.length > 0 ? backupRoles.map(pg.escapeIdentifier).join(", ") : null;
+}
+
+const backupPrivilege = "EXECUTE ON FUNCTION pg_catalog.pg_start_backup(text, boolean, boolean)";
+
+export async function revokeBackupGrant(site: Worksite, pgdata: string, space: Workspace, brief: Brief): Promise<void> {
+  const roles = lostBackupRoles(brief);
+  if (roles === null) return;
+  markDurably(revokedNote(space));
+  const old = { ...brief.old, pgdata };
+  await runStatements(site, old, brief.database, [`REVOKE ${backupPrivilege} FROM ${roles}`], isolatedSettings(old));
+}
+
+/** Brings back the options of the last real start. */
+export function restoreStartOptions(pgdata: string, space: Workspace): void {
+  const saved = join(space.root, startOptions);
+  if (existsSync(saved)) copyFileDurably(saved, join(pgdata, startOptions));
+  else rmSync(join(pgdata, startOptions), { force: true });
+}
+
+/** Puts the finished directory where the swap expects it. */
+export function handOver(space: Workspace, staging: string): void {
+  mkdirSync(dirname(staging), { recursive: true, mode: 0o700 });
+  renameSync(space.data, staging);
+  fsyncDirectory(dirname(staging));
+}
+
+/**
+ * Returns the data directory to the old version after an upgrade that was not committed, however far that got, and removes
+ * the workspace. A former primary has written WAL meanwhile, but only on its own timeline and after the standbys' last record.
+ * @throws UpgradeError if the data is no longer fit for the old version, which then cannot start
+ */
+export async function undoUpgrade(pgdata: string): Promise<void> {
+  const space = new Workspace(pgdata);
+  if (existsSync(space.journal)) {
+    await endWorkers(space.root);
+    const brief = space.readBrief();
+    // With any other version, the new directories are the live ones.
+    if (dataMajor(pgdata) === brief.from) await undoChanges(pgdata, space, brief);
+  }
+  await discard(space);
+}
+
+/** An interrupted removal must not leave a journal without the files that go with it. */
+async function discard(space: Workspace): Promise<void> {
+  if (existsSync(space.journal)) removeFileDurably(space.journal);
+  await space.remove();
+}
+
+async function undoChanges(pgdata: string, space: Workspace, brief: Brief): Promise<void> {
+  const control = join(pgdata, "global", "pg_control");
+  if (existsSync(`${control}.old`) && !existsSync(control)) {
+    await requireFitForOld(pgdata, space, `${control}.old`);
+    renameSync(`${control}.old`, control);
+  }
+  fsyncDirectory(dirname(control));
+  restoreSlots(pgdata, savedSlots(space));
+  if (existsSync(revokedNote(space))) {
+    const old = { ...brief.old, pgdata };
+    rmSync(join(pgdata, "standby.signal"), { force: true });
+    const grant = `GRANT ${backupPrivilege} TO ${lostBackupRoles(brief)}`;
+    await runStatements(space, old, brief.database, [grant], isolatedSettings(old));
+  }
+  askForStandby(pgdata);
+  restoreStartOptions(pgdata, space);
+  await removeNewSpaces(pgdata, brief);
+}
+
+export async function removeNewSpaces(pgdata: string, { to }: Brief): Promise<void> {
+  for (const { path } of versionDirectories(pgdata, to)) {
+    await rm(path, { recursive: true, force: true });
+    fsyncDirectory(dirname(path));
+  }
+}
+
+/** Call this before a start. The workspace of a committed upgrade must not be mistaken for one to undo. */
+export async function forgetCommittedUpgrade(pgdata: string): Promise<void> {
+  const space = new Workspace(pgdata);
+  if (!existsSync(space.journal) || dataMajor(pgdata) !== space.readBrief().to) return;
+  await discard(space);
+}
+
+/** A `prepare` that was killed may have left pg_upgrade running, or one of its servers. */
+export async function endInterruptedUpgrade(pgdata: string): Promise<void> {
+  const space = new Workspace(pgdata);
+  if (existsSync(space.journal)) await endWorkers(space.root);
+}

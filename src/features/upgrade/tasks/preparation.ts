@@ -1,0 +1,70 @@
+/** The work that an upgrade does on each node before it stops the servers. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { databaseOf } from "../../../postgres/client/conninfo.js";
+import { dataMajor, expectBinaries, findBinaries, notInstalled } from "../../../postgres/generation/binaries.js";
+import { findStaleIndexes } from "./indexes.js";
+import { compareInstallations, type Differences } from "./installation.js";
+import { LiveServer } from "./live-server.js";
+import { createCluster, type Origin, readOrigin } from "./scratch-cluster.js";
+import { sortSlots } from "./slots.js";
+import type { LiveNode, Target } from "./types.js";
+import { type Brief, Workspace } from "./workspace.js";
+
+/** @throws UpgradeError */
+export function requireBinaries(node: LiveNode, target: Target): string {
+  const bindir = findBinaries(target.major, [...(target.bindir === undefined ? [] : [target.bindir]), node.bindir]);
+  const isComplete = (path: string) => ["pg_replica", "pg_replica_libpq"].every((name) => existsSync(join(path, name)));
+  if (bindir === null || !isComplete(bindir)) throw notInstalled(target.major, bindir);
+  return bindir;
+}
+
+const backupRolesSql = `
+SELECT DISTINCT rolname AS name FROM pg_proc, aclexplode(proacl) a JOIN pg_roles r ON r.oid = a.grantee
+ WHERE proname = 'pg_start_backup' AND pronamespace = 'pg_catalog'::regnamespace AND rolreplication AND grantee <> proowner`;
+
+/** @param differences null on a standby, which gets the list of indexes from the primary */
+export async function readBrief(
+  node: LiveNode,
+  server: LiveServer,
+  { superuser }: Origin,
+  target: { readonly major: number; readonly bindir: string },
+  differences: Differences | null,
+): Promise<Brief> {
+  const from = dataMajor(node.pgdata) ?? 0;
+  return {
+    from,
+    to: target.major,
+    old: { bindir: node.bindir, configFile: node.configFile },
+    bindir: target.bindir,
+    superuser,
+    database: databaseOf(node.dsn),
+    backupRoles: (await server.rows<{ name: string }>(null, backupRolesSql)).map(({ name }) => name),
+    slots: (await sortSlots(server, from)).carried,
+    staleIndexes: differences
+      ? await findStaleIndexes(server, node.pgdata, { ...differences, from, to: target.major })
+      : [],
+  };
+}
+
+/** A checkpoint after heavy writes can take long. */
+const checkpointMs = 3_600_000;
+
+/** Leaves the workspace for the offline part, with an empty cluster on the primary, and shortens the coming shutdown. */
+export async function prepareUpgrade(
+  { node, target, isPrimary }: { node: LiveNode; target: Target; isPrimary: boolean },
+  signal?: AbortSignal,
+): Promise<void> {
+  const next = { major: target.major, bindir: requireBinaries(node, target) };
+  const server = await LiveServer.open(node, signal);
+  const origin = await readOrigin(server);
+  const space = new Workspace(node.pgdata);
+  await space.create();
+  const site = { root: space.root, signal };
+  const empty = { ...next, pgdata: space.data };
+  if (isPrimary) await createCluster(site, empty, node, origin);
+  const differences = isPrimary ? await compareInstallations(site, server, empty) : null;
+  await server.session(null, (client) => client.query("CHECKPOINT"), checkpointMs);
+  expectBinaries(node.pgdata, next.bindir);
+  space.writeBrief(await readBrief(node, server, origin, next, differences));
+}

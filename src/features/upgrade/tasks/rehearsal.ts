@@ -1,0 +1,111 @@
+/**
+ * Upgrades a copy of the schema, and a standby of that copy, with the code of the real run.
+ * `pg_upgrade --check` misses whatever fails only when the schema is
+ * restored, and the time that pg_upgrade takes depends on the schema, not on the rows.
+ */
+import { cp, rename } from "node:fs/promises";
+import { join } from "node:path";
+import { describeError } from "../../../control/errors.js";
+import { askForStandby } from "../../../postgres/config/standby-signal.js";
+import { toolConnection } from "../../../postgres/server/tools.js";
+import { readBytes } from "../../../storage/limited-read.js";
+import { convertPrimary, failureLog } from "./convert.js";
+import { UpgradeError } from "./errors.js";
+import type { LiveServer } from "./live-server.js";
+import { type Cluster, createCluster, type Origin, tryStart, withScratchServer } from "./scratch-cluster.js";
+import { runStatements } from "./single-user.js";
+import { createSlotSql } from "./slots.js";
+import { stageStandby } from "./standby.js";
+import type { NodeFiles } from "./types.js";
+import { sessionEnvironment, type Worksite, work } from "./workers.js";
+import { type Brief, Workspace } from "./workspace.js";
+
+/** Uses up the empty cluster in the workspace. @returns how long the primary's part took @throws UpgradeError */
+export async function rehearse(
+  site: Worksite,
+  space: Workspace,
+  { node, server, origin, brief }: { node: NodeFiles; server: LiveServer; origin: Origin; brief: Brief },
+): Promise<number> {
+  const { superuser } = origin;
+  const copy = { pgdata: join(space.root, "copy"), bindir: node.bindir, major: brief.from, superuser };
+  const standby = { ...copy, pgdata: join(space.root, "standby") };
+  try {
+    await createCluster(site, copy, node, origin);
+    await copySchema(site, server, copy);
+    for (const slot of brief.slots)
+      await runStatements(site, copy, slot.database, [createSlotSql(slot)], ["fsync=off"]);
+    await cp(copy.pgdata, standby.pgdata, { recursive: true, filter: (path) => !path.includes("/pg_replslot/") });
+    askForStandby(standby.pgdata);
+    await withScratchServer(site, standby, ["hot_standby=off"], async () => undefined);
+  } catch (error) {
+    // The statement that failed can contain a password.
+    const message = `could not copy the schema for a rehearsal: ${describeError(error).split(/\s*Command was:/)[0]}`;
+    throw new UpgradeError("pg-upgrade", message, "To upgrade without one, add --no-rehearsal.", { cause: error });
+  }
+  const { data, parcel } = await createWorkspace(copy, brief);
+  await createWorkspace(standby, brief);
+  await rename(space.data, data);
+  const jobOf = ({ pgdata }: Cluster) => ({ pgdata, staging: `${pgdata}.new`, signal: site.signal });
+  const startedMs = performance.now();
+  const { systemIdentifier, carriedSlots } = await convertPrimary({
+    ...jobOf(copy),
+    timeline: 1,
+    droppedSlots: [],
+    logFile: failureLog(node.pgdata),
+  });
+  const tookMs = Math.round(performance.now() - startedMs);
+  const fetch = (part: number) => readBytes(join(parcel, String(part)));
+  await stageStandby({ ...jobOf(standby), systemIdentifier, fetch, knownSlots: carriedSlots });
+  const staged = { pgdata: jobOf(standby).staging, bindir: brief.bindir, major: brief.to, superuser };
+  await cp(join(jobOf(copy).staging, "postgresql.conf"), join(staged.pgdata, "postgresql.conf"));
+  await tryStart(site, staged, node, false);
+  return tookMs;
+}
+
+async function createWorkspace({ pgdata, bindir }: Cluster, brief: Brief): Promise<Workspace> {
+  const space = new Workspace(pgdata);
+  await space.create();
+  space.writeBrief({ ...brief, old: { bindir, configFile: join(pgdata, "postgresql.conf") } });
+  return space;
+}
+
+/**
+ * Takes the way that pg_upgrade does, which keeps the versions of extensions and the list of large objects. The copied
+ * subscriptions never connect, because no scratch server has background workers.
+ */
+async function copySchema(
+  site: Worksite,
+  server: LiveServer,
+  copy: Cluster & { superuser: string; major: number },
+): Promise<void> {
+  const file = join(site.root, "dump");
+  const session = { environment: sessionEnvironment(copy.major) };
+  // The sessions of `server` log in with these too.
+  const libpq = Object.fromEntries(Object.entries(process.env).filter(([name]) => /^PG[A-Z]/.test(name)));
+  const dump = (tool: string, database: string | null, args: readonly string[]) => {
+    const { dsn, environment: password } = toolConnection(server.dsnOf(database), "pg_replica upgrade");
+    const environment = { ...libpq, ...password, ...session.environment };
+    const common = ["--binary-upgrade", "--no-password", "--lock-wait-timeout=30s", `--role=${copy.superuser}`];
+    return work(site, copy.bindir, tool, [...common, `--dbname=${dsn}`, `--file=${file}`, ...args], { environment });
+  };
+  await withScratchServer(site, copy, [], async (connection) => {
+    await dump("pg_dumpall", null, ["--roles-only", "--no-role-passwords", "--no-sync"]);
+    await work(
+      site,
+      copy.bindir,
+      "psql",
+      [...connection, "-Xq", "-v", "ON_ERROR_STOP=1", "-f", file, "template1"],
+      session,
+    );
+    for (const database of await server.databases()) {
+      // Only pg_dump can leave out a database's own tablespace, and only pg_restore those of its relations.
+      await dump("pg_dump", database, ["--schema-only", "--format=custom", "--no-sync", "--no-tablespaces"]);
+      const args = [
+        ...[...connection, "--create", "--exit-on-error", "--no-tablespaces"],
+        ...(["template1", "postgres"].includes(database) ? ["--clean"] : []),
+        ...[`--dbname=${database === "template1" ? "postgres" : "template1"}`, file],
+      ];
+      await work(site, copy.bindir, "pg_restore", args, session);
+    }
+  });
+}

@@ -1,0 +1,33 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { CommandContext } from "../../../../src/agent/commands/context.js";
+import { sleep } from "../../../../src/agent/runtime/clock.js";
+import type { BackupAccess } from "../../../../src/features/backups/agent/access.js";
+import { patiently, probeRepository } from "../../../../src/features/backups/agent/commands.js";
+import { SteppedClock } from "../../agent/stepped-clock.js";
+
+test("only a cluster with a secret or certificates runs pgBackRest with a caller's options", async () => {
+  let probes = 0;
+  const backupAccess = { queries: { probe: async () => void probes++ } } as unknown as BackupAccess;
+  const settings = { location: "/backups", stanza: "main", options: { "repo1-path": "/backups" } };
+  const args = { node: "a", settings, creates: true, expects: null, writes: "word" };
+  const probe = async (hasSecret: boolean) =>
+    probeRepository.run({} as CommandContext, args, { backupAccess, network: { isAuthenticated: () => hasSecret } });
+  await assert.rejects(probe(false), { code: "not-authenticated" });
+  assert.equal(probes, 0);
+  await probe(true);
+  assert.equal(probes, 1);
+});
+
+test("a slow request runs once, however often its ticket is presented", async () => {
+  const clock = new SteppedClock();
+  let runs = 0;
+  const start = () => {
+    runs += 1;
+    return sleep(clock, 600_000).then(() => "done");
+  };
+  const ask = () => clock.finish(patiently({ clock }, { ticket: "one" }, start));
+  await assert.rejects(ask(), { code: "in-progress" });
+  await clock.advance(600_000);
+  assert.deepEqual([await ask(), runs], ["done", 1]);
+});

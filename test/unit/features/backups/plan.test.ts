@@ -1,0 +1,216 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type BackupSet, groupPeriods, type StoredDatabase } from "../../../../src/features/backups/state/contents.js";
+import { chooseExpiry, type Retention, undoMs } from "../../../../src/features/backups/state/expiry.js";
+import { listContents, rangeOf } from "../../../../src/features/backups/state/listing.js";
+import { isForeign, rivalOf } from "../../../../src/features/backups/state/ownership.js";
+import { choosePlan, type Stop } from "../../../../src/features/backups/state/plan.js";
+import { parseTarget } from "../../../../src/features/backups/state/target.js";
+import { labelZone } from "../../../../src/features/backups/tasks/backup.js";
+import { whyTooOld } from "../../../../src/features/backups/tasks/pgbackrest.js";
+
+const hourMs = 3_600_000;
+const lsn = (segment: number) => `0/${segment.toString(16).toUpperCase()}000100`;
+const at = (hour: number): Stop => ({ kind: "time", time: `hour ${hour}`, atMs: hour * hourMs });
+
+/** It lies in one segment. Segment N of timelines 1 and 2 is archived at hour N. */
+function backup(label: string, timeline: number, segment: number, hour = segment): BackupSet {
+  const position = { startLsn: lsn(segment), stopLsn: lsn(segment), stoppedAtMs: hour * hourMs };
+  return { label, kind: "full", timeline, ...position, bytes: 1, storedBytes: 1, job: null };
+}
+
+/** A failover in segment 4 lost the backup "lost". At hour 10, a restore went back to segment 3. */
+function repository(missing = 0) {
+  const archived = (from: number, to: number, delay = 0) =>
+    new Map(
+      Array.from({ length: to - from + 1 }, (_, index) => from + index)
+        .filter((segment) => segment !== missing)
+        .map((segment) => [segment, (segment + delay) * hourMs]),
+    );
+  const database: StoredDatabase = {
+    ...{ archiveId: "15-1", major: 15, systemIdentifier: "7", segmentBytes: 2 ** 24, superuser: "postgres" },
+    backups: [backup("first", 1, 2), backup("lost", 1, 5), backup("second", 2, 7), backup("third", 3, 5, 13)],
+    segments: new Map([
+      [1, archived(1, 5)],
+      [2, archived(4, 10)],
+      [3, archived(3, 6, 8)],
+    ]),
+  };
+  const abandoned = { database, timeline: 2, forks: [{ timeline: 1, lsn: lsn(4) }], startedAtMs: 0 };
+  const current = { database, timeline: 3, forks: [{ timeline: 1, lsn: lsn(3) }], startedAtMs: 10 * hourMs };
+  return { databases: [database], branches: [abandoned, current], newestTimeline: 3, abandoned };
+}
+
+function chosen(stop: Stop, contents = repository()): string {
+  const plan = choosePlan(contents, stop, 100 * hourMs);
+  return `${plan.backup.label} on ${plan.timeline}`;
+}
+
+test("a time is restored on the branch that was the cluster's then, from a backup of that branch", () => {
+  assert.equal(chosen(at(6)), "first on 2");
+  assert.equal(chosen(at(9)), "second on 2");
+  assert.equal(chosen(at(11)), "first on 3");
+  assert.equal(chosen({ kind: "latest" }), "third on 3");
+});
+
+test("a WAL position is refused only where two branches differ", () => {
+  assert.equal(chosen({ kind: "lsn", lsn: lsn(3) }), "first on 3");
+  assert.equal(chosen({ kind: "lsn", lsn: lsn(9) }), "second on 2");
+  assert.throws(() => chosen({ kind: "lsn", lsn: lsn(6) }), /exists on timelines 2 and 3/);
+});
+
+test("a target before the oldest backup, in the future or behind a gap is refused", () => {
+  assert.throws(() => chosen(at(1)), /the oldest backup ended/);
+  assert.throws(() => chosen(at(101)), /in the future/);
+  assert.throws(() => chosen(at(20)), /the archive ends/);
+  assert.throws(() => chosen(at(9.5), repository(8)), /has a gap at 0\/8000000/);
+});
+
+test("the recoverable range begins after the last gap", () => {
+  assert.deepEqual(rangeOf(repository().abandoned), { fromMs: 2 * hourMs, untilMs: 10 * hourMs });
+  assert.equal(rangeOf(repository(6).abandoned)?.fromMs, 7 * hourMs);
+  assert.equal(rangeOf(repository(8).abandoned), null);
+});
+
+/** By default, long after the restore. */
+function expired(amount: number, more: Partial<Retention> = {}, contents = repository(), nowMs = 2 * undoMs) {
+  const retention = { keep: { amount, unit: "backups" }, isChosen: true, accepted: "third", verified: null } as const;
+  return chooseExpiry(contents, { ...retention, ...more }, nowMs)?.expired.join();
+}
+
+test("retention does not count a backup that a failover has lost, or that the cluster has not accepted", () => {
+  assert.deepEqual(
+    [1, 2, 3, 9].map((amount) => expired(amount)),
+    ["first,lost,second", "first,lost", "", ""],
+  );
+  assert.equal(expired(2, { accepted: "second" }), "");
+  assert.equal(expired(1, { accepted: "gone" }), undefined);
+});
+
+test("retention by days keeps the backup from which the first of those days is restored", () => {
+  assert.equal(expired(0, { keep: { amount: 14, unit: "days" } }, repository(), (14 * 24 + 8) * hourMs), "first,lost");
+});
+
+test("the commits that a restore has discarded stay restorable for a week", () => {
+  assert.equal(expired(1, {}, repository(), undoMs), "lost");
+});
+
+test("the last sound backup and the last verified one do not expire", () => {
+  const contents = repository();
+  Object.assign(contents.abandoned.database, { damaged: ["second", "third"] });
+  assert.equal(expired(1, {}, contents), "lost,second");
+  assert.equal(expired(1, { verified: "second_incremental" }), "first,lost");
+});
+
+test("the default retention removes no backup that pg_replica did not take", () => {
+  assert.equal(expired(1, { isChosen: false }), "");
+});
+
+test("the list leaves out a backup that a failover has lost, and one without its WAL", () => {
+  const { backups, warnings } = listContents(repository(7));
+  assert.deepEqual([backups.map(({ label }) => label), warnings.length], [["first", "third"], 2]);
+});
+
+test("a backup is labeled in UTC unless an earlier label is ahead of that", () => {
+  const zoneAfter = (label: string) => labelZone(["backup.info", label], Date.parse("2030-01-31T12:00:00Z"));
+  assert.equal(zoneAfter("20300131-115900F"), "UTC-0:00");
+  assert.equal(zoneAfter("20300101-000000F_20300131-210430I"), "UTC-9:05");
+});
+
+test("a timeline without a record continues a branch only if that branch goes on after it", () => {
+  const periods = ["a", null, "a", null, "b", "b"].map((branch, index) => ({
+    timeline: index + 1,
+    startedAtMs: index,
+    branch,
+  }));
+  const branches = groupPeriods(periods, (timeline) => timeline !== 6);
+  assert.deepEqual(
+    branches.map(({ timeline, startedAtMs }) => [timeline, startedAtMs]),
+    [
+      [3, 0],
+      [4, 3],
+      [5, 4],
+    ],
+  );
+});
+
+test("a target is a time only with an offset from UTC", () => {
+  const time = { kind: "time", time: "2030-01-31 12:35:00.123456+00", atMs: Date.UTC(2030, 0, 31, 12, 35, 0, 123) };
+  assert.deepEqual(parseTarget("2030-01-31T14:05:00.123456+01:30"), time);
+  for (const text of ["2030-01-31 14:05", "2030-01-31", "2030-01-31 14:05 IST", "14:05", "01/02/2030", "2 hours ago"])
+    assert.throws(() => parseTarget(text), /is ambiguous/, text);
+  assert.throws(() => parseTarget("2030-02-30 14:05Z"), /does not exist/);
+  assert.deepEqual(parseTarget("a/00b"), { kind: "lsn", lsn: "A/B" });
+  assert.deepEqual(parseTarget("name:latest"), { kind: "name", name: "latest" });
+  assert.throws(() => parseTarget(""), /invalid restore target/);
+});
+
+test("a time is read as logs and programs print it", () => {
+  for (const text of [
+    "2030-01-31 13:05:00.000 GMT",
+    "2030-01-31T13:05:00.000000999Z",
+    "2030-01-31T14:05:00,000+01:00",
+    "2030-01-31 14:05:00 +0100 CET",
+    "2030-01-31 14:05+1",
+    "2030-01-31 18:35 Asia/Kolkata",
+    "2030-01-31 13:05 Europe/London",
+    "Thu 2030-01-31 13:05:00 UTC",
+    "Thu Jan 31 01:05:00 PM UTC 2030",
+    "Thu Jan 31 08:05:00 2030 -0500",
+    "Thu, 31 Jan 2030 13:05:00 GMT",
+  ]) {
+    const target = parseTarget(text);
+    assert.equal(target.kind === "time" && target.atMs, Date.UTC(2030, 0, 31, 13, 5), text);
+  }
+  for (const text of [
+    "2030-10-27 02:30 Europe/Berlin",
+    "2030-01-31 14:05 UTC+1",
+    "2030-01-31 14:05+130",
+    "Jan 31 14:05:00",
+    "31 January 2030",
+  ])
+    assert.throws(() => parseTarget(text), /is ambiguous/, text);
+  assert.throws(() => parseTarget("2030-03-31 02:30 Europe/Berlin"), /does not exist/);
+  assert.throws(() => parseTarget("2030-01-31 02:30 Europe/Atlantis"), /not recognized/);
+  for (const name of ["may release", "friday deploy", "before 14:05"])
+    assert.deepEqual(parseTarget(name), { kind: "name", name });
+});
+
+test("a named backup is used only if it precedes the target on its history", () => {
+  const from = (label: string, stop: Stop) => choosePlan(repository(), stop, 100 * hourMs, undefined, label);
+  assert.equal(from("first", { kind: "latest" }).backup.label, "first");
+  assert.throws(() => from("lost", at(9)), /has no backup "lost" before it/);
+  assert.throws(() => from("second", at(6)), /has no backup "second" before it/);
+});
+
+const recordsOf = (writers: Record<number, string>) =>
+  Object.entries(writers).map(([timeline, writer]) => ({
+    timeline: Number(timeline),
+    startedAtMs: 0,
+    branch: `${writer}_1_0`,
+  }));
+
+test("a cluster's history includes its predecessor's timelines, but not those of a cluster made from it", () => {
+  const recorded = recordsOf({ 1: "former", 3: "own", 5: "drill", 7: "own" });
+  const foreignTo = (id: string) => [1, 2, 3, 4, 5, 6, 7, 8].filter((timeline) => isForeign(recorded, timeline, id));
+  assert.deepEqual(foreignTo("own"), [4, 5]);
+  assert.deepEqual(foreignTo("unrecorded"), []);
+});
+
+test("a branch needs --timeline if the cluster that it was made from has gone on archiving", () => {
+  const contents = repository();
+  const branch = contents.branches[1] ?? assert.fail();
+  const recorded = recordsOf({ 2: "original", 3: "drill" });
+  assert.equal(rivalOf(recorded, branch), undefined);
+  const overlapping = { ...branch, startedAtMs: 9 * hourMs };
+  assert.equal(rivalOf(recordsOf({ 2: "original", 3: "original" }), overlapping), undefined);
+  const branches = [contents.abandoned, { ...overlapping, rival: rivalOf(recorded, overlapping) }];
+  assert.throws(() => chosen({ kind: "latest" }, { ...contents, branches }), /the original on timeline 2/);
+  assert.equal(chosen(at(8), { ...contents, branches }), "second on 2");
+});
+
+test("pgBackRest must be new enough for the server", () => {
+  assert.equal(whyTooOld("2.45", 15), null);
+  assert.equal(whyTooOld("2.100.0", 18), null);
+  assert.equal(whyTooOld("2.53", 17), "pgBackRest 2.53 is too old; PostgreSQL 17 needs 2.53.1 or later");
+});

@@ -1,0 +1,113 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parseDocument } from "../../../../src/control/config/input.js";
+import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
+import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
+import { applyCommand, emptyControlState } from "../../../../src/control/consensus/state.js";
+import type { CommandBody, ControlState } from "../../../../src/control/types.js";
+import type { JobKind } from "../../../../src/features/backups/state/record.js";
+import { dueJob } from "../../../../src/features/backups/state/schedule.js";
+import { backupsView } from "../../../../src/features/backups/state/view.js";
+
+const [minuteMs, hourMs, dayMs] = [60_000, 3_600_000, 86_400_000];
+const sunday = Date.UTC(2030, 0, 6);
+const token = { term: 1, index: 1 };
+const repository = { location: "/backups", stanza: "main", options: { "repo1-cipher-pass": "sesame" } };
+
+class Cluster {
+  state: ControlState = { ...emptyControlState(), clusterId: "c", current: token };
+
+  constructor(backup: object = {}) {
+    this.apply({ type: "setRepository", repository });
+    this.apply({ type: "configure", base: 0, document: parseDocument({ backup }), summary: "" });
+  }
+
+  apply(command: CommandBody, atMs = 0): string {
+    const { state, outcome } = applyCommand(this.state, { ...command, atMs, by: "a" }, { term: 1, index: 2 });
+    this.state = decodeState(encodeState(state));
+    return outcome.ok ? "ok" : outcome.code;
+  }
+
+  start(kind: JobKind, atMs: number): number {
+    const id = (this.state.backups?.jobs ?? 0) + 1;
+    assert.equal(this.apply({ type: "startBackupJob", job: { id, kind, node: null } }, atMs), "ok");
+    return id;
+  }
+
+  finish(id: number, kind: JobKind, atMs: number): string {
+    const result = { label: `job ${id}`, kind: kind === "verify" ? "full" : kind, bytes: 1, text: "" } as const;
+    return this.apply({ type: "finishBackupJob", id, token, result }, atMs);
+  }
+
+  /** Runs what is due, and returns it. */
+  runDue(atMs: number): JobKind | null {
+    const kind = dueJob(this.state, atMs);
+    if (kind !== null) this.finish(this.start(kind, atMs), kind, atMs + 1 + Number(kind === "verify"));
+    return kind;
+  }
+}
+
+test("each turn of the schedule has one backup, and missed turns are not made up", () => {
+  const cluster = new Cluster({ at: "mon 02:00", verify_every: "7d" });
+  const hours = [1, 1, 1, 2, 3, 25, 26, 26, 26, 150, 150];
+  assert.deepEqual(
+    hours.map((hour) => cluster.runDue(sunday + hour * hourMs)),
+    ["full", "verify", null, "incr", null, null, "full", "verify", null, "incr", null],
+  );
+});
+
+test("a job is refused if another has run since it was decided, and its result if the primary has changed", () => {
+  const cluster = new Cluster();
+  cluster.runDue(sunday);
+  assert.equal(cluster.apply({ type: "startBackupJob", job: { id: 1, kind: "full", node: null } }), "in-progress");
+  const id = cluster.start("incr", sunday);
+  cluster.state = { ...cluster.state, current: { term: 2, index: 9 } };
+  assert.equal(cluster.finish(id, "incr", sunday), "stale-token");
+  assert.equal(cluster.state.backups?.job?.id, id);
+});
+
+test("a failed backup is retried after a pause that doubles", () => {
+  const cluster = new Cluster();
+  let atMs = sunday;
+  for (const pauseMs of [minuteMs, 2 * minuteMs, 4 * minuteMs]) {
+    cluster.apply(
+      { type: "failBackupJob", id: cluster.start("full", atMs), message: "no space", isCanceled: false },
+      atMs,
+    );
+    atMs += pauseMs;
+    assert.deepEqual([dueJob(cluster.state, atMs - 1), dueJob(cluster.state, atMs)], [null, "full"]);
+  }
+  assert.equal(cluster.state.history.filter(({ text }) => text.includes("no space")).length, 1);
+  cluster.runDue(atMs);
+  assert.deepEqual(cluster.state.backups?.failures, []);
+});
+
+test("a new generation, a gap in the archive and a corrected clock each make a backup due", () => {
+  const cluster = new Cluster();
+  cluster.runDue(sunday);
+  const generation = { number: 2, token, operation: 1, holders: [], endLsn: "0/0" };
+  assert.equal(dueJob({ ...cluster.state, generation }, sunday + 1), "full");
+  assert.equal(dueJob(cluster.state, sunday - 30 * dayMs), "full");
+  assert.equal(cluster.apply({ type: "recordBackupRange", token, after: "", range: null }), "stale-version");
+  cluster.apply({ type: "recordBackupRange", token, after: "job 1", range: null });
+  assert.deepEqual([dueJob(cluster.state, sunday + 2), dueJob(cluster.state, sunday + hourMs)], [null, "incr"]);
+});
+
+test("nothing is due with the schedule off", () => {
+  assert.equal(new Cluster({ full_every: false, incremental_every: "off" }).runDue(sunday), null);
+});
+
+test("the view has no secret, and shows a backup as overdue after two turns", () => {
+  const cluster = new Cluster();
+  cluster.runDue(sunday);
+  const overdue = (days: number) => backupsView(cluster.state, new Map(), sunday + days * dayMs).backups?.overdue;
+  assert.deepEqual([overdue(1.9), overdue(2.1)], [[], ["backup"]]);
+  assert.doesNotMatch(JSON.stringify([backupsView(cluster.state, new Map(), 0), cluster.state.history]), /sesame/);
+});
+
+test("the section is checked, and needs the newest protocol", () => {
+  for (const backup of [{ full_every: "7" }, { at: "25:00" }, { keep: "0" }, { scratch_directory: "tmp" }])
+    assert.throws(() => parseDocument({ backup }), /^ConfigError: backup\.\w+: expected/);
+  const document = parseDocument({ backup: { keep: "14d" } });
+  assert.equal(versionNeeded({ type: "configure", base: 0, document, summary: "" }), 3);
+});

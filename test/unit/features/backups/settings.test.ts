@@ -1,0 +1,164 @@
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { chooseCloneSources } from "../../../../src/control/failover/lineage/clone-source.js";
+import { type RepositoryFlags, readSettings } from "../../../../src/features/backups/cli/settings.js";
+import {
+  archiveCommand,
+  endsArchiving,
+  restoreCommand,
+  withOwnCommand,
+  withoutOwnCommand,
+} from "../../../../src/features/backups/state/shell-commands.js";
+import { withScratch } from "../../../../src/features/backups/tasks/archive-files.js";
+
+test("an S3 location becomes pgBackRest's options", async () => {
+  const flags = {
+    repo: "s3://bucket/a/b/",
+    endpoint: "https://localhost:9000",
+    option: ["--repo1-s3-key-type=web-id"],
+  };
+  assert.deepEqual(await readSettings(flags), {
+    location: "s3://bucket/a/b",
+    stanza: "main",
+    options: {
+      "repo1-type": "s3",
+      "repo1-s3-bucket": "bucket",
+      "repo1-path": "/a/b",
+      "repo1-s3-endpoint": "localhost",
+      "repo1-s3-region": "us-east-1",
+      "repo1-s3-uri-style": "path",
+      "repo1-storage-port": "9000",
+      "repo1-s3-key-type": "web-id",
+    },
+  });
+});
+
+test("unusable options are refused without quoting a value", async () => {
+  const cases: Array<[RepositoryFlags, RegExp]> = [
+    [{ repo: "relative" }, /invalid value for --repo/],
+    [{ repo: "s3://key:sesame@bucket" }, /invalid value for --repo/],
+    [{ repo: "s3://bucket", endpoint: "localhost" }, /needs credentials/],
+    [{ repo: "/b", option: ["repo1-cipher-pass=sesame"] }, /visible on the command line/],
+    [{ repo: "/b", option: ["sesame"] }, /not of the form NAME=VALUE/],
+    [{ repo: "/b", option: ["process-max=2\nsesame=1"] }, /must be one line/],
+    [{ repo: "/b", option: ["archive-push-queue-max=1GB"] }, /would discard WAL/],
+    [{ repo: "/b", option: ["archive-queue-max=1GB"] }, /would discard WAL/],
+    [{ repo: "/b", option: ["retention-full=1"] }, /backup\.keep/],
+    [{ repo: "/b", option: ["repo1-path=/c"] }, /conflicts with --repo/],
+    [{ repo: "/b", stanza: "a b" }, /a stanza name/],
+    [{ stanza: "a" }, /require --repo/],
+  ];
+  for (const [flags, expected] of cases)
+    await assert.rejects(
+      readSettings(flags),
+      ({ message }: Error) => expected.test(message) && !/sesame/.test(message),
+    );
+});
+
+/** A `passphraseFile` in `flags` is the file's content. */
+function withOptionsFile(text: string, flags: RepositoryFlags = {}) {
+  return withScratch((directory) => {
+    const [optionsFile, passphraseFile] = [join(directory, "options"), join(directory, "passphrase")];
+    writeFileSync(optionsFile, text);
+    writeFileSync(passphraseFile, flags.passphraseFile ?? "");
+    return readSettings({ repo: "/b", ...flags, optionsFile, ...(flags.passphraseFile && { passphraseFile }) });
+  });
+}
+
+test("a passphrase in the options file turns encryption on", async () => {
+  assert.deepEqual((await withOptionsFile("\ufeff[global]\r\nrepo1-cipher-pass = a#b=c \r\n"))?.options, {
+    "repo1-path": "/b",
+    "repo1-cipher-pass": "a#b=c",
+    "repo1-cipher-type": "aes-256-cbc",
+  });
+});
+
+test("an options file that is ambiguous or contradicts a flag is refused by name", async () => {
+  const s3 = { repo: "S3://bucket", endpoint: "HTTPS://localhost:9000", region: "north" };
+  const cases: Array<[string, RegExp, RepositoryFlags?]> = [
+    ['repo1-s3-key="sesame"', /"repo1-s3-key" \(line 1 .* has quotes/],
+    ["repo1-s3-key=sesame # old", /or a comment/],
+    ["repo1-s3-key=sesame\nrepo1-s3-key=other", /line 2 .* another value/],
+    ["[default]\naws_access_key_id = sesame", /AWS credentials/],
+    ["export AWS_SECRET_ACCESS_KEY=sesame", /AWS credentials/],
+    ["repo1-cipher-pass=sesame", /conflicts with --passphrase-file/, { passphraseFile: "other" }],
+    ["repo1-cipher-type=none", /turns encryption off/, { passphraseFile: "sesame" }],
+    ["repo1-s3-region=south", /conflicts with --region/, s3],
+    ["repo1-storage-port=9001", /conflicts with --endpoint/, s3],
+    ["repo1-type=posix", /conflicts with --repo/, s3],
+  ];
+  for (const [text, expected, flags] of cases)
+    await assert.rejects(
+      withOptionsFile(text, flags),
+      ({ message }: Error) => expected.test(message) && !/sesame/.test(message),
+    );
+});
+
+test("the archive command overlooks only a duplicate partial segment", () => {
+  const succeeds = (file: string, status: number) =>
+    spawnSync("sh", ["-c", `pgbackrest() { return ${status}; }; ${archiveCommand("main").replaceAll("%f", file)}`])
+      .status === 0;
+  assert.deepEqual(
+    [succeeds("1", 0), succeeds("1", 45), succeeds("1.partial", 45), succeeds("1.partial", 103)],
+    [true, false, true, false],
+  );
+});
+
+test("without pgBackRest, the restore command reports a missing file, and nothing that stops the server", () => {
+  const script = `timeout() { return 127; }; ${restoreCommand("main")}`;
+  assert.equal(spawnSync("sh", ["-c", script]).status, 1);
+});
+
+test("a second archive in the command outlasts another setup, and the end of backups", () => {
+  const both = (own: string) => `other %p && { ${own}; }`;
+  const [main, next] = [archiveCommand("main"), archiveCommand("next")];
+  assert.deepEqual(
+    ["", "other %p", main, both(main)].map((present) => withOwnCommand(present, archiveCommand, "next")),
+    [next, next, next, both(next)],
+  );
+  assert.deepEqual(
+    [main, both(main), main.replace("archive-push", "--process-max=2 archive-push")].map((present) =>
+      withoutOwnCommand(present, archiveCommand, ":"),
+    ),
+    [null, both(":"), null],
+  );
+});
+
+test("a re-clone returns to the repository only to continue an interrupted copy", () => {
+  const kinds = (isRetry: boolean, isBegun: boolean, isPreferred = true) => {
+    const request = { requested: undefined, hasCommand: false, prefersStandby: false, primary: "a", isRetry };
+    return chooseCloneSources({ ...request, repository: { isPreferred, isBegun } }, []).map(({ kind }) => kind);
+  };
+  assert.deepEqual(kinds(false, false), ["repository", "primary"]);
+  assert.deepEqual(kinds(true, true), ["repository", "primary"]);
+  assert.deepEqual(kinds(true, false), ["primary"]);
+  assert.deepEqual(kinds(false, false, false), ["primary"]);
+});
+
+test("a configuration ends the archiving if it drops the command or the mode, but not if it extends the command", () => {
+  const withCommand = (archive_command: string, archive_mode = "on") => ({
+    postgresql: { parameters: { archive_mode, archive_command } },
+  });
+  const own = archiveCommand("main");
+  const changes = [{}, withCommand("true"), withCommand(own, "off"), withCommand(`other && { ${own}; }`)];
+  assert.deepEqual(
+    changes.map((after) => endsArchiving(withCommand(own), after)),
+    [true, true, true, false],
+  );
+  assert.equal(endsArchiving({}, {}), false);
+  const overrides = [
+    { archive_command: ":" },
+    { archive_mode: "off" },
+    { archive_library: "other" },
+    { work_mem: "8MB" },
+  ];
+  assert.deepEqual(
+    overrides.map((parameters) =>
+      endsArchiving(withCommand(own), { ...withCommand(own), nodes: { b: { parameters } } }),
+    ),
+    [true, true, true, false],
+  );
+});
