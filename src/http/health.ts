@@ -130,7 +130,9 @@ export const healthChecks: Readonly<Record<string, HealthCheck>> = {
   "/readiness": (view, query) => isReadableLeader(view) || isReady(view, query),
 };
 
-function isReady(view: NodeView, query: HealthQuery): boolean {
+/** A rolling update stops the next node once this passes, so a standby must stream unless the caller asks for another state. */
+function isReady(view: NodeView, asked: HealthQuery): boolean {
+  const query: HealthQuery = { ...asked, replicationState: asked.replicationState ?? "streaming" };
   if (query.lagBytes === null || query.mode !== "write") return isReplica(view, query);
   // Measure the lag of received WAL, which excludes WAL that awaits replay.
   return isReplica(view, { ...query, lagBytes: query.lagBytes + unappliedBytes(view) });

@@ -116,6 +116,16 @@ test("readiness with mode=write counts what was received, not what was applied",
   await expectCodes(view, { "/readiness?lag=16&mode=write": 200, "/readiness?lag=16&mode=apply": 503 });
 });
 
+test("readiness fails on a standby that does not stream, whatever its lag", async () => {
+  await expectCodes(standbyView({ self: { state: "in recovery", lagBytes: 0 } }), {
+    "/readiness": 503,
+    "/readiness?lag=1GB": 503,
+    "/readiness?lag=1GB&mode=write": 503,
+    "/readiness?replication_state=in%20archive%20recovery": 200,
+    "/health": 200,
+  });
+});
+
 test("replication_state=streaming refuses a replica that does not stream", async () => {
   await expectCodes(standbyView(), { "/replica?replication_state=streaming": 200 });
   await expectCodes(standbyView({ self: { state: "in recovery" } }), {
