@@ -27,12 +27,8 @@ export function askPeers(peers: readonly Peer[], credentials: CliCredentials, se
 }
 
 async function askPeer({ name, host, port }: Peer, credentials: CliCredentials, self: string): Promise<PeerAnswer> {
-  const answer = (kind: PeerAnswer["kind"], detail = "") => ({
-    name,
-    address: `${bracketed(host)}:${port}`,
-    kind,
-    detail,
-  });
+  const address = `${bracketed(host)}:${port}`;
+  const answer = (kind: PeerAnswer["kind"], detail = "") => ({ name, address, kind, detail });
   const { guestRequest } = await import("../../transport/index.js");
   try {
     const target = { host, port, ...credentials, timeoutMs: askTimeoutMs, name: self };
@@ -40,6 +36,8 @@ async function askPeer({ name, host, port }: Peer, credentials: CliCredentials, 
     // An agent listens only once it has an identity, so even one that knows no members yet belongs to a cluster.
     return answer(!response.ok && response.code === emptyNodeCode ? "empty" : "member");
   } catch (error) {
+    // Nodes start in any order, and the first one does not listen until it has created the cluster.
+    if (errorCode(error) === "TRANSPORT_REFUSED") return answer("silent", `not ready yet at ${address}`);
     const isStranger = errorCode(error) === "TRANSPORT_DENIED" && (await waitsForGreeting({ host, port }));
     return answer(isStranger ? "stranger" : "silent", describeError(error));
   }

@@ -68,6 +68,7 @@ export function testFirstStart(release: Release): void {
     assert.equal(await waitForHealthy([a, b, c]), a);
     assert.equal(await sql(c, "TABLE scripts"), "sql\ngz\nsourced\nexecuted");
     assert.doesNotMatch(b.log() + c.log(), /initdb\.d/);
+    assert.doesNotMatch(a.log() + b.log() + c.log(), /^ {2}\w: nothing is listening/m);
     for (const node of [a, b]) await node.waitForOutput("pg_replica doctor --strict", /All checks passed/);
   });
 

@@ -56,9 +56,7 @@ test("discover lets the first node create a cluster only when every other node i
     return run;
   };
   const [a, b] = [start("a"), start("b")];
-  await waitFor("a to wait for c alone", () =>
-    /cluster\n {2}c: nothing is listening[^\n]*$/.test(a.notes.at(-1) ?? ""),
-  );
+  await waitFor("a to wait for c alone", () => /cluster\n {2}c: not ready yet at \S+$/.test(a.notes.at(-1) ?? ""));
   assert.equal(a.isDone, false);
   const c = start("c");
   await waitFor("a to finish", () => a.isDone);
