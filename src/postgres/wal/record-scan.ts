@@ -59,7 +59,7 @@ export async function scanRecords(pages: Pages, address: bigint, until?: bigint)
   };
 }
 
-/** A failover waits for this, so it uses no promise or bigint per record. */
+/** A failover waits for this, and V8 may only interpret it, so it uses no promise, bigint or call per record. */
 class Scan {
   records: Records = { start: null, end: null, commitEnd: null };
   readonly #pages: Pages;
@@ -82,6 +82,9 @@ class Scan {
     let { length, left, info, manager } = this.#record;
     let { start, end, commitEnd } = this.records;
     const size = page.byteLength;
+    const bytes = new Uint8Array(page.buffer, page.byteOffset, size);
+    const words = new Uint32Array(page.buffer, page.byteOffset, size / 4);
+    const verifies = this.#verifies;
     let offset = Number(at - address) || this.#pages.headerBytes(address);
     if (at === address && start === null) offset = (offset + continuedBytes(page) + 7) & ~7;
     else if (at === address && continuedBytes(page) !== left) return null;
@@ -92,18 +95,24 @@ class Scan {
     // Records are aligned to 8 bytes, so neither xl_tot_len nor xl_info with xl_rmid is split between pages.
     while (offset < size && !isSwitch) {
       if (left === 0) {
-        length = page.getUint32(offset, isLittleEndian);
+        length = words[offset >> 2]!;
         if (length < recordHeaderBytes) break;
+        // Most records end in their page, and are neither a commit nor a switch.
+        if (!verifies && length <= size - offset && bytes[offset + infoOffset + 1]! > transactionManager) {
+          offset = (offset + length + 7) & ~7;
+          lastEnd = offset;
+          continue;
+        }
         left = length;
       }
-      const count = Math.min(left, size - offset);
+      const count = left < size - offset ? left : size - offset;
       const toInfo = infoOffset - (length - left);
       if (toInfo >= 0 && toInfo < count) {
-        info = page.getUint8(offset + toInfo);
-        manager = page.getUint8(offset + toInfo + 1);
+        info = bytes[offset + toInfo]!;
+        manager = bytes[offset + toInfo + 1]!;
       }
       left -= count;
-      if (this.#verifies && length <= longestVerifiedBytes && !this.#mayBeSound(page, offset, count, left)) break;
+      if (verifies && length <= longestVerifiedBytes && !this.#mayBeSound(page, offset, count, left)) break;
       offset = (offset + count + 7) & ~7;
       if (left > 0) break;
       lastEnd = offset;
