@@ -17,22 +17,23 @@ x-node: &node
     PG_REPLICA_JOIN_SECRET: ${PG_REPLICA_JOIN_SECRET:?}
     PG_REPLICA_PEERS: a,b,c
 
+# The volumes are in the long form, because Compose reads "a:/path" as a path on a Windows drive.
 services:
   a:
     <<: *node
     hostname: a
     ports: ["127.0.0.1:5432:5432", "127.0.0.1:8008:8008"]
-    volumes: ["a:/var/lib/postgresql/data"]
+    volumes: [{ type: volume, source: a, target: /var/lib/postgresql/data }]
   b:
     <<: *node
     hostname: b
     ports: ["127.0.0.1:5433:5432", "127.0.0.1:8009:8008"]
-    volumes: ["b:/var/lib/postgresql/data"]
+    volumes: [{ type: volume, source: b, target: /var/lib/postgresql/data }]
   c:
     <<: *node
     hostname: c
     ports: ["127.0.0.1:5434:5432", "127.0.0.1:8010:8008"]
-    volumes: ["c:/var/lib/postgresql/data"]
+    volumes: [{ type: volume, source: c, target: /var/lib/postgresql/data }]
 
 volumes:
   a:

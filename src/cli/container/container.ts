@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { credentialFiles } from "../../agent/process/provisioning/files.js";
 import { installJoinSecret } from "../../agent/process/provisioning/join-secret.js";
 import { isHalfClone } from "../../postgres/bootstrap/clone.js";
+import { changeSettingsFile } from "../../postgres/config/parser.js";
 import { readNodeSettings } from "../../postgres/config/settings.js";
 import { isMountPoint } from "../../postgres/prepare/mounts.js";
 import { readSavedNode } from "../../postgres/prepare/saved-node.js";
@@ -17,6 +18,7 @@ import type { Terminal } from "../output/terminal.js";
 import { generateCredentials, redeemToken } from "../setup/credentials.js";
 import { createDataDirectory } from "../setup/data-directory.js";
 import { requireUsableWalDirectory } from "../setup/wal-directory.js";
+import { compareVariables } from "./changed-variables.js";
 import { type Container, readContainer } from "./environment.js";
 import { findCluster } from "./find-cluster.js";
 import { createDatabase, discardUnfinished, finishDatabase, requirePassword } from "./new-database.js";
@@ -36,7 +38,7 @@ export async function runContainerNode(args: readonly string[], scriptRunner: st
   requireOwnDirectory(pgdata);
   writeArguments(await formatArguments(args, port));
   discardUnfinished(pgdata, terminal);
-  if (!existsSync(progressFile(pgdata)) && isNode(pgdata)) return keepCredentials(container, terminal);
+  if (!existsSync(progressFile(pgdata)) && isNode(pgdata)) return updateNode(container, terminal);
   for (let pauseMs = 2000; ; pauseMs = Math.min(2 * pauseMs, longestRetryMs)) {
     const hasOwnDatabase = requireUsableVolume(container);
     const hasCopy = !hasOwnDatabase && (holdsServer(pgdata) || isHalfClone(pgdata));
@@ -89,13 +91,19 @@ function foreignDatabase(pgdata: string, why: string): CliError {
   return new CliError("not-empty", `"${pgdata}" has a database of its own, but ${why}`, hint);
 }
 
+async function updateNode(container: Container, terminal: Terminal): Promise<void> {
+  const { pgdata } = container.plan;
+  const stored = readNodeSettings(pgdata);
+  const certificate = stored.get("pg_replica.tls_cert_file") ?? readSavedNode(pgdata)?.credentials.tlsCertFile;
+  const hasGeneratedCredentials = certificate === credentialFiles.cert;
+  const { settings, notes } = compareVariables(container, stored, hasGeneratedCredentials);
+  for (const note of notes) terminal.note(note);
+  if (Object.keys(settings).length > 0) changeSettingsFile(join(pgdata, "pg_replica.conf"), settings);
+  if (hasGeneratedCredentials) await keepCredentials(container, terminal);
+}
+
 /** A node that has lost its credentials, or missed their rotation, enrolls again and keeps its data. */
 async function keepCredentials(container: Container, terminal: Terminal): Promise<void> {
-  const { pgdata } = container.plan;
-  const certificate =
-    readNodeSettings(pgdata).get("pg_replica.tls_cert_file") ?? readSavedNode(pgdata)?.credentials.tlsCertFile;
-  // The node was created with the operator's own secret and password files.
-  if (certificate !== credentialFiles.cert) return;
   if (existsSync(credentialFiles.cluster)) return installJoinSecret(container.joinSecret, false);
   terminal.note("this node has no credentials; asking the other nodes for them");
   const token = await findCluster(container, true, terminal);

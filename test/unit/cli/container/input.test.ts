@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { parse } from "yaml";
+import { compareVariables } from "../../../../src/cli/container/changed-variables.js";
 import { readContainer, splitWords } from "../../../../src/cli/container/environment.js";
 import { formatArguments } from "../../../../src/cli/container/server-arguments.js";
 
@@ -95,4 +97,53 @@ test("a file in the server arguments is held to the same rules, and so are the f
   assert.match(await format("work_mem = 8MB"), /^include '.*postgresql\.conf'$/m);
   for (const line of ["port = 5433", "SSL = off", "hba_file = '/etc/hba'", "data_directory = '/data'"])
     await assert.rejects(format(line), /line 2 of ".*more\.conf" cannot set .* which pg_replica manages/, line);
+});
+
+const stored = new Map([
+  ["port", "5432"],
+  ["pg_replica.node_id", "b"],
+  ["pg_replica.raft_port", "7400"],
+  ["pg_replica.http_port", "8008"],
+  ["pg_replica.peers", "a=a:7400,b=db2.example:7400,c=[fd00::3]:7401"],
+  ["pg_replica.advertise_dsn", "host=db2.example port=5432"],
+]);
+
+test("unchanged variables, another list of other nodes and an emptied data directory change nothing", () => {
+  const nothing = { settings: {}, notes: [] };
+  assert.deepEqual(compareVariables(read(), stored, true), nothing);
+  assert.deepEqual(compareVariables(read({ PG_REPLICA_PEERS: "a=old,b=db2.example,d" }), stored, true), nothing);
+  assert.deepEqual(compareVariables(read({ PG_REPLICA_SITE: "east" }), new Map(), true), nothing);
+});
+
+test("a node takes its new host name, and those of the members that move with it", () => {
+  const { settings } = compareVariables(read({ PG_REPLICA_PEERS: "a=new1,b=new2,d" }), stored, true);
+  assert.equal(settings["pg_replica.peers"], "a=new1:7400,b=new2:7400,c=[fd00::3]:7401");
+  assert.match(settings["pg_replica.advertise_dsn"] ?? "", /^host='?new2'? port='?5432'?$/);
+});
+
+test("a single node takes the host name of a container with another name, and keeps its own name", () => {
+  const alone = new Map(stored).set("pg_replica.peers", "b=b:7400");
+  const { settings } = compareVariables(read({ PG_REPLICA_NODE_ID: "x", PG_REPLICA_PEERS: "x,y" }), alone, true);
+  assert.deepEqual([settings["pg_replica.peers"], settings["pg_replica.node_id"]], ["b=x:7400", undefined]);
+});
+
+test("a changed variable that does not take effect is reported by name", () => {
+  const expectWarning = (variables: Record<string, string>, hasGeneratedCredentials = true) => {
+    const { settings, notes } = compareVariables(read(variables), stored, hasGeneratedCredentials);
+    assert.deepEqual(settings, {});
+    assert.match(notes[0] ?? "", new RegExp(`^warning: .* ${Object.keys(variables)[0]} `));
+  };
+  for (const name of ["PGPORT", "PG_REPLICA_RAFT_PORT", "PG_REPLICA_HTTP_PORT"]) expectWarning({ [name]: "9000" });
+  expectWarning({ PG_REPLICA_SITE: "east" });
+  expectWarning({ PG_REPLICA_NODE_ID: "a" });
+  expectWarning({ PG_REPLICA_PEERS: "", PG_REPLICA_HOST: "default" });
+  expectWarning({ PG_REPLICA_PEERS: "a,b=new2" }, false);
+});
+
+test("the Compose file gives each node its own volume, in a form that cannot be read as a Windows path", () => {
+  const { services, volumes } = parse(readFileSync("packaging/container/compose.yaml", "utf8"));
+  assert.deepEqual(Object.keys(volumes), Object.keys(services));
+  for (const source of Object.keys(services)) {
+    assert.deepEqual(services[source].volumes, [{ type: "volume", source, target: "/var/lib/postgresql/data" }]);
+  }
 });
