@@ -16,14 +16,17 @@ const overlapBytes = 65_536n;
 const firstNonCatalogFile = 12_000;
 
 const pruning =
-  /lsn: (\w+\/\w+), .*?desc: (?:CLEAN|PRUNE\w*) (?:remxid|latestRemovedXid|snapshotConflictHorizon):? (\d+).*?blkref #0: rel \d+\/(\d+)\/(\d+)/;
+  /lsn: (\w+\/\w+), .*?desc: (?:CLEAN|PRUNE\w*) (?:remxid|latestRemovedXid|snapshotConflictHorizon):? (\d+).*?blkref #0: rel \d+\/(\d+)\//;
 
 /** Returns null unless the line of pg_waldump's output describes the removal of catalog rows. */
 export function parsePruning(line: string): Removal | null {
+  // Most lines are about other tables. They skip the pattern, which is slow when V8 only interprets it.
+  const databaseAt = line.indexOf("/", line.indexOf("blkref #0: rel ")) + 1;
+  const file = Number.parseInt(line.slice(line.indexOf("/", databaseAt) + 1), 10);
+  if (file >= firstNonCatalogFile && !line.includes("isCatalogRel: T")) return null;
   const [, lsn = "", ...numbers] = pruning.exec(line) ?? [];
-  const [xid = 0, database = 0, file = 0] = numbers.map(Number);
-  const isCatalog = file < firstNonCatalogFile || line.includes("isCatalogRel: T");
-  return xid !== 0 && isCatalog ? { lsn, database, xid } : null;
+  const [xid = 0, database = 0] = numbers.map(Number);
+  return xid !== 0 ? { lsn, database, xid } : null;
 }
 
 /** See `SlotAccess.removedCatalogRows`. */

@@ -59,7 +59,7 @@ export async function scanRecords(pages: Pages, address: bigint, until?: bigint)
   };
 }
 
-/** A failover waits for this, and V8 may only interpret it, so it uses no promise, bigint or call per record. */
+/** A failover waits for this, and V8 may only interpret it, so most records take no promise, bigint or call. */
 class Scan {
   records: Records = { start: null, end: null, commitEnd: null };
   readonly #pages: Pages;
@@ -105,7 +105,7 @@ class Scan {
         }
         left = length;
       }
-      const count = left < size - offset ? left : size - offset;
+      const count = Math.min(left, size - offset);
       const toInfo = infoOffset - (length - left);
       if (toInfo >= 0 && toInfo < count) {
         info = bytes[offset + toInfo]!;

@@ -25,9 +25,11 @@ export async function dumpRecords(
 ): Promise<DumpedRecord[]> {
   const records: DumpedRecord[] = [];
   const onOutput = (line: string) => {
-    const [, bytes, lsn, description = ""] = /\/\s*(\d+), tx:.*? lsn: (\w+\/\w+),.*? desc: (.*)/.exec(line) ?? [];
-    if (lsn !== undefined && wanted.test(description))
-      records.push({ lsn: parseLsn(lsn), bytes: Number(bytes), description });
+    const at = line.indexOf(" desc: ");
+    const description = line.slice(at + " desc: ".length);
+    if (at < 0 || !wanted.test(description)) return;
+    const [, bytes, lsn] = /\/\s*(\d+), tx:.*? lsn: (\w+\/\w+),/.exec(line) ?? [];
+    if (lsn !== undefined) records.push({ lsn: parseLsn(lsn), bytes: Number(bytes), description });
   };
   await runTool({ bindir, tool: "pg_waldump", args: ["-r", manager, ...range], onOutput }).catch((error: unknown) => {
     // It also fails at the end of the valid WAL.
