@@ -37,7 +37,21 @@ need_test_programs() {
   plan_debian_packages python3-etcd
 }
 
+# conda_program PROGRAM DIRECTORY PACKAGE [--where]: installs a package in the tests' cache, and prints the program's path.
+conda_program() {
+  local prefix=$test_cache/$2
+  if [ "${4:-}" != --where ] && [ ! -e "$prefix/.ready" ]; then
+    have micromamba || die "micromamba is needed to install $1" "Install it (https://mamba.readthedocs.io/)."
+    say "installing $1 into $prefix" >&2
+    rm -rf "$prefix"
+    (umask 022 && micromamba create --quiet --yes --override-channels --channel conda-forge --prefix "$prefix" "$3" >&2)
+    touch "$prefix/.ready"
+  fi
+  echo "$prefix/bin/$1"
+}
+
 fetch_test_programs() {
+  scripts/test-node.sh >/dev/null
   scripts/rclone.sh >/dev/null
   scripts/debian-programs.sh check_patroni vip-manager pgbouncer pgbackrest >/dev/null
 }

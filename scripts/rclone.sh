@@ -5,12 +5,4 @@
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
-prefix=$test_cache/rclone
-if [ "${1:-}" != --where ] && [ ! -e "$prefix/.ready" ]; then
-  have micromamba || die "micromamba is needed to install rclone" "Install it (https://mamba.readthedocs.io/)."
-  say "installing rclone into $prefix" >&2
-  rm -rf "$prefix"
-  (umask 022 && micromamba create --quiet --yes --override-channels --channel conda-forge --prefix "$prefix" 'rclone>=1.65' >&2)
-  touch "$prefix/.ready"
-fi
-echo "$prefix/bin/rclone"
+conda_program rclone rclone 'rclone>=1.65' "$@"

@@ -11,8 +11,10 @@ work=$(mktemp -d "$target.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 
 "$node" scripts/bundle.mjs --standalone "$work/main.cjs"
-printf '{"main": "%s", "output": "%s", "disableExperimentalSEAWarning": true}' \
-  "$work/main.cjs" "$work/blob" > "$work/sea.json"
+# See needs_jitless() in extension/supervisor/agent_process.c.
+options=$("$node" -p 'JSON.stringify(parseInt(process.versions.node) >= 24 ? ["--jitless"] : [])')
+printf '{"main": "%s", "output": "%s", "execArgv": %s, "disableExperimentalSEAWarning": true}' \
+  "$work/main.cjs" "$work/blob" "$options" > "$work/sea.json"
 "$node" --experimental-sea-config "$work/sea.json" 2>/dev/null
 cp -L "$node" "$work/pg_replica"
 chmod 755 "$work/pg_replica"

@@ -15,6 +15,7 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "miscadmin.h"
@@ -32,6 +33,7 @@ typedef struct SpawnPlan
 {
 	char	   *program;
 	char	   *argv[4];
+	bool		is_node;		/* the program is Node.js itself, not a wrapper or pg_replica */
 	int			socket_fd;
 	int			postmaster_fd;
 	int			null_fd;
@@ -151,16 +153,46 @@ close_from(int first, int max_fd)
 }
 
 /*
- * These options save memory: a young generation of a few MB instead of 48, and no threads for the mostly idle garbage
- * collector. NODE_OPTIONS in the server's environment overrides them.
+ * These options save memory: a young generation of a few MB instead of 48, and one thread for the mostly idle garbage
+ * collector (0 would mean one per CPU). NODE_OPTIONS in the server's environment overrides them.
  */
-static const char *const node_options = "--max-semi-space-size=1 --v8-pool-size=0";
+static const char *const node_options = "--max-semi-space-size=1 --v8-pool-size=1";
 
 /*
  * V8 parses the agent's source into blocks of 32 kB.  As mappings of their own they go back to the operating system;
  * in glibc's heap they would leave several MB of holes.  One arena is enough for threads that mostly wait.
  */
 static const char *const malloc_tunables = "glibc.malloc.mmap_threshold=30000:glibc.malloc.arena_max=1";
+
+/*
+ * Node.js 24 maps 512 MB for compiled code, all of which counts against the commit limit under strict overcommit. Only
+ * --jitless prevents that. Earlier versions map much less, and cannot load their HTTP classes with that option.
+ * pg_replica.sh does the same for the command. This runs in the child, so that the supervisor does not wait for it.
+ */
+static bool
+needs_jitless(const char *node)
+{
+	char		version[32] = "";
+	int			ends[2];
+	pid_t		pid;
+	bool		answered;
+
+	if (pipe(ends) != 0)
+		return false;
+	pid = fork();
+	if (pid == 0)
+	{
+		if (dup2(ends[1], STDOUT_FILENO) >= 0)
+			execl(node, node, "--version", (char *) NULL);
+		_exit(1);
+	}
+	close(ends[1]);
+	answered = read(ends[0], version, sizeof(version) - 1) > 0;
+	close(ends[0]);
+	if (pid > 0)
+		(void) waitpid(pid, NULL, 0);
+	return answered && version[0] == 'v' && atoi(version + 1) >= 24;
+}
 
 /* Runs in the child, which cannot log. A failed exec exits with code 1, which the parent reports. */
 static void
@@ -188,7 +220,10 @@ run_agent(const SpawnPlan *plan)
 		(void) setenv("PG_REPLICA_TUNED_MALLOC", "1", 1);
 	/* Each recurring check can leave one thread blocked on a stalled volume; the Raft log needs another. */
 	(void) setenv("UV_THREADPOOL_SIZE", "8", 0);
-	execv(plan->program, plan->argv);
+	if (plan->is_node && needs_jitless(plan->program))
+		execl(plan->program, plan->program, "--jitless", plan->argv[1], plan->argv[2], (char *) NULL);
+	else
+		execv(plan->program, plan->argv);
 	_exit(1);
 }
 
@@ -197,6 +232,15 @@ static bool
 is_pg_replica(const char *path)
 {
 	return strcmp(last_dir_separator(path) + 1, "pg_replica") == 0;
+}
+
+/* A wrapper script may not pass options on to Node.js. */
+static bool
+is_binary(const char *path)
+{
+	char		head[BUILD_LINES_LENGTH];
+
+	return read_build(path, head) && memcmp(head, "#!", 2) != 0;
 }
 
 static bool
@@ -212,6 +256,7 @@ make_plan(const char *node_path, SpawnPlan *plan, char **problem)
 							"or to that of the self-contained pg_replica", node_path);
 		return false;
 	}
+	plan->is_node = !is_pg_replica(plan->program) && is_binary(plan->program);
 	plan->argv[argc++] = plan->program;
 	if (!is_pg_replica(plan->program))
 	{

@@ -1,5 +1,7 @@
 /** Runs a command line and turns its outcome into an exit status. */
+
 import { type Command, CommanderError } from "commander";
+import { runtimeOptions } from "../postgres/server/runtime.js";
 import { errorLines, exitCodeOf, exitCodes } from "./errors.js";
 
 /** Set by the bundle from package.json. */
@@ -17,7 +19,7 @@ const { PG_REPLICA_LAUNCHER: launcher } = globalThis as { PG_REPLICA_LAUNCHER?: 
  */
 export function ownProgram(): string[] {
   if (launcher === undefined) return lastingProgram();
-  const choose = 'script=$1; [ -f "$script" ] || script=$2; shift 2; exec "$0" "$script" "$@"';
+  const choose = `script=$1; [ -f "$script" ] || script=$2; shift 2; exec "$0" ${runtimeOptions.join(" ")} "$script" "$@"`;
   return ["/bin/sh", "-c", choose, process.execPath, launcher, process.argv[1] ?? ""];
 }
 

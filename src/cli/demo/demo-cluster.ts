@@ -5,14 +5,14 @@
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { existsSync, readdirSync, readlinkSync } from "node:fs";
+import { existsSync, readdirSync, readlinkSync, realpathSync } from "node:fs";
 import { appendFile, chown, mkdir, realpath, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { scramVerifier } from "../../postgres/client/scram.js";
 import { endAtOnce, runningPids } from "../../postgres/prepare/processes.js";
-import { privateRuntime } from "../../postgres/server/runtime.js";
+import { privateRuntime, runtimeOptions } from "../../postgres/server/runtime.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { maxLargeFileBytes, readBytes, readTextSync } from "../../storage/limited-read.js";
 import { findAgent, readView } from "../client/agent-client.js";
@@ -554,7 +554,7 @@ function installedProgram(bindir: string): string[] {
   const bundle = ["launcher.cjs", "pg_replica.mjs"].map((name) => join(share, "pg_replica", name)).find(existsSync);
   // The servers' account may be unable to read the Node.js that runs this command.
   const node = existsSync(privateRuntime(bindir)) ? privateRuntime(bindir) : process.execPath;
-  if (bundle !== undefined) return [node, bundle];
+  if (bundle !== undefined) return [node, ...(realpathSync(node) === process.execPath ? runtimeOptions : []), bundle];
   throw new CliError(
     "not-installed",
     `the extension is not installed for the server in "${bindir}"`,

@@ -14,3 +14,6 @@ export function isPrivateRuntime(program: string): boolean {
 export function isSystemRuntime(program: string): boolean {
   return program === "/usr/bin/node" || program === "/usr/local/bin/node";
 }
+
+/** The options of this Node.js process that apply to those that it starts. See needs_jitless() in agent_process.c. */
+export const runtimeOptions: readonly string[] = process.execArgv.filter((option) => option === "--jitless");

@@ -23,7 +23,8 @@ const { scenario } = useCluster(
 );
 after(() => rm(root, { recursive: true, force: true }));
 
-const bundleOf = async (node: DemoNode) => (await readFile(`/proc/${node.agentPid()}/cmdline`, "utf8")).split("\0")[1];
+const bundleOf = async (node: DemoNode) =>
+  (await readFile(`/proc/${node.agentPid()}/cmdline`, "utf8")).split("\0").at(-3);
 
 /** Requires the status page, and a finding that only a task can make. */
 async function useRareParts(node: DemoNode): Promise<void> {

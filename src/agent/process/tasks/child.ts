@@ -1,6 +1,8 @@
 /** Runs each task in a new process. */
+
 import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
+import { runtimeOptions } from "../../../postgres/server/runtime.js";
 import { AgentError } from "../../errors.js";
 import type { TaskMessage, TaskRunner } from "./protocol.js";
 
@@ -12,7 +14,7 @@ export function inChildProcess(programFd: number): TaskRunner {
     new Promise((resolve, reject) => {
       const node = existsSync(process.execPath) ? process.execPath : "/proc/self/exe";
       // The name is only for ps. The input is sent through the pipe, because it may contain secrets.
-      const child = spawn(node, ["--preserve-symlinks-main", "/proc/self/fd/3", request.name], {
+      const child = spawn(node, [...runtimeOptions, "--preserve-symlinks-main", "/proc/self/fd/3", request.name], {
         stdio: ["pipe", "pipe", "pipe", programFd],
       });
       let outcome: TaskMessage | undefined;

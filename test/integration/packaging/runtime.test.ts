@@ -1,0 +1,58 @@
+// A cluster on the Node.js version that the packages include. Strict overcommit charges a process for all of its private
+// writable mappings, which the kernel reports as VmData under any setting.
+// @postgres installed
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { chmodSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after } from "node:test";
+import { bindir, temporaryDirectory } from "../../harness/installation.js";
+import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
+import { pgReplica } from "../../support/commands.js";
+import { crashWhenReplicated } from "../../support/crash.js";
+
+const runtime = execFileSync("scripts/test-node.sh", ["--where"], { encoding: "utf8" }).trim();
+const directory = temporaryDirectory();
+const [recorder, records] = [join(directory, "recorder.cjs"), join(directory, "records")];
+writeFileSync(records, "");
+writeFileSync(
+  recorder,
+  `const fs = require("node:fs");
+  const [charge] = /VmData.*\\n/.exec(fs.readFileSync("/proc/self/status", "utf8"));
+  fs.appendFileSync(${JSON.stringify(records)}, process.argv.slice(0, 3).join(" ") + " " + charge);`,
+);
+chmodSync(directory, 0o755);
+chmodSync(recorder, 0o644);
+chmodSync(records, 0o666);
+
+const variables = [`PG_REPLICA_NODE_PATH=${runtime}`, `NODE_OPTIONS=--require=${recorder}`];
+const { scenario } = useCluster({
+  program: ["env", ...variables, join(bindir, "pg_replica")],
+  settings: { "pg_replica.node_path": runtime },
+});
+after(() => rmSync(directory, { recursive: true, force: true }));
+
+function expectSmall(status: string): void {
+  assert.ok(Number(/VmData:\s*(\d+) kB/.exec(status)?.[1]) < 256 * 1024, status);
+}
+
+scenario("strict overcommit charges the agent, its tasks and the command less than 256 MB each", async (cluster) => {
+  const node = cluster.node("a");
+  const pid = node.agentPid();
+  const events = await fetch(`http://127.0.0.1:${node.httpPort}/events`);
+  assert.equal(events.status, 200);
+  await events.body?.cancel();
+  await pgReplica(cluster, "a", "doctor");
+  for (const name of ["init", "supervise", "prepare", "agent", "checkCopying"]) {
+    const started = () => readFileSync(records, "utf8").match(new RegExp(`^.* ${name} VmData.*`, "gm")) ?? [];
+    await waitFor(`a process for "${name}"`, () => started().length > 0);
+    for (const record of started()) expectSmall(record);
+  }
+  expectSmall(readFileSync(`/proc/${pid}/status`, "utf8"));
+});
+
+scenario("the cluster fails over on that version", async (cluster) => {
+  await crashWhenReplicated(cluster, "a");
+  await cluster.waitForPrimary(["b", "c"]);
+});
