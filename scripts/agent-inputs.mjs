@@ -4,7 +4,7 @@ import { agentEntry, bundle } from "./bundle/node.mjs";
 /** Paths that belong to the command or to a task. */
 const excluded = [
   /^src\/(cli|page)\//,
-  /^src\/agent\/process\/tasks\/(?!(child|protocol)\.ts)/,
+  /^src\/agent\/process\/tasks\/(?!(child|features|protocol)\.ts)/,
   /^src\/features\/\w+\/(cli|tasks)\//,
   /^src\/postgres\/bootstrap\/(clone|copyable|init|restored-copy)\.ts/,
   /^src\/postgres\/generation\/(binaries|swap)\.ts/,

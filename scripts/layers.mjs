@@ -27,7 +27,29 @@ const featureParts = {
   cli: "cli",
 };
 const asCore = (path) =>
-  path.replace(/^features\/\w+\/(\w+)\//, (_, part) => `${featureParts[part]}/`).replace(/^app\//, "cli/");
+  path
+    .replace(/^features\/\w+\/(\w+)\//, (_, part) => `${featureParts[part] ?? part}/`)
+    .replace(/^(app|features)\//, "cli/");
+
+/** feature -> the other features that it may import. */
+const featureNeeds = {
+  backups: [],
+  pooler: [],
+  rotation: ["pooler"],
+  upgrade: ["backups", "pooler"],
+  restore: ["backups", "pooler", "rotation"],
+};
+const featureOf = (path) => /^features\/(\w+)\//.exec(path)?.[1];
+
+/** Returns why `file` may not import `path`, as far as features are concerned. */
+function featureProblem(file, path) {
+  const [own, reached] = [featureOf(file), featureOf(path)];
+  if (file.startsWith("app/"))
+    return reached && file !== "app/features.ts" ? "only the list may import a feature" : null;
+  if (path.startsWith("app/")) return "nothing may import from app";
+  if (!file.startsWith("features/")) return path.startsWith("features/") ? "the core may not import a feature" : null;
+  return !reached || reached === own || featureNeeds[own]?.includes(reached) ? null : `${own} may not use ${reached}`;
+}
 
 /** The agent's entry points and adapters. The rest of the agent runs in the simulator and must use its `Environment`. */
 const adapters = ["src/agent/process/", "src/agent/api/local-socket.ts", "src/agent/api/http-endpoint.ts"];
@@ -48,7 +70,8 @@ const ambientIo =
 /** Returns what a file of the agent uses without going through its environment. */
 function bypasses(file, text) {
   const code = text.replace(/^\s*(?:\/\/|\/?\*).*$/gm, "");
-  const found = code.match(ambientIo) ?? [];
+  // The simulator loads each feature's running part in advance.
+  const found = code.replace('load: once(async () => (await import("./running.js"))', "").match(ambientIo) ?? [];
   for (const [, clause, target] of code.matchAll(/^(?:import|export) (?!type )([^;"]*) from "([^"]+)"/gm)) {
     const path = relative(root, resolve(root, dirname(file), target)).replace(/\.js$/, ".ts");
     if (target.startsWith(".") ? isAdapter(path) : target !== "valibot") found.push(target);
@@ -85,8 +108,9 @@ for (const [file, { text, imports }] of tree) {
       if (!rule.outside) problems.push(`src/${file}: imports "${target}"; ${folder} imports nothing outside itself`);
       continue;
     }
-    if (path.startsWith("features/")) continue;
-    const reached = path.split("/")[0];
+    const problem = featureProblem(file, path);
+    if (problem !== null) problems.push(`src/${file}: ${problem} ("${target}")`);
+    const reached = asCore(path).split("/")[0];
     if (reached !== folder && !rule.folders.includes(reached)) {
       problems.push(`src/${file}: ${folder} may not import from ${reached} ("${target}")`);
     }

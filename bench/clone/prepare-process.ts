@@ -1,4 +1,5 @@
 /** Runs `prepare` as the servers' user, and prints its action. Arguments: BINDIR PGDATA STATE_DIR [UID GID] */
+import "../../test/support/features.js";
 import { prepare } from "../../src/postgres/prepare/prepare.js";
 
 const [bindir = "", pgdata = "", stateDir = "", uid, gid] = process.argv.slice(2);

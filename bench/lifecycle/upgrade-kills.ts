@@ -1,4 +1,5 @@
 /** Kills the primary, a standby or all nodes at each step of an upgrade, and expects one whole generation afterwards. */
+import "../../test/support/features.js";
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { currentStep, isActive } from "../../src/control/operations/progress.js";

@@ -8,6 +8,20 @@ export const file = (path) => fileURLToPath(new URL(`../../${path}`, import.meta
 
 export const agentEntry = "src/app/agent-main.ts";
 
+/** The parts of the features that each program never loads, as their `import()` names them. */
+const unusedParts = {
+  [agentEntry]: /^\.\/(cli|tasks)\//,
+  "src/app/tasks-main.ts": /^\.\/(cli\/|http\/|process\/|running\.js)/,
+};
+
+const leaveOut = (filter) => ({
+  name: "unused parts of features",
+  setup: ({ onResolve }) =>
+    onResolve({ filter }, ({ kind, importer }) =>
+      kind === "dynamic-import" && importer.includes("/src/features/") ? { external: true } : undefined,
+    ),
+});
+
 const { version } = JSON.parse(readFileSync(file("package.json"), "utf8"));
 
 /** Returns the program's text, and esbuild's account of its inputs. */
@@ -24,6 +38,7 @@ export async function bundle(entry, define = {}) {
     // scripts/package.sh links node_modules into its build directory. The link's target must not appear in the bundle.
     preserveSymlinks: true,
     external: ["pg-native"],
+    plugins: entry in unusedParts ? [leaveOut(unusedParts[entry])] : [],
     // require() loads a built-in module only when a command needs it, and is all that a standalone executable supports.
     format: "cjs",
     supported: { "dynamic-import": false },

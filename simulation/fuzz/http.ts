@@ -2,6 +2,7 @@
  * What strangers may send to the HTTP endpoint, byte by byte through Node's own parser: each request gets an answer of a
  * kind that is documented, none is an error of this program, and none without the token reaches a command.
  */
+import "../world/agent/features.js";
 import { setImmediate } from "node:timers/promises";
 import { knownPaths } from "../../src/http/reads.js";
 import { makeServer } from "../../src/http/server.js";
@@ -45,10 +46,10 @@ const methods = ["GET", "GET", "HEAD", "OPTIONS", "POST", "POST", "PATCH", "PUT"
 const paths = [
   // It is costly, and no part of a request goes into it.
   ...knownPaths.filter((path) => path !== "/metrics"),
-  ...writeMethods.keys(),
+  ...writeMethods().keys(),
   ...["/ui", "/events", "/restart", "/nothing"],
 ];
-const writes = [...writeMethods].map(([path, several]) => [path, several.split(", ")[0] as string] as const);
+const writes = [...writeMethods()].map(([path, several]) => [path, several.split(", ")[0] as string] as const);
 const queries = ["", "", "?lag=10MB", "?tag_x=1", "?replication_state=streaming", "?lag=%00", "?lag=-1"];
 const bodies: readonly object[] = [
   { leader: "a", candidate: "b" },

@@ -36,7 +36,7 @@ function readModule(file: string): void {
   if (sources.has(file)) return;
   const text = readFileSync(join(buildDirectory, file), "utf8").replace(/^\/\/# sourceMappingURL.*/m, "");
   sources.set(file, text);
-  for (const [, target = ""] of text.matchAll(/\b(?:from|import)\s*"(\.[^"]+\.js)"/g))
+  for (const [, target = ""] of text.matchAll(/\b(?:from|import|import\((?="\.\/running))\s*"(\.[^"]+\.js)"/g))
     readModule(posix.join(posix.dirname(file), target));
 }
 for (const entry of entries) readModule(entry);

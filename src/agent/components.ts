@@ -11,10 +11,6 @@ import type { HeardGossip } from "../control/peers/heard.js";
 import { lacksVolume } from "../control/server/volumes/findings.js";
 import type { AgentConfig, CommandBody, ControlState, Outcome } from "../control/types.js";
 import { compareTokens, newerToken, parseToken } from "../control/values/token.js";
-import { BackupKeeper } from "../features/backups/agent/keeper.js";
-import { Poolers } from "../features/pooler/agent/poolers.js";
-import { RestoreSearch } from "../features/restore/agent/commands.js";
-import { CredentialKeeper } from "../features/rotation/agent/keeper.js";
 import type { LocalServer } from "../postgres/types.js";
 import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
@@ -43,6 +39,7 @@ import { LeaderLoop } from "./failover/leader-loop.js";
 import { passLeadership } from "./failover/leadership.js";
 import { LeaseKeeper } from "./failover/lease.js";
 import { Reconciler } from "./failover/reconciler.js";
+import type { DrainParticipants } from "./features.js";
 import { Held } from "./generation/held.js";
 import { Hold } from "./generation/hold.js";
 import { Staging } from "./generation/staging.js";
@@ -62,6 +59,7 @@ import { ReturnCalls } from "./peers/return-calls.js";
 import { Router } from "./peers/router.js";
 import { askMember } from "./peers/rpc.js";
 import { Retention } from "./retention/retention.js";
+import { RunningFeatures } from "./running-features.js";
 import type { Clock } from "./runtime/clock.js";
 import { idleOf, isChangingPrimary } from "./runtime/idle.js";
 import type { Logger } from "./runtime/logger.js";
@@ -140,7 +138,9 @@ export class Components implements NodeContext {
   readonly leader: LeaderLoop;
   readonly lease: LeaseKeeper;
   readonly hooks: Hooks;
-  readonly poolers: Poolers;
+  readonly access: Environment["access"];
+  readonly features: RunningFeatures;
+  readonly poolers: DrainParticipants;
   readonly connectionHold: ConnectionHold;
   readonly reconciler: Reconciler;
   readonly exitNotice: ExitNotice;
@@ -148,7 +148,6 @@ export class Components implements NodeContext {
   readonly inPlace: RestartInPlace;
   readonly restartSchedule: RestartSchedule;
   readonly operations: OperationRunner;
-  readonly credentialKeeper: CredentialKeeper;
   readonly runStepTask: Environment["runStepTask"];
   readonly tasks: NodeTasks;
   readonly dataDirectory: Environment["dataDirectory"];
@@ -156,7 +155,6 @@ export class Components implements NodeContext {
   readonly hold: Hold;
   readonly staging: Staging;
   readonly held: Held;
-  readonly restoreSearch: RestoreSearch;
   readonly health: HealthMonitor;
   readonly volumeProbes: Environment["volumeProbes"];
   readonly volumes: VolumeMonitor;
@@ -164,10 +162,9 @@ export class Components implements NodeContext {
   readonly smartStop: SmartStop;
   readonly slots: SlotKeeper;
   readonly successors: SuccessorKeeper;
+  readonly archiveLeftovers: Environment["archiveLeftovers"];
   readonly retention: Retention;
   readonly archivePermit: ArchivePermit;
-  readonly backupAccess: Environment["backupAccess"];
-  readonly backups: BackupKeeper;
   readonly stalls: StallMonitor;
   readonly members: MemberKeeper;
   readonly saveNode: Environment["saveNode"];
@@ -178,7 +175,7 @@ export class Components implements NodeContext {
   readonly files: FileKeeper;
   readonly database: DatabaseKeeper;
   readonly #agent: Owner;
-  readonly #startedAtMs: number;
+  readonly startedAtMs: number;
   #tickedAtMs: number;
   #stalledAtMs = 0;
   #peersKey = "";
@@ -213,7 +210,7 @@ export class Components implements NodeContext {
     this.config = config;
     this.changed = agent.changed;
     this.#agent = agent;
-    this.#startedAtMs = now();
+    this.startedAtMs = now();
     this.#tickedAtMs = now();
     this.#timedForMs = config().failoverTimeoutMs;
     this.loop = new LoopLag((lagMs) => this.#noteLag(lagMs), now);
@@ -240,7 +237,9 @@ export class Components implements NodeContext {
     this.leader = new LeaderLoop(this);
     this.lease = new LeaseKeeper(this);
     this.hooks = new Hooks(this);
-    this.poolers = new Poolers(this);
+    this.access = env.access;
+    this.features = new RunningFeatures(this, (problem) => agent.fail(problem));
+    this.poolers = this.features;
     this.connectionHold = new ConnectionHold(this);
     this.reconciler = new Reconciler(this);
     this.exitNotice = new ExitNotice(this);
@@ -257,8 +256,6 @@ export class Components implements NodeContext {
     this.hold = new Hold(this, () => agent.terminate());
     this.staging = new Staging(this);
     this.held = new Held(this);
-    this.restoreSearch = new RestoreSearch(env.planRestore);
-    this.credentialKeeper = new CredentialKeeper(this);
     this.health = new HealthMonitor(this);
     this.volumeProbes = env.volumeProbes;
     this.volumes = new VolumeMonitor(this);
@@ -271,10 +268,9 @@ export class Components implements NodeContext {
     });
     this.slots = new SlotKeeper(this);
     this.successors = new SuccessorKeeper(this);
+    this.archiveLeftovers = env.archiveLeftovers;
     this.retention = new Retention(this);
     this.archivePermit = new ArchivePermit(this);
-    this.backupAccess = env.backupAccess;
-    this.backups = new BackupKeeper(this);
     this.stalls = new StallMonitor(this);
     this.members = new MemberKeeper(this);
     this.saveNode = env.saveNode;
@@ -379,19 +375,17 @@ export class Components implements NodeContext {
     this.connectPeers([]);
     this.lease.stateChanged();
     if (this.state().clusterId === "" && !this.#votesOnly) this.members.keepRecord();
-    this.poolers.notify();
+    this.features.stateChanged();
     this.connectionHold.stateChanged();
     this.slots.maintainIfPromoted();
     this.archivePermit.update();
     this.leader.evaluate();
     this.reconciler.stateChanged();
     this.applier.poll();
-    this.backups.poll();
     this.tasks.stateChanged();
     this.hold.poll();
     this.held.stateChanged();
     this.operations.poll();
-    this.credentialKeeper.poll();
   }
 
   get #votesOnly(): boolean {
@@ -466,10 +460,8 @@ export class Components implements NodeContext {
     routinelyOnServer(3000, () => this.stalls.tick());
     periodic.every(500, () => switchovers.look());
     periodic.every(500, () => this.operations.poll());
-    periodic.every(500, () => this.credentialKeeper.poll());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());
-    periodic.every(1000, () => this.backups.poll());
     periodic.routinely(1000, () => this.reachability.tick());
     periodic.routinely(1000, () => this.storageWatch.tick());
     periodic.every(1000, () => this.readiness.tick(periodic.isPaused));
@@ -604,7 +596,7 @@ export class Components implements NodeContext {
   }
 
   #sendGossip(): void {
-    this.poolers.notify();
+    this.features.announced();
     const { promotionWait } = this.reconciler;
     const gossip = Object.assign(
       buildGossip(this.#viewSources()),
@@ -648,8 +640,7 @@ export class Components implements NodeContext {
       waitingFor: this.leader.waitingFor,
       switchover: this.reconciler.switchover.progress,
       task: this.tasks.progress,
-      backup: this.backups.gossip(),
-      poolers: this.poolers.connected(),
+      features: this.features,
       lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
       leaderSeenAgoMs: this.quorumStatus.leaderSeenAgoMs,
       uncommittedForMs: this.driver.uncommittedForMs,
@@ -662,7 +653,7 @@ export class Components implements NodeContext {
       certificateEndMs: this.network.certificateEndMs(),
       exitNotice: this.exitNotice,
       connectionFailure: (id) => this.transport.failure(id),
-      startedAgoMs: this.clock.now() - this.#startedAtMs,
+      startedAgoMs: this.clock.now() - this.startedAtMs,
       nowMs: this.clock.now(),
       wallMs: this.clock.wallMs(),
     };

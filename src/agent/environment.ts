@@ -2,12 +2,11 @@
 
 import type { ShutdownProgress } from "../control/server/shutdown-watch.js";
 import type { AgentConfig, ControlState, Lsn, NodeView, Token } from "../control/types.js";
-import type { BackupAccess } from "../features/backups/agent/access.js";
-import type { PlanRestore } from "../features/restore/agent/commands.js";
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
 import type { LocalServer, RestartProbes } from "../postgres/types.js";
+import type { ArchiveLeftovers } from "../postgres/wal/leftover-wal.js";
 import type { WalEnd } from "../postgres/wal/wal-end.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
@@ -40,16 +39,15 @@ export interface Environment {
   readonly runStepTask?: RunStepTask | undefined;
   /** Absent on a witness. */
   readonly dataDirectory?: DataDirectory | undefined;
-  /** Absent on a witness. */
-  readonly planRestore?: PlanRestore | undefined;
+  readonly access: FeatureAccess;
   /** Null on a node without a server. */
   readonly probes: ReadinessProbes | null;
   /** Absent on a node without a server. */
   readonly restartProbes?: RestartProbes | undefined;
   /** Absent on a node without a server. */
   readonly configuration?: ServerConfiguration | undefined;
-  /** Absent on a node without a server. */
-  readonly backupAccess?: BackupAccess | undefined;
+  /** Present if `prepare` has kept unarchived WAL, whatever the archive_command is. */
+  readonly archiveLeftovers?: ArchiveLeftovers | undefined;
   /** Absent on a witness. */
   readonly volumeProbes?: VolumeProbes | undefined;
   /** Saves what the node needs if its data directory is emptied. Absent on a node without a server. */
@@ -57,6 +55,12 @@ export interface Environment {
   readonly endpoints?: Endpoints;
   readonly host: Host;
   readonly exit: (code: 0 | 1) => void;
+}
+
+/** Each optional feature adds what it needs of the machine. */
+export interface FeatureAccess {
+  /** Returns why this node cannot read the backup repository, or null. */
+  readonly whyNoRepository?: () => Promise<string | null>;
 }
 
 /** What an environment may ask of its agent. */
@@ -86,8 +90,6 @@ export interface Network {
   readonly whyNoPrimary: (dsn: string) => Promise<string | null>;
   /** Returns why a base backup of that server would fail, or null. */
   readonly whyNotCopyable: (dsn: string) => Promise<string | null>;
-  /** Returns why this node cannot read the backup repository, or null. */
-  readonly whyNoRepository?: () => Promise<string | null>;
   /** True if peers must present a secret or a certificate. */
   isAuthenticated(): boolean;
   /** Encodes table data for a member, so that nobody else can read or alter it. */

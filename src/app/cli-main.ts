@@ -4,6 +4,7 @@ import { realTerminal } from "../cli/output/terminal.js";
 import { withMachineDefaults } from "../cli/program/machine.js";
 import { buildProgram } from "../cli/program.js";
 import { runToEnd } from "../cli/run.js";
+import { joinFeaturesWithCli } from "./cli-features.js";
 
 // No top-level await: the self-contained program is CommonJS.
-runToEnd(withMachineDefaults(buildProgram(realTerminal())), process.argv);
+void joinFeaturesWithCli().then(() => runToEnd(withMachineDefaults(buildProgram(realTerminal())), process.argv));

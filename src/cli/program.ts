@@ -1,11 +1,9 @@
 /** Assembles the command line. Each command loads its implementation only when it runs, which keeps the agent small. */
 
 import { Command } from "commander";
-import { addBackupCommands } from "../features/backups/cli/program.js";
-import { addRestoreCommand } from "../features/restore/cli/program.js";
-import { addRotateCommand } from "../features/rotation/cli/program.js";
-import { addUpgradeCommand } from "../features/upgrade/cli/program.js";
 import { exitCodesHelp } from "./errors.js";
+import type { CommandPlace } from "./features.js";
+import { cliFeatures } from "./features.js";
 import type { Terminal } from "./output/terminal.js";
 import { addConfigCommands } from "./program/config.js";
 import { addFailoverCommands } from "./program/failover.js";
@@ -36,17 +34,18 @@ export function buildProgram(terminal: Terminal): Command {
       new Command("help").argument("[command]").description("show the options of a command").helpGroup("Tools:"),
     );
 
+  const addFeatureCommands = (place: CommandPlace) => {
+    for (const { commands } of cliFeatures.parts) commands[place]?.(program, terminal);
+  };
   program.commandsGroup("Inspect the cluster:");
   addInspectCommands(program, terminal);
 
   program.commandsGroup("Manage the cluster:");
   addFailoverCommands(program, terminal);
   addManageCommands(program, terminal);
-  addUpgradeCommand(program, terminal);
-  addRotateCommand(program, terminal);
+  addFeatureCommands("operations");
   addOperationCommands(program, terminal);
-  addBackupCommands(program, terminal);
-  addRestoreCommand(program, terminal);
+  addFeatureCommands("data");
   addStandbyCommands(program, terminal);
   addConfigCommands(program, terminal);
 
@@ -57,6 +56,7 @@ export function buildProgram(terminal: Terminal): Command {
 
   program.commandsGroup("Tools:");
   addRoutingCommands(program, terminal);
+  addFeatureCommands("routing");
   addToolCommands(program, terminal);
   addInstallCommands(program, terminal);
 

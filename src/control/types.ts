@@ -3,9 +3,6 @@
  * HTTP. All are plain data, because they cross process or network boundaries as JSON.
  */
 
-import type { BackupCommand, BackupState } from "../features/backups/state/record.js";
-import type { BackupGossip, BackupsView } from "../features/backups/state/view-types.js";
-import type { CredentialCommand, CredentialRecord } from "../features/rotation/state/record.js";
 import type { LogIndex, Millis, NodeId, Term } from "../raft/types.js";
 import type { Finding, Readiness } from "./api/findings.js";
 import type { ClusterConfig, ConfigDocument } from "./config/document.js";
@@ -295,7 +292,10 @@ export interface Origin {
   readonly planned: boolean;
 }
 
-export interface ControlState {
+/** Each feature adds its own field. */
+export interface ControlState extends CoreState {}
+
+export interface CoreState {
   readonly format: 1;
   /** The newest peer protocol that an applied command has needed, and so every member speaks. Absent while it is 1. */
   readonly protocol?: number;
@@ -342,8 +342,6 @@ export interface ControlState {
   readonly termOffset?: number;
   /** True if the default lag limit is an age. Absent in a cluster created before 0.5.0, where it is a size. */
   readonly limitsLagByTime?: boolean;
-  /** SHA-256 digests of the poolers' keys; absent if there are none. */
-  readonly poolerKeys?: readonly string[];
   readonly paused: boolean;
   /** A scheduled switchover from the promotion `from`. It is dropped when another node becomes writable. */
   readonly scheduled?: Scheduled;
@@ -362,11 +360,8 @@ export interface ControlState {
   readonly slots?: SlotRecord;
   /** Absent unless the primary has archive_mode = on. */
   readonly archive?: ArchiveRecord;
-  /** Absent until backups are first set up. */
-  readonly backups?: BackupState;
   /** The newest operations, oldest first. Absent until the first one starts. */
   readonly operations?: readonly Operation[];
-  readonly credentials?: CredentialRecord;
   readonly history: readonly HistoryEntry[];
 }
 
@@ -397,11 +392,16 @@ export type Report =
 /** Commands in the Raft log (JSON in a data entry). Each is a compare-and-set at apply. */
 export type Command = { readonly atMs: Millis; readonly by: string } & CommandBody;
 
-export type CommandBody =
+export type CommandBody = Entries[keyof Entries];
+
+/** Each feature adds its own. */
+export interface Entries {
+  readonly core: CoreEntry;
+}
+
+export type CoreEntry =
   | OperationCommand
   | GenerationCommand
-  | BackupCommand
-  | CredentialCommand
   | {
       readonly type: "bootstrap";
       readonly clusterId: string;
@@ -524,7 +524,6 @@ export type CommandBody =
       readonly planned: boolean;
       readonly text: string;
     }
-  | { readonly type: "poolerKey"; readonly digest: string; readonly valid: boolean }
   | { readonly type: "cancelHandover"; readonly from: Token; readonly text: string }
   | {
       readonly type: "schedule";
@@ -726,8 +725,6 @@ export interface Gossip {
    * whose servers it has connected to since.
    */
   readonly stalled?: { readonly token: Token; readonly reaches: readonly NodeId[] };
-  /** Absent unless backups are set up. */
-  readonly backup?: BackupGossip;
   /** The progress of a rewind or copy; absent if there is none or it is unknown. */
   readonly rejoinPercent?: number;
   /** The recipient's last position as known to the sender. It is sent to a member that has just connected. */
@@ -838,15 +835,8 @@ export interface NodeView {
   readonly switchover?: string;
   /** As in `ControlState`. */
   readonly operations?: readonly Operation[];
-  readonly credentials?: CredentialRecord;
   /** The time since the active operation's record last changed, by this node's wall clock. */
   readonly operationIdleMs?: Millis;
-  /** Absent unless backups are set up. */
-  readonly backups?: BackupsView;
-  /** The poolers connected to this node; absent if there are none. */
-  readonly poolers?: readonly string[];
-  /** The number of registered pooler keys; absent if there are none. */
-  readonly poolerKeyCount?: number;
   /** Absent until a primary has recorded a slot or its archiver's progress. */
   readonly retention?: RetentionView;
   /** False when no quorum has confirmed this node's knowledge within a lease. */

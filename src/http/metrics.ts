@@ -10,16 +10,10 @@ import { diagnose } from "../control/api/diagnosis.js";
 import type { Finding } from "../control/api/findings.js";
 import { failoverOutlook } from "../control/api/outlook.js";
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
-import { backupMetrics } from "../features/backups/http/metrics.js";
 import { dcsLastSeen, isUnlocked, toBytes } from "./bodies.js";
+import type { Metric } from "./features.js";
+import { httpFeatures } from "./features.js";
 import { isStandbyLeader, isUp, isWritablePrimary, ownMember, replicationState } from "./health.js";
-
-interface Metric {
-  readonly name: string;
-  readonly help: string;
-  /** Returns null if the value is unknown, which omits the sample. */
-  readonly value: (view: NodeView) => number | null;
-}
 
 interface MemberMetric {
   readonly name: string;
@@ -352,7 +346,8 @@ export function renderMetrics(view: NodeView, nowMs: number = Date.now()): Promi
   const own = { cluster: view.clusterId ?? "", node: view.self.name };
   const patroni = { scope: view.clusterName ?? view.clusterId ?? "", name: view.self.name };
   addInfo(registry, view, own);
-  for (const metric of [...ownMetrics, ...backupMetrics]) addSample(registry, "pg_replica_", metric, view, own);
+  const added = httpFeatures.parts.flatMap(({ metrics = [] }) => metrics);
+  for (const metric of [...ownMetrics, ...added]) addSample(registry, "pg_replica_", metric, view, own);
   for (const metric of memberMetrics) addMemberSamples(registry, metric, view, own, nowMs);
   addFindings(registry, view, own);
   for (const metric of patroniMetrics) addSample(registry, "patroni_", metric, view, patroni);

@@ -1,9 +1,12 @@
 /** The compact, stable form of the view that the status page receives several times a second. */
+
 import { type Diagnosis, diagnose } from "../control/api/diagnosis.js";
 import { describeOutlook, failoverOutlook } from "../control/api/outlook.js";
 import { describeUpstream, standbyLeaderOf, whyNotPromoted } from "../control/api/progress.js";
 import type { HistoryEntry, MemberView, NodeView } from "../control/types.js";
 import { formatToken } from "../control/values/token.js";
+import type { PageCards } from "./features.js";
+import { httpFeatures } from "./features.js";
 import { isWritablePrimary, patroniTags } from "./health.js";
 import { type OperationBody, operationBody } from "./operation-body.js";
 import { type PageArchive, type PageSlot, pageArchive, pageSlots } from "./page-retention.js";
@@ -37,7 +40,7 @@ export interface PageMember {
   readonly origin: string | null;
 }
 
-export interface PageState {
+export interface PageState extends PageCards {
   /** The wall-clock time on the reporting node. */
   readonly atMs: number;
   /** The reporting node. */
@@ -69,13 +72,10 @@ export interface PageState {
   /** The step at which a switchover is. */
   readonly switchover?: string;
   readonly scheduled?: NonNullable<NodeView["scheduled"]>;
-  /** This field and the next two are absent if the page has reconnected to a node before 0.4.0. */
-  readonly poolers?: { readonly connected: readonly string[]; readonly keys: number };
+  /** This field and the next are absent if the page has reconnected to a node before 0.4.0. */
   readonly slots?: readonly PageSlot[];
   /** Null if the primary does not archive. */
   readonly archive?: PageArchive | null;
-  /** Absent unless backups are set up. */
-  readonly backups?: NonNullable<NodeView["backups"]>;
   /** True if this endpoint accepts authenticated changes. */
   readonly takesChanges: boolean;
 }
@@ -124,10 +124,9 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
     ...(view.isStopped && { isStopped: true }),
     ...(view.switchover !== undefined && { switchover: view.switchover }),
     ...(view.scheduled && { scheduled: view.scheduled }),
-    poolers: { connected: view.poolers ?? [], keys: view.poolerKeyCount ?? 0 },
     slots: pageSlots(view, findings),
     archive: pageArchive(view, findings),
-    ...(view.backups && { backups: view.backups }),
+    ...httpFeatures.merge((feature) => feature.cards?.(view)),
     takesChanges,
   };
 }

@@ -115,7 +115,7 @@ function bare({ status }: Reply): Reply {
 
 async function answer(options: AppOptions, method: string, path: string, query: URLSearchParams): Promise<Reply> {
   const page = pages.get(path);
-  if (page === undefined && !writeMethods.has(path)) return notFound(path);
+  if (page === undefined && !writeMethods().has(path)) return notFound(path);
   if (page === undefined || !readMethods.has(method)) return methodNotAllowed(method, path, page !== undefined);
   try {
     return await page(options.view(), query);
@@ -153,7 +153,7 @@ function notFound(path: string): Reply {
 }
 
 function methodNotAllowed(method: string, path: string, readable: boolean): Reply {
-  const allowed = [...(readable ? [allow] : []), ...(writeMethods.has(path) ? [writeMethods.get(path)] : [])].join(
+  const allowed = [...(readable ? [allow] : []), ...(writeMethods().has(path) ? [writeMethods().get(path)] : [])].join(
     ", ",
   );
   return json(

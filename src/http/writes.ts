@@ -7,12 +7,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { cancellation, hasNewPrimary } from "../control/api/progress.js";
 import type { NodeView } from "../control/types.js";
-import { answerPooler } from "../features/pooler/http/routes.js";
 import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js";
 import { flagField, readBody, textField } from "./body.js";
 import { type Dispatch, onBehalfOf, type RunCommand } from "./commands.js";
 import { hasConfigToken, writeConfig } from "./config.js";
 import { BodyError } from "./errors.js";
+import { httpFeatures } from "./features.js";
 import { reinitialize, reload } from "./node-writes.js";
 import { json, type Reply, type RequestHead, text } from "./responses.js";
 import { cancelRestart, restart } from "./restart.js";
@@ -56,7 +56,6 @@ const emptySchema = v.strictObject({});
 const handlers: Readonly<Record<string, Handler>> = {
   "POST /switchover": switchover,
   "DELETE /switchover": commanding("unschedule"),
-  "POST /pooler": answerPooler,
   "POST /failover": failover,
   "POST /restart": restart,
   "DELETE /restart": cancelRestart,
@@ -73,15 +72,26 @@ const handlers: Readonly<Record<string, Handler>> = {
   "PUT /config": writeConfig,
 };
 
+const keyedRoutes = httpFeatures.derive(() => httpFeatures.parts.flatMap(({ routes = [] }) => routes));
+const keyedRouteAt = (path: string) => keyedRoutes().find((route) => route.path === path);
+
+const allHandlers = httpFeatures.derive((): typeof handlers => ({
+  ...handlers,
+  ...Object.fromEntries(keyedRoutes().map(({ method, path, answer }) => [`${method} ${path}`, answer])),
+}));
+
 /** The allowed methods of each path, for 405 responses. */
-export const writeMethods: ReadonlyMap<string, string> = Object.keys(handlers).reduce((methods, key) => {
-  const [method = "", path = ""] = key.split(" ");
-  const others = methods.get(path);
-  return methods.set(path, others === undefined ? method : `${others}, ${method}`);
-}, new Map<string, string>());
+export const writeMethods = httpFeatures.derive(
+  (): ReadonlyMap<string, string> =>
+    Object.keys(allHandlers()).reduce((methods, key) => {
+      const [method = "", path = ""] = key.split(" ");
+      const others = methods.get(path);
+      return methods.set(path, others === undefined ? method : `${others}, ${method}`);
+    }, new Map<string, string>()),
+);
 
 export function isWrite(method: string, path: string): boolean {
-  return Object.hasOwn(handlers, `${method} ${path}`);
+  return Object.hasOwn(allHandlers(), `${method} ${path}`);
 }
 
 export async function answerWrite(
@@ -90,17 +100,17 @@ export async function answerWrite(
   hasCertificate: boolean,
   options: WriteOptions | null,
 ): Promise<Reply> {
-  const handler = handlers[`${request.method} ${path}`];
+  const handler = allHandlers()[`${request.method} ${path}`];
   if (handler === undefined) throw new Error(`no handler for ${request.method} ${path}`);
   const isPrivileged = path === "/config" && (await hasConfigToken(request, options));
+  const keyed = keyedRoutes().find(({ answer }) => answer === handler);
   const denial =
     foreignOrigin(request) ??
-    // Poolers have keys of their own, which the command checks.
-    (isPrivileged || handler === answerPooler
+    (isPrivileged || keyed !== undefined
       ? null
       : await authorize(callerOf(request, hasCertificate), options?.token ?? (() => Promise.resolve(null))));
   if (denial !== null || options === null) return denied(denial);
-  const caller = handler === answerPooler ? "httpPooler" : isPrivileged ? "httpAdmin" : "httpOperator";
+  const caller = keyed?.caller ?? (isPrivileged ? "httpAdmin" : "httpOperator");
   try {
     return await handler(request, { ...options, command: onBehalfOf(caller, options.command) });
   } catch (error) {
@@ -265,7 +275,7 @@ const ofNode: ReadonlySet<string> = new Set(["/restart", "/reload", "/reinitiali
 
 export function statusOf(code: string, path: string): number {
   if (code === "already-scheduled") return 409;
-  if (path === "/pooler" && (code === "not-authenticated" || code === "revoked-key")) return 401;
+  if (keyedRouteAt(path)?.unauthorized.includes(code)) return 401;
   if (code === "not-privileged") return 403;
   if (code === "bad-timeout") return 400;
   if (code === "not-scheduled") return 404;

@@ -1,7 +1,6 @@
 /** The operations that the agent performs on its own running PostgreSQL server. */
 
 import { join } from "node:path";
-import { PoolerRoles } from "../features/pooler/process/roles.js";
 import { countClients } from "./access/end-clients.js";
 import { createLoginAccess } from "./access/login-access.js";
 import { createLoginRoles } from "./access/login-roles.js";
@@ -161,7 +160,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     inspect: async <T>(text: string, values: readonly unknown[] = []) =>
       (await access.sql.query<{ row: T }>(`SELECT to_json(q) AS row FROM (${text}) q`, values)).map(({ row }) => row),
     parser: access.parser,
-    poolerRoles: new PoolerRoles(access.sql),
+    sql: access.sql,
     loginRoles: createLoginRoles(access.sql),
     markerDatabase,
     countClients: () => countClients(access.sql),

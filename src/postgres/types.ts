@@ -3,9 +3,8 @@
 import type { Fork } from "../control/failover/lineage/lineage.js";
 import type { KeptWal } from "../control/failover/lineage/loss.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
-import type { PoolerRoles } from "../features/pooler/process/roles.js";
 import type { LoginRoles } from "./access/login-roles.js";
-import type { ConfigParser } from "./access/types.js";
+import type { ConfigParser, Statements } from "./access/types.js";
 import type { Marker } from "./replication/marker.js";
 import type { MarkerDatabase } from "./replication/marker-database.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
@@ -237,7 +236,7 @@ export interface LocalServer {
   /** Undefined if the server has no workers. */
   readonly parser?: ConfigParser | undefined;
   /** Absent in the simulator. */
-  readonly poolerRoles?: PoolerRoles;
+  readonly sql?: Statements;
   /** Absent without a server. */
   readonly loginRoles?: LoginRoles;
   /** Absent in the simulator. */

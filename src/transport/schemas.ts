@@ -6,17 +6,14 @@ import { checkCommand, checkNewMember } from "../control/consensus/codec.js";
 import { describeIssues } from "../control/errors.js";
 import type { Gossip, Member, Outcome, Report, Token } from "../control/types.js";
 import { type Check, Mismatch } from "../control/values/check.js";
+import { gossipFields, integer, millis } from "./fields.js";
 import { scheduledRestartSchema } from "./restart-schemas.js";
 import type { AppMessage, GuestRequest, GuestResponse } from "./types.js";
 
 type Schema<T> = v.GenericSchema<unknown, T>;
 
 const text = v.pipe(v.string(), v.maxLength(65_536));
-const integer = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 const nodeId = v.pipe(v.number(), v.safeInteger(), v.minValue(1));
-const millis = v.pipe(v.number(), v.finite());
-/** Within the range that can be shown as a date. */
-const dateMs = v.pipe(millis, v.minValue(0), v.maxValue(8e15));
 const lsn = v.pipe(v.string(), v.regex(/^[0-9A-Fa-f]{1,8}\/[0-9A-Fa-f]{1,8}$/));
 const stampNs = v.pipe(v.string(), v.regex(/^\d{1,20}$/));
 
@@ -81,7 +78,7 @@ const findings: Schema<Finding[]> = v.array(
   }),
 );
 
-const gossip: Schema<Gossip> = v.object({
+const coreGossip = {
   id: nodeId,
   name: text,
   atMs: millis,
@@ -137,7 +134,6 @@ const gossip: Schema<Gossip> = v.object({
   generation: v.exactOptional(token),
   held: v.exactOptional(text),
   stagedFor: v.exactOptional(integer),
-  backup: v.exactOptional(v.object({ archivedAtMs: v.exactOptional(dateMs), percent: v.exactOptional(integer) })),
   promotionWait: v.exactOptional(v.object({ token, reason: text })),
   collations: v.exactOptional(v.record(text, text)),
   readiness: v.exactOptional(v.object({ findings, hbaRevision: integer })),
@@ -151,7 +147,11 @@ const gossip: Schema<Gossip> = v.object({
   stalled: v.exactOptional(v.object({ token, reaches: v.array(nodeId) })),
   rejoinPercent: v.exactOptional(integer),
   youReached: v.exactOptional(v.object({ token, timeline: integer, lsn })),
-});
+};
+
+const gossip: Schema<Gossip> = v.lazy(
+  gossipFields.derive(() => v.object({ ...coreGossip, ...gossipFields.merge<object>((fields) => fields) })),
+);
 
 const guestRequest: Schema<GuestRequest> = v.variant("kind", [
   v.object({ kind: v.literal("clusterInfo") }),

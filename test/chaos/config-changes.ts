@@ -1,5 +1,6 @@
 // Changes the cluster configuration while faults strike, and checks afterwards that all nodes have converged.
 
+import "../support/features.js";
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { findAgent } from "../../src/cli/client/agent-client.js";

@@ -1,6 +1,7 @@
 // What happens to a node, and what heals it again. Every fault ends by itself; nobody helps a node come back, except
 // that the operator makes a node with an empty disk anew.
 
+import "../support/features.js";
 import { readdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";

@@ -1,4 +1,5 @@
 // Lets a round's faults hit a running operation.
+import "../support/features.js";
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { activeOperation, nextOperationId } from "../../src/control/operations/progress.js";

@@ -1,5 +1,6 @@
 /** Runs the real agent in a simulated process, and lets the operator act on it. */
 
+import "./features.js";
 import { Agent } from "../../../src/agent/agent.js";
 import type { Args } from "../../../src/agent/commands/context.js";
 import type { AgentHandle, Environment } from "../../../src/agent/environment.js";

@@ -33,7 +33,6 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
     ...modelServer(cluster, process, (line) => agent.lineDisabled(line)),
     loginRoles: modelLoginRoles(cluster, process),
   });
-  const credentials = cluster.knobs.rotates ? modelCredentialStore(cluster, process) : null;
   return {
     clock: process.clock,
     random: () => machine.random.uniform(),
@@ -42,7 +41,6 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
     host: {
       candidateAccess: () => cluster.faults.candidateAccess(process),
       provisioner: () => null,
-      credentials: () => credentials,
     },
     network: modelNetwork(cluster, process),
     store: modelStore(cluster, process),
@@ -53,7 +51,17 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
     runStepTask: modelTasks(process),
     dataDirectory: process.host.absent ? undefined : modelDataDirectory(process),
     probes: null,
-    backupAccess: agent.hasServer ? modelBackups(cluster, process) : undefined,
+    access: {
+      backups: agent.hasServer ? async () => modelBackups(cluster, process) : undefined,
+      credentials: {
+        areOwn: () => cluster.knobs.rotates,
+        async areChanging() {
+          const { staged, peerKeys } = cluster.credentials.files(process.id);
+          return peerKeys !== null || Object.keys(staged).length > 0;
+        },
+        open: async () => modelCredentialStore(cluster, process),
+      },
+    },
     configuration: agent.hasServer ? modelConfiguration(process) : undefined,
     exit: (code) => {
       const isRolledBack = code === 1 && machine.rolledBack !== null;

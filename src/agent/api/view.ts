@@ -6,6 +6,7 @@ import { reportedProgress } from "../../control/failover/handover.js";
 import { lagLimits } from "../../control/failover/lag.js";
 import { mayHaveDiverged, mayHoldOwnCommits } from "../../control/failover/lineage/divergence.js";
 import type { Branch } from "../../control/failover/lineage/lineage.js";
+import { stateFeatures } from "../../control/features.js";
 import { memberById, nodeName, promotionOf } from "../../control/membership/members.js";
 import { operationsView } from "../../control/operations/view.js";
 import { type HeardGossip, hear } from "../../control/peers/heard.js";
@@ -25,7 +26,6 @@ import type {
 } from "../../control/types.js";
 import { lsnDifference } from "../../control/values/lsn.js";
 import { formatToken, tokensEqual } from "../../control/values/token.js";
-import { backupsView } from "../../features/backups/state/view.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import type { ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId, Status } from "../../raft/types.js";
@@ -71,8 +71,7 @@ export interface ViewSources {
   readonly task?: string | null;
   readonly mayBeOutdated?: boolean;
   readonly held?: Pick<Gossip, "held" | "stagedFor" | "restartWaitMs">;
-  readonly backup?: Gossip["backup"];
-  readonly poolers?: readonly string[];
+  readonly features?: { gossip(): Partial<Gossip>; view(): Partial<NodeView> };
   readonly lease: { readonly token: Token | null; readonly remainingMs: number; readonly open: boolean };
   /** The time since this node last knew a Raft leader. */
   readonly leaderSeenAgoMs: number;
@@ -132,7 +131,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     ...(sources.task && { task: sources.task }),
     ...(sources.state.generation && { generation: sources.state.generation.token }),
     ...sources.held,
-    ...(sources.backup && { backup: sources.backup }),
+    ...sources.features?.gossip(),
     collations: observation?.collations ?? {},
     ...(sources.readiness === undefined ? {} : { readiness: sources.readiness }),
     ...(sources.configStatus && { config: sources.configStatus }),
@@ -204,11 +203,9 @@ export function buildView(sources: ViewSources): NodeView {
     scheduled: scheduledView(state),
     waitingFor: gossip.get(raft.leader)?.gossip.waitingFor || null,
     ...(switchover === null ? {} : { switchover }),
-    ...backupsView(state, gossip, sources.wallMs),
     ...operationsView(state, sources.wallMs),
-    ...(state.credentials && { credentials: state.credentials }),
-    ...(sources.poolers?.length ? { poolers: sources.poolers } : {}),
-    ...(state.poolerKeys && { poolerKeyCount: state.poolerKeys.length }),
+    ...sources.features?.view(),
+    ...stateFeatures.merge((feature) => feature.view?.(state, gossip, sources.wallMs)),
     ...retentionView(state),
     quorum:
       raft.leader !== 0 && sources.leaderSeenAgoMs <= (state.leaseMs > 0 ? state.leaseMs : config.failoverTimeoutMs),

@@ -1,9 +1,11 @@
 /** Checks the `source` argument of "reinit" before the server is stopped. */
+
 import {
   cloneSourceHint,
   describeCloneSource,
   whyNotCloneSource,
 } from "../../control/failover/lineage/clone-source.js";
+import { hasRepository } from "../../control/features.js";
 import { CommandError } from "../errors.js";
 import type { CommandContext } from "./context.js";
 
@@ -14,7 +16,7 @@ export async function requireCloneSource(context: CommandContext, node: string, 
   if (why !== null) throw new CommandError("not-copyable", why, cloneSourceHint);
   const problem = await whyNoAnswer(context, node, source);
   if (problem !== null) {
-    const message = `cannot copy from ${describeCloneSource(source, context.view().backups !== undefined)}: ${problem}`;
+    const message = `cannot copy from ${describeCloneSource(source, hasRepository(context.view()))}: ${problem}`;
     throw new CommandError("not-copyable", message, "Nothing was changed. Correct this, or choose another source.");
   }
   // A damaged server cannot answer. `prepare` then finds out.
@@ -25,9 +27,9 @@ export async function requireCloneSource(context: CommandContext, node: string, 
 
 /** The caller asks the primary, and a clone command cannot be tried without making the copy. */
 async function whyNoAnswer(context: CommandContext, node: string, source: string): Promise<string | null> {
-  const { members, backups } = context.view();
+  const { members } = context.view();
   if (source === "primary" || source === "command") return null;
-  if (source === "repository" && backups !== undefined) return (await context.whyNoRepository?.()) ?? null;
+  if (source === "repository" && hasRepository(context.view())) return (await context.whyNoRepository?.()) ?? null;
   const isStreaming = (id: number) =>
     members.some((one) => one.id === id && one.role === "standby" && one.state === "streaming");
   const meant = context

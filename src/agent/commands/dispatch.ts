@@ -4,6 +4,7 @@ import type { AgentConfig } from "../../control/types.js";
 import type { Components } from "../components.js";
 import { waitForStartup } from "../consensus/startup-wait.js";
 import { CommandError } from "../errors.js";
+import { featureWithCommand } from "../features.js";
 import { type Caller, requirePermission } from "./access.js";
 import { type AnyCommand, type ArgsSchema, type EarlyCommand, execute, parseArgs } from "./command.js";
 import type { Args } from "./context.js";
@@ -24,7 +25,8 @@ const entries: ReadonlyMap<string, Entry> = new Map(Object.entries<Entry>(comman
 
 /** @throws CommandError with an SQLSTATE and a hint */
 export async function dispatch(agent: Receiver, caller: Caller, name: string, input: Args): Promise<unknown> {
-  const entry = entries.get(name);
+  const feature = featureWithCommand(name);
+  const entry: Entry | undefined = feature === undefined ? entries.get(name) : (await feature.load()).commands[name];
   if (entry === undefined) {
     requireJoined(agent);
     throw new CommandError("unknown-command", `unknown command "${name.slice(0, 60)}"`, "", "22023");
@@ -36,6 +38,7 @@ export async function dispatch(agent: Receiver, caller: Caller, name: string, in
   if (entry.runsOn === "anyAgent") return entry.run(agent, parseArgs(entry, input));
   const components = requireJoined(agent);
   if (entry.permission === "operate" || entry.permission === "admin") await waitForStartup(components);
+  if (feature !== undefined) return components.features.execute(name, input, contextOf(components));
   return execute(name, entry, input, contextOf(components), components);
 }
 

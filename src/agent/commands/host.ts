@@ -1,7 +1,5 @@
 /** What commands need of the machine: arbitrary paths, credential files, and servers outside the cluster. */
 
-import type { CredentialStore } from "../../features/rotation/agent/store.js";
-import type { CheckRequest, NodeCheck } from "../../features/upgrade/tasks/types.js";
 import type { Candidate } from "../../postgres/client/remote-server.js";
 import type { CommandContext } from "./context.js";
 import type { Applicant, Grant, InheritedConfig, TokenRow } from "./provisioning-messages.js";
@@ -11,12 +9,8 @@ export interface Host {
   candidateAccess(): CandidateAccess;
   /** Absent on a machine without a file system. */
   readonly directories?: DirectoryProbes;
-  /** Absent on a witness. */
-  readonly upgrade?: UpgradeAccess | undefined;
   /** Null unless `pg_replica setup` created this node. */
   provisioner(): Provisioner | null;
-  /** Null unless `pg_replica setup` created this node. */
-  credentials?(): CredentialStore | null;
 }
 
 /** Access to a server that is being added. */
@@ -30,13 +24,6 @@ export interface DirectoryProbes {
   createProbe(location: string): Promise<{ readonly name: string; remove(): Promise<void> } | null>;
   /** The directory is "shared" if this node sees the probe that another node has created. */
   look(location: string, probe: string): Promise<"usable" | "missing" | "shared">;
-}
-
-export interface UpgradeAccess {
-  /** Starts the check unless it has been started. Resolves with null if it has not ended after a short wait. */
-  check(id: string, request: Omit<CheckRequest, "node" | "release">): Promise<NodeCheck | null>;
-  /** In base64. */
-  parcelPart(part: number): Promise<string>;
 }
 
 export interface Provisioner {

@@ -31,7 +31,7 @@ export function contextOf(components: Components): CommandContext {
     selfId: components.selfId,
     rejoining: () => components.reconciler.rejoining,
     whyNotCopyable: (source) => components.network.whyNotCopyable(source.dsn),
-    whyNoRepository: components.network.whyNoRepository,
+    whyNoRepository: components.access.whyNoRepository,
     restartServer: () => {
       components.log.info("an operator asked for a restart of this server");
       components.reconciler.restartServer();
@@ -54,7 +54,7 @@ export function contextOf(components: Components): CommandContext {
         components.retention.refresh(),
         components.reachability.check(loginsTo),
         components.storageWatch.check(),
-        loginsTo?.length === 0 ? null : components.poolers.check(),
+        loginsTo?.length === 0 ? null : components.features.check(),
       ]);
       return components.readiness.check(loginsTo, startedAtMs);
     },

@@ -3,6 +3,7 @@
 import * as v from "valibot";
 import { standbyLeaderOf } from "../../control/api/progress.js";
 import { describeCloneSource } from "../../control/failover/lineage/clone-source.js";
+import { hasRepository } from "../../control/features.js";
 import { whyLeaderNotCopyable } from "../../control/standby/upstream.js";
 import type { ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
@@ -50,7 +51,7 @@ async function reinitNode(context: CommandContext, args: ReinitArgs): Promise<st
   if (source !== undefined) await requireCloneSource(context, member.name, source);
   if (source === undefined || source === "primary" || source === context.view().primary) await requireCopyable(context);
   context.rebuildServer(source);
-  const from = describeCloneSource(source, context.view().backups !== undefined);
+  const from = describeCloneSource(source, hasRepository(context.view()));
   return `node "${member.name}" is stopping and will be cloned from ${from}`;
 }
 

@@ -2,8 +2,9 @@
 
 import * as v from "valibot";
 import { majorityOf, memberById, nodeName } from "../../control/membership/members.js";
-import type { ControlState, Member } from "../../control/types.js";
+import type { CommandBody, ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
+import type { RunningFeatures } from "../running-features.js";
 import { waitUntil } from "../runtime/clock.js";
 import { command } from "./command.js";
 import {
@@ -14,7 +15,6 @@ import {
   requireDispensable,
   requireNoOperation,
 } from "./context.js";
-import type { Host } from "./host.js";
 import { submitWithNewerFields } from "./newer-fields.js";
 import { onlyNode } from "./schemas.js";
 
@@ -29,15 +29,17 @@ export const remove = command({
   hasDryRun: true,
   runsOn: "receiver",
   protocol: 1,
-  run: (context, { node }, { host }: { readonly host?: Pick<Host, "credentials"> }) =>
-    removeNode(context, memberToRemove(context, node), Boolean(host?.credentials?.())),
+  run(context, { node }, { features }: { readonly features?: Pick<RunningFeatures, "exposureOf"> }) {
+    const member = memberToRemove(context, node);
+    return removeNode(context, member, features?.exposureOf(member));
+  },
 });
 
 /** Returns a message saying that the node was removed, or what the removal is waiting for. */
-async function removeNode(context: CommandContext, member: Member, canRotate: boolean): Promise<string> {
-  const { id, name } = member;
+async function removeNode(context: CommandContext, member: Member, exposure: CommandBody | undefined): Promise<string> {
+  const { id } = member;
   const removal = { type: "removeMember", id } as const;
-  const { outcome, whyOmitted } = canRotate
+  const { outcome, whyOmitted } = exposure
     ? await submitWithNewerFields(context.submit, removal, { keepsCredentials: true })
     : { outcome: await context.submit(removal), whyOmitted: null };
   accepted(context, outcome);
@@ -47,7 +49,7 @@ async function removeNode(context: CommandContext, member: Member, canRotate: bo
     removalWaitMs,
   );
   // The member whose version was unknown may have been the one that is now gone.
-  if (whyOmitted !== null) await context.submit({ type: "exposeCredentials", id, name });
+  if (exposure && whyOmitted !== null) await context.submit(exposure);
   if (isRemoved) return `node ${member.name} was removed`;
   return `node ${member.name} will be removed as soon as the other standbys can acknowledge commits without it`;
 }

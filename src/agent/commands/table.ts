@@ -1,36 +1,6 @@
-/** Every command of the agent, under its name on the wire. See docs/contributing/commands.md. */
+/** Every command of the agent's core, under its name on the wire. See docs/contributing/commands.md. */
 
 import type * as v from "valibot";
-import {
-  archiveNow,
-  cancelBackup,
-  getRepository,
-  inspectArchiving,
-  listBackups,
-  probeRepository,
-  setRepository,
-  startBackup,
-  surveyRepository,
-} from "../../features/backups/agent/commands.js";
-import {
-  admitPooler,
-  configurePooler,
-  hasPoolerLookup,
-  pooler,
-  poolerLookups,
-  revokePooler,
-} from "../../features/pooler/agent/commands.js";
-import { archiveWal, ownRoles, planRestore } from "../../features/restore/agent/commands.js";
-import {
-  confirmRotation,
-  dismissRotation,
-  newCredentials,
-  roleVerifiers,
-  rotationStatus,
-  rotationStep,
-  secretInUse,
-} from "../../features/rotation/agent/commands.js";
-import { checkUpgrade, upgradeParcel } from "../../features/upgrade/agent/commands.js";
 import type { Components } from "../components.js";
 import {
   awaitConfig,
@@ -41,6 +11,7 @@ import {
   publicConfig,
   revisions,
 } from "../config/commands.js";
+import { featureWithCommand } from "../features.js";
 import { demoteCluster, promoteCluster, setUpstream } from "../standby/commands.js";
 import { clusterRole } from "../standby/role-report.js";
 import { add } from "./add.js";
@@ -114,11 +85,6 @@ const clusterCommands = {
   startOperation,
   cancelOperation,
   runTask,
-  checkUpgrade,
-  upgradeParcel,
-  planRestore,
-  archiveWal,
-  ownRoles,
 
   // The cluster configuration
   configGet,
@@ -129,30 +95,11 @@ const clusterCommands = {
   revisions,
   profile,
 
-  // Backups
-  inspectArchiving,
-  probeRepository,
-  surveyRepository,
-  setRepository,
-  getRepository,
-  startBackup,
-  cancelBackup,
-  listBackups,
-  archiveNow,
-
   // Standby clusters
   clusterRole,
   demoteCluster,
   promoteCluster,
   setUpstream,
-
-  // Poolers
-  pooler,
-  admitPooler,
-  configurePooler,
-  revokePooler,
-  hasPoolerLookup,
-  poolerLookups,
 
   // Nodes that `setup` created
   createToken,
@@ -162,19 +109,21 @@ const clusterCommands = {
   signCertificate,
   renewCertificate,
   inheritedConfig,
-
-  // The rotation of the credentials
-  rotationStatus,
-  rotationStep,
-  confirmRotation,
-  dismissRotation,
-  newCredentials,
-  secretInUse,
-  roleVerifiers,
 };
 
 export const commands = { ...clusterCommands, dryRun: dryRunOf<Components>(clusterCommands), join };
 
-export type CommandName = keyof typeof commands;
-export type ArgsOf<N extends CommandName> = v.InferInput<(typeof commands)[N]["args"]>;
-export type ResultOf<N extends CommandName> = v.InferOutput<(typeof commands)[N]["result"]>;
+type CoreCommands = typeof commands;
+
+/** Each feature adds its own. */
+export interface Commands extends CoreCommands {}
+
+export type CommandName = keyof Commands;
+export type ArgsOf<N extends CommandName> = v.InferInput<Commands[N]["args"]>;
+export type ResultOf<N extends CommandName> = v.InferOutput<Commands[N]["result"]>;
+
+/** Loads the command's feature, if it belongs to one. */
+export async function commandNamed(name: CommandName): Promise<Commands[CommandName]> {
+  const table: object = (await featureWithCommand(name)?.load())?.commands ?? commands;
+  return (table as Commands)[name];
+}

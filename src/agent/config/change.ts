@@ -9,13 +9,12 @@ import { declaredSettings } from "../../control/config/parameters.js";
 import { revisionsOf } from "../../control/config/revisions.js";
 import { describeError } from "../../control/errors.js";
 import { policyProblems } from "../../control/failover/sites/refusal.js";
-import { currentHolder, memberById } from "../../control/membership/members.js";
+import { stateFeatures } from "../../control/features.js";
 import type { Member } from "../../control/types.js";
-import { endsArchiving } from "../../features/backups/state/shell-commands.js";
-import { type PoolerLookup, withLookupRules } from "../../features/pooler/state/rules.js";
 import type { Objection, Validation } from "../../postgres/cluster-config/types.js";
 import { accepted, type CommandContext } from "../commands/context.js";
 import { CommandError } from "../errors.js";
+import { agentFeatures } from "../features.js";
 import { waitUntil, withTimeout } from "../runtime/clock.js";
 import { type ChangeRequest, type ChangeResult, type NodeResult, parseAttempt, parseValidation } from "./messages.js";
 
@@ -38,7 +37,10 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
   const expected = request.base ?? (request.rollback === null ? currentVersion() : undefined);
   await waitUntil(clock, () => currentVersion() >= (expected ?? 0), catchUpMs);
   for (const untilMs = clock.now() + retryForMs; ; ) {
-    const lookups = await readLookups(context);
+    const lookUp = (member: Member, command: string) => ask(context, member, command, {}, lookupTimeoutMs);
+    const generated = await Promise.all(
+      agentFeatures.parts.flatMap((feature) => feature.generatedConfig?.(state(), lookUp) ?? []),
+    );
     const { config } = state();
     const base = currentVersion();
     if ((expected ?? base) !== base || clock.now() > untilMs) {
@@ -46,22 +48,17 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
       throw new CommandError("config-conflict", message, "Review it and try again.", "40001");
     }
     const given = requestedDocument(config, request);
-    const requested = lookups === null ? given : parseDocument(withLookupRules(given, lookups));
+    const requested = generated.reduce((next, { update }) => (update ? parseDocument(update(next)) : next), given);
     const isRollback = request.rollback !== undefined;
     const document = isRollback ? parseDocument(rolledBack(requested, config?.document ?? {})) : requested;
     const differences = diffDocuments(config?.document ?? {}, document);
     refuseImpossiblePolicy(context, document, differences);
-    if (state().backups?.repository && endsArchiving(config?.document ?? {}, document)) {
-      const hint = 'Keep archive_mode and archive_command as they are, or run "pg_replica backup disable".';
-      throw new ConfigError(["postgresql", "parameters"], "this would end the archiving that backups need", hint);
-    }
+    for (const feature of stateFeatures.parts) feature.checkConfig?.(state(), document);
     const warnings = await validate(context, config?.document ?? {}, document, isRollback);
     for (const { path } of diffDocuments(requested, document)) {
       warnings.push(`${path} is not rolled back, because that could restore a revoked credential`);
     }
-    if (lookups === null && differences.some(({ path }) => path.includes("pg_hba"))) {
-      warnings.push("the primary did not answer, so the rules for poolers were not updated; repeat this command later");
-    }
+    warnings.push(...generated.flatMap((one) => one.warnings?.(differences) ?? []));
     const result = { changed: differences.length > 0, version: base, differences, warnings, nodes: [] };
     if (request.dry_run) return result;
 
@@ -78,18 +75,6 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
     );
     return { ...result, version, nodes };
   }
-}
-
-/** Asks the primary, because a standby may not have a new role yet. Returns null if it does not answer. */
-async function readLookups(context: ChangeContext): Promise<readonly PoolerLookup[] | null> {
-  const state = context.state();
-  if (state.poolerKeys === undefined) return [];
-  const holder = memberById(state, currentHolder(state) ?? 0);
-  if (holder === undefined) return null;
-  return ask(context, holder, "poolerLookups", {}, lookupTimeoutMs).then(
-    (reply) => reply as PoolerLookup[],
-    (error) => (error instanceof CommandError && error.code === "unknown-command" ? [] : null),
-  );
 }
 
 /** Only changed rules are checked, so that a rule which the members have outgrown does not block other changes. */

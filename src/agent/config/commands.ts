@@ -6,12 +6,12 @@ import { ConfigError, parseDocument } from "../../control/config/input.js";
 import { managesFiles, revisionsOf } from "../../control/config/revisions.js";
 import { publicDocument } from "../../control/config/secrets.js";
 import { describeError } from "../../control/errors.js";
-import { poolerLookups } from "../../features/pooler/agent/commands.js";
 import type { Validation } from "../../postgres/cluster-config/types.js";
 import { type AnyCommand, command, execute } from "../commands/command.js";
 import type { CommandContext } from "../commands/context.js";
 import { noArgs, outline } from "../commands/schemas.js";
 import { CommandError } from "../errors.js";
+import type { RunningFeatures } from "../running-features.js";
 import type { ConfigApplier, ConfigContext } from "./applier.js";
 import { changeConfig, documentAt } from "./change.js";
 import type { DriftMonitor } from "./drift-monitor.js";
@@ -28,6 +28,7 @@ import {
 interface ConfigNode extends ConfigContext {
   readonly applier: ConfigApplier;
   readonly drift: DriftMonitor;
+  readonly features: Pick<RunningFeatures, "execute">;
 }
 
 export interface Versioned {
@@ -60,8 +61,9 @@ export const configChange = command({
   protocol: 2,
   run(context, request, node: ConfigNode) {
     const askMember: CommandContext["askMember"] = (member, name, input) => {
-      const own = member.id === context.selfId ? askedDuringChange[name] : undefined;
-      return own === undefined ? context.askMember(member, name, input) : execute(name, own, input, context, node);
+      if (member.id !== context.selfId) return context.askMember(member, name, input);
+      const own = askedDuringChange[name];
+      return own === undefined ? node.features.execute(name, input, context) : execute(name, own, input, context, node);
     };
     const isAuthenticated = node.network.isAuthenticated();
     return changeConfig({ ...context, askMember, isAuthenticated }, request).catch(invalidConfig);
@@ -126,7 +128,6 @@ export const profile = command({
 
 /** A change asks every data node. This node answers without a connection to itself. */
 const askedDuringChange: Readonly<Record<string, AnyCommand<ConfigNode>>> = {
-  poolerLookups,
   configValidate,
   awaitConfig,
 };

@@ -12,10 +12,10 @@ import {
 } from "../../control/failover/handover.js";
 import type { CommandBody, ControlState, DrainOptions, Lsn, SwitchoverProgress } from "../../control/types.js";
 import { tokensEqual } from "../../control/values/token.js";
-import type { Poolers } from "../../features/pooler/agent/poolers.js";
 import type { LocalServer, OpenTransaction } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import { CommandError } from "../errors.js";
+import type { DrainParticipants } from "../features.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import type { Hooks } from "../server/hooks.js";
@@ -26,7 +26,7 @@ import type { ExitNotice } from "./exit-notice.js";
 export interface SwitchoverOptions extends NodeContext {
   readonly server: Pick<LocalServer, "checkpoint" | "endSessions" | "holdTransactions" | "openTransactions">;
   readonly hooks: Pick<Hooks, "preSwitchover" | "repeatRole">;
-  readonly poolers: Pick<Poolers, "areKnown" | "connected" | "undrained">;
+  readonly poolers: DrainParticipants;
   readonly retention: { beforeSwitchover(): Promise<void> };
   readonly health: { readonly wantsToLeave: boolean };
   readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;

@@ -86,7 +86,8 @@ export class Staging {
     const { id, plan } = operation;
     if (!definitionOf(plan).stagesData || isPastReturn(operation)) return;
     if (this.#work === null) await this.#save({ operation: id, kind: plan.kind, stage: "staged", endLsn: "0/0" });
-    if (plan.kind !== "restore" || !plan.overwrites || currentStep(operation)?.action !== "stage") return;
+    const overwriting = definitionOf(plan).overwritingStep?.(plan);
+    if (!overwriting || currentStep(operation)?.action !== overwriting) return;
     const { state, config, reconciler } = this.#options;
     const { current } = state();
     if (config().standsInFor !== "hold" || current === null) throw new Error("this node's server has not stopped");
@@ -157,9 +158,9 @@ export class Staging {
     const { state, config, dataDirectory, store, identity } = this.#options;
     const { systemIdentifier, serverMajor } = state();
     if (systemIdentifier === this.#expected) return;
-    const upgrade = state().operations?.flatMap(({ plan }) => (plan.kind === "majorUpgrade" ? [plan] : []));
+    const upgrade = state().operations?.flatMap(({ plan }) => definitionOf(plan).binaries?.(plan) ?? []);
     if (serverMajor !== Math.floor(config().server.versionNum / 10_000))
-      await dataDirectory?.useBinaries(serverMajor, upgrade?.findLast(({ to }) => to === serverMajor)?.bindir);
+      await dataDirectory?.useBinaries(serverMajor, upgrade?.findLast(({ major }) => major === serverMajor)?.bindir);
     if (systemIdentifier !== identity.meta.systemIdentifier)
       await store.writeMeta({ ...identity.meta, systemIdentifier });
     this.#expected = systemIdentifier;

@@ -1,8 +1,10 @@
 /** Does the next piece of an operation's work. */
+
 import { describeError } from "../../control/errors.js";
 import { currentStep, isRollingBack, operationName } from "../../control/operations/progress.js";
 import type { Operation, StepCommand } from "../../control/operations/record.js";
-import { kinds } from "./kinds.js";
+import { agentFeatures } from "../features.js";
+import { rollingRestart } from "./rolling-restart/steps.js";
 import { failureOf, type Kind, Obsolete, OperationError, type StepContext, type StepRules } from "./step.js";
 
 /** Returns the entry that records the work, or null if it became obsolete. */
@@ -12,7 +14,8 @@ export async function advance(operation: Operation, given: StepContext): Promise
   if (current === undefined) return null;
   const step = { operation: operation.id, index: operation.reports.length };
   const context = { ...given, operation };
-  const kind = kinds[plan.kind] as Kind;
+  const feature = agentFeatures.parts.find((one) => one.operation === plan.kind);
+  const kind = (feature === undefined ? rollingRestart : (await feature.load()).steps) as Kind;
   const rules = kind.steps[current.action] as StepRules;
   try {
     if (status === "canceling") {

@@ -8,5 +8,5 @@ const page = (globalThis as { PG_REPLICA_PAGE?: Readonly<Record<PageFile, string
 
 export const builtInParts: Parts = {
   page: page && (async (name) => page[name]),
-  tasks: inThisProcess(async () => (await import("./tasks/table.js")).tasks),
+  tasks: inThisProcess(async () => (await import("./tasks/table.js")).loadTasks()),
 };

@@ -7,9 +7,6 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { splitAddress } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
-import { createBackupAccess } from "../../features/backups/process/access.js";
-import { CredentialFiles } from "../../features/rotation/process/credential-files.js";
-import { upgradeAccess } from "../../features/upgrade/process/access.js";
 import { createServerConfiguration } from "../../postgres/cluster-config/server-configuration.js";
 import { createLocalServer } from "../../postgres/local-server.js";
 import { whyNoPrimary } from "../../postgres/prepare/source.js";
@@ -17,6 +14,7 @@ import { hasCrashed, pollControlFile, readControlFile } from "../../postgres/ser
 import * as postmaster from "../../postgres/server/postmaster.js";
 import { readShutdownProgress } from "../../postgres/server/shutdown-progress.js";
 import type { LocalServer } from "../../postgres/types.js";
+import { LeftoverWal } from "../../postgres/wal/leftover-wal.js";
 import { findWalEnd, readWal } from "../../postgres/wal/wal-end.js";
 import { oldestWalLsn } from "../../postgres/wal/wal-files.js";
 import { walVolumeFreeBytes } from "../../postgres/wal/wal-volume.js";
@@ -32,11 +30,11 @@ import { Problems } from "../runtime/logger.js";
 import { loadCredentials } from "./credentials.js";
 import { localDataDirectory } from "./data-directory.js";
 import { directoryProbes } from "./directory-probes.js";
+import { featureAdapters } from "./features.js";
 import { garbageCollector, lookAtHeapEveryMs, v8Heap } from "./gc.js";
 import { noServer } from "./no-server.js";
 import type { Parts } from "./parts.js";
 import { whyNoConnection } from "./port-probe.js";
-import { isProvisioned } from "./provisioning/files.js";
 import { Provisioning } from "./provisioning/provisioning.js";
 import { createProbes, createWitnessProbes } from "./readiness-probes.js";
 import { createRestartProbes } from "./restart-probes.js";
@@ -62,7 +60,6 @@ export function systemEnvironment(
     const server = agent.hasServer ? localServer(agent, link) : noServer;
     const runTask = taskCaller(parts.tasks, agent.config().server.bindir);
     const { network, endpoints, provisioning } = sockets(agent, parts, runTask);
-    const credentials = new CredentialFiles(agent, server, provisioning, runTask);
     const processes = localPostmaster(agent, link);
     const configured = { installation: agent.config().server, inspect: server.inspect, parser: server.parser };
     return {
@@ -77,20 +74,18 @@ export function systemEnvironment(
       configuration: agent.hasServer ? createServerConfiguration(configured, processes) : undefined,
       link,
       runHook,
-      planRestore:
-        agent.config().kind === "witness"
-          ? undefined
-          : (request, signal) => {
-              const { server, stateDir } = agent.config();
-              return runTask("planClusterRestore", { ...request, config: { server, stateDir } }, { signal });
-            },
+      access: featureAdapters.merge((adapter) => adapter({ agent, server, provisioning, runTask })),
       dataDirectory: agent.config().kind === "witness" ? undefined : localDataDirectory(agent.config(), runTask),
       runStepTask: stepTasks(agent, runTask),
       probes: agent.hasServer
         ? createProbes(agent.config, server, runTask, () => agent.state())
         : createWitnessProbes(agent.config),
       restartProbes: agent.hasServer ? createRestartProbes(agent.config().server.pgdata, server) : undefined,
-      backupAccess: agent.hasServer ? createBackupAccess(agent.config, server, runTask) : undefined,
+      archiveLeftovers:
+        agent.hasServer && new LeftoverWal(agent.config().server.pgdata).exists
+          ? (request, signal, onProgress) =>
+              runTask("archiveLeftovers", { server: agent.config().server, request }, { signal, onProgress })
+          : undefined,
       volumeProbes: createVolumeProbes(agent.config()),
       saveNode: agent.hasServer ? (facts) => saveLocalNode(agent.config(), facts) : undefined,
       host: {
@@ -99,9 +94,7 @@ export function systemEnvironment(
           ask: (dsn, command, args) => runTask("askCandidate", { dsn, command, args }),
         }),
         directories: directoryProbes,
-        upgrade: agent.config().kind === "witness" ? undefined : upgradeAccess(agent.config, runTask),
         provisioner: () => provisioning.provisioner,
-        credentials: () => (isProvisioned(agent.config()) ? credentials : null),
       },
       exit,
     };
@@ -218,7 +211,6 @@ function sockets(
       const { server, stateDir } = config();
       return runTask("whyNotCopyable", { dsn, pgdata: server.pgdata, stateDir }).catch(describeError);
     },
-    whyNoRepository: () => runTask("whyNoRepository", config().server.pgdata).catch(describeError),
     isAuthenticated: () => files.credentials.secrets.length > 0 || files.credentials.tls !== null,
     seal: (subject, data) => seal(files.credentials, subject, data),
     unseal: (subject, text) => unseal(files.credentials, subject, text),

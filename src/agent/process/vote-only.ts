@@ -8,7 +8,7 @@ import { createInterface } from "node:readline";
 import { healthyPrimary } from "../../control/api/progress.js";
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
-import { nodeRepository } from "../../features/backups/process/config-file.js";
+import { cloneRepository } from "../../postgres/prepare/repository.js";
 import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
 import { readMeta } from "../../storage/index.js";
 import { Agent } from "../agent.js";
@@ -48,7 +48,7 @@ export async function runVoteOnlyAgent(
     process.on("SIGHUP", () => agent.filesMayHaveChanged());
     await agent.start();
     if (claimFor !== undefined) await claimRestart(agent, claimFor, stateDir);
-    else if (task === "start") endUnlessMissed(agent, nodeRepository(config.server.pgdata) !== null);
+    else if (task === "start") endUnlessMissed(agent, cloneRepository(config.server.pgdata) !== null);
   } catch (error) {
     link.log("warning", `this node does not vote while its server is down: ${describeError(error)}`);
     process.exit(error instanceof AgentError && finalCodes.has(error.code) ? refused : 1);

@@ -15,7 +15,7 @@ import { Problems } from "../runtime/logger.js";
 
 export interface LeftoverArchiverOptions
   extends Pick<NodeContext, "selfId" | "selfName" | "state" | "clock" | "log" | "submit"> {
-  readonly backupAccess?: { readonly archiveLeftovers?: ArchiveLeftovers | undefined } | undefined;
+  readonly archiveLeftovers?: ArchiveLeftovers | undefined;
   readonly peerStatus: Pick<GossipTable, "oldestLsn">;
   readonly slots: { readonly oldestLsn: LeftoverRequest["primaryFromLsn"] };
   readonly health: { readonly walSpace: WalSpace | null };
@@ -61,7 +61,7 @@ export class LeftoverArchiver {
 
   /** Call this every few seconds. */
   tick(): void {
-    const archive = this.#options.backupAccess?.archiveLeftovers;
+    const archive = this.#options.archiveLeftovers;
     if (archive === undefined || this.#isDone) return;
     const { clock, health, reconciler, state } = this.#options;
     const nowMs = clock.now();

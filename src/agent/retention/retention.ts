@@ -17,9 +17,9 @@ import {
 import type { Lsn, Token } from "../../control/types.js";
 import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { tokensEqual } from "../../control/values/token.js";
-import type { BackupAccess } from "../../features/backups/agent/access.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
+import type { ArchiveLeftovers } from "../../postgres/wal/leftover-wal.js";
 import type { NodeId } from "../../raft/types.js";
 import { Queue } from "../../storage/queue.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
@@ -36,7 +36,7 @@ import { SlotCopier } from "./slot-copier.js";
 import { isCopied, replicationDelayMs, SlotRecorder } from "./slot-recorder.js";
 
 export interface RetentionOptions extends RetentionContext, RoomKeeperOptions {
-  readonly backupAccess?: Pick<BackupAccess, "archiveLeftovers"> | undefined;
+  readonly archiveLeftovers?: ArchiveLeftovers | undefined;
   readonly server: Pick<LocalServer, "slotAccess">;
   readonly slots: { readonly found: SlotsFound; readonly oldestLsn: Lsn | null; isCascaded(id: NodeId): boolean };
   readonly peerStatus: { isAlive(id: NodeId): boolean; oldestLsn(id: NodeId | undefined): Lsn | null };

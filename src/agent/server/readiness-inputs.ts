@@ -38,8 +38,7 @@ export function readinessInputs(
     database,
     successors,
     retention,
-    backups,
-    poolers,
+    features,
     reachability,
     storageWatch,
     stalls,
@@ -58,8 +57,7 @@ export function readinessInputs(
     database: Reporter;
     successors: Reporter;
     retention: Reporter;
-    backups: Reporter;
-    poolers: Reporter;
+    features: Reporter;
     reachability: Pick<Reachability, "findings" | "servers" | "isClosed">;
     storageWatch: Reporter;
     stalls: Reporter;
@@ -78,8 +76,7 @@ export function readinessInputs(
       ...(reconciler.serverGone ? [] : smartStop.findings),
       ...successors.findings,
       ...retention.findings,
-      ...backups.findings,
-      ...poolers.findings,
+      ...features.findings,
       ...reachability.findings,
       ...storageWatch.findings,
       ...reconciler.tracker.findings,

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import * as v from "valibot";
 import { upgradeHint } from "../../agent/commands/command.js";
 import type { Args } from "../../agent/commands/context.js";
-import { type ArgsOf, type CommandName, commands, type ResultOf } from "../../agent/commands/table.js";
+import { type ArgsOf, type CommandName, commandNamed, commands, type ResultOf } from "../../agent/commands/table.js";
 import { describeError, describeIssues } from "../../control/errors.js";
 import type { NodeView } from "../../control/types.js";
 import { readText } from "../../storage/limited-read.js";
@@ -65,16 +65,17 @@ function clientOf(
     remote,
     async call(command, args) {
       const answer = await send(command, { ...args });
-      if (answer.ok) return checkedResult(where, command, answer.result);
-      const hint = answer.hint || (answer.code === "unknown-command" ? upgradeHint(commands[command]) : "");
+      const entry = await commandNamed(command);
+      if (answer.ok) return checkedResult<typeof command>(where, entry.result, answer.result);
+      const hint = answer.hint || (answer.code === "unknown-command" ? upgradeHint(entry) : "");
       throw new CliError(answer.code, answer.message, hint, refusalExitCode(answer.code));
     },
   };
 }
 
 /** Returns the result unchanged, with any fields that a newer agent has added. @throws CliError */
-function checkedResult<N extends CommandName>(where: string, command: N, result: unknown): ResultOf<N> {
-  const checked = v.safeParse<v.GenericSchema>(commands[command].result, result);
+function checkedResult<N extends CommandName>(where: string, schema: v.GenericSchema, result: unknown): ResultOf<N> {
+  const checked = v.safeParse(schema, result);
   if (!checked.success) throw misunderstood(where, describeIssues(checked.issues));
   return result as ResultOf<N>;
 }
@@ -313,5 +314,5 @@ export function readInformedView(agent: AgentClient): Promise<NodeView> {
 
 /** @throws CliError */
 export function parseView(agent: Pick<AgentClient, "where">, result: unknown): NodeView {
-  return checkedResult(agent.where, "view", result);
+  return checkedResult<"view">(agent.where, commands.view.result, result);
 }

@@ -1,7 +1,7 @@
 /** Turns the arguments of `config set` and `config unset` into a merge patch. */
 
+import { featureSections } from "../../control/config/document.js";
 import { isMapping, sectionNames } from "../../control/config/input.js";
-import { backupPolicyKeys } from "../../features/backups/state/policy.js";
 import { CliError } from "../errors.js";
 
 type Patch = Record<string, unknown>;
@@ -57,9 +57,11 @@ export function pathOf(written: string, node?: string): string[] {
   if (hint !== undefined) throw new CliError("bad-usage", `"${name}" is a Patroni setting`, hint);
   const [section = "", ...rest] = name.split(".");
   const server = node === undefined ? ["postgresql"] : ["nodes", node];
-  // In 0.3.0, which had no such section, this prefix named a custom parameter.
-  const isCustom = section === "backup" && rest.length > 0 && !backupPolicyKeys.includes(rest.join("."));
-  if (isCustom || !sectionNames.includes(section)) return [...server, ...serverPath(name)];
+  // Before a feature had its section, that prefix named a custom parameter.
+  const isAdded = featureSections.parts.some(
+    (one) => one.name === section && (rest.length === 0 || one.keys.includes(rest.join("."))),
+  );
+  if (!isAdded && !sectionNames.includes(section)) return [...server, ...serverPath(name)];
   if (section === "postgresql") return [...server, ...serverPath(rest.join("."))];
   if (node !== undefined) throw new CliError("bad-usage", `"${name}" cannot be combined with --node`);
   if (section !== "nodes" || rest.length === 0) return [section, ...rest];

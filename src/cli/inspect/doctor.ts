@@ -6,10 +6,10 @@ import { type Finding, skipped } from "../../control/api/findings.js";
 import { describeOutlook, failoverOutlook } from "../../control/api/outlook.js";
 import { siteLosses } from "../../control/failover/sites/site-loss.js";
 import type { MemberView } from "../../control/types.js";
-import { backupReport, describeBackups } from "../../features/backups/state/view.js";
 import { parseFindings } from "../../transport/schemas.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
+import { cliFeatures } from "../features.js";
 import { isUnknownCommand } from "../manage/preflight.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
@@ -43,7 +43,7 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
     summary,
     findings,
     sites,
-    ...(view.backups && { backups: backupReport(view.backups) }),
+    ...cliFeatures.merge((feature) => feature.doctor?.(view)?.data),
   };
   const rows = findings.map((finding) => ({ ...finding, blocks: finding.blocks.join(",") }));
   const verdicts = [
@@ -53,7 +53,7 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
   const pretty = () =>
     [
       ...(flags.isBeingBuilt ? [] : verdicts),
-      ...(view.backups ? [describeBackups(view.backups).map(printable).join("\n")] : []),
+      ...cliFeatures.parts.flatMap((feature) => feature.doctor?.(view)?.lines.map(printable).join("\n") ?? []),
       ...(findings.length === 0
         ? [`All checks passed on ${printable(members.map(({ name }) => name).join(", "))}.`]
         : []),

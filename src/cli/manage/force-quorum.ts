@@ -27,9 +27,10 @@ import {
 } from "../../storage/index.js";
 import { requireDirectory } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
+import { cliFeatures } from "../features.js";
 import { findNodeBindir } from "../node/bindir.js";
 import { confirm, type Terminal } from "../output/terminal.js";
-import { describeLosses, describePoolerKeys, findSurvivors, refuseOthers } from "./survivors.js";
+import { describeLosses, findSurvivors, refuseOthers } from "./survivors.js";
 
 const agentPatienceMs = 5000;
 
@@ -110,7 +111,10 @@ export async function runForceQuorum(
         `${own.name} has missed the last restore or upgrade, so its server stays down until pg_replica restore replaces its data.`,
       );
     }
-    for (const line of describePoolerKeys(state, flags.revokePoolerKeys === true)) terminal.print(line);
+    for (const feature of cliFeatures.parts) {
+      for (const line of feature.describeForceQuorum?.(state, flags.revokePoolerKeys === true) ?? [])
+        terminal.print(line);
+    }
     if (flags.dryRun === true) return;
     await confirm(
       terminal,

@@ -6,6 +6,7 @@ import {
   describeCloneSource,
   whyNotCloneSource,
 } from "../../control/failover/lineage/clone-source.js";
+import { hasRepository } from "../../control/features.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readInformedView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -51,7 +52,7 @@ export async function runReinit(
   const why = source === undefined ? null : whyNotCloneSource(view, node, source);
   if (why !== null) throw new CliError("not-copyable", why, cloneSourceHint);
   if (options.dryRun) await dryRun(agent, "reinit", source === undefined ? { node } : { node, source }, terminal);
-  const what = `discard the data of ${node} and clone it from ${describeCloneSource(source, view.backups !== undefined)}`;
+  const what = `discard the data of ${node} and clone it from ${describeCloneSource(source, hasRepository(view))}`;
   if (!(await isAgreed(terminal, what, options))) return;
   const before = await startTime(agent, node);
   terminal.print(await agent.call("reinit", source === undefined ? { node } : { node, source }));

@@ -1,10 +1,11 @@
 /** `remove`: removes a node from the cluster permanently. */
+
 import { healthyPrimary } from "../../control/api/progress.js";
 import type { MemberView, NodeView } from "../../control/types.js";
-import { offerRotation } from "../../features/rotation/cli/offer.js";
 import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
+import { cliFeatures } from "../features.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { memberNamed, propose, runFailover } from "./failover.js";
 import { dryRun } from "./preflight.js";
@@ -59,7 +60,7 @@ export async function runRemove(
     );
   }
   terminal.print(`${node} is no longer a member`);
-  await offerRotation(agent, node, options.yes, terminal);
+  for (const feature of cliFeatures.parts) await feature.afterRemoval?.(agent, node, options.yes, terminal);
 }
 
 /** Shuts the primary down cleanly. If it is dead or partitioned, this becomes the failover that is due anyway. */

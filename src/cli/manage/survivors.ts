@@ -5,7 +5,6 @@ import { isCompeting, mayLackAcknowledged } from "../../control/membership/force
 import { majorityOf, nodeName } from "../../control/membership/members.js";
 import type { ControlState, Member, NodeView } from "../../control/types.js";
 import { compareLsn } from "../../control/values/lsn.js";
-import { poolerKeyId } from "../../features/pooler/state/keys.js";
 import { type Configured, readOwnSetting } from "../../postgres/config/settings.js";
 import type { ControlFileDetails } from "../../postgres/server/control-file.js";
 import type { NodeId } from "../../raft/types.js";
@@ -98,14 +97,4 @@ export function describeLosses(
     lines.push(`${member.name} is alive${position}: if it has more WAL, run force-quorum on that node instead.`);
   }
   return lines;
-}
-
-export function describePoolerKeys({ poolerKeys = [] }: ControlState, areRevoked: boolean): string[] {
-  if (poolerKeys.length === 0) return [];
-  const ids = poolerKeys.map(poolerKeyId).join(", ");
-  if (areRevoked) return [`These pooler keys will be revoked, and their poolers will stop: ${ids}.`];
-  return [
-    `These pooler keys stay valid, although this node may have missed a revocation: ${ids}.`,
-    "If one of them had been revoked, add --revoke-pooler-keys.",
-  ];
 }

@@ -16,6 +16,7 @@ import { splitHostPort } from "../client/address.js";
 import { isMissingFile, readCredentials } from "../client/credentials.js";
 import { configureNewNode } from "../config/new-node.js";
 import { CliError, exitCodeOf, exitCodes } from "../errors.js";
+import { cliFeatures } from "../features.js";
 import { describeClosedNodes, findClosedNodes } from "../inspect/hba-check.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
@@ -145,8 +146,9 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   await requireUnusedState(flags);
   const source = (isHalfClone(flags.pgdata) ? null : await nearbyStandby(flags, info, terminal)) ?? primary;
   if (flags.cloneCommand === undefined || flags.cloneFallback === true) requireWholeSource(source.name, info);
-  const fill =
-    flags.fromRepository && (await (await import("../../features/backups/cli/join.js")).repositoryFiller(flags, info));
+  const filler = cliFeatures.parts.find((feature) => feature.repositoryFiller)?.repositoryFiller;
+  if (flags.fromRepository && filler === undefined) throw new CliError("bad-usage", "this build has no backups");
+  const fill = flags.fromRepository && (await filler?.(flags, info));
   const how = fill ? " from the backup repository" : flags.cloneCommand === undefined ? "" : " with the clone command";
   if (flags.dryRun === true) {
     if (flags.cloneCommand === undefined) await requireReplicationLogin(primary);

@@ -8,6 +8,7 @@ import { describeUpstream, healthyPrimary, leadingMember, standbyLeaderOf } from
 import { bracketed } from "../../control/api/view.js";
 import { replicationTree } from "../../control/failover/sites/tree.js";
 import type { MemberView, NodeView } from "../../control/types.js";
+import { cliFeatures } from "../features.js";
 import { type Cell, type Format, formatBytes, formatted, prettyTable, printable, type Rows } from "./formats.js";
 
 export interface ShowOptions {
@@ -46,7 +47,7 @@ function clusterData(view: NodeView, members: readonly MemberView[]): Record<str
     failover_ready: failoverOutlook(view).ready,
     waiting_for: view.waitingFor,
     ...(view.switchover && { switchover: view.switchover }),
-    ...(view.poolers && { poolers: view.poolers }),
+    ...cliFeatures.merge((feature) => feature.list?.(view)?.data),
     ...standbyClusterData(view),
     name: view.clusterName ?? null,
     config_version: view.configVersion ?? 0,
@@ -232,7 +233,8 @@ function footer(view: NodeView, colors: Colors): string[] {
     lines.push(colors.yellow(` A failover is in progress (${view.phase})`));
   }
   if (view.standbyCluster) lines.push(` Standby cluster of ${printable(describeUpstream(view))}`);
-  if (view.poolers) lines.push(` Poolers: ${printable(view.poolers.join(", "))}`);
+  for (const line of cliFeatures.parts.flatMap((feature) => feature.list?.(view)?.lines ?? []))
+    lines.push(` ${printable(line)}`);
   if (view.switchover) lines.push(colors.yellow(` Switchover in progress: ${printable(view.switchover)}`));
   if (view.waitingFor !== null) lines.push(colors.yellow(` ${printable(view.waitingFor)}`));
   for (const { member, at } of scheduledRestarts(view)) {

@@ -39,10 +39,13 @@ export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promis
     throw new CliError("old-member", `node "${self.name}" cannot drain transactions`, "Upgrade pg_replica on it.");
   }
   const drain = { drain_timeout: flags.drainTimeout ?? null, force: flags.force === true };
-  const { commands } = await import("../../agent/commands/table.js");
+  const { commandNamed } = await import("../../agent/commands/table.js");
   return {
     ...agent,
-    call: (command, args) =>
-      agent.call(command, "force" in commands[command].args.entries ? ({ ...args, ...drain } as typeof args) : args),
+    call: async (command, args) =>
+      agent.call(
+        command,
+        "force" in (await commandNamed(command)).args.entries ? ({ ...args, ...drain } as typeof args) : args,
+      ),
   };
 }

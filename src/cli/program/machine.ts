@@ -4,8 +4,8 @@ import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseDocument } from "../../control/config/input.js";
 import { maxTokenLifetimeSeconds, maxTokenUses } from "../../control/membership/join-tokens.js";
-import { withRepository, withRestoreTarget } from "../../features/backups/cli/program.js";
 import { describeError } from "../errors.js";
+import { cliFeatures } from "../features.js";
 import { withInitdbOptions } from "../node/initdb-options.js";
 import { setting } from "../node/node-options.js";
 import { nodeId, siteName } from "../node/peers.js";
@@ -73,24 +73,8 @@ function addSetup(program: Command, terminal: Terminal): void {
       "after",
       '\nRun "pg_replica setup" as root on the first machine. It prints the command for the others.',
     );
-  setup
-    .addOption(
-      new Option("--from-repository", "with --join: copy the newest backup instead of the primary").conflicts([
-        "adopt",
-        "witness",
-        "maxRate",
-      ]),
-    )
-    .addOption(
-      new Option("--restore", "create the cluster from the backups in --repo").conflicts([
-        "adopt",
-        "join",
-        "joinFile",
-        "witness",
-      ]),
-    )
-    .option("--without-backups", "with --restore: never write to the repository, because its cluster still exists");
-  withInitdbOptions(withChange(withRepository(withRestoreTarget(setup)))).action(async (flags: SetupFlags) =>
+  for (const feature of cliFeatures.parts) feature.setupOptions?.(setup);
+  withInitdbOptions(withChange(setup)).action(async (flags: SetupFlags) =>
     (await import("../setup/setup.js")).runSetup(flags, terminal),
   );
   program

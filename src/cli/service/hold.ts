@@ -1,12 +1,13 @@
 /** The part of `prepare` that waits while a restore or an upgrade keeps the server down (src/agent/generation/hold.ts). */
+
 import { join } from "node:path";
-import { endInterruptedUpgrade } from "../../features/upgrade/tasks/journal.js";
 import { endOrphans } from "../../postgres/prepare/orphans.js";
 import { isHeld } from "../../postgres/prepare/state.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { discardStartTicket } from "../../postgres/server/primary-start.js";
 import { holdFile } from "../../postgres/types.js";
 import { CliError, exitCodes } from "../errors.js";
+import { cliFeatures } from "../features.js";
 import { VoteOnlyAgent } from "./vote-only.js";
 
 /**
@@ -16,7 +17,7 @@ import { VoteOnlyAgent } from "./vote-only.js";
  */
 export async function waitWhileHeld(pgdata: string, stateDir: string, warn: (text: string) => void): Promise<boolean> {
   if (!isHeld(stateDir)) return false;
-  await endInterruptedUpgrade(pgdata);
+  for (const feature of cliFeatures.parts) await feature.beforeHold?.(pgdata);
   if (isServerRunning(pgdata)) {
     throw new CliError("running", `a server is still running in "${pgdata}"`, "Stop it.", exitCodes.failed);
   }

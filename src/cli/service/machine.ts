@@ -1,6 +1,5 @@
 /** The parts of `prepare` that fit a node to its machine and its version. None may prevent a start, for example on a full disk. */
 import { join } from "node:path";
-import { keepOriginLimit } from "../../features/upgrade/tasks/origins.js";
 import { refreshListing, relistAdopted } from "../../postgres/config/debian-listing.js";
 import { resize } from "../../postgres/config/memory-sizing.js";
 import { majorVersionOf } from "../../postgres/prepare/index.js";
@@ -44,15 +43,5 @@ export async function fitAdopted(
       note(`renamed "${configFile}" to "${renamed}", so that purging the old version leaves this node alone`);
   } catch (error) {
     note(`warning: could not list this node under its new version in /etc/postgresql: ${describeError(error)}`);
-  }
-}
-
-/** Call when the data directory has the version that will start. */
-export async function fitOrigins(pgdata: string, configFile: string | undefined, terminal: Terminal): Promise<void> {
-  try {
-    for (const added of await keepOriginLimit(pathsOf(pgdata, configFile)))
-      terminal.note(`set ${added} for the replication origins from before the upgrade`);
-  } catch (error) {
-    terminal.note(`warning: could not check the limit on replication origins: ${describeError(error)}`);
   }
 }

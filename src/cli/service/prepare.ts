@@ -4,7 +4,6 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { hintOf } from "../../agent/errors.js";
 import { describeError } from "../../control/errors.js";
-import { forgetCommittedUpgrade } from "../../features/upgrade/tasks/journal.js";
 import { restoreBeforeStart } from "../../postgres/config/own-lines.js";
 import { type Configured, readOwnSetting, readStateDirectory } from "../../postgres/config/settings.js";
 import { keepOutWithoutLibrary } from "../../postgres/config/standby-signal.js";
@@ -16,6 +15,7 @@ import { hasStartTicket } from "../../postgres/server/primary-start.js";
 import { errorCode } from "../../storage/errors.js";
 import { chooseStartSettings } from "../config/before-start.js";
 import { CliError, exitCodes } from "../errors.js";
+import { cliFeatures } from "../features.js";
 import { configuredBindir, findBindir, findNodeBindir } from "../node/bindir.js";
 import { configuredRate } from "../node/rate.js";
 import { ProgressBar } from "../output/progress.js";
@@ -23,7 +23,7 @@ import type { Terminal } from "../output/terminal.js";
 import type { PrepareFlags } from "../program/options.js";
 import { requestCopyIfEmptied } from "./emptied.js";
 import { waitWhileHeld } from "./hold.js";
-import { fitAdopted, fitListing, fitMemory, fitOrigins } from "./machine.js";
+import { fitAdopted, fitListing, fitMemory } from "./machine.js";
 import { preparePrimaryStart } from "./primary-start.js";
 import { noteTablespaces, requireWalVolume } from "./volumes.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
@@ -123,10 +123,9 @@ async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boo
           : new VoteOnlyAgent({ stateDir: directory, warn }),
     });
     bar.end();
-    await forgetCommittedUpgrade(pgdata);
+    for (const feature of cliFeatures.parts) await feature.beforeStart?.(pgdata, configFile, terminal);
     recordBinaries(pgdata, findNodeBindir(pgdata, flags.bindir), configuredBindir(flags.bindir));
     await fitListing(pgdata, configFile, terminal);
-    await fitOrigins(pgdata, configFile, terminal);
     if (libraries !== null && keepOutWithoutLibrary(pgdata, stateDir, libraries)) {
       terminal.note(
         "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby without replication, because it could otherwise be a second primary. Add pg_replica to the setting and restart the server",

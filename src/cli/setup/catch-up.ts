@@ -1,4 +1,5 @@
 /** `setup --join` on an existing node that has missed a rotation, or on a witness whose certificate has expired. */
+
 import { credentialFiles } from "../../agent/process/provisioning/files.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { readBytesSync, readTextSync } from "../../storage/limited-read.js";
@@ -6,6 +7,7 @@ import { certificateEndMs } from "../../transport/credentials.js";
 import { predatesCredentials, sha256, type TokenContents } from "../../transport/join-token.js";
 import { parseSecretFile } from "../../transport/secret-text.js";
 import { findAgent, readView } from "../client/agent-client.js";
+import { cliFeatures } from "../features.js";
 import type { Plan } from "./layout.js";
 import { credentialFlags } from "./node-flags.js";
 
@@ -22,9 +24,9 @@ export async function needsNewCredentials(plan: Plan, token: TokenContents): Pro
   for (const host of token.addresses) {
     try {
       const agent = await findAgent({ host, ...credentialFlags });
-      const { credentials, quorum } = await readView(agent);
-      if (!quorum) continue;
-      if (credentials?.leftOut.includes(plan.nodeId)) return true;
+      const view = await readView(agent);
+      if (!view.quorum) continue;
+      if (cliFeatures.parts.some((feature) => feature.hasStaleCredentials?.(view, plan.nodeId))) return true;
       // An earlier run may have ended after it had used the token.
       return (await agent.call("listTokens", {})).some((row) => row.id === id && row.used_by.includes(plan.nodeId));
     } catch {

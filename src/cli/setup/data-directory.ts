@@ -4,7 +4,6 @@ import { existsSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs"
 import { join, resolve } from "node:path";
 import type { ClusterFacts } from "../../agent/commands/provisioning-messages.js";
 import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
-import { type RestoreRequest, restoreDatabase } from "../../features/restore/cli/setup.js";
 import { isHalfClone } from "../../postgres/bootstrap/clone.js";
 import { findPassword } from "../../postgres/client/conninfo.js";
 import { startSizing, stopSizing } from "../../postgres/config/memory-sizing.js";
@@ -21,6 +20,7 @@ import type { Terminal } from "../output/terminal.js";
 import type { Plan } from "./layout.js";
 import { requireLocales } from "./locales.js";
 import { credentialFlags, initialHba, nodeFlags, withReplicationRules } from "./node-flags.js";
+import { loadSetupRestore } from "./restore.js";
 import { isMovingWal, moveWal } from "./wal-directory.js";
 
 /** Long enough for a failover to finish. */
@@ -31,7 +31,7 @@ export interface DataSource {
   /** For a standby. */
   readonly fromRepository?: boolean | undefined;
   /** For a first node. */
-  readonly restore?: RestoreRequest | null;
+  readonly restore?: object | null;
 }
 
 export async function createDataDirectory(plan: Plan, source: DataSource, terminal: Terminal): Promise<void> {
@@ -66,10 +66,10 @@ async function initialize(plan: Plan, cluster: ClusterFacts, terminal: Terminal)
 }
 
 /** Uses the same subdirectories. The unfinished one is kept, so that another attempt fetches only what is missing. */
-async function restore(plan: Plan, cluster: ClusterFacts, request: RestoreRequest, terminal: Terminal): Promise<void> {
+async function restore(plan: Plan, cluster: ClusterFacts, request: object, terminal: Terminal): Promise<void> {
   const { pgdata } = plan;
   const unfinished = join(pgdata, "setup.unfinished");
-  await restoreDatabase(plan, unfinished, request, terminal);
+  await (await loadSetupRestore())?.restoreDatabase(plan, unfinished, request, terminal);
   await runInit(nodeFlags({ ...plan, pgdata: unfinished }, cluster), terminal);
   renameSync(unfinished, join(pgdata, "setup.finished"));
   fsyncDirectory(pgdata);

@@ -1,17 +1,12 @@
-import type { RepositoryFlags } from "../../features/backups/cli/settings.js";
 import type { InitdbChoices } from "../node/initdb-options.js";
 
-export interface SetupFlags extends RepositoryFlags {
+export interface SetupFlags {
   readonly join?: string;
   readonly joinFile?: string;
   readonly witness?: boolean;
   /** A Debian cluster such as "15/main", or true for the only one or for `pgdata`. */
   readonly adopt?: string | true;
   readonly restore?: boolean;
-  readonly to?: string;
-  readonly timeline?: number;
-  readonly backup?: string;
-  readonly withoutBackups?: boolean;
   readonly fromRepository?: boolean;
   readonly replaceCertificate?: boolean;
   readonly name?: string;

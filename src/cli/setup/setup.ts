@@ -8,7 +8,6 @@ import { credentialsDirectory, readClusterFacts } from "../../agent/process/prov
 import { isAgentAlive } from "../../control/api/outlook.js";
 import { healthyPrimary } from "../../control/api/progress.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
-import { type RestoreRequest, readRestoreRequest } from "../../features/restore/cli/setup.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
@@ -23,6 +22,7 @@ import { serverAccount } from "./host.js";
 import { type OwnCertificates, readOwnCertificates, readToken } from "./inputs.js";
 import { configDirectory, type Plan, readPlan, savePlan } from "./layout.js";
 import { isFinal, makePlan } from "./plan.js";
+import { loadSetupRestore } from "./restore.js";
 import { createServerDirectory } from "./server-directory.js";
 import { type Service, serviceFor, writeEnvironmentFile } from "./service.js";
 import { runAsServerUser } from "./steps.js";
@@ -37,7 +37,7 @@ interface Run {
   readonly token: TokenContents | null;
   readonly own: OwnCertificates;
   readonly plan: Plan;
-  readonly restore: RestoreRequest | null;
+  readonly restore: object | null;
   readonly service: Service;
   readonly terminal: Terminal;
 }
@@ -54,7 +54,8 @@ export async function runSetup(flags: SetupFlags, terminal: Terminal): Promise<v
   await lockMachine();
   const saved = readPlan();
   const plan = await makePlan(flags, token, saved);
-  const restore = await readRestoreRequest(flags, plan, saved !== null && isFinal(saved));
+  const restorer = await loadSetupRestore();
+  const restore = (await restorer?.readRestoreRequest(flags, plan, saved !== null && isFinal(saved))) ?? null;
   const run = {
     flags,
     token,

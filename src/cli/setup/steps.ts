@@ -8,7 +8,6 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
-import { handOver, previewRestore, type RestoreRequest } from "../../features/restore/cli/setup.js";
 import { debianConfigRoot } from "../../postgres/config/debian-listing.js";
 import type { TokenContents } from "../../transport/join-token.js";
 import { CliError, describeError, exitCodeOf, exitCodes, hintOf } from "../errors.js";
@@ -22,12 +21,13 @@ import { checkPlan } from "./dry-run.js";
 import { becomeServerUser, cleanEnvironment } from "./host.js";
 import type { OwnCertificates } from "./inputs.js";
 import type { Plan } from "./layout.js";
+import { loadSetupRestore } from "./restore.js";
 
 export type Step = { readonly plan: Plan } & (
   | { readonly kind: "credentials" | "check"; readonly own: OwnCertificates; readonly token: TokenContents | null }
   | { readonly kind: "debian"; readonly advice: Advice }
   | ({ readonly kind: "data" } & DataSource)
-  | { readonly kind: "previewRestore"; readonly restore: RestoreRequest }
+  | { readonly kind: "previewRestore"; readonly restore: object }
   | { readonly kind: "handOver" }
 );
 
@@ -88,8 +88,8 @@ async function perform(step: Step, terminal: Terminal): Promise<void> {
   const { plan } = step;
   if (step.kind === "check") return checkPlan(plan, step.own, step.token);
   if (step.kind === "debian") return writeDebianFiles(plan, step.advice, terminal);
-  if (step.kind === "previewRestore") return previewRestore(plan, step.restore, terminal);
-  if (step.kind === "handOver") return handOver(plan, terminal);
+  if (step.kind === "previewRestore") return (await loadSetupRestore())?.previewRestore(plan, step.restore, terminal);
+  if (step.kind === "handOver") return (await loadSetupRestore())?.handOver(plan, terminal);
   if (step.kind !== "data") {
     await (step.token === null ? generateCredentials(plan, step.own) : redeemToken(plan, step.own, step.token));
     return;

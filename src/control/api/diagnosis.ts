@@ -1,8 +1,7 @@
 /** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
 
-import { backupFindings } from "../../features/backups/state/view.js";
-import { credentialFindings } from "../../features/rotation/state/findings.js";
 import { policyProblems } from "../failover/sites/refusal.js";
+import { stateFeatures } from "../features.js";
 import { operationFindings } from "../operations/view.js";
 import type { MemberView, NodeView } from "../types.js";
 import { bySeverity, type Finding, skipped, warning } from "./findings.js";
@@ -40,8 +39,7 @@ export function diagnose(view: NodeView): Diagnosis[] {
       ...clusterFindings(view),
       ...topologyFindings(view),
       ...operationFindings(view),
-      ...backupFindings(view),
-      ...credentialFindings(view),
+      ...stateFeatures.parts.flatMap((feature) => feature.findings?.(view) ?? []),
     ].map(on(null)),
     ...view.members.flatMap((member) => memberFindings(member, view).map(on(member.name))),
   ].sort(bySeverity);

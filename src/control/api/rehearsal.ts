@@ -1,10 +1,12 @@
 /** Runs the election as if the primary's host had just been lost. No rule of the election is restated here. */
+
 import type { Millis, NodeId } from "../../raft/types.js";
 import { emptyControlState } from "../consensus/state.js";
 import type { LeaderInput } from "../failover/decisions.js";
 import { hasSet } from "../failover/durability/rules.js";
 import { type Election, elect } from "../failover/election.js";
 import type { Recruit } from "../failover/positions.js";
+import { stateFeatures } from "../features.js";
 import type { Heard, HeardGossip } from "../peers/heard.js";
 import type { ControlState, Gossip, Member, MemberView, NodeView, Report } from "../types.js";
 import { formatLsn, parseLsn } from "../values/lsn.js";
@@ -23,12 +25,13 @@ export type ViewWithFacts = NodeView & { readonly election?: ElectionFacts };
 
 export function electionFacts(state: ControlState, gossip: HeardGossip, nowMs: Millis): ElectionFacts {
   const { leaseMs, members, current, promotions, lastGranted, released, durability, origin, generation } = state;
+  const unused = ["config", ...stateFeatures.parts.map(({ gossipField }) => gossipField)];
   const known = { leaseMs, members, current, promotions, lastGranted, released, durability };
   return {
     state: { ...emptyControlState(), ...known, ...(origin && { origin }), ...(generation && { generation }) },
-    heard: [...gossip.values()].map(({ gossip: { config: _, backup: __, ...said }, ...rest }) => ({
+    heard: [...gossip.values()].map(({ gossip: said, ...rest }) => ({
       ...rest,
-      gossip: said,
+      gossip: Object.fromEntries(Object.entries(said).filter(([name]) => !unused.includes(name))) as typeof said,
     })),
     nowMs,
   };

@@ -1,17 +1,30 @@
 /**
  * The cluster configuration as it is stored in the Raft log. Field names follow Patroni's dynamic configuration.
  *
- * To add a section, add it to `ConfigDocument` and `checkDocument` here and to `sections` in `input.ts`. Once a release
+ * To add a section, add it to `CoreDocument` and `coreSections` here and to `sections` in `input.ts`. Once a release
  * exists that does not know the section, also list it in `commandVersions`.
  */
 
-import { type BackupPolicy, checkBackupPolicy } from "../../features/backups/state/policy.js";
 import type { Millis } from "../../raft/types.js";
 import { checkQuorumPolicy, checkSitePolicy, type QuorumPolicy, type SitePolicy } from "../failover/sites/policy.js";
 import * as c from "../values/check.js";
+import { Seam } from "../values/seam.js";
 
 /** Empty sections are absent, so that equivalent documents are equal. */
-export interface ConfigDocument {
+export interface ConfigDocument extends CoreDocument {}
+
+/** A section that a feature adds. */
+export interface ConfigSection {
+  readonly name: string;
+  readonly keys: readonly string[];
+  readonly check: c.Check<unknown>;
+  /** Reads it as a user wrote it. Returns undefined if it is empty. @throws ConfigError */
+  parse(value: unknown, path: ReadonlyArray<string | number>): unknown;
+}
+
+export const featureSections = new Seam<ConfigSection>();
+
+export interface CoreDocument {
   readonly name?: string;
   readonly postgresql?: ServerConfig;
   /** By node name. A node's parameters replace those in `postgresql`, and its rules come first. */
@@ -20,7 +33,6 @@ export interface ConfigDocument {
   readonly slots?: Readonly<Record<string, SlotConfig>>;
   readonly sites?: SitePolicy;
   readonly quorum?: QuorumPolicy;
-  readonly backup?: BackupPolicy;
 }
 
 export interface ServerConfig {
@@ -70,16 +82,24 @@ const slot = c.tagged<SlotConfig>("type", {
   logical: c.object({ type: c.oneOf("logical"), database: c.name, plugin: c.name }),
 });
 
-/** Checks the shape only, and puts the keys in canonical order. */
-export const checkDocument = c.object<ConfigDocument>({
+const coreSections: c.Shape<CoreDocument> = {
   name: c.optional(c.name),
   postgresql: c.optional(serverConfig),
   nodes: c.optional(c.record(serverConfig)),
   slots: c.optional(c.record(slot)),
   sites: c.optional(checkSitePolicy),
   quorum: c.optional(checkQuorumPolicy),
-  backup: c.optional(checkBackupPolicy),
-});
+};
+
+/** Checks the shape only, and puts the keys in canonical order. */
+export const checkDocument: c.Check<ConfigDocument> = c.lazy(
+  featureSections.derive(() =>
+    c.object<CoreDocument>({
+      ...coreSections,
+      ...featureSections.merge(({ name, check }) => ({ [name]: c.optional(check) })),
+    }),
+  ),
+);
 
 const revision = { version: c.integer(1), atMs: c.millis, by: c.text, summary: c.text, document: checkDocument };
 

@@ -1,10 +1,12 @@
 /** Turns a document or a patch, as a user wrote it, into a canonical `ConfigDocument`. */
-import { type BackupPolicy, parseAnchor, parseInterval, parseKeep } from "../../features/backups/state/policy.js";
+
 import type { QuorumPolicy, SitePolicy } from "../failover/sites/policy.js";
+import type { CoreDocument } from "./document.js";
 import {
   type ConfigDocument,
   checkDocument,
   documentBytes,
+  featureSections,
   maxDocumentBytes,
   type ServerConfig,
   type SlotConfig,
@@ -44,7 +46,7 @@ type Fields<T> = { readonly [K in keyof T]-?: Parser<T[K]> };
 /** PostgreSQL 13 reads lines of pg_hba.conf into a buffer of 8 kB. */
 const maxTextLength = 8000;
 
-const sections: Fields<ConfigDocument> = {
+const sections: Fields<CoreDocument> = {
   name: (value, path) =>
     matching(value, path, /^[\p{L}\p{N}_.-]{1,63}$/u, 'a name has 1 to 63 letters, digits, "_", "." and "-"'),
   postgresql: (value, path) => serverConfig(value, path, "cluster"),
@@ -58,14 +60,14 @@ const sections: Fields<ConfigDocument> = {
       preferred: (item, at) => matching(item, at, /^[a-z0-9_.-]{1,63}$/, "invalid site name"),
     }),
   quorum: quorumPolicy,
-  backup: backupPolicy,
 };
 
 export const sectionNames: readonly string[] = Object.keys(sections);
 
 /** Checks everything that needs no server. @throws ConfigError */
 export function parseDocument(input: unknown): ConfigDocument {
-  const document = fields(input, [], sections) ?? {};
+  const added = featureSections.merge(({ name, parse }) => ({ [name]: parse }));
+  const document = fields<CoreDocument>(input, [], { ...sections, ...added }) ?? {};
   if (documentBytes(document) > maxDocumentBytes) throw tooLarge();
   return checkDocument(document, "");
 }
@@ -114,7 +116,7 @@ function mapping<T>(parse: (value: unknown, path: Path, key: string) => T | unde
   };
 }
 
-function fields<T>(value: unknown, path: Path, parsers: Fields<T>): T | undefined {
+export function fields<T>(value: unknown, path: Path, parsers: Fields<T>): T | undefined {
   return mapping((item, at, key) => {
     if (Object.hasOwn(parsers, key)) return parsers[key as keyof T](item, at);
     const hint = 'To convert a Patroni configuration, use "pg_replica config import-patroni".';
@@ -122,7 +124,7 @@ function fields<T>(value: unknown, path: Path, parsers: Fields<T>): T | undefine
   })(value, path) as T | undefined;
 }
 
-function text(value: unknown, path: Path): string {
+export function text(value: unknown, path: Path): string {
   if (typeof value === "boolean") return value ? "on" : "off";
   if (typeof value === "number") return String(value);
   if (typeof value !== "string") throw new ConfigError(path, "expected a single value");
@@ -134,7 +136,7 @@ function text(value: unknown, path: Path): string {
   return value;
 }
 
-function matching(value: unknown, path: Path, pattern: RegExp, cause: string): string {
+export function matching(value: unknown, path: Path, pattern: RegExp, cause: string): string {
   const found = text(value, path);
   if (!pattern.test(found)) throw new ConfigError(path, cause);
   return found;
@@ -196,22 +198,5 @@ function quorumPolicy(value: unknown, path: Path): QuorumPolicy | undefined {
       if (isStrict === null) throw new ConfigError(at, 'expected "on" or "off"');
       return isStrict || undefined;
     },
-  });
-}
-
-function backupPolicy(value: unknown, path: Path): BackupPolicy | undefined {
-  const parsedBy = (parse: (written: string) => unknown, expected: string) => (item: unknown, at: Path) => {
-    const written = text(item, at).trim();
-    if (parse(written) === null) throw new ConfigError(at, `expected ${expected}`);
-    return written;
-  };
-  const interval = parsedBy(parseInterval, 'an interval such as "12h" or "7d", or "off"');
-  return fields<BackupPolicy>(value, path, {
-    full_every: interval,
-    incremental_every: interval,
-    verify_every: interval,
-    at: parsedBy(parseAnchor, 'a time in UTC such as "02:30" or "sat 02:30"'),
-    keep: parsedBy(parseKeep, 'a number of full backups, or of days such as "14d"'),
-    scratch_directory: (item, at) => matching(item, at, /^\/\P{Cc}*$/u, "expected an absolute path"),
   });
 }

@@ -3,11 +3,10 @@
  * decoded would halt every node that applies it.
  */
 
-import { backupCommandFields, checkBackupState } from "../../features/backups/state/record.js";
-import { checkCredentialRecord } from "../../features/rotation/state/record.js";
 import { checkClusterConfig, checkDocument } from "../config/document.js";
 import { ControlError, describeError } from "../errors.js";
 import { noDurability } from "../failover/durability/rules.js";
+import { featureEntries, stateFeatures } from "../features.js";
 import type { ClusterStop, Generation } from "../generation/record.js";
 import { checkDrain } from "../operations/definition.js";
 import {
@@ -22,6 +21,8 @@ import { checkArchiveRecord, checkSlotRecord } from "../retention/record.js";
 import type {
   Command,
   ControlState,
+  CoreEntry,
+  CoreState,
   Demotion,
   DrainOptions,
   Durability,
@@ -143,7 +144,7 @@ function kind<K extends Command["type"]>(
   return c.object<CommandOf<K>>(shape as unknown as c.Shape<CommandOf<K>>) as c.Check<Command>;
 }
 
-const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
+const commands: { readonly [K in CoreEntry["type"]]: c.Check<Command> } = {
   bootstrap: kind("bootstrap", {
     clusterId: c.name,
     systemIdentifier: c.name,
@@ -160,9 +161,6 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   }),
   updateMember: kind("updateMember", { member }),
   removeMember: kind("removeMember", { id: nodeId, keepsCredentials: c.optional(c.boolean) }),
-  exposeCredentials: kind("exposeCredentials", { id: nodeId, name: c.name }),
-  rotationProgress: kind("rotationProgress", { step: checkStepId }),
-  dismissRotation: kind("dismissRotation", { requestedBy: c.text }),
   createJoinToken: kind("createJoinToken", {
     hash: c.name,
     expiresMs: c.millis,
@@ -234,7 +232,6 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     planned: c.boolean,
     text: c.text,
   }),
-  poolerKey: kind("poolerKey", { digest: c.name, valid: c.boolean }),
   cancelHandover: kind("cancelHandover", { from: token, text: c.text }),
   schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
   unschedule: kind("unschedule", {}),
@@ -279,11 +276,6 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     keptSlots: c.list(c.name),
     text: c.text,
   }),
-  setRepository: kind("setRepository", backupCommandFields.setRepository),
-  startBackupJob: kind("startBackupJob", backupCommandFields.startBackupJob),
-  finishBackupJob: kind("finishBackupJob", backupCommandFields.finishBackupJob),
-  failBackupJob: kind("failBackupJob", backupCommandFields.failBackupJob),
-  recordBackupRange: kind("recordBackupRange", backupCommandFields.recordBackupRange),
   startOperation: kind("startOperation", { id: c.integer(1), plan: checkPlan, requestedBy: c.text }),
   cancelOperation: kind("cancelOperation", { id: c.integer(1), requestedBy: c.text }),
   beginStep: kind("beginStep", { step: checkStepId, baseline: checkBaseline }),
@@ -291,7 +283,15 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   abortOperation: kind("abortOperation", { step: checkStepId, failure: c.nullable(checkFailure) }),
 };
 
-export const checkCommand: c.Check<Command> = c.tagged<Command>("type", commands);
+export const checkCommand: c.Check<Command> = c.lazy(
+  stateFeatures.derive(() => {
+    const added = Object.entries(featureEntries()).map(([type, { fields }]) => [
+      type,
+      kind(type as Command["type"], fields),
+    ]);
+    return c.tagged<Command>("type", { ...commands, ...Object.fromEntries(added) });
+  }),
+);
 
 type PhaseOf<K extends Phase["kind"]> = Extract<Phase, { kind: K }>;
 const phases: { readonly [K in Phase["kind"]]: c.Check<Phase> } = {
@@ -327,7 +327,7 @@ const joinToken = c.object<JoinToken>({
   claims: c.list(c.object<JoinToken["claims"][number]>({ machine: c.name, node: c.name })),
 });
 
-const checkState = c.object<ControlState>({
+const coreFields: c.Shape<CoreState> = {
   format: c.oneOf(1),
   protocol: c.optional(c.integer(2)),
   clusterId: c.text,
@@ -399,7 +399,6 @@ const checkState = c.object<ControlState>({
   origin: c.optional(c.object<Origin>({ token, timeline: c.integer(1), lsn, planned: c.boolean })),
   termOffset: c.optional(counter),
   limitsLagByTime: c.optional(c.boolean),
-  poolerKeys: c.optional(c.list(c.name)),
   paused: c.boolean,
   scheduled: c.optional(
     c.object<Scheduled>({ from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
@@ -412,9 +411,7 @@ const checkState = c.object<ControlState>({
   joinTokens: c.optional(c.list(joinToken)),
   slots: c.optional(checkSlotRecord),
   archive: c.optional(checkArchiveRecord),
-  backups: c.optional(checkBackupState),
   operations: c.optional(c.list(checkOperation)),
-  credentials: c.optional(checkCredentialRecord),
   history: c.list(
     c.object<HistoryEntry>({
       index: counter,
@@ -426,7 +423,18 @@ const checkState = c.object<ControlState>({
       loss: c.optional(loss),
     }),
   ),
-});
+};
+
+const checkState = c.lazy(
+  stateFeatures.derive(() => {
+    const addedAfter = (name: string) =>
+      stateFeatures.parts.flatMap(({ field }) =>
+        field?.after === name ? [[field.name, c.optional(field.check)]] : [],
+      );
+    const fields = Object.entries(coreFields).flatMap((field) => [field, ...addedAfter(field[0])]);
+    return c.object<ControlState>(Object.fromEntries(fields));
+  }),
+);
 
 function checked<T>(check: c.Check<T>, value: unknown, code: "bad-command" | "bad-state"): T {
   try {

@@ -2,8 +2,10 @@
  * The peer protocol version that introduced each command. A node halts at an entry that it cannot decode, so a command
  * is proposed only when every member supports it.
  */
+
 import type { NodeId } from "../../raft/types.js";
-import type { CommandBody, ControlState } from "../types.js";
+import { featureEntry } from "../features.js";
+import type { CommandBody, ControlState, CoreEntry } from "../types.js";
 import { type CommandOf, type Refusal, refusal } from "./outcome.js";
 
 /** Only optional fields can be newer than their command, because older log entries lack them. */
@@ -14,7 +16,7 @@ type Versions<K extends CommandBody["type"]> = { readonly command: number } & {
 
 /** A single number means that no field was added later. Nested fields are named by path: "member.tags.x". */
 export type CommandVersions = {
-  readonly [K in CommandBody["type"]]: [OptionalFields<CommandOf<K>>] extends [never]
+  readonly [K in CoreEntry["type"]]: [OptionalFields<CommandOf<K>>] extends [never]
     ? number | Versions<K>
     : Versions<K>;
 };
@@ -50,7 +52,6 @@ export const commandVersions: CommandVersions = {
   upstreamTimeline: 2,
   standbyLeader: 2,
   promoteCluster: 2,
-  poolerKey: 2,
   cancelHandover: 1,
   schedule: { command: 1, drain: 2 },
   unschedule: 1,
@@ -65,11 +66,6 @@ export const commandVersions: CommandVersions = {
   settleSetChange: 1,
   recordSlots: { command: 2, "record.isChecked": 3, "record.slots.logical.snapshotAt": 3 },
   recordArchive: 2,
-  setRepository: 3,
-  startBackupJob: 3,
-  finishBackupJob: 3,
-  failBackupJob: 3,
-  recordBackupRange: 3,
   configure: { command: 2, "document.backup": 3 },
   notice: 2,
   startOperation: { command: 3, "plan.needsAllStandbys": 4, "plan.overwrites": 4 },
@@ -80,13 +76,11 @@ export const commandVersions: CommandVersions = {
   stopCluster: { command: 3, drain: 3 },
   leaseEnded: 3,
   commitGeneration: 3,
-  exposeCredentials: 3,
-  rotationProgress: 3,
-  dismissRotation: 3,
 };
 
 export function versionNeeded(command: CommandBody, versions: CommandVersions = commandVersions): number {
-  const since: number | Readonly<Record<string, number>> = versions[command.type];
+  const since: number | Readonly<Record<string, number>> =
+    versions[command.type as CoreEntry["type"]] ?? featureEntry(command).protocol;
   if (typeof since === "number") return since;
   const used = Object.entries(since).filter(([path]) => path === "command" || isThere(command, path.split(".")));
   return Math.max(...used.map(([, version]) => version));

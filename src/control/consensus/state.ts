@@ -3,14 +3,6 @@
  * repeated one is refused at apply, the same way on every node. Refusals change nothing.
  */
 
-import { applyBackupCommand } from "../../features/backups/state/apply.js";
-import { setPoolerKey } from "../../features/pooler/state/keys.js";
-import {
-  afterRemoval,
-  dismissRotation,
-  rotationProgress,
-  withRemovedNode,
-} from "../../features/rotation/state/apply.js";
 import { configure } from "../config/revisions.js";
 import {
   beginSetChange,
@@ -25,6 +17,7 @@ import {
 } from "../failover/durability/rules.js";
 import { loss, withLoss } from "../failover/lineage/loss.js";
 import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } from "../failover/schedule.js";
+import { featureEntry, stateFeatures } from "../features.js";
 import { commitGeneration, leaseEnded, refuseWhileStopped, stopCluster } from "../generation/apply.js";
 import { predatesGeneration } from "../generation/rules.js";
 import { claimJoinToken, createJoinToken, revokeJoinToken } from "../membership/join-tokens.js";
@@ -44,7 +37,7 @@ import {
   standbyLeader,
   upstreamTimeline,
 } from "../standby/apply.js";
-import type { Command, ControlState, Member, Promotion } from "../types.js";
+import type { Command, ControlState, CoreEntry, Member, Promotion } from "../types.js";
 import { formatToken, tokenAt, tokensEqual } from "../values/token.js";
 import { checkTags } from "./codec.js";
 import { versionNeeded } from "./command-versions.js";
@@ -95,7 +88,8 @@ export function emptyControlState(): ControlState {
 
 /** Applies one committed command. Pure and total: the same inputs give the same result on every node. */
 export function applyCommand(state: ControlState, command: Command, place: Place): Applied {
-  const applied = dispatch(state, command, place);
+  let applied = dispatch(state, command, place);
+  for (const feature of stateFeatures.parts) applied = feature.afterEntry?.(state, command, applied) ?? applied;
   const protocol = versionNeeded(command);
   if (applied.state === state || protocol <= (state.protocol ?? 1)) return applied;
   return { ...applied, state: { ...applied.state, protocol } };
@@ -125,13 +119,7 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
     case "updateMember":
       return updateMember(state, command, place);
     case "removeMember":
-      return afterRemoval(state, command, removeMember(state, command, place));
-    case "exposeCredentials":
-      return accept(withRemovedNode(state, command));
-    case "rotationProgress":
-      return rotationProgress(state, command, place);
-    case "dismissRotation":
-      return dismissRotation(state, command, place);
+      return removeMember(state, command, place);
     case "createJoinToken":
       return createJoinToken(state, command, place);
     case "claimJoinToken":
@@ -168,8 +156,6 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
       return standbyLeader(state, command, place);
     case "promoteCluster":
       return promoteCluster(state, command, place);
-    case "poolerKey":
-      return setPoolerKey(state, command, place);
     case "cancelHandover":
       return cancelHandover(state, command, place);
     case "schedule":
@@ -194,12 +180,6 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
       return recordSlots(state, command, place);
     case "recordArchive":
       return recordArchive(state, command);
-    case "setRepository":
-    case "startBackupJob":
-    case "finishBackupJob":
-    case "failBackupJob":
-    case "recordBackupRange":
-      return applyBackupCommand(state, command, place);
     case "settleLease":
       return settleLease(state, command);
     case "amendRecruit":
@@ -224,6 +204,8 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
     case "completeStep":
     case "abortOperation":
       return recordStep(state, command, place);
+    default:
+      return featureEntry(command satisfies Exclude<Command, CoreEntry>).apply(state, command, place);
   }
 }
 

@@ -2,9 +2,11 @@
  * Builds the state of a new single-node cluster after the majority is permanently lost. It keeps the old history,
  * tokens and leases, so that stale ones are never mistaken for new.
  */
+
 import type { LogIndex, Millis, NodeId } from "../../raft/types.js";
 import { ControlError } from "../errors.js";
 import { neededPositions, noDurability } from "../failover/durability/rules.js";
+import { stateFeatures } from "../features.js";
 import { abandonOperation } from "../operations/apply.js";
 import { withoutLogicalSlots } from "../retention/record.js";
 import type { ControlState } from "../types.js";
@@ -34,7 +36,10 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     `An operator made a new cluster of node ${own.name} alone, out of cluster ${state.clusterId}: its majority was given up ` +
     `(${gone.join(", ")}), with whatever only those nodes had.`;
   // The lost majority may have committed a claim that this node has not seen.
-  const { restartPermit: _, poolerKeys, ...kept } = abandonOperation(state, "force-quorum", atMs);
+  const { restartPermit: _, ...kept } = stateFeatures.parts.reduce(
+    (next, feature) => feature.afterForceQuorum?.(next, options.revokesPoolerKeys === true) ?? next,
+    abandonOperation(state, "force-quorum", atMs),
+  );
   return {
     ...kept,
     clusterId,
@@ -45,7 +50,6 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     leaving: [],
     // The survivor may have missed a claim or a revocation.
     ...(state.joinTokens && { joinTokens: state.joinTokens.map((token) => ({ ...token, revoked: true })) }),
-    ...(poolerKeys && options.revokesPoolerKeys !== true && { poolerKeys }),
     // This node's log may be older than its data, from which the catalog rows of a recorded logical slot may be gone.
     ...(state.slots && { slots: withoutLogicalSlots(state.slots) }),
     superseded: [...state.superseded, state.clusterId],

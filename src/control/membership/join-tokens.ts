@@ -1,7 +1,5 @@
 /** Join tokens in the replicated state. Only hashes are stored, so the log and snapshots reveal no token. */
 
-import { withNodeEnrolled } from "../../features/rotation/state/apply.js";
-import { activeRotation } from "../../features/rotation/state/rotation.js";
 import type { Millis } from "../../raft/types.js";
 import {
   type Applied,
@@ -13,6 +11,8 @@ import {
   refusal,
   refuse,
 } from "../consensus/outcome.js";
+import { definitionOf } from "../operations/kinds.js";
+import { activeOperation } from "../operations/progress.js";
 import type { ControlState, JoinToken } from "../types.js";
 
 export const maxTokenUses = 16;
@@ -34,7 +34,8 @@ export function joinTokenStatus(token: JoinToken, nowMs: Millis): "valid" | "use
 export function whyNotClaimable(state: ControlState, hash: string, machine: string, nowMs: Millis): Refusal | null {
   const token = findToken(state, hash);
   if (token === undefined) return unknownToken;
-  if (activeRotation(state) !== undefined) return duringRotation;
+  const conflict = joinConflict(state);
+  if (conflict !== null) return conflict;
   switch (joinTokenStatus(token, nowMs)) {
     case "revoked":
       return refusal("join-token-revoked", "the join token has been revoked");
@@ -51,12 +52,17 @@ export function whyNotClaimable(state: ControlState, hash: string, machine: stri
 
 const unknownToken = refusal("join-token-unknown", "the join token is not known to this cluster");
 /** A token would hand the new credentials to whoever has created it with the old ones. */
-const duringRotation = refusal("in-progress", "no node can join during a rotation of the credentials");
+function joinConflict(state: ControlState): Refusal | null {
+  const active = activeOperation(state);
+  const message = active && definitionOf(active.plan).refusesJoins;
+  return message === undefined ? null : refusal("in-progress", message);
+}
 
 export function createJoinToken(state: ControlState, command: CommandOf<"createJoinToken">, place: Place): Applied {
   const { hash, expiresMs, uses, seal, atMs, by } = command;
   if (findToken(state, hash) !== undefined) return accept(state);
-  if (activeRotation(state) !== undefined) return { state, outcome: duringRotation };
+  const conflict = joinConflict(state);
+  if (conflict !== null) return { state, outcome: conflict };
   let kept = state.joinTokens ?? [];
   // Spent tokens are kept while there is room, so that their holders get a specific error.
   if (kept.length >= maxTokens) {
@@ -78,7 +84,7 @@ export function claimJoinToken(state: ControlState, command: CommandOf<"claimJoi
   if (token.claims.some((claim) => claim.machine === machine && claim.node === node)) return accept(state);
   const claims = [...token.claims.filter((claim) => claim.machine !== machine), { machine, node }];
   const text = `Node ${node} used join token ${joinTokenId(hash)}.`;
-  return accept(note(withNodeEnrolled(withToken(state, { ...token, claims }), node), command, place, null, node, text));
+  return accept(note(withToken(state, { ...token, claims }), command, place, null, node, text));
 }
 
 export function revokeJoinToken(state: ControlState, command: CommandOf<"revokeJoinToken">, place: Place): Applied {

@@ -43,6 +43,14 @@ export interface Definition<P extends BasePlan = BasePlan, Action = P["steps"][n
   readonly needsNoPrimary?: true;
   /** Its steps act only through commands of 0.1.0, so the CLI runs them if the cluster cannot. */
   readonly runsInCli?: true;
+  /** The message with which join tokens are refused while it is active. */
+  readonly refusesJoins?: string;
+  /** The steps during which clients are kept waiting, and whether they also wait once the new primary has opened. */
+  pause?(plan: P): { readonly during: readonly Action[]; readonly limitMs: Millis; readonly outlastsOpening: boolean };
+  /** The step, if any, whose task destroys its node's data instead of staging beside it. */
+  overwritingStep?(plan: P): Action | null;
+  /** The version of PostgreSQL that it changes to, and where to look for that first. */
+  binaries?(plan: P): { readonly major: number; readonly bindir: string | undefined };
 }
 
 /** A plan is part of every snapshot and view, and history and terminals quote its steps. */

@@ -1,26 +1,29 @@
 /** Every kind of operation, under its name in the log. */
-
-import { restore } from "../../features/restore/state/operation.js";
-import { rotation } from "../../features/rotation/state/operation.js";
-import { majorUpgrade } from "../../features/upgrade/state/operation.js";
 import * as c from "../values/check.js";
+import { Seam } from "../values/seam.js";
 import type { Definition } from "./definition.js";
-import { rollingRestart } from "./kinds/rolling-restart.js";
+import { type RestartPlan, rollingRestart } from "./kinds/rolling-restart.js";
 
-const definitions = {
-  rollingRestart,
-  majorUpgrade,
-  restore,
-  rotation,
-};
-
-export type Plan = ReturnType<(typeof definitions)[keyof typeof definitions]["checkPlan"]>;
-
-export function definitionOf({ kind }: Pick<Plan, "kind">): Definition {
-  return definitions[kind];
+/** Each feature adds its own. */
+export interface Plans {
+  readonly rollingRestart: RestartPlan;
 }
 
-export const checkPlan = c.tagged<Plan>(
-  "kind",
-  Object.fromEntries(Object.entries(definitions).map(([kind, { checkPlan }]) => [kind, checkPlan])),
+export type Plan = Plans[keyof Plans];
+
+export const featureOperations = new Seam<Readonly<Record<string, Definition>>>();
+
+const definitions = featureOperations.derive(
+  () => ({ rollingRestart, ...featureOperations.merge((kinds) => kinds) }) as Record<string, Definition>,
+);
+
+export function definitionOf({ kind }: Pick<Plan, "kind">): Definition {
+  return definitions()[kind] as Definition;
+}
+
+export const checkPlan = c.lazy(
+  featureOperations.derive(() => {
+    const checks = Object.entries(definitions()).map(([kind, { checkPlan }]) => [kind, checkPlan]);
+    return c.tagged<Plan>("kind", Object.fromEntries(checks));
+  }),
 );

@@ -59,6 +59,10 @@ export function where<T>(check: Check<T>, condition: (value: T) => boolean, expe
   };
 }
 
+export function lazy<T>(check: () => Check<T>): Check<T> {
+  return (value, path) => check()(value, path);
+}
+
 export function nullable<T>(check: Check<T>): Check<T | null> {
   return (value, path) => (value === null ? null : check(value, path));
 }

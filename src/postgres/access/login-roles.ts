@@ -1,5 +1,5 @@
 /** The passwords and sessions of the roles with which the nodes log in. */
-import { identifier } from "../../features/pooler/process/roles.js";
+import { identifier } from "./identifier.js";
 import type { Statements } from "./types.js";
 
 export type RoleLogin = {

@@ -5,8 +5,19 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, lstatSync, mkdirSync, statSync } from "node:fs";
 import { delimiter, dirname, isAbsolute, join } from "node:path";
-import { UpgradeError } from "../../features/upgrade/tasks/errors.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+
+export class NoBinariesError extends Error {
+  override readonly name = "NoBinariesError";
+  readonly code = "no-binaries";
+
+  constructor(
+    message: string,
+    readonly hint: string,
+  ) {
+    super(message);
+  }
+}
 
 /** A launcher that reads the file sets this in the server's environment. */
 export const launcherVariable = "PG_REPLICA_FOLLOWS_BINDIR";
@@ -92,7 +103,7 @@ export function expectBinaries(pgdata: string, bindir: string): void {
 
 /**
  * Returns the binaries with which to create data of another version, and makes the launchers use them.
- * @throws UpgradeError if they, or pg_replica for them, are not installed
+ * @throws NoBinariesError if they, or pg_replica for them, are not installed
  */
 export function switchBinaries(pgdata: string, major: number, known: readonly string[]): string {
   const bindir = findBinaries(major, [...readOwnPath(nextFile(pgdata)), ...readOwnPath(choiceFile(pgdata)), ...known]);
@@ -102,11 +113,11 @@ export function switchBinaries(pgdata: string, major: number, known: readonly st
 }
 
 /** @param bindir the server's directory, if only pg_replica is missing */
-export function notInstalled(major: number, bindir: string | null): UpgradeError {
+export function notInstalled(major: number, bindir: string | null): NoBinariesError {
   const message =
     bindir === null
       ? `could not find PostgreSQL ${major}`
       : `pg_replica is not installed for PostgreSQL ${major} in "${bindir}"`;
   const hint = `Install PostgreSQL ${major} and pg_replica for it. If they are in an unusual place, name it with --new-bindir.`;
-  return new UpgradeError("no-binaries", message, hint);
+  return new NoBinariesError(message, hint);
 }

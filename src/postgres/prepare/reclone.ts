@@ -16,9 +16,6 @@ import {
   considersStandbys,
   describeCloneSource,
 } from "../../control/failover/lineage/clone-source.js";
-import { restoreFromRepository } from "../../features/backups/cli/from-repository.js";
-import { nodeRepository } from "../../features/backups/process/config-file.js";
-import { walSinceBackup } from "../../features/backups/tasks/clone.js";
 import { errorCode } from "../../storage/errors.js";
 import { runBaseBackup, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
@@ -30,6 +27,7 @@ import { keepDivergedWal } from "./keep-wal.js";
 import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
 import { replacedByCopy } from "./reclone-room.js";
 import type { Rejoin } from "./rejoin.js";
+import { cloneRepository } from "./repository.js";
 import { NoRoomError, Room } from "./room.js";
 import type { Source } from "./source.js";
 import { emptySpaces, incoming, settleSpaces, settleVolume, spaceMapping } from "./spaces.js";
@@ -66,7 +64,7 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     nearby: intent.nearby,
     hasCommand: command !== "",
     prefersStandby: cloneFrom === "standby",
-    repository: nodeRepository(rejoin.pgdata) && {
+    repository: cloneRepository(rejoin.pgdata) && {
       isPreferred: cloneFrom === "repository",
       isBegun: existsSync(rejoin.resumable),
     },
@@ -103,7 +101,7 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     }
     if (!rejoin.isIntact()) throw error;
     notePostponed(rejoin.stateDir, intent.token, "copy-failed");
-    const from = describeCloneSource(intent.cloneSource, nodeRepository(rejoin.pgdata) !== null);
+    const from = describeCloneSource(intent.cloneSource, cloneRepository(rejoin.pgdata) !== null);
     const what = intent.cloneSource === undefined ? source.node : `from ${from}`;
     const message = `could not copy ${what}, so this node keeps its data: ${describeError(error)}`;
     throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause: error });
@@ -132,12 +130,11 @@ function methodOf(
     const isInPlace = Object.keys(layout.tablespaces).length > 0;
     return { name: "the clone command", server: primary, isInPlace, maySaveSpace: true, run };
   }
-  const repository = choice.kind === "repository" ? nodeRepository(rejoin.pgdata) : null;
+  const repository = choice.kind === "repository" ? cloneRepository(rejoin.pgdata) : null;
   if (repository !== null) {
-    const run = () => restoreFromRepository(rejoin, intent, { primary, layout, repository });
+    const run = async () => (await repository.open()).restore(job);
     const isInPlace = Object.keys(layout.tablespaces).length > 0;
-    const { systemIdentifier } = intent;
-    const walBytes = () => walSinceBackup(repository, { sourceDsn: primary.dsn, systemIdentifier });
+    const walBytes = async () => (await repository.open()).walBytes(job);
     return { name: "the backup repository", server: primary, isInPlace, isResumable: true, walBytes, run };
   }
   const server = choice.kind === "standby" ? choice.standby : primary;

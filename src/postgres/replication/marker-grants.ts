@@ -1,5 +1,5 @@
 /** Privileges on functions belong to a database, so the replication role loses them when the marker's database is replaced. */
-import { identifier } from "../../features/pooler/process/roles.js";
+import { identifier } from "../access/identifier.js";
 import type { Statements } from "../access/types.js";
 import { rewindFunctions } from "../bootstrap/replication-role.js";
 

@@ -1,4 +1,5 @@
 // Runs the container's entry point on empty directories, as a container would.
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, openSync, readFileSync, readlinkSync, rmSync, writeFileSync } from "node:fs";

@@ -1,5 +1,6 @@
 // Authentication through a generated PgBouncer, and the privileges of its lookup role.
 
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { after } from "node:test";

@@ -1,5 +1,6 @@
 // A survivor of force-quorum cannot know which pooler keys the lost majority had revoked.
 
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { findAgent } from "../../../src/cli/client/agent-client.js";
 import { poolerKeyDigest } from "../../../src/features/pooler/http/routes.js";

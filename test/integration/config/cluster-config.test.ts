@@ -2,6 +2,7 @@
 // @postgres 14 16
 // @long
 
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { appendFile, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";

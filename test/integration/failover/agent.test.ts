@@ -1,6 +1,7 @@
 // Faults of the agent beside a healthy server. A killed agent is restarted in time; a frozen one loses the lease.
 // @long
 
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";

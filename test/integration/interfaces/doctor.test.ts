@@ -1,6 +1,7 @@
 // Readiness checks on real servers: what they find, where it is shown, and which operations they refuse.
 // @long
 
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { chmod, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -1,6 +1,7 @@
 // Receiving, replay and archiving that do not advance. The faults run at the same time, because each takes 40 s to count.
 // @long
 
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { open } from "node:fs/promises";
 import { join } from "node:path";

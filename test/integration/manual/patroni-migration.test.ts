@@ -1,5 +1,6 @@
 // Migrates a running Patroni cluster with etcd by executing the commands in docs/setup/migration.md.
 // @postgres installed
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";

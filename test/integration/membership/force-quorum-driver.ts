@@ -1,4 +1,5 @@
 // Runs force-quorum in a process of its own that can be killed after each of its steps. Argument: JSON.
+import "../../support/features.js";
 import colors from "picocolors";
 import type { Account } from "../../../src/cli/demo/demo-cluster.js";
 import { runForceQuorum } from "../../../src/cli/manage/force-quorum.js";

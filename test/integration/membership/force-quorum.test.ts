@@ -1,6 +1,7 @@
 // Two of three hosts are lost permanently. force-quorum lets the third continue alone, and the others join it again.
 // @long
 
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";

@@ -1,5 +1,6 @@
 /** Small stand-ins at the edges that the agent's parts are given: a supervisor, a server, a Raft node of one voter. */
 
+import "../../support/features.js";
 import { type DriverOptions, RaftDriver } from "../../../src/agent/consensus/raft-driver.js";
 import { compactEvery } from "../../../src/agent/consensus/raft-settings.js";
 import { controlMachine } from "../../../src/agent/consensus/state-machine.js";

@@ -1,4 +1,5 @@
 /** A socket that answers like an agent, and a terminal that keeps what it is told. */
+import "../../support/features.js";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";

@@ -1,4 +1,5 @@
 /** Small builders for the tests of the control plane: a cluster that is driven by real commands only. */
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { applyCommand, emptyControlState } from "../../../src/control/consensus/state.js";
 import type { LeaderInput, NodeInput } from "../../../src/control/failover/decisions.js";

@@ -1,4 +1,5 @@
 // docs/reference/errors.md has every code that the agent refuses with, and says what command line and HTTP make of it.
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,7 +15,9 @@ const internal = new Set([
 const refusals = /(?:new CommandError\(|refusal\(|refuse\(\s*\w+,|ok: false,\s*code:)\s*"([a-z-]+)"/g;
 
 function codesIn(folder: string): string[] {
-  const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".ts"));
+  const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter(
+    (name) => name.endsWith(".ts") && !name.includes("/cli/"),
+  );
   return files.flatMap((name) =>
     [...readFileSync(join(folder, name), "utf8").matchAll(refusals)].map(([, code]) => code ?? ""),
   );
@@ -32,7 +35,7 @@ const rows = [
 });
 
 test("every code that an operator can meet is there, and no other", () => {
-  const used = new Set(["src/agent", "src/control", "src/transport"].flatMap(codesIn));
+  const used = new Set(["src/agent", "src/features", "src/control", "src/transport"].flatMap(codesIn));
   const expected = [...used].filter((code) => !internal.has(code)).sort();
   assert(expected.length > 30);
   assert.deepEqual(rows.map(({ code }) => code).sort(), expected);

@@ -1,4 +1,5 @@
 // Fails if no integration test uses a command, an HTTP route or an SQL function. It only searches the tests' text.
+import "../../support/features.js";
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -48,7 +49,7 @@ test("an integration test runs every command", () => {
 test("an integration test requests every HTTP route", () => {
   const literal = captures(read("src/http/app.ts") + read("src/http/page.ts"), /(?:path === |case )"(\/[^"]*)"/g);
   const reads = [...new Set([...knownPaths, ...literal])].map((path) => `GET ${path}`);
-  const writes = [...writeMethods].flatMap(([path, methods]) => methods.split(", ").map((one) => `${one} ${path}`));
+  const writes = [...writeMethods()].flatMap(([path, methods]) => methods.split(", ").map((one) => `${one} ${path}`));
   expectUsed([...reads, ...writes], (route) => {
     const [method, path] = route.split(" ");
     return [`["\`}]${path}["\`?]`, ...(method === "GET" ? [] : [`"${method}"`])];

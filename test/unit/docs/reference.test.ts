@@ -74,7 +74,7 @@ test("the SQL reference lists exactly the public objects, with their arguments a
 });
 
 test("the HTTP reference lists exactly the routes", () => {
-  const writes = [...writeMethods].flatMap(([path, methods]) =>
+  const writes = [...writeMethods()].flatMap(([path, methods]) =>
     methods.split(", ").map((method) => `${method} ${path}`),
   );
   const listed = captures(read("docs/reference/http.md"), /`((?:[A-Z]+ )?\/[\w/-]*)`/g);

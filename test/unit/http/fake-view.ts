@@ -1,4 +1,5 @@
 /** A view of a healthy three-node cluster a, b, c with a as the primary, as node `name` sees it; tests change it. */
+import "../../support/features.js";
 import type { MemberView, NodeView } from "../../../src/control/types.js";
 
 const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };

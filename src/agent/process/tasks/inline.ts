@@ -1,6 +1,7 @@
 /** Runs tasks in this process, for a program that contains their code anyway. */
+
+import type { Task } from "./features.js";
 import { perform, type TaskRunner } from "./protocol.js";
-import type { Task } from "./table.js";
 
 export function inThisProcess(table: () => Promise<Readonly<Record<string, Task>>>): TaskRunner {
   return async (request, { signal = new AbortController().signal, onProgress }) => {

@@ -1,9 +1,8 @@
 /** What an agent and a task exchange: one request, then lines of progress, then one outcome. All are JSON. */
 import { describeError } from "../../../control/errors.js";
 import { AgentError, CommandError } from "../../errors.js";
-import type { Task, TaskContext, tasks } from "./table.js";
-
-type Tasks = typeof tasks;
+import type { Task, TaskContext } from "./features.js";
+import type { Tasks } from "./table.js";
 
 export interface TaskOptions {
   /** Aborts the task's own signal. The call settles when the task has ended. */

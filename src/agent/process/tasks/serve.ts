@@ -1,8 +1,8 @@
 /** The task's side of `protocol.ts`. Standard input stays open for as long as the agent wants the result. */
 import { createInterface } from "node:readline";
 import { useLibpqOf } from "../../../postgres/client/libpq.js";
+import type { Task } from "./features.js";
 import { perform, type TaskMessage, type TaskRequest } from "./protocol.js";
-import type { Task } from "./table.js";
 
 /** How long a canceled or abandoned task may take to clean up. */
 const cleanupMs = 10_000;

@@ -1,5 +1,6 @@
 /** Where a node gets a full copy from. */
 
+import { hasRepository } from "../../features.js";
 import { describeIncompleteSource, lacksVolume } from "../../server/volumes/findings.js";
 import type { Lsn, NodeView } from "../../types.js";
 import { compareLsn } from "../../values/lsn.js";
@@ -71,15 +72,12 @@ export function chooseCloneSources<T extends CloneStandby>(
 export const cloneSourceHint = 'Use "primary", "standby", "command", "repository" or the name of a streaming standby.';
 
 /** Returns why `node` cannot be cloned from the requested source, or null. */
-export function whyNotCloneSource(
-  { members, primary, self, backups }: NodeView,
-  node: string,
-  requested: string,
-): string | null {
+export function whyNotCloneSource(view: NodeView, node: string, requested: string): string | null {
+  const { members, primary, self } = view;
   const old = members.find(({ name, version }) => [node, self.name].includes(name) && version?.startsWith("0.1."));
   if (old !== undefined) return `node "${old.name}" runs pg_replica ${old.version}, which can only copy the primary`;
   // Without backups, "repository" is an ordinary name, as it was in 0.3.0.
-  const isName = requested === "repository" && backups === undefined;
+  const isName = requested === "repository" && !hasRepository(view);
   if (isName && !members.some(({ name }) => name === requested)) return "backups are not set up";
   const standbys = members.filter(
     ({ name, role, state }) => name !== node && role === "standby" && state === "streaming",

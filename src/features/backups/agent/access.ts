@@ -1,7 +1,6 @@
 /** What the agent needs of pgBackRest and the repository. The simulator has a model of it. */
 import type { Finding } from "../../../control/api/findings.js";
 import type { ConfigDocument } from "../../../control/config/document.js";
-import type { ArchiveLeftovers } from "../../../postgres/wal/leftover-wal.js";
 import type { Millis } from "../../../raft/types.js";
 import type { Retention } from "../state/expiry.js";
 import type { BackupKind, JobResult, Range } from "../state/record.js";
@@ -35,8 +34,6 @@ export interface BackupAccess {
   /** Returns the backup of an earlier attempt with the same `name`, if that can be used. */
   backup(request: { readonly kind: BackupKind; readonly name: string }, run: JobRun): Promise<JobResult>;
   verify(request: { readonly directory: string | null }, run: JobRun): Promise<JobResult>;
-  /** Present if `prepare` has kept unarchived WAL, whatever the archive_command is. */
-  readonly archiveLeftovers?: ArchiveLeftovers | undefined;
   /** What commands ask of this node. Absent in the simulator. */
   readonly queries?: BackupQueries;
 }

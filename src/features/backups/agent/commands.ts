@@ -11,7 +11,7 @@ import { jobKinds } from "../state/record.js";
 import { type RepositorySettings, requireValidSettings } from "../state/repository.js";
 import type { ArchiveSettings, BackupAccess, BackupQueries, Listing, Survey } from "./access.js";
 
-interface BackupNode {
+export interface BackupCommandNode {
   readonly backupAccess: BackupAccess | undefined;
   readonly network: Pick<Network, "isAuthenticated">;
 }
@@ -33,7 +33,7 @@ export const inspectArchiving = command({
   permission: "operate",
   runsOn: "namedNode",
   protocol: 3,
-  run: (_context, _args, node: BackupNode) => ask(node, (queries) => queries.inspect()),
+  run: (_context, _args, node: BackupCommandNode) => ask(node, (queries) => queries.inspect()),
 });
 
 /** pgBackRest's options can name programs, so they need the same authority as the cluster configuration. */
@@ -43,7 +43,7 @@ export const probeRepository = command({
   permission: "admin",
   runsOn: "namedNode",
   protocol: 3,
-  async run(context, probe, node: BackupNode) {
+  async run(context, probe, node: BackupCommandNode) {
     requireAuthenticated(node);
     requireValid(probe.settings);
     await patiently(context, probe, () => ask(node, (queries) => queries.probe(probe)));
@@ -57,7 +57,7 @@ export const surveyRepository = command({
   permission: "admin",
   runsOn: "namedNode",
   protocol: 4,
-  run(context, args, node: BackupNode) {
+  run(context, args, node: BackupCommandNode) {
     requireAuthenticated(node);
     requireValid(args.settings);
     return patiently(context, args, () => ask(node, (queries) => queries.survey(args.settings)));
@@ -70,7 +70,7 @@ export const setRepository = command({
   permission: "admin",
   runsOn: "receiver",
   protocol: 3,
-  async run(context, { settings: repository }, node: BackupNode) {
+  async run(context, { settings: repository }, node: BackupCommandNode) {
     requireAuthenticated(node);
     if (repository !== null) requireValid(repository);
     accepted(context, await context.submit({ type: "setRepository", repository }));
@@ -135,7 +135,7 @@ export const listBackups = command({
   permission: "operate",
   runsOn: "namedNode",
   protocol: 3,
-  run(context, args, node: BackupNode) {
+  run(context, args, node: BackupCommandNode) {
     requireRepository(context);
     return patiently(context, args, () => ask(node, (queries) => queries.list()));
   },
@@ -147,7 +147,7 @@ export const archiveNow = command({
   permission: "operate",
   runsOn: "namedNode",
   protocol: 3,
-  async run(context, _args, node: BackupNode) {
+  async run(context, _args, node: BackupCommandNode) {
     requireRepository(context);
     await ask(node, (queries) => queries.archiveNow());
     return null;
@@ -160,7 +160,7 @@ function requireRepository({ state }: CommandContext): RepositorySettings {
   throw new CommandError("no-repository", "backups are not set up", 'Run "pg_replica backup setup".');
 }
 
-function requireAuthenticated({ network }: BackupNode): void {
+function requireAuthenticated({ network }: BackupCommandNode): void {
   if (network.isAuthenticated()) return;
   const hint = "Set pg_replica.secret_file on every node first.";
   throw new CommandError("not-authenticated", "backups require a cluster secret or certificates", hint);
@@ -196,7 +196,7 @@ export async function patiently<T>(
   throw new CommandError("in-progress", "the repository is still being read");
 }
 
-async function ask<T>({ backupAccess }: BackupNode, query: (queries: BackupQueries) => Promise<T>): Promise<T> {
+async function ask<T>({ backupAccess }: BackupCommandNode, query: (queries: BackupQueries) => Promise<T>): Promise<T> {
   if (backupAccess?.queries === undefined) throw new CommandError("no-server", "this node has no running server");
   try {
     return await query(backupAccess.queries);

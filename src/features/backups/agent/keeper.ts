@@ -52,6 +52,13 @@ export class BackupKeeper {
     return [...findings, warning("backup", "archive_command", "the server does not archive to the repository", fix)];
   }
 
+  /** False once backups are disabled and this node has removed their settings. */
+  get isActive(): boolean {
+    const { backups } = this.#context.state();
+    if (backups === undefined || this.#context.backupAccess === undefined) return false;
+    return backups.repository !== null || backups.version !== this.#installedVersion;
+  }
+
   gossip(): Gossip["backup"] {
     const [archivedAtMs, percent] = [this.#archiver?.archivedAtMs, this.#jobs?.percent];
     if (!this.#context.state().backups?.repository) return undefined;

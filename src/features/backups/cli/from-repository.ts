@@ -1,22 +1,23 @@
 /** The part of a full copy that is specific to the backup repository as its source. */
+
 import { mkdirSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { catchUp } from "../../../postgres/prepare/other-sources.js";
 import type { Rejoin } from "../../../postgres/prepare/rejoin.js";
-import type { Source } from "../../../postgres/prepare/source.js";
+import type { RepositoryJob } from "../../../postgres/prepare/repository.js";
 import { incoming } from "../../../postgres/prepare/spaces.js";
-import type { Layout } from "../../../postgres/prepare/state.js";
-import type { RejoinIntent } from "../../../postgres/types.js";
 import type { Repository } from "../process/config-file.js";
-import { cloneFromRepository } from "../tasks/clone.js";
+import { configFileName } from "../state/shell-commands.js";
+import { cloneFromRepository, walSinceBackup } from "../tasks/clone.js";
+
+const repositoryOf = ({ pgdata }: Rejoin): Repository => ({ configFile: join(pgdata, configFileName) });
+
+export function walBytes({ rejoin, intent: { systemIdentifier }, primary }: RepositoryJob): Promise<number> {
+  return walSinceBackup(repositoryOf(rejoin), { sourceDsn: primary.dsn, systemIdentifier });
+}
 
 /** Works in a directory that a killed `prepare` leaves for the next. A failure removes it, so that another source is tried. */
-export async function restoreFromRepository(
-  rejoin: Rejoin,
-  intent: RejoinIntent,
-  job: { readonly primary: Source; readonly layout: Layout; readonly repository: Repository },
-): Promise<void> {
-  const { primary, layout, repository } = job;
+export async function restore({ rejoin, intent, primary, layout }: RepositoryJob): Promise<void> {
   const { pgdata, resumable: directory } = rejoin;
   const useWalVolume = () => {
     if (layout.walDirectory === null) return;
@@ -26,7 +27,7 @@ export async function restoreFromRepository(
     symlinkSync(volume, join(directory, "pg_wal"));
   };
   try {
-    const startLsn = await cloneFromRepository(repository, {
+    const startLsn = await cloneFromRepository(repositoryOf(rejoin), {
       ...rejoin.tool,
       directory,
       sourceDsn: primary.dsn,

@@ -1,4 +1,5 @@
 /** The subcommands of `backup`, and the options that name a repository. */
+
 import type { Command } from "commander";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import {
@@ -9,10 +10,20 @@ import {
   withTarget,
 } from "../../../cli/program/options.js";
 import { absolutePath } from "../../../cli/program/paths.js";
-import { collect, keywordOption, wholeNumber } from "../../../cli/program/values.js";
+import { collect, keywordOption } from "../../../cli/program/values.js";
+import type { CliPart } from "../../feature.js";
+import { nodeRepository } from "../process/config-file.js";
 import type { BackupKind } from "../state/record.js";
+import { backupReport, describeBackups } from "../state/view.js";
 import type { JobFlags } from "./jobs.js";
 import type { BackupSetupFlags } from "./setup.js";
+
+export const cli: CliPart = {
+  commands: { data: addBackupCommands },
+  doctor: ({ backups }) => backups && { data: { backups: backupReport(backups) }, lines: describeBackups(backups) },
+  repositoryFiller: async (...args) => (await import("./join.js")).repositoryFiller(...args),
+  cloneRepository: { isSetUp: (pgdata) => nodeRepository(pgdata) !== null, open: () => import("./from-repository.js") },
+};
 
 export function withRepository(command: Command): Command {
   return command
@@ -27,21 +38,7 @@ export function withRepository(command: Command): Command {
     .option("--options-file <file>", "file with a pgBackRest option on each line, such as the S3 keys");
 }
 
-export function withRestoreTarget(command: Command): Command {
-  return command
-    .option(
-      "--to <target>",
-      'what to restore: a time with its UTC offset, a WAL position, a restore point, a backup or "latest"',
-    )
-    .option("--backup <label>", "backup to start from (default: the last one before the target)")
-    .option(
-      "--timeline <number>",
-      "timeline to follow (default: the cluster's at the target)",
-      wholeNumber(1, 2 ** 32 - 1),
-    );
-}
-
-export function addBackupCommands(program: Command, terminal: Terminal): void {
+function addBackupCommands(program: Command, terminal: Terminal): void {
   const backup = program.command("backup").description("set up, take, list and verify backups");
   const command = (name: string, description: string) => withTarget(backup.command(name).description(description));
   const noWait = ["--no-wait", "return once it has been requested"] as const;
@@ -74,13 +71,5 @@ export function addBackupCommands(program: Command, terminal: Terminal): void {
   );
   withChange(command("disable", "stop taking backups and archiving WAL")).action(async (flags: ChangeFlags) =>
     (await import("./setup.js")).runBackupDisable(flags, terminal),
-  );
-}
-
-/** The options of `restore` that only `runRestoreInto` uses. */
-export function addIntoOptions(command: Command): Command {
-  return withRepository(command.option("--into <directory>", "start a separate read-only copy there instead")).option(
-    "--bindir <directory>",
-    "with --into: directory of the PostgreSQL executables (default: detected)",
   );
 }

@@ -3,7 +3,6 @@
 import type { RunTask } from "../../../agent/process/tasks/protocol.js";
 import type { AgentConfig } from "../../../control/types.js";
 import type { LocalServer } from "../../../postgres/types.js";
-import { LeftoverWal } from "../../../postgres/wal/leftover-wal.js";
 import type { BackupAccess, JobRun } from "../agent/access.js";
 import { installNodeConfig } from "./config-file.js";
 
@@ -33,10 +32,6 @@ export function createBackupAccess(
     sync: (request, signal) => runTask("syncRepository", { ...node(), ...request }, { signal }),
     backup: (request, run) => runTask("takeBackup", { ...node(), ...request }, following(run)),
     verify: (request, run) => runTask("verifyBackup", { ...node(), ...request }, following(run)),
-    archiveLeftovers: new LeftoverWal(config().server.pgdata).exists
-      ? (request, signal, onProgress) =>
-          runTask("archiveLeftovers", { server: config().server, request }, { signal, onProgress })
-      : undefined,
     queries: {
       inspect: () => runTask("inspectArchiving", node()),
       probe: (probe) => runTask("probeRepository", { ...node(), ...probe }),

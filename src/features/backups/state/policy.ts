@@ -1,5 +1,7 @@
 /** The section "backup" of the cluster configuration. */
 
+import type { ConfigSection } from "../../../control/config/document.js";
+import { ConfigError, fields, matching, type Path, text } from "../../../control/config/input.js";
 import * as c from "../../../control/values/check.js";
 import { parseDurationMs } from "../../../control/values/quantity.js";
 import type { Millis } from "../../../raft/types.js";
@@ -34,8 +36,30 @@ const policyFields = {
   keep: setting,
   scratch_directory: setting,
 };
-export const checkBackupPolicy = c.object<BackupPolicy>(policyFields);
-export const backupPolicyKeys: readonly string[] = Object.keys(policyFields);
+
+export const policySection: ConfigSection = {
+  name: "backup",
+  keys: Object.keys(policyFields),
+  check: c.object<BackupPolicy>(policyFields),
+  parse: backupPolicy,
+};
+
+function backupPolicy(value: unknown, path: Path): BackupPolicy | undefined {
+  const parsedBy = (parse: (written: string) => unknown, expected: string) => (item: unknown, at: Path) => {
+    const written = text(item, at).trim();
+    if (parse(written) === null) throw new ConfigError(at, `expected ${expected}`);
+    return written;
+  };
+  const interval = parsedBy(parseInterval, 'an interval such as "12h" or "7d", or "off"');
+  return fields<BackupPolicy>(value, path, {
+    full_every: interval,
+    incremental_every: interval,
+    verify_every: interval,
+    at: parsedBy(parseAnchor, 'a time in UTC such as "02:30" or "sat 02:30"'),
+    keep: parsedBy(parseKeep, 'a number of full backups, or of days such as "14d"'),
+    scratch_directory: (item, at) => matching(item, at, /^\/\P{Cc}*$/u, "expected an absolute path"),
+  });
+}
 
 /** Returns infinity for "off", and null for invalid text. A number needs a unit. */
 export function parseInterval(text: string): Millis | null {

@@ -1,14 +1,9 @@
 /** Backups in the replicated state. A job stays there until its outcome is recorded, so it outlives the node that runs it. */
 
+import type { Token } from "../../../control/types.js";
 import * as c from "../../../control/values/check.js";
 import type { LogIndex, Millis, NodeId } from "../../../raft/types.js";
 import { checkRepositorySettings, type RepositorySettings } from "./repository.js";
-
-/** As `Token` in types.ts, which imports this file. */
-interface Token {
-  readonly term: number;
-  readonly index: LogIndex;
-}
 
 export const backupKinds = ["full", "diff", "incr"] as const;
 export type BackupKind = (typeof backupKinds)[number];

@@ -1,5 +1,7 @@
-/** The tasks of `backup-access.ts`. */
+/** The tasks of `BackupAccess`. */
+
 import { join } from "node:path";
+import type { TaskContext } from "../../../agent/process/tasks/features.js";
 import { parseBoolean } from "../../../control/config/parameters.js";
 import { readStartSettings } from "../../../postgres/checks/settings.js";
 import type { ArchiveSetting, ArchiveSettings, Listing, Probe, SyncRequest } from "../agent/access.js";
@@ -8,6 +10,7 @@ import type { BackupKind } from "../state/record.js";
 import { configFileName, isOwnCommand } from "../state/shell-commands.js";
 import { archiveNow } from "./archive-now.js";
 import { takeBackup } from "./backup.js";
+import { whyNoRepository } from "./clone.js";
 import { readContents } from "./contents.js";
 import { type BackupNode, clusterIdOf, localDsn } from "./node.js";
 import { requireAnswer, requireSupported } from "./pgbackrest.js";
@@ -15,16 +18,10 @@ import { probeRepository, surveyRepository } from "./probe.js";
 import { checkRepository, syncRepository } from "./sync.js";
 import { verifyBackup } from "./verify.js";
 
-/** As in table.ts, which imports this file. */
-interface Context {
-  readonly signal: AbortSignal;
-  readonly progress: (value: unknown) => void;
-}
-
 const repositoryOf = ({ server }: BackupNode) => ({ configFile: join(server.pgdata, configFileName) });
 
 /** Passes on only whole percents. */
-function following({ signal, progress }: Context) {
+function following({ signal, progress }: TaskContext) {
   let last = -1;
   const onPercent = (percent: number) => {
     if (Math.floor(percent) !== last) progress(Math.floor(percent));
@@ -33,24 +30,31 @@ function following({ signal, progress }: Context) {
   return { signal, onPercent };
 }
 
-export const backupTasks = {
+export const tasks = {
+  whyNoRepository,
   archiveNow: (node: BackupNode) => archiveNow(localDsn(node)),
-  checkRepository: (node: BackupNode, { signal }: Context) => checkRepository(repositoryOf(node), node, signal),
+  checkRepository: (node: BackupNode, { signal }: TaskContext) => checkRepository(repositoryOf(node), node, signal),
   inspectArchiving,
-  listBackups: async (node: BackupNode, { signal }: Context): Promise<Listing> => {
+  listBackups: async (node: BackupNode, { signal }: TaskContext): Promise<Listing> => {
     await requireAnswer(repositoryOf(node), undefined, { signal });
     return listContents(await readContents(repositoryOf(node), { signal, clusterId: await clusterIdOf(node) }));
   },
-  probeRepository: (input: BackupNode & Probe, { signal }: Context) => probeRepository(input, input, signal),
-  surveyRepository: (input: BackupNode & Pick<Probe, "settings">, { signal }: Context) =>
+  probeRepository: (input: BackupNode & Probe, { signal }: TaskContext) => probeRepository(input, input, signal),
+  surveyRepository: (input: BackupNode & Pick<Probe, "settings">, { signal }: TaskContext) =>
     surveyRepository(input, input.settings, signal),
-  syncRepository: (input: BackupNode & SyncRequest, { signal }: Context) =>
+  syncRepository: (input: BackupNode & SyncRequest, { signal }: TaskContext) =>
     syncRepository(repositoryOf(input), input, input, signal),
-  takeBackup: (input: BackupNode & { kind: BackupKind; name: string }, context: Context) =>
+  takeBackup: (input: BackupNode & { kind: BackupKind; name: string }, context: TaskContext) =>
     takeBackup(repositoryOf(input), input, { ...input, ...following(context) }),
-  verifyBackup: (input: BackupNode & { directory: string | null }, context: Context) =>
+  verifyBackup: (input: BackupNode & { directory: string | null }, context: TaskContext) =>
     verifyBackup(repositoryOf(input), input, { ...input, ...following(context) }),
 };
+
+type OwnTasks = typeof tasks;
+
+declare module "../../../agent/process/tasks/table.js" {
+  interface Tasks extends OwnTasks {}
+}
 
 /** Reads the files, because a server that does not archive hides its archive_command. */
 async function inspectArchiving({ server }: BackupNode): Promise<ArchiveSettings> {

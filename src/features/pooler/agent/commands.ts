@@ -9,6 +9,7 @@ import { nodeConfig } from "../../../control/config/document.js";
 import { describeError } from "../../../control/errors.js";
 import { currentHolder, memberById } from "../../../control/membership/members.js";
 import type { LocalServer } from "../../../postgres/types.js";
+import type { PoolerRoles } from "../process/roles.js";
 import { poolerKeyId, poolerRoleName } from "../state/keys.js";
 import type { Route } from "../state/route.js";
 import { lookupRule, type PoolerLookup, poolerMethods } from "../state/rules.js";
@@ -26,8 +27,8 @@ export interface Admission {
   readonly hasOtherRules: boolean;
 }
 
-interface NodeWithServer {
-  readonly server: Pick<LocalServer, "inspect" | "poolerRoles">;
+export interface NodeWithServer {
+  readonly server: Pick<LocalServer, "inspect"> & { readonly poolerRoles?: PoolerRoles };
 }
 
 const problemSchema = v.object({

@@ -19,6 +19,8 @@ import { type PoolerPoll, revokedKey } from "./commands.js";
 import { PoolerSweep, type PoolerSweepOptions } from "./sweep.js";
 
 export interface PoolersOptions extends NodeContext, Pick<PoolerSweepOptions, "server"> {
+  /** The agent's start, if that was earlier. */
+  readonly startedAtMs?: number;
   readonly network?: Pick<Network, "authorities">;
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly lease: Pick<LeaseKeeper, "token" | "live" | "open">;
@@ -58,7 +60,7 @@ export class Poolers {
 
   constructor(options: PoolersOptions) {
     this.#options = options;
-    this.#startedAtMs = options.clock.now();
+    this.#startedAtMs = options.startedAtMs ?? options.clock.now();
     this.#sweep = new PoolerSweep(options);
     this.#check = new PoolerCheck(options);
   }

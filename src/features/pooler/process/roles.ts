@@ -1,5 +1,7 @@
 /** The roles with which poolers look up secrets (extension/config/pooler_lookup.c). They need a writable server. */
+
 import pg from "pg";
+import { identifier } from "../../../postgres/access/identifier.js";
 import type { Statements } from "../../../postgres/access/types.js";
 
 export interface LookupRole {
@@ -92,9 +94,4 @@ export class PoolerRoles {
 
 function comment(clusterId: string): string {
   return `Looks up passwords for a pooler of pg_replica cluster ${clusterId}`;
-}
-
-/** Also escapes the characters to which `bindParameters` gives a meaning. */
-export function identifier(name: string): string {
-  return `U&"${name.replace(/["'$\\]/g, (character) => `\\00${character.charCodeAt(0).toString(16)}`)}"`;
 }

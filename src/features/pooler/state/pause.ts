@@ -1,5 +1,6 @@
 /** The part of an operation during which poolers keep their clients waiting, even while no agent answers. */
 
+import { definitionOf } from "../../../control/operations/kinds.js";
 import {
   activeOperation,
   currentStep,
@@ -7,7 +8,6 @@ import {
   type WithOperations,
 } from "../../../control/operations/progress.js";
 import type { Millis } from "../../../raft/types.js";
-import { pausedActions } from "../../upgrade/state/operation.js";
 import { holdLimitMs } from "./route.js";
 
 export interface PlannedPause {
@@ -19,9 +19,9 @@ export interface PlannedPause {
 
 export function plannedPause(state: WithOperations): PlannedPause | null {
   const operation = activeOperation(state);
-  if (operation?.plan.kind !== "majorUpgrade") return null;
-  const { plan, failure } = operation;
-  if (!pausedActions.some((action) => action === currentStep(operation)?.action)) return null;
-  const awaitsStatistics = plan.steps.some(({ action }) => action === "sample") && failure === undefined;
-  return { holdMs: plan.pauseLimitMs + holdLimitMs, outlastsOpening: awaitsStatistics && isPastReturn(operation) };
+  if (operation === undefined) return null;
+  const pause = definitionOf(operation.plan).pause?.(operation.plan);
+  if (!pause?.during.includes(currentStep(operation)?.action ?? "")) return null;
+  const outlastsOpening = pause.outlastsOpening && operation.failure === undefined && isPastReturn(operation);
+  return { holdMs: pause.limitMs + holdLimitMs, outlastsOpening };
 }

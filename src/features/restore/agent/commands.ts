@@ -79,7 +79,7 @@ function isTarget(value: unknown): boolean {
   }
 }
 
-interface WithServer extends Pick<NodeContext, "config"> {
+export interface WithServer extends Pick<NodeContext, "config"> {
   readonly server: Pick<LocalServer, "inspect">;
 }
 

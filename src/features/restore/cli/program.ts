@@ -1,15 +1,23 @@
 /** `restore`. */
-import type { Command } from "commander";
+
+import { type Command, Option } from "commander";
 import { CliError } from "../../../cli/errors.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/program/options.js";
-import { seconds } from "../../../cli/program/values.js";
-import { addIntoOptions, withRestoreTarget } from "../../backups/cli/program.js";
+import { seconds, wholeNumber } from "../../../cli/program/values.js";
+import { withRepository } from "../../backups/cli/program.js";
+import type { CliPart } from "../../feature.js";
 import type { IntoFlags } from "./into.js";
+
+export const cli: CliPart = {
+  commands: { data: addRestoreCommand },
+  setupOptions: addSetupOptions,
+  setupRestore: () => import("./setup.js"),
+};
 
 type RestoreFlags = Partial<IntoFlags> & TimedFlags & { readonly node?: string; readonly overwrite?: string };
 
-export function addRestoreCommand(program: Command, terminal: Terminal): void {
+function addRestoreCommand(program: Command, terminal: Terminal): void {
   const restore = program.command("restore").description("restore the whole cluster, or a copy, from its backups");
   withChange(withTarget(addIntoOptions(withRestoreTarget(restore))))
     .option("--node <name>", "node that restores the data and becomes the primary (default: the last primary)")
@@ -30,4 +38,47 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
       const options = { ...flags, ...changeOf(flags), to, timeoutMs: Math.ceil(flags.timeout * 1000) };
       await runClusterRestore(() => agentOf(flags), options, terminal);
     });
+}
+
+function addSetupOptions(setup: Command): void {
+  setup
+    .addOption(
+      new Option("--from-repository", "with --join: copy the newest backup instead of the primary").conflicts([
+        "adopt",
+        "witness",
+        "maxRate",
+      ]),
+    )
+    .addOption(
+      new Option("--restore", "create the cluster from the backups in --repo").conflicts([
+        "adopt",
+        "join",
+        "joinFile",
+        "witness",
+      ]),
+    )
+    .option("--without-backups", "with --restore: never write to the repository, because its cluster still exists");
+  withRepository(withRestoreTarget(setup));
+}
+
+function withRestoreTarget(command: Command): Command {
+  return command
+    .option(
+      "--to <target>",
+      'what to restore: a time with its UTC offset, a WAL position, a restore point, a backup or "latest"',
+    )
+    .option("--backup <label>", "backup to start from (default: the last one before the target)")
+    .option(
+      "--timeline <number>",
+      "timeline to follow (default: the cluster's at the target)",
+      wholeNumber(1, 2 ** 32 - 1),
+    );
+}
+
+/** The options of `restore` that only `runRestoreInto` uses. */
+function addIntoOptions(command: Command): Command {
+  return withRepository(command.option("--into <directory>", "start a separate read-only copy there instead")).option(
+    "--bindir <directory>",
+    "with --into: directory of the PostgreSQL executables (default: detected)",
+  );
 }

@@ -18,6 +18,7 @@ import { writeNodeConfiguration } from "../../../postgres/config/settings.js";
 import { parkingPlace } from "../../../postgres/replication/marker.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
 import { secretsDirectory } from "../../../storage/secrets.js";
+import type { RepositoryFlags } from "../../backups/cli/settings.js";
 import { readSettings } from "../../backups/cli/settings.js";
 import { installNodeConfig, type Repository } from "../../backups/process/config-file.js";
 import { describePlan, type RestorePlan } from "../../backups/state/plan.js";
@@ -32,6 +33,15 @@ import { recordedSettings } from "../../backups/tasks/private-server.js";
 import type { RecoveredCopy } from "../../backups/tasks/recovery.js";
 import { requireRoom } from "../../backups/tasks/restore.js";
 import { completePlan, planRoughly, requireBinaries } from "./plan.js";
+
+declare module "../../../cli/setup/flags.js" {
+  interface SetupFlags extends RepositoryFlags {
+    readonly to?: string;
+    readonly timeline?: number;
+    readonly backup?: string;
+    readonly withoutBackups?: boolean;
+  }
+}
 
 /** It has the repository's secrets, so it is not part of the saved plan. */
 export interface RestoreRequest extends Wish {

@@ -28,6 +28,12 @@ export interface ClusterRestorePlan extends BasePlan<RestoreStep> {
   readonly overwrites?: boolean;
 }
 
+declare module "../../../control/operations/kinds.js" {
+  interface Plans {
+    readonly restore: ClusterRestorePlan;
+  }
+}
+
 export const restore: Definition<ClusterRestorePlan> = {
   title: "restore",
   checkPlan: c.object<ClusterRestorePlan>({
@@ -45,6 +51,7 @@ export const restore: Definition<ClusterRestorePlan> = {
   lengthy: ["stage", "open"],
   stagesData: true,
   needsNoPrimary: true,
+  overwritingStep: ({ overwrites }) => (overwrites ? "stage" : null),
 };
 
 /**

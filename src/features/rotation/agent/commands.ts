@@ -2,7 +2,6 @@
 import * as v from "valibot";
 import { command } from "../../../agent/commands/command.js";
 import { accepted, namedMember, requester } from "../../../agent/commands/context.js";
-import type { Host } from "../../../agent/commands/host.js";
 import { noArgs, nodeArg, noResult, onlyNode, operationId, stepArg, userArg } from "../../../agent/commands/schemas.js";
 import { CommandError, hintOf } from "../../../agent/errors.js";
 import { describeError } from "../../../control/errors.js";
@@ -12,13 +11,14 @@ import { NodeStep, type RotatingNode } from "./node-step.js";
 import { readVerifiers, verifiersSchema } from "./passwords.js";
 import { type CredentialStore, stagedSchema } from "./store.js";
 
-interface Node extends RotatingNode {
-  readonly host: Pick<Host, "credentials">;
+export interface RotationNode extends RotatingNode {
+  /** Null unless `pg_replica setup` created this node. */
+  readonly credentials: () => CredentialStore | null;
   readonly poolers: { byKey(): Record<string, string[]> };
 }
 
-function storeOf({ host, selfName }: Node): CredentialStore {
-  const store = host.credentials?.();
+function storeOf({ credentials, selfName }: RotationNode): CredentialStore {
+  const store = credentials();
   if (store) return store;
   const hint = 'Replace its credentials by hand, as in "Rotating by hand" in docs/operating/credentials.md.';
   throw new CommandError("not-provisioned", `node "${selfName}" was not created by pg_replica setup`, hint);
@@ -50,10 +50,10 @@ export const rotationStatus = command({
   permission: "admin",
   runsOn: "namedNode",
   protocol: 3,
-  run: (_context, _args, node: Node) => readStatus(storeOf(node), node).catch(notReady),
+  run: (_context, _args, node: RotationNode) => readStatus(storeOf(node), node).catch(notReady),
 });
 
-async function readStatus(store: CredentialStore, node: Node): Promise<RotationStatus> {
+async function readStatus(store: CredentialStore, node: RotationNode): Promise<RotationStatus> {
   const obstacles = await store.obstacles();
   const roles = obstacles.password === undefined ? await ownRoles(store, node) : [];
   const clients = [...((await node.server.loginRoles?.clients(roles)) ?? [])];
@@ -61,7 +61,7 @@ async function readStatus(store: CredentialStore, node: Node): Promise<RotationS
 }
 
 /** A superuser's password that the operator has chosen is the operator's to replace, even if it is in the file. */
-async function ownRoles(store: CredentialStore, { server }: Node): Promise<string[]> {
+async function ownRoles(store: CredentialStore, { server }: RotationNode): Promise<string[]> {
   if (server.loginRoles === undefined) return [];
   const [replication, superuser] = [await store.replicationRole(), "postgres"];
   const inFile = (await store.readPasswords()).get(superuser) ?? "";
@@ -86,7 +86,7 @@ export const rotationStep = command({
   permission: "admin",
   runsOn: "namedNode",
   protocol: 3,
-  async run(context, args, node: Node) {
+  async run(context, args, node: RotationNode) {
     const work = await NodeStep.begin(context, node, storeOf(node), args.step);
     const { current } = context.state();
     return {
@@ -131,7 +131,7 @@ export const newCredentials = command({
   },
   runsOn: "receiver",
   protocol: 3,
-  async run(context, args, node: Node) {
+  async run(context, args, node: RotationNode) {
     const work = await NodeStep.begin(context, node, storeOf(node), args.step);
     return work.shareWith(namedMember(context, args.member)).catch(notReady);
   },
@@ -144,7 +144,7 @@ export const secretInUse = command({
   permission: "admin",
   runsOn: "receiver",
   protocol: 3,
-  run(_context, _args, node: Node) {
+  run(_context, _args, node: RotationNode) {
     const store = storeOf(node);
     // The queue may still hold a step of an earlier rotation.
     return node.credentialKeeper.writes.run(async () => store.digest((await store.readSecrets())[0] ?? ""));
@@ -157,7 +157,7 @@ export const roleVerifiers = command({
   permission: "admin",
   runsOn: "receiver",
   protocol: 3,
-  run: (_context, { roles }, node: Node) => readVerifiers(node.server, roles).catch(notReady),
+  run: (_context, { roles }, node: RotationNode) => readVerifiers(node.server, roles).catch(notReady),
 });
 
 export const dismissRotation = command({

@@ -1,6 +1,5 @@
 /** What a node does about a rotation without being asked. Apart from one look after its start, it is idle between rotations. */
 
-import type { Host } from "../../../agent/commands/host.js";
 import { Problems } from "../../../agent/runtime/logger.js";
 import { describeError } from "../../../control/errors.js";
 import type { StepId } from "../../../control/operations/record.js";
@@ -11,7 +10,8 @@ import { PasswordFollower, type PasswordOptions, upstreamOfAll } from "./passwor
 import type { CredentialStore } from "./store.js";
 
 export interface CredentialKeeperOptions extends PasswordOptions {
-  readonly host: Pick<Host, "credentials">;
+  /** Null unless `pg_replica setup` created this node. */
+  readonly credentials: () => CredentialStore | null;
   readonly readBarrier: { readonly caughtUp: boolean };
   view(): NodeView;
 }
@@ -47,10 +47,14 @@ export class CredentialKeeper {
     this.#steps++;
   }
 
+  get isActive(): boolean {
+    return (this.#mayBeRestricted || this.#idleAfterStep !== this.#steps) && this.#options.credentials() !== null;
+  }
+
   /** Call regularly, and after every change of the state. */
   poll(): void {
     const mayHavePasswords = this.#idleAfterStep !== this.#steps;
-    const store = (this.#mayBeRestricted || mayHavePasswords) && this.#options.host.credentials?.();
+    const store = this.isActive && this.#options.credentials();
     if (!store) return;
     if (this.#mayBeRestricted && this.#isOver()) void this.#lift(store);
     if (mayHavePasswords) void this.#followPasswords(store);

@@ -3,8 +3,7 @@
 import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { formerHolders } from "../state/findings.js";
-import { credentials } from "../state/names.js";
-import { rotationTimeoutSeconds } from "./program.js";
+import { credentials, rotationTimeoutSeconds } from "../state/names.js";
 import { runRotate } from "./rotate.js";
 
 /** A rotation can lock other programs out, so --yes does not start one. */

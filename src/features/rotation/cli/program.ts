@@ -1,9 +1,17 @@
 /** The command `rotate`. */
+
 import { Argument, type Command, Option } from "commander";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/program/options.js";
 import { seconds } from "../../../cli/program/values.js";
-import { credentials } from "../state/names.js";
+import type { CliPart } from "../../feature.js";
+import { credentials, rotationTimeoutSeconds } from "../state/names.js";
+
+export const cli: CliPart = {
+  commands: { operations: addRotateCommand },
+  hasStaleCredentials: ({ credentials }, node) => credentials?.leftOut.includes(node) === true,
+  afterRemoval: async (...args) => (await import("./offer.js")).offerRotation(...args),
+};
 
 interface RotateFlags extends TimedFlags {
   readonly skip?: readonly string[];
@@ -12,9 +20,7 @@ interface RotateFlags extends TimedFlags {
   readonly dismiss?: boolean;
 }
 
-export const rotationTimeoutSeconds = 300;
-
-export function addRotateCommand(program: Command, terminal: Terminal): void {
+function addRotateCommand(program: Command, terminal: Terminal): void {
   const rotate = program.command("rotate").description("replace the cluster secret, the database passwords or the CA");
   withChange(withTarget(rotate))
     .addArgument(new Argument("[credential...]", "what to replace").choices([...credentials, "all"]))

@@ -21,3 +21,5 @@ export function describeCredentials(some: readonly Credential[]): string {
 export function rotateCommand(some: readonly Credential[]): string {
   return `pg_replica rotate ${some.length === credentials.length ? "all" : some.join(" ")}`;
 }
+
+export const rotationTimeoutSeconds = 300;

@@ -41,6 +41,12 @@ const step = c.tagged<RotationStep>("action", {
   ...Object.fromEntries(credentialActions.map((action) => [action, credentialStep])),
 });
 
+declare module "../../../control/operations/kinds.js" {
+  interface Plans {
+    readonly rotation: RotationPlan;
+  }
+}
+
 export const rotation: Definition<RotationPlan> = {
   title: "credential rotation",
   checkPlan: c.object<RotationPlan>({
@@ -53,4 +59,5 @@ export const rotation: Definition<RotationPlan> = {
   }),
   lengthy: ["confirm"],
   toleratesRestarts: true,
+  refusesJoins: "no node can join during a rotation of the credentials",
 };

@@ -123,3 +123,11 @@ async function withFile<T>(content: string, use: (file: string) => Promise<T>): 
     await rm(file, { force: true });
   }
 }
+
+export const tasks = { createNextAuthority, findRotationObstacles };
+
+type OwnTasks = typeof tasks;
+
+declare module "../../../agent/process/tasks/table.js" {
+  interface Tasks extends OwnTasks {}
+}

@@ -1,19 +1,26 @@
 /** The commands that a major upgrade needs besides its operation. */
+
 import * as v from "valibot";
 import { command } from "../../../agent/commands/command.js";
 import { requireNoOperation } from "../../../agent/commands/context.js";
-import type { Host, UpgradeAccess } from "../../../agent/commands/host.js";
 import { nodeArg, outline } from "../../../agent/commands/schemas.js";
 import { CommandError } from "../../../agent/errors.js";
 import { activeOperation } from "../../../control/operations/progress.js";
-import type { NodeCheck } from "../tasks/types.js";
+import type { CheckRequest, NodeCheck } from "../tasks/types.js";
 
-interface NodeWithHost {
-  readonly host: Pick<Host, "upgrade">;
+export interface UpgradeAccess {
+  /** Starts the check unless it has been started. Resolves with null if it has not ended after a short wait. */
+  check(id: string, request: Omit<CheckRequest, "node" | "release">): Promise<NodeCheck | null>;
+  /** In base64. */
+  parcelPart(part: number): Promise<string>;
 }
 
-function accessOf({ host }: NodeWithHost): UpgradeAccess {
-  if (host.upgrade !== undefined) return host.upgrade;
+export interface UpgradeNode {
+  readonly upgrade: UpgradeAccess | undefined;
+}
+
+function accessOf({ upgrade }: UpgradeNode): UpgradeAccess {
+  if (upgrade !== undefined) return upgrade;
   throw new CommandError("no-server", "a witness has no server");
 }
 
@@ -32,7 +39,7 @@ export const checkUpgrade = command({
   permission: "admin",
   runsOn: "namedNode",
   protocol: 3,
-  run(context, { id, major, bindir, rehearses }, node: NodeWithHost) {
+  run(context, { id, major, bindir, rehearses }, node: UpgradeNode) {
     requireNoOperation(context);
     const isPrimary = context.view().self.role === "primary";
     return accessOf(node).check(id, { target: { major, bindir }, isPrimary, rehearses });
@@ -46,7 +53,7 @@ export const upgradeParcel = command({
   permission: "admin",
   runsOn: "receiver",
   protocol: 3,
-  run(context, { part }, node: NodeWithHost) {
+  run(context, { part }, node: UpgradeNode) {
     if (activeOperation(context.state())?.plan.kind === "majorUpgrade") return accessOf(node).parcelPart(part);
     throw new CommandError("no-operation", "no major upgrade is in progress");
   },

@@ -5,6 +5,13 @@ import { type DrainFlags, drainOf, withDrain } from "../../../cli/program/drain.
 import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/program/options.js";
 import { absolutePath } from "../../../cli/program/paths.js";
 import { keywordOption, seconds, wholeNumber } from "../../../cli/program/values.js";
+import type { CliPart } from "../../feature.js";
+
+export const cli: CliPart = {
+  commands: { operations: addUpgradeCommand },
+  beforeHold: async (pgdata) => (await import("../tasks/journal.js")).endInterruptedUpgrade(pgdata),
+  beforeStart: async (...args) => (await import("./prepare.js")).finishUpgrade(...args),
+};
 
 interface UpgradeFlags extends TimedFlags, DrainFlags {
   readonly to: number;
@@ -17,7 +24,7 @@ interface UpgradeFlags extends TimedFlags, DrainFlags {
   readonly maxPause?: number;
 }
 
-export function addUpgradeCommand(program: Command, terminal: Terminal): void {
+function addUpgradeCommand(program: Command, terminal: Terminal): void {
   const upgrade = program.command("upgrade").description("upgrade the cluster to a newer major version of PostgreSQL");
   withChange(withDrain(withTarget(upgrade)))
     .requiredOption("--to <version>", "the new major version", wholeNumber(14, 18))

@@ -38,6 +38,12 @@ export interface UpgradePlan extends BasePlan<UpgradeStep> {
   readonly drain?: PlannedDrain;
 }
 
+declare module "../../../control/operations/kinds.js" {
+  interface Plans {
+    readonly majorUpgrade: UpgradePlan;
+  }
+}
+
 export const majorUpgrade: Definition<UpgradePlan> = {
   title: "major upgrade",
   checkPlan: c.object<UpgradePlan>({
@@ -60,4 +66,10 @@ export const majorUpgrade: Definition<UpgradePlan> = {
   dispensableOnFailure: ["open"],
   leavesWork: choreActions,
   lengthy: ["prepare", "convert", "distribute", ...choreActions],
+  pause: ({ pauseLimitMs, steps }) => ({
+    during: pausedActions,
+    limitMs: pauseLimitMs,
+    outlastsOpening: steps.some(({ action }) => action === "sample"),
+  }),
+  binaries: ({ to, bindir }) => ({ major: to, bindir }),
 };

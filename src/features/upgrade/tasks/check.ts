@@ -1,7 +1,8 @@
 /** Finds out, while the server runs, whether this node can be upgraded. */
+
 import { describeError } from "../../../control/errors.js";
 import type { StaleIndex } from "../../../postgres/checks/stale-indexes.js";
-import { dataMajor, serverVersion } from "../../../postgres/generation/binaries.js";
+import { dataMajor, NoBinariesError, serverVersion } from "../../../postgres/generation/binaries.js";
 import { checkDatabases, databaseWarnings, readHoldings } from "./check-databases.js";
 import {
   checkBackupTool,
@@ -65,7 +66,10 @@ export async function checkUpgrade(request: CheckRequest, signal?: AbortSignal):
     }
   } catch (error) {
     signal?.throwIfAborted();
-    problems.push({ problem: describeError(error), fix: error instanceof UpgradeError ? error.hint : "" });
+    problems.push({
+      problem: describeError(error),
+      fix: error instanceof UpgradeError || error instanceof NoBinariesError ? error.hint : "",
+    });
   } finally {
     await space.remove();
   }

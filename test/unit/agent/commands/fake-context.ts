@@ -1,7 +1,8 @@
 /** A command context for one node of a cluster that applies every submitted command at once. */
+
 import { type AnyCommand, execute } from "../../../../src/agent/commands/command.js";
 import type { Args, CommandContext } from "../../../../src/agent/commands/context.js";
-import { type CommandName, commands, type ResultOf } from "../../../../src/agent/commands/table.js";
+import type { CommandName, ResultOf } from "../../../../src/agent/commands/table.js";
 import { standbyClusterView } from "../../../../src/agent/standby/view.js";
 import { currentHolder, nodeName } from "../../../../src/control/membership/members.js";
 import type { CommandBody, MemberView } from "../../../../src/control/types.js";
@@ -9,6 +10,7 @@ import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, upstream } from "../../control/standby/builders.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { SteppedClock } from "../stepped-clock.js";
+import { commands } from "./all-commands.js";
 
 export interface ContextFacts extends Partial<Omit<CommandContext, "clock">> {
   /** How the members appear in the view, by name. By default, node a is the Raft leader and every standby streams. */

@@ -6,10 +6,11 @@ import type { Caller, CallerKind } from "../../../../src/agent/commands/access.j
 import { command } from "../../../../src/agent/commands/command.js";
 import { dispatch, type Receiver } from "../../../../src/agent/commands/dispatch.js";
 import { noArgs } from "../../../../src/agent/commands/schemas.js";
-import { type CommandName, commands } from "../../../../src/agent/commands/table.js";
+import type { CommandName } from "../../../../src/agent/commands/table.js";
 import { CommandError } from "../../../../src/agent/errors.js";
 import { spokenProtocol } from "../../../../src/transport/handshake.js";
 import { steadyCluster } from "../../control/fixtures.js";
+import { commands } from "./all-commands.js";
 import { fakeContext, runCommand } from "./fake-context.js";
 
 /** `sqlGrantee` is not a superuser, and may execute pg_replica._call(). `oldLibrary` is the socket beside the 0.1.0 library. */
@@ -228,7 +229,7 @@ test("a command for another node is forwarded with its input unparsed", async ()
     "rotationStatus",
     "rotationStep",
   ];
-  assert.deepEqual(forwarded, ["nodeView", "reload", "reinit", ...restarts]);
+  assert.deepEqual(new Set(forwarded), new Set(["nodeView", "reload", "reinit", ...restarts]));
   for (const name of forwarded) {
     const { context, asked } = fakeContext(steadyCluster());
     const input = { node: "b", inPlace: "invalid", newer: 1 };

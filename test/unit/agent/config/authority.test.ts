@@ -3,12 +3,12 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import type { CommandContext } from "../../../../src/agent/commands/context.js";
 import { dispatch, type Receiver } from "../../../../src/agent/commands/dispatch.js";
-import { commands } from "../../../../src/agent/commands/table.js";
 import { ConfigApplier, type ConfigContext } from "../../../../src/agent/config/applier.js";
 import { answerGuest, type GuestContext } from "../../../../src/agent/peers/guests.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
 import { emptyControlState } from "../../../../src/control/consensus/state.js";
+import { commands } from "../commands/all-commands.js";
 import { runCommand } from "../commands/fake-context.js";
 
 const document = { postgresql: { parameters: { archive_command: "true" } } };

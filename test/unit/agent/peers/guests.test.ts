@@ -1,3 +1,4 @@
+import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { dispatch, type Receiver } from "../../../../src/agent/commands/dispatch.js";

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { CommandError } from "../../../../src/agent/errors.js";
-import type { Task } from "../../../../src/agent/process/tasks/table.js";
+import type { Task } from "../../../../src/agent/process/tasks/features.js";
 
 export const sampleTasks: Readonly<Record<string, Task>> = {
   echo: async (input) => input,

@@ -25,11 +25,9 @@ function formerPrimary(answer: ArchiveLeftovers) {
     peerStatus: { oldestLsn: () => "0/5000000" },
     slots: { oldestLsn: "0/1000000" },
     reconciler: { observation, leaving: false },
-    backupAccess: {
-      archiveLeftovers: (request, signal, onProgress) => {
-        calls.push({ ...request, second: clock.now() / 1000 });
-        return answer(request, signal, onProgress);
-      },
+    archiveLeftovers: (request, signal, onProgress) => {
+      calls.push({ ...request, second: clock.now() / 1000 });
+      return answer(request, signal, onProgress);
     },
   });
   const pass = async (seconds: number) => {

@@ -1,11 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  describeLosses,
-  describePoolerKeys,
-  refuseOthers,
-  type Survivor,
-} from "../../../../src/cli/manage/survivors.js";
+import { describeLosses, refuseOthers, type Survivor } from "../../../../src/cli/manage/survivors.js";
+import { describePoolerKeys } from "../../../../src/features/pooler/cli/program.js";
 import { quorumCluster } from "../../control/fixtures.js";
 import { primaryView } from "../../http/fake-view.js";
 

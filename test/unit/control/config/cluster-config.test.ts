@@ -1,3 +1,4 @@
+import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { BlockList } from "node:net";
 import { test } from "node:test";

@@ -1,3 +1,4 @@
+import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseDocument } from "../../../../src/control/config/input.js";

@@ -1,3 +1,4 @@
+import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { endianness, tmpdir } from "node:os";

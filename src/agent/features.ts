@@ -1,0 +1,110 @@
+/** What an optional feature adds to the agent, and what it may use. */
+
+import type { Finding } from "../control/api/findings.js";
+import type { Difference } from "../control/config/diff.js";
+import type { ConfigDocument } from "../control/config/document.js";
+import type {
+  CommandBody,
+  ControlState,
+  Gossip,
+  Member,
+  NodeView,
+  SwitchoverProgress,
+  Token,
+} from "../control/types.js";
+import { Seam } from "../control/values/seam.js";
+import type { LocalServer } from "../postgres/types.js";
+import type { NodeId } from "../raft/types.js";
+import type { AnyCommand } from "./commands/command.js";
+import type { NodeContext } from "./context.js";
+import type { FeatureAccess, Network } from "./environment.js";
+import type { Kind } from "./operations/step.js";
+
+/** The small part that is always loaded. */
+export interface AgentFeature {
+  /** A request for one of these commands starts the feature. */
+  readonly commands: readonly string[];
+  /** The kind of operation whose steps it has. */
+  readonly operation?: string;
+  /** Wrap the import() in `once`. */
+  readonly load: () => Promise<FeatureCode>;
+  /** True if the feature has work to do without being asked. */
+  isInUse?(state: ControlState): boolean;
+  /** Looks for what an earlier use has left outside the state, once for each token. Returns null if it cannot look now. */
+  hasLeftovers?(member: FeatureMember): Promise<boolean> | null;
+  /** Called before each attempt to change the cluster configuration. */
+  generatedConfig?(
+    state: ControlState,
+    ask: (member: Member, command: string) => Promise<unknown>,
+  ): Promise<GeneratedConfig>;
+  /** The entry that records that a removed member still has credentials, or null if they are not tracked. */
+  exposureOf?(removed: Member, access: FeatureAccess): CommandBody | null;
+}
+
+export interface GeneratedConfig {
+  update?(document: ConfigDocument): ConfigDocument;
+  warnings?(differences: readonly Difference[]): string[];
+}
+
+/** The part that is loaded at first use. `Node` is what its commands need. */
+export interface FeatureCode<Node = unknown> {
+  readonly commands: Readonly<Record<string, AnyCommand<Node>>>;
+  readonly steps?: Kind<never>;
+  start(member: FeatureMember): Promise<Running<Node>>;
+}
+
+export interface Running<Node = unknown> {
+  /** Passed to the handlers of its commands. */
+  readonly node: Node;
+  /** Called after each change of the state, and at the interval of `pollEveryMs` unless that is null. */
+  poll?(): void;
+  pollEveryMs?(): number | null;
+  /** Called whenever this node announces its condition. */
+  announced?(): void;
+  /** Renews the findings, for `doctor`. */
+  check?(): Promise<void>;
+  findings?(): readonly Finding[];
+  gossip?(): Partial<Gossip>;
+  view?(): Partial<NodeView>;
+  readonly drain?: DrainParticipants;
+}
+
+/** Programs that hold their clients back while the primary drains. */
+export interface DrainParticipants {
+  /** False while some may not have found this agent yet. */
+  readonly areKnown: boolean;
+  connected(): string[];
+  /** Those that may still send a transaction. */
+  undrained(): string[];
+}
+
+export interface FeatureMember extends NodeContext {
+  readonly access: FeatureAccess;
+  readonly network: Network;
+  readonly server: LocalServer;
+  readonly startedAtMs: number;
+  readonly driver: { status(): { readonly applied: number } };
+  readonly readBarrier: { readonly caughtUp: boolean };
+  readonly peerStatus: { isAlive(id: NodeId): boolean };
+  readonly lease: { readonly token: Token | null; readonly live: boolean; readonly open: boolean };
+  readonly reconciler: {
+    readonly leaving: boolean;
+    readonly serverGone: boolean;
+    readonly switchover: { readonly progress: SwitchoverProgress | null };
+  };
+  readonly features: { readonly running: readonly Running[] };
+  readonly isServerUp: () => boolean;
+  view(): NodeView;
+}
+
+export const agentFeatures = new Seam<AgentFeature>();
+
+export function featureWithCommand(name: string): AgentFeature | undefined {
+  return agentFeatures.parts.find(({ commands }) => commands.includes(name));
+}
+
+/** Each import() takes real time. With this, the simulator can get that over with before its first schedule. */
+export function once<T>(load: () => Promise<T>): () => Promise<T> {
+  let loaded: Promise<T> | undefined;
+  return () => (loaded ??= load());
+}

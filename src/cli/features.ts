@@ -1,0 +1,39 @@
+/** What an optional feature adds to the command line. */
+
+import type { Command } from "commander";
+import type { ControlState, NodeView } from "../control/types.js";
+import { Seam } from "../control/values/seam.js";
+import type { CloneOptions } from "../postgres/bootstrap/clone.js";
+import type { AgentClient, TargetOptions } from "./client/agent-client.js";
+import type { Terminal } from "./output/terminal.js";
+
+/** The places in `--help`: before and after `operation`, and after `haproxy`. */
+export type CommandPlace = "operations" | "data" | "routing";
+
+/** An addition to a command's output, for programs and for people. */
+interface Section {
+  readonly data: object;
+  readonly lines: readonly string[];
+}
+
+export interface CliFeature {
+  readonly commands: { readonly [P in CommandPlace]?: (program: Command, terminal: Terminal) => void };
+  setupOptions?(setup: Command): void;
+  list?(view: NodeView): Section | undefined;
+  doctor?(view: NodeView): Section | undefined;
+  hasStaleCredentials?(view: NodeView, node: string): boolean;
+  afterRemoval?(agent: AgentClient, node: string, yes: boolean, terminal: Terminal): Promise<void>;
+  /** What the operator must know before confirming `force-quorum`. */
+  describeForceQuorum?(state: ControlState, revokesKeys: boolean): string[];
+  /** For `join --from-repository`. Returns the function that fills the clone's staging directory. */
+  repositoryFiller?(
+    node: TargetOptions & { readonly pgdata: string; readonly from: string },
+    cluster: { readonly systemIdentifier: string; readonly serverMajor: number },
+  ): Promise<NonNullable<CloneOptions["fill"]>>;
+  /** `prepare` calls this before it waits for a hold to end. */
+  beforeHold?(pgdata: string): Promise<void>;
+  /** `prepare` calls this when the data directory has the version that will start. */
+  beforeStart?(pgdata: string, configFile: string | undefined, terminal: Terminal): Promise<void>;
+}
+
+export const cliFeatures = new Seam<CliFeature>();

@@ -1,0 +1,58 @@
+/** What an optional feature adds to the replicated state. Every member applies it, whether or not the feature is in use. */
+
+import type { Millis } from "../raft/types.js";
+import type { Finding } from "./api/findings.js";
+import type { ConfigDocument, ConfigSection } from "./config/document.js";
+import type { Applied, CommandOf, Place } from "./consensus/outcome.js";
+import type { Definition } from "./operations/definition.js";
+import type { HeardGossip } from "./peers/heard.js";
+import type { Command, ControlState, CoreEntry, NodeView } from "./types.js";
+import type { Check, Shape } from "./values/check.js";
+import { Seam } from "./values/seam.js";
+
+interface EntryRules<C> {
+  /** The version of the peer protocol that introduced the entry. */
+  readonly protocol: number;
+  readonly fields: Omit<Shape<C>, "type" | "atMs" | "by">;
+  apply(state: ControlState, command: C, place: Place): Applied;
+}
+
+export interface StateFeature {
+  readonly entries?: { readonly [K in Exclude<Command["type"], CoreEntry["type"]>]?: EntryRules<CommandOf<K>> };
+  /** Its field of the state. Snapshots have a fixed order, in which it comes `after` that field of the core. */
+  readonly field?: {
+    readonly name: keyof ControlState;
+    readonly after: keyof ControlState;
+    readonly check: Check<unknown>;
+  };
+  /** Its field of gossip, which no election reads. */
+  readonly gossipField?: string;
+  readonly operations?: Readonly<Record<string, Definition>>;
+  readonly configSection?: ConfigSection;
+  /** Adds to the effect of one of the core's entries. */
+  afterEntry?(before: ControlState, command: Command, applied: Applied): Applied;
+  afterForceQuorum?(state: ControlState, revokesKeys: boolean): ControlState;
+  /** @throws ConfigError if the feature could not work with this cluster configuration */
+  checkConfig?(state: ControlState, document: ConfigDocument): void;
+  view?(state: ControlState, gossip: HeardGossip, wallMs: Millis): Partial<NodeView>;
+  /** About the cluster as a whole. */
+  findings?(view: NodeView): Finding[];
+  /** True if nodes can be cloned from the source "repository". */
+  hasRepository?(view: NodeView): boolean;
+}
+
+export const stateFeatures = new Seam<StateFeature>();
+
+export const featureEntries = stateFeatures.derive(
+  () => stateFeatures.merge(({ entries }) => entries) as Readonly<Record<string, EntryRules<Command>>>,
+);
+
+export function featureEntry({ type }: Pick<Command, "type">): EntryRules<Command> {
+  const rules = featureEntries()[type];
+  if (rules === undefined) throw new Error(`this build has no feature for log entry "${type}"`);
+  return rules;
+}
+
+export function hasRepository(view: NodeView): boolean {
+  return stateFeatures.parts.some((feature) => feature.hasRepository?.(view));
+}

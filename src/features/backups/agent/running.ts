@@ -1,0 +1,51 @@
+/** The part of the feature that an agent loads at first use. */
+
+import type { FeatureCode } from "../../../agent/features.js";
+import type { BackupCommandNode } from "./commands.js";
+import {
+  archiveNow,
+  cancelBackup,
+  getRepository,
+  inspectArchiving,
+  listBackups,
+  probeRepository,
+  setRepository,
+  startBackup,
+  surveyRepository,
+} from "./commands.js";
+import { BackupKeeper } from "./keeper.js";
+
+const commands = {
+  inspectArchiving,
+  probeRepository,
+  surveyRepository,
+  setRepository,
+  getRepository,
+  startBackup,
+  cancelBackup,
+  listBackups,
+  archiveNow,
+};
+type OwnCommands = typeof commands;
+
+declare module "../../../agent/commands/table.js" {
+  interface Commands extends OwnCommands {}
+}
+
+export const code: FeatureCode<BackupCommandNode> = {
+  commands,
+  async start(member) {
+    const node = { ...member, backupAccess: await member.access.backups?.() };
+    const keeper = new BackupKeeper(node);
+    return {
+      node,
+      poll: () => keeper.poll(),
+      pollEveryMs: () => (keeper.isActive ? 1000 : null),
+      findings: () => keeper.findings,
+      gossip() {
+        const backup = keeper.gossip();
+        return backup ? { backup } : {};
+      },
+    };
+  },
+};

@@ -1,0 +1,57 @@
+/** Joins backups to the replicated state. */
+
+import { ConfigError } from "../../../control/config/input.js";
+import type { StateFeature } from "../../../control/features.js";
+import { applyBackupCommand as apply } from "./apply.js";
+import type { BackupPolicy } from "./policy.js";
+import { policySection } from "./policy.js";
+import type { BackupCommand, BackupState } from "./record.js";
+import { backupCommandFields, checkBackupState } from "./record.js";
+import { endsArchiving } from "./shell-commands.js";
+import { backupFindings, backupsView } from "./view.js";
+import type { BackupGossip, BackupsView } from "./view-types.js";
+
+declare module "../../../control/types.js" {
+  interface Entries {
+    readonly backups: BackupCommand;
+  }
+  interface ControlState {
+    /** Absent until backups are first set up. */
+    readonly backups?: BackupState;
+  }
+  interface Gossip {
+    /** Absent unless backups are set up. */
+    readonly backup?: BackupGossip;
+  }
+  interface NodeView {
+    /** Absent unless backups are set up. */
+    readonly backups?: BackupsView;
+  }
+}
+
+declare module "../../../control/config/document.js" {
+  interface ConfigDocument {
+    readonly backup?: BackupPolicy;
+  }
+}
+
+export const backupsState: StateFeature = {
+  entries: {
+    setRepository: { protocol: 3, fields: backupCommandFields.setRepository, apply },
+    startBackupJob: { protocol: 3, fields: backupCommandFields.startBackupJob, apply },
+    finishBackupJob: { protocol: 3, fields: backupCommandFields.finishBackupJob, apply },
+    failBackupJob: { protocol: 3, fields: backupCommandFields.failBackupJob, apply },
+    recordBackupRange: { protocol: 3, fields: backupCommandFields.recordBackupRange, apply },
+  },
+  field: { name: "backups", after: "archive", check: checkBackupState },
+  gossipField: "backup",
+  configSection: policySection,
+  checkConfig({ backups, config }, document) {
+    if (!backups?.repository || !endsArchiving(config?.document ?? {}, document)) return;
+    const hint = 'Keep archive_mode and archive_command as they are, or run "pg_replica backup disable".';
+    throw new ConfigError(["postgresql", "parameters"], "this would end the archiving that backups need", hint);
+  },
+  view: backupsView,
+  findings: backupFindings,
+  hasRepository: ({ backups }) => backups !== undefined,
+};

@@ -1,0 +1,48 @@
+/** The part of the feature that every agent has loaded. */
+
+import { CommandError } from "../../../agent/errors.js";
+import { type AgentFeature, once } from "../../../agent/features.js";
+import { currentHolder, memberById } from "../../../control/membership/members.js";
+import type { ControlState, Member } from "../../../control/types.js";
+import type { PoolerRoles } from "../process/roles.js";
+import type { PoolerLookup } from "../state/rules.js";
+import { withLookupRules } from "../state/rules.js";
+
+declare module "../../../agent/environment.js" {
+  interface FeatureAccess {
+    /** Absent without a server, and in the simulator. */
+    readonly poolerRoles?: () => Promise<PoolerRoles>;
+  }
+}
+
+export const poolerAgent: AgentFeature = {
+  commands: ["pooler", "admitPooler", "configurePooler", "revokePooler", "hasPoolerLookup", "poolerLookups"],
+  load: once(async () => (await import("./running.js")).code),
+  // The role of a recently revoked key can come back with a dump.
+  isInUse: ({ poolerKeys, history }) => poolerKeys !== undefined || history.some(({ kind }) => kind === "poolerKey"),
+  hasLeftovers({ access, lease, server, isServerUp }) {
+    if (access.poolerRoles === undefined || !lease.open || !isServerUp()) return null;
+    const sql = "SELECT 1 FROM pg_roles WHERE starts_with(rolname::text, 'pgreplica_pooler_')";
+    return server.inspect(sql).then((roles) => roles.length > 0);
+  },
+  async generatedConfig(state, ask) {
+    const lookups = await readLookups(state, ask);
+    if (lookups !== null) return { update: (document) => withLookupRules(document, lookups) };
+    const warning = "the primary did not answer, so the rules for poolers were not updated; repeat this command later";
+    return { warnings: (differences) => (differences.some(({ path }) => path.includes("pg_hba")) ? [warning] : []) };
+  },
+};
+
+/** Asks the primary, because a standby may not have a new role yet. Returns null if it does not answer. */
+async function readLookups(
+  state: ControlState,
+  ask: (member: Member, command: string) => Promise<unknown>,
+): Promise<readonly PoolerLookup[] | null> {
+  if (state.poolerKeys === undefined) return [];
+  const holder = memberById(state, currentHolder(state) ?? 0);
+  if (holder === undefined) return null;
+  return ask(holder, "poolerLookups").then(
+    (reply) => reply as PoolerLookup[],
+    (error) => (error instanceof CommandError && error.code === "unknown-command" ? [] : null),
+  );
+}

@@ -1,0 +1,41 @@
+/** The part of the feature that an agent loads at first use. */
+
+import type { FeatureCode } from "../../../agent/features.js";
+import type { NodeWithServer } from "./commands.js";
+import { admitPooler, configurePooler, hasPoolerLookup, pooler, poolerLookups, revokePooler } from "./commands.js";
+import { Poolers } from "./poolers.js";
+
+const commands = { pooler, admitPooler, configurePooler, revokePooler, hasPoolerLookup, poolerLookups };
+type OwnCommands = typeof commands;
+
+declare module "../../../agent/commands/table.js" {
+  interface Commands extends OwnCommands {}
+}
+
+declare module "../../../agent/features.js" {
+  interface Running<Node> {
+    poolersByKey?(): Record<string, string[]>;
+  }
+}
+
+export const code: FeatureCode<NodeWithServer & { readonly poolers: Poolers }> = {
+  commands,
+  async start(member) {
+    const poolerRoles = await member.access.poolerRoles?.();
+    const server = { inspect: member.server.inspect, ...(poolerRoles && { poolerRoles }) };
+    const poolers = new Poolers({ ...member, server });
+    return {
+      node: { server, poolers },
+      drain: poolers,
+      poll: () => poolers.notify(),
+      announced: () => poolers.notify(),
+      check: () => poolers.check(),
+      findings: () => poolers.findings,
+      poolersByKey: () => poolers.byKey(),
+      view() {
+        const connected = poolers.connected();
+        return connected.length > 0 ? { poolers: connected } : {};
+      },
+    };
+  },
+};

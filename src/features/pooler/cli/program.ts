@@ -1,0 +1,67 @@
+/** The subcommands of `pgbouncer`. */
+
+import type { Command } from "commander";
+import type { TargetOptions } from "../../../cli/client/agent-client.js";
+import type { Terminal } from "../../../cli/output/terminal.js";
+import { agentOf, withTarget } from "../../../cli/program/options.js";
+import { collectList, keywordOption, seconds, wholeNumber } from "../../../cli/program/values.js";
+import type { ControlState } from "../../../control/types.js";
+import type { CliPart } from "../../feature.js";
+import { poolerKeyId } from "../state/keys.js";
+import type { GenerateOptions } from "./generate.js";
+
+export const cli: CliPart = {
+  commands: { routing: addPgbouncerCommands },
+  list: ({ poolers }) => poolers && { data: { poolers }, lines: [`Poolers: ${poolers.join(", ")}`] },
+  describeForceQuorum: describePoolerKeys,
+};
+
+function addPgbouncerCommands(program: Command, terminal: Terminal): void {
+  const pgbouncer = program.command("pgbouncer").description("set up a PgBouncer that hides switchovers from clients");
+  withTarget(pgbouncer.command("generate", { isDefault: true }))
+    .description("write the configuration and systemd units (default)")
+    .requiredOption("--directory <directory>", "directory for the pooler's files")
+    .requiredOption("-U, --user <roles...>", "roles that may connect through the pooler", collectList)
+    .option("--bind <address>", "address on which PgBouncer listens", (text) => collectList(text).join(), "127.0.0.1")
+    .option("--port <port>", "port on which PgBouncer listens", wholeNumber(1, 65535), 6432)
+    .addOption(keywordOption("--pool-mode <mode>", "pooling mode", ["transaction", "session"]))
+    .option(
+      "--socket-timeout <seconds>",
+      "give up on a silent client or server after this time, even if it is only slow (default: never)",
+      seconds(0, 32_767),
+    )
+    .option("--cert <file>", "certificate that PgBouncer shows to clients (default: self-signed)")
+    .option("--key <file>", "private key for --cert")
+    .option("--server-ca <file>", "require TLS to PostgreSQL, and verify the servers with this CA certificate")
+    .option("--cacert <file>", "CA certificate of the nodes' HTTPS endpoints")
+    .action(async (flags: TargetOptions & GenerateOptions) =>
+      (await import("./generate.js")).runGenerate(await agentOf(flags), flags, terminal),
+    );
+  pgbouncer
+    .command("follow")
+    .description("keep the PgBouncer on this host pointed at the primary; runs until stopped")
+    .requiredOption("--directory <directory>", "directory with the pooler's files")
+    .action(async ({ directory }: { readonly directory: string }) =>
+      (await import("./follow.js")).runFollow(directory, terminal),
+    );
+  withTarget(
+    pgbouncer.command("revoke <id>").description("revoke a pooler key, and end the access of its poolers"),
+  ).action(async (id: string, flags: TargetOptions) =>
+    terminal.print(await (await agentOf(flags)).call("revokePooler", { id })),
+  );
+  pgbouncer.addHelpText(
+    "after",
+    '\nFor the options, run "pg_replica pgbouncer generate --help".' +
+      "\nExample: pg_replica pgbouncer --directory /var/lib/postgresql/pooler --user app",
+  );
+}
+
+export function describePoolerKeys({ poolerKeys = [] }: ControlState, areRevoked: boolean): string[] {
+  if (poolerKeys.length === 0) return [];
+  const ids = poolerKeys.map(poolerKeyId).join(", ");
+  if (areRevoked) return [`These pooler keys will be revoked, and their poolers will stop: ${ids}.`];
+  return [
+    `These pooler keys stay valid, although this node may have missed a revocation: ${ids}.`,
+    "If one of them had been revoked, add --revoke-pooler-keys.",
+  ];
+}

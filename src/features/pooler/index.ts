@@ -1,0 +1,25 @@
+/** PgBouncers that follow the primary, and hide switchovers from their clients (docs/setup/pgbouncer.md). */
+
+import type { Feature } from "../feature.js";
+import { poolerAgent } from "./agent/feature.js";
+import { poolerState } from "./state/feature.js";
+
+export const pooler: Feature = {
+  state: poolerState,
+  agent: poolerAgent,
+  adapter: ({ server: { sql } }) =>
+    sql ? { poolerRoles: async () => new (await import("./process/roles.js")).PoolerRoles(sql) } : {},
+  http: {
+    routes: [
+      {
+        method: "POST",
+        path: "/pooler",
+        caller: "httpPooler",
+        unauthorized: ["not-authenticated", "revoked-key"],
+        answer: async (...args) => (await import("./http/routes.js")).answerPooler(...args),
+      },
+    ],
+    cards: ({ poolers = [], poolerKeyCount = 0 }) => ({ poolers: { connected: poolers, keys: poolerKeyCount } }),
+  },
+  cli: () => import("./cli/program.js"),
+};

@@ -1,0 +1,31 @@
+/** Joins poolers to the replicated state. */
+
+import type { StateFeature } from "../../../control/features.js";
+import * as c from "../../../control/values/check.js";
+import { setPoolerKey } from "./keys.js";
+
+declare module "../../../control/types.js" {
+  interface Entries {
+    readonly pooler: { readonly type: "poolerKey"; readonly digest: string; readonly valid: boolean };
+  }
+  interface ControlState {
+    /** SHA-256 digests of the poolers' keys; absent if there are none. */
+    readonly poolerKeys?: readonly string[];
+  }
+  interface NodeView {
+    /** The poolers connected to this node; absent if there are none. */
+    readonly poolers?: readonly string[];
+    /** The number of registered pooler keys; absent if there are none. */
+    readonly poolerKeyCount?: number;
+  }
+}
+
+export const poolerState: StateFeature = {
+  entries: { poolerKey: { protocol: 2, fields: { digest: c.name, valid: c.boolean }, apply: setPoolerKey } },
+  field: { name: "poolerKeys", after: "limitsLagByTime", check: c.list(c.name) },
+  afterForceQuorum(state, revokesKeys) {
+    const { poolerKeys: _, ...withoutKeys } = state;
+    return revokesKeys ? withoutKeys : state;
+  },
+  view: ({ poolerKeys }) => (poolerKeys ? { poolerKeyCount: poolerKeys.length } : {}),
+};

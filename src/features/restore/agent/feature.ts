@@ -1,0 +1,17 @@
+/** The part of the feature that every agent has loaded. */
+
+import { type AgentFeature, once } from "../../../agent/features.js";
+import type { PlanRestore } from "./commands.js";
+
+declare module "../../../agent/environment.js" {
+  interface FeatureAccess {
+    /** Absent on a witness. */
+    readonly planRestore?: PlanRestore;
+  }
+}
+
+export const restoreAgent: AgentFeature = {
+  commands: ["planRestore", "archiveWal", "ownRoles"],
+  operation: "restore",
+  load: once(async () => (await import("./running.js")).code),
+};

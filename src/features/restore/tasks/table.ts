@@ -1,0 +1,11 @@
+/** The tasks of a restore. */
+import { planClusterRestore, restore } from "./steps.js";
+
+export const tasks = { planClusterRestore };
+export const stepTasks = { restore };
+
+type OwnTasks = typeof tasks;
+
+declare module "../../../agent/process/tasks/table.js" {
+  interface Tasks extends OwnTasks {}
+}

@@ -1,0 +1,47 @@
+/** The part of the feature that an agent loads at first use. */
+
+import type { FeatureCode } from "../../../agent/features.js";
+import type { RotationNode } from "./commands.js";
+import {
+  confirmRotation,
+  dismissRotation,
+  newCredentials,
+  roleVerifiers,
+  rotationStatus,
+  rotationStep,
+  secretInUse,
+} from "./commands.js";
+import { CredentialKeeper } from "./keeper.js";
+import { rotation } from "./steps.js";
+
+const commands = {
+  rotationStatus,
+  rotationStep,
+  confirmRotation,
+  dismissRotation,
+  newCredentials,
+  secretInUse,
+  roleVerifiers,
+};
+type OwnCommands = typeof commands;
+
+declare module "../../../agent/commands/table.js" {
+  interface Commands extends OwnCommands {}
+}
+
+export const code: FeatureCode<RotationNode> = {
+  commands,
+  steps: rotation,
+  async start(member) {
+    const { access, features } = member;
+    const store = await access.credentials?.open();
+    const credentials = () => (store && access.credentials?.areOwn() ? store : null);
+    const keeper = new CredentialKeeper({ ...member, credentials, view: () => member.view() });
+    const byKey = () => features.running.find((one) => one.poolersByKey)?.poolersByKey?.() ?? {};
+    return {
+      node: { ...member, credentials, credentialKeeper: keeper, poolers: { byKey } },
+      poll: () => keeper.poll(),
+      pollEveryMs: () => (keeper.isActive ? 500 : null),
+    };
+  },
+};

@@ -1,0 +1,44 @@
+/** Joins rotations to the replicated state. */
+
+import { accept } from "../../../control/consensus/outcome.js";
+import type { StateFeature } from "../../../control/features.js";
+import { checkStepId } from "../../../control/operations/record.js";
+import * as c from "../../../control/values/check.js";
+import { afterRemoval, dismissRotation, rotationProgress, withNodeEnrolled, withRemovedNode } from "./apply.js";
+import { credentialFindings } from "./findings.js";
+import { rotation } from "./operation.js";
+import type { CredentialCommand, CredentialRecord } from "./record.js";
+import { checkCredentialRecord } from "./record.js";
+
+declare module "../../../control/types.js" {
+  interface Entries {
+    readonly rotation: CredentialCommand;
+  }
+  interface ControlState {
+    readonly credentials?: CredentialRecord;
+  }
+  interface NodeView {
+    readonly credentials?: CredentialRecord;
+  }
+}
+
+export const rotationState: StateFeature = {
+  entries: {
+    exposeCredentials: {
+      protocol: 3,
+      fields: { id: c.integer(1), name: c.name },
+      apply: (state, command) => accept(withRemovedNode(state, command)),
+    },
+    rotationProgress: { protocol: 3, fields: { step: checkStepId }, apply: rotationProgress },
+    dismissRotation: { protocol: 3, fields: { requestedBy: c.text }, apply: dismissRotation },
+  },
+  field: { name: "credentials", after: "operations", check: checkCredentialRecord },
+  operations: { rotation },
+  afterEntry(before, command, applied) {
+    if (command.type === "removeMember") return afterRemoval(before, command, applied);
+    if (command.type !== "claimJoinToken" || applied.state === before) return applied;
+    return { ...applied, state: withNodeEnrolled(applied.state, command.node) };
+  },
+  view: ({ credentials }) => (credentials ? { credentials } : {}),
+  findings: credentialFindings,
+};

@@ -1,0 +1,17 @@
+/** The part of the feature that every agent has loaded. */
+
+import { type AgentFeature, once } from "../../../agent/features.js";
+import type { UpgradeAccess } from "./commands.js";
+
+declare module "../../../agent/environment.js" {
+  interface FeatureAccess {
+    /** Absent on a witness. */
+    readonly upgrade?: () => Promise<UpgradeAccess>;
+  }
+}
+
+export const upgradeAgent: AgentFeature = {
+  commands: ["checkUpgrade", "upgradeParcel"],
+  operation: "majorUpgrade",
+  load: once(async () => (await import("./running.js")).code),
+};

@@ -1,0 +1,16 @@
+/** Major upgrades of PostgreSQL (docs/internals/major-upgrade.md). */
+
+import type { Feature } from "../feature.js";
+import { upgradeAgent } from "./agent/feature.js";
+import { majorUpgrade } from "./state/operation.js";
+
+export const upgrade: Feature = {
+  state: { operations: { majorUpgrade } },
+  agent: upgradeAgent,
+  adapter({ agent: { config }, runTask }) {
+    if (config().kind === "witness") return {};
+    return { upgrade: async () => (await import("./process/access.js")).upgradeAccess(config, runTask) };
+  },
+  tasks: () => import("./tasks/table.js"),
+  cli: () => import("./cli/program.js"),
+};

@@ -1,0 +1,44 @@
+/** What an optional feature adds to the HTTP endpoint. */
+import type { NodeView } from "../control/types.js";
+import { Seam } from "../control/values/seam.js";
+import type { HttpCallerKind, RunCommand } from "./commands.js";
+import type { Reply } from "./responses.js";
+
+export interface Metric {
+  readonly name: string;
+  readonly help: string;
+  /** Returns null if the value is unknown, which omits the sample. */
+  readonly value: (view: NodeView) => number | null;
+}
+
+/** A request that carries a key of its own instead of the token. The command that it runs checks that key. */
+export interface KeyedRoute {
+  readonly method: string;
+  readonly path: string;
+  readonly caller: HttpCallerKind;
+  /** The error codes that mean a wrong key. */
+  readonly unauthorized: readonly string[];
+  answer(request: Request, options: { readonly command: RunCommand }): Promise<Reply>;
+}
+
+/** What the status page needs for its optional cards. */
+export interface PageCards {
+  readonly poolers?: { readonly connected: readonly string[]; readonly keys: number };
+  /** Absent unless backups are set up. */
+  readonly backups?: {
+    readonly lastBackup: { readonly atMs: number } | null;
+    readonly lastVerification: { readonly atMs: number } | null;
+    readonly recoverable: { readonly fromMs: number; readonly untilMs: number } | null;
+    readonly running: { readonly kind: string; readonly percent: number | null } | null;
+    readonly failures: readonly unknown[];
+    readonly overdue: readonly string[];
+  };
+}
+
+export interface HttpFeature {
+  readonly metrics?: readonly Metric[];
+  readonly routes?: readonly KeyedRoute[];
+  cards?(view: NodeView): PageCards;
+}
+
+export const httpFeatures = new Seam<HttpFeature>();
