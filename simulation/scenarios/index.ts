@@ -47,7 +47,7 @@ import {
   restartWithOutdatedSet,
   standbyOutsideSet,
 } from "./quorum.js";
-import { interruptedReinit } from "./reinit.js";
+import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
 import { novoteTakenBack, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
@@ -121,6 +121,7 @@ export const scenarios: readonly Scenario[] = [
   missedValidation,
   crashBeforeReload,
   interruptedReinit,
+  reinitDuringClaim,
   archiveAheadOfSuccessor,
   consumerAheadOfSuccessor,
   standbysApart,

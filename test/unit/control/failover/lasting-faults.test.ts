@@ -194,6 +194,16 @@ describe("Raft leadership", () => {
     assert.equal(stuck({ ...both, 4: { unheard: [1, 5] } }), "transfer to 2");
   });
 
+  test("stays while commits wait, until the leader has also had five leases to reduce the set", () => {
+    const blockedFor = (ms: number) =>
+      decide(quorumCluster(five, 2), {
+        gossip: heard({ 2: { unheard: [] }, 3: {}, 4: {} }),
+        unsyncedSinceMs: new Map([2, 3, 4, 5].map((id) => [id, now - ms])),
+      });
+    assert.match(blockedFor(17_000), /^commits wait/);
+    assert.equal(blockedFor(17_001), "transfer to 2");
+  });
+
   test("stays if no voter is known to hear the missing nodes", () => {
     assert.match(stuck({ 2: { unheard: [1, 5] }, 4: { unheard: [1, 5] } }), /^no new primary yet/);
     assert.match(stuck({ 2: {}, 4: {} }), /^no new primary yet/);
@@ -268,6 +278,13 @@ describe("doctor's verdict", () => {
     const refused = { findings: [blocking(["replication"], 2)] };
     assert.equal(verdict([{}, refused, refused, refused], quorum(2, 1, 2, 3, 4, 5)), "c,d,e");
     assert.equal(verdict([broken, {}, {}, {}], quorum(2, 1, 2, 3, 4, 5)), "c,d,e");
+  });
+
+  test("fails if a quorum rule would wait for a standby outside the set that cannot follow", () => {
+    const standbys = [{}, { findings: [blocking(["replication"], 2)] }];
+    const ruled = { ...quorum(1, 1, 2), policies: { quorum: { second_site: "preferred" } } } as const;
+    assert.equal(verdict(standbys, quorum(1, 1, 2)), "b");
+    assert.match(verdict(standbys, ruled), /too few standbys could replicate from b/);
   });
 
   test("applies the quorum rules to the new primary", () => {

@@ -461,6 +461,18 @@ test("live standbys leave after five leases without WAL, if another streams and 
   assert.equal(wants(quorumCluster(["a", "b", "c", "d", "e"], 2), stalled(3, 4, 5)), null);
 });
 
+test("before a promoted node opens, live standbys leave after two leases without WAL, so that it opens in time", () => {
+  const cluster = quorumCluster(["a", "b", "c", "d", "w"], 2);
+  const stalledFor = (ms: number) => wants(cluster, { unsyncedSinceMs: new Map([3, 4].map((id) => [id, now - ms])) });
+  assert.equal(stalledFor(2001), null);
+  cluster.begin();
+  const token = cluster.promote(2, cluster.first);
+  cluster.grant();
+  cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/300" });
+  assert.equal(stalledFor(2000), null);
+  assert.deepEqual(stalledFor(2001), [[1, 2], 1]);
+});
+
 test("the set does not change while the primary is unresponsive, because it could not prove the new one", () => {
   const cluster = quorumCluster(["a", "b", "w"]);
   const primary = (unresponsive: boolean) => new Map([[1, { receivedAtMs: now, gossip: gossip(1, { unresponsive }) }]]);
