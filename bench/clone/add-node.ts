@@ -74,7 +74,7 @@ async function addNode(cluster: DemoCluster): Promise<Added> {
 
 async function takeAway(cluster: DemoCluster): Promise<void> {
   await cluster.run(["remove", "b", "--yes", "--socket", cluster.node("a").socketPath]);
-  await cluster.node("b").stopHost();
+  await cluster.node("b").stopService();
   await cluster.node("b").wipe();
 }
 

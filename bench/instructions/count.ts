@@ -59,7 +59,7 @@ async function count(
   await cluster.start();
   await runTool("pgbench", ["-iq", cluster.nodeConnectionString("a")]);
   await ask(cluster, "a", "CREATE TABLE single (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, at timestamptz)");
-  await node.stopHost();
+  await node.stopService();
   await node.killHost();
   if (stockStandbys !== null) rmSync(join(node.pgdata, "standby.signal"), { force: true });
   startUnderCallgrind(node, stockStandbys === null ? [] : ["-c", "shared_preload_libraries="]);

@@ -60,7 +60,7 @@ export class OverheadServer {
 
   async stop(): Promise<void> {
     if (this.#variant === "stock") await this.#stock.stop();
-    else await this.#node.stopHost();
+    else await this.#node.stopService();
     // An agent outlives its server until the next agent replaces it, and the stock server starts none.
     await this.#node.killHost();
     this.#variant = null;

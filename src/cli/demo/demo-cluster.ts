@@ -76,6 +76,7 @@ type StopMode = "fast" | "immediate";
 const startDeadlineMs = 60_000;
 const fastStopMs = 30_000;
 const stopDeadlineMs = 40_000;
+const handOverMs = 5000;
 const pollMs = 50;
 
 export class DemoNode {
@@ -163,8 +164,18 @@ export class DemoNode {
     await rm(this.pgdata, { recursive: true, force: true });
   }
 
-  /** Demo data is disposable, so a fast shutdown that hangs becomes an immediate one. */
-  async stopHost(mode: StopMode = "fast"): Promise<void> {
+  /** Shuts the host down. Its agent has time to hand over, and is gone when this resolves. */
+  async stopHost(): Promise<void> {
+    await this.stopService();
+    await missingAfter(handOverMs, pollMs, () => this.agentPid() === null);
+    await this.killHost();
+  }
+
+  /**
+   * Stops the supervisor and the server. The agent outlives them: briefly, or for longer if its vote is needed.
+   * Demo data is disposable, so a fast shutdown that hangs becomes an immediate one.
+   */
+  async stopService(mode: StopMode = "fast"): Promise<void> {
     const supervisor = this.#supervisor;
     if (supervisor === null) return;
     supervisor.kill(mode === "fast" ? "SIGTERM" : "SIGQUIT");
@@ -306,7 +317,7 @@ export class DemoCluster {
     for (const { pid } of this.#children) {
       if (pid !== undefined && !supervisors.includes(pid)) endAtOnce(-pid);
     }
-    const results = await Promise.allSettled(this.nodes.map((node) => node.stopHost(mode)));
+    const results = await Promise.allSettled(this.nodes.map((node) => node.stopService(mode)));
     // Kill whatever remains, such as a paused agent or a stuck server.
     for (const node of this.nodes) await node.killHost();
     const failed = results.filter((result) => result.status === "rejected");

@@ -109,7 +109,7 @@ export class BadNode extends DemoNode {
   }
 
   async stop(): Promise<void> {
-    await this.stopHost();
+    await this.stopService();
     const agents = [...this.log().matchAll(/agent started with PID (\d+)/g)].map(([, pid]) => Number(pid));
     const haveEnded = () => {
       // An agent keeps running while the others need its vote for a majority.

@@ -26,8 +26,6 @@ scenario("--revoke-pooler-keys revokes a key whose revocation the survivor misse
   await waitFor("the role to be replicated", hasRole, 30_000);
   await cluster.waitForHealthy();
   await survivor.stopHost();
-  // An agent outlives its server for a moment, and would receive the revocation.
-  await waitFor("the survivor's agent to exit", () => survivor.agentPid() === null);
   assert.equal((await pgReplica(cluster, "a", "pgbouncer", "revoke", poolerKeyId(digest))).code, 0);
   await Promise.all(["a", "b"].map((name) => cluster.node(name).killHost()));
 

@@ -81,7 +81,7 @@ scenario(
   "a node with configuration files outside its data directory falls back after a failed start, and recovers",
   async (cluster) => {
     const node = cluster.node("b");
-    await node.stopHost();
+    await node.stopService();
     await mkdir(etc());
     own(etc());
     const files = [

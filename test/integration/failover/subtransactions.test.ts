@@ -20,7 +20,7 @@ scenario("a standby that starts while a transaction has many subtransactions fol
   const standby = cluster.node(names(cluster).find((name) => name !== primary) ?? "");
   await withClient(serverConfig(cluster, cluster.node(primary)), async (client) => {
     await checkpointWithSubtransactions(cluster, client, [primary, standby.name]);
-    await standby.stopHost();
+    await standby.stopService();
     standby.startHost();
     await waitFor(
       `${standby.name} to stream from ${primary}`,
@@ -63,7 +63,7 @@ scenario("a standby that rejects connections leaves a replaced primary and follo
   const log = await watchLog(cluster, standby.name);
   await withClient(serverConfig(cluster, old), async (client) => {
     await checkpointWithSubtransactions(cluster, client, [old.name, standby.name]);
-    await standby.stopHost();
+    await standby.stopService();
     standby.startHost();
     await waitFor(
       `${standby.name} to follow ${old.name} again`,

@@ -89,7 +89,7 @@ underLoad("add_node() and add admit running servers, and remove --force removes 
     await addNode(cluster, dsn("c")),
     /node "b" is already running at 127\.0\.0\.1:\d+ \| Give the new server another pg_replica\.node_id/,
   );
-  await c.stopHost();
+  await c.stopService();
   await startUnjoined(cluster, "c");
   const dry = await pgReplica(cluster, "b", "add", dsn("c"), "--dry-run");
   assert.match(dry.out, /^would do: add node c \(host=127\.0\.0\.1 .*\) to cluster [0-9a-f-]+$/, dry.err);

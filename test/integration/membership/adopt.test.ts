@@ -191,7 +191,7 @@ test("a running database and its standby are adopted in place, and only after co
 
   // A removed node can be adopted again, with a new identity.
   await cluster.run(["remove", "b", "--yes", "--socket", a.socketPath]);
-  await b.stopHost();
+  await b.stopService();
   const back = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--yes");
   assert.equal(back.code, 0, back.text);
   assert.match(back.text, /pg_replica \(of node b, member 2\) is removed: this node joins as a new member/);

@@ -104,7 +104,7 @@ underLoad(
     assert.equal(running.code, 2, running.text);
     assert.match(running.text, /a server is running in .*\nhint: Stop the server and its service/);
 
-    await node.stopHost();
+    await node.stopService();
     const alive = await forceQuorum(cluster, survivor, "--yes");
     assert.equal(alive.code, 2, alive.text);
     assert.match(alive.text, /and this node are a majority of 3 voters: the quorum is not lost/);
@@ -137,7 +137,7 @@ underLoad(
       async () => /force-quorum was interrupted while updating .*run it again/.test(await node.logTail(60)),
       deadlineMs,
     );
-    await node.stopHost();
+    await node.stopService();
     const wouldFinish = await forceQuorum(cluster, survivor, "--dry-run");
     assert.match(wouldFinish.text, /would do: finish an interrupted run/);
     const done = await forceQuorum(cluster, survivor, "--yes");
@@ -172,7 +172,7 @@ underLoad(
     for (const name of [other, before.primary]) {
       const { acknowledged } = load.session(name);
       assert.deepEqual(acknowledged.filter(({ sentMs }) => sentMs >= backMs).length, 0, `${name} took a write`);
-      await cluster.node(name).stopHost();
+      await cluster.node(name).stopService();
       const refused = await forceQuorum(cluster, name, "--yes");
       assert.equal(refused.code, 2, refused.text);
       assert.match(refused.text, /replaced with cluster .* using force-quorum.*\nhint: Join that cluster/);

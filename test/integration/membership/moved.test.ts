@@ -7,7 +7,6 @@ import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
-import { isLocked } from "../../../src/storage/index.js";
 import { runTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
@@ -132,7 +131,6 @@ scenario(
     for (const { name } of cluster.nodes) await waitFor(`${name} to have the row`, () => hasRow(name), deadlineMs);
     await Promise.all(cluster.nodes.map((node) => node.stopHost()));
     for (const node of cluster.nodes) {
-      await waitFor("the agent to exit", async () => !(await isLocked(join(node.pgdata, "pg_replica"))), deadlineMs);
       execFileSync("cp", ["-a", node.pgdata, `${node.pgdata}.copy`]);
       await node.wipe();
       await rename(`${node.pgdata}.copy`, node.pgdata);

@@ -167,7 +167,7 @@ scenario("a backup restored beside its cluster is not overwritten by that cluste
   const [a, b] = [cluster.node("a"), cluster.node("b")];
   const removed = await pgReplica(cluster, "a", "remove", "b", "--yes");
   assert.equal(removed.code, 0, removed.err);
-  await b.stopHost();
+  await b.stopService();
   await ask(cluster, "a", "INSERT INTO kept VALUES (-1)");
   await restoreAlone(cluster, b);
   // What the backup has of the first node's configuration leads to the living cluster.
@@ -207,7 +207,7 @@ scenario("a cluster is restored from a backup, with a new cluster ID", async (cl
   const [a, b] = [cluster.node("a"), cluster.node("b")];
   const before = await a.view();
   await ask(cluster, "a", "INSERT INTO kept VALUES (-1)");
-  await Promise.all([a, b].map((node) => node.stopHost()));
+  await Promise.all([a, b].map((node) => node.stopService()));
   await b.wipe();
   await restoreAlone(cluster, a);
   writeNodeConfiguration(a.pgdata, { "pg_replica.bootstrap": "on" });

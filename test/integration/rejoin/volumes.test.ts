@@ -79,7 +79,7 @@ scenario("a primary that loses a tablespace hands over to the only standby that 
   }
   await ask(cluster, "a", "CHECKPOINT");
 
-  await b.stopHost();
+  await b.stopService();
   unmount(b);
   b.startHost();
   await ask(cluster, "a", "INSERT INTO cold VALUES (1001)");
@@ -122,7 +122,7 @@ scenario(
 
     for (const removesDirectory of [false, true]) {
       const before = await memberId();
-      await a.stopHost();
+      await a.stopService();
       const paths = removesDirectory ? [a.pgdata] : readdirSync(a.pgdata).map((name) => join(a.pgdata, name));
       for (const path of paths) rmSync(path, { recursive: true, maxRetries: 5 });
       const log = await watchLog(cluster, "a");

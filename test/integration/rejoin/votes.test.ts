@@ -222,7 +222,7 @@ underLoad("writes continue while invalid settings keep both standbys from starti
   for (const [name, mistake] of mistakes) {
     const path = join(cluster.node(name).pgdata, "postgresql.conf");
     writeFileSync(path, readFileSync(path, "utf8").replace(`${mistake}\n`, ""));
-    await cluster.node(name).stopHost();
+    await cluster.node(name).stopService();
     cluster.node(name).startHost();
     // One at a time: without both votes, the primary can lose its lease.
     await cluster.waitForHealthy(deadlineMs, [before.primary, name]);

@@ -33,7 +33,7 @@ async function stopAndClaim(cluster: DemoCluster): Promise<{ node: DemoNode; not
   const node = cluster.node((await standing(cluster)).primary);
   const readNote = () => readFileSync(stateFile(node, "restart.json"), "utf8");
   await pause(cluster, node.name);
-  await node.stopHost();
+  await node.stopService();
   await waitFor("the shutdown to be recorded", () => readNote().includes("shutdownLsn"), deadlineMs);
   const note = readNote();
   await cluster.run(["prepare", "-D", node.pgdata]);
@@ -68,7 +68,7 @@ scenario("a restart in place drains, and a long transaction cancels it unless it
 
 scenario("a paused cluster keeps unlogged rows when the primary is stopped last", async (cluster) => {
   await pause(cluster, "a");
-  for (const name of ["b", "c", "a"]) await cluster.node(name).stopHost();
+  for (const name of ["b", "c", "a"]) await cluster.node(name).stopService();
   for (const node of cluster.nodes) node.startHost();
   await cluster.waitForHealthy(deadlineMs);
   assert.equal(await unloggedRows(cluster, "a"), 1000);

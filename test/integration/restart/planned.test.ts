@@ -116,12 +116,12 @@ scenario("the primary writes and restarts while both standbys are stopped for ma
       deadlineMs,
     );
   await succeed(cluster, "maintenance", "on", "b", "--yes");
-  await cluster.node("b").stopHost();
+  await cluster.node("b").stopService();
   await expectVoters("a,c");
   assert.match(await succeed(cluster, "maintenance", "on", "c", "--yes"), /a becomes the only voter/);
-  await cluster.node("c").stopHost();
+  await cluster.node("c").stopService();
   await expectVoters("a");
-  await cluster.node("a").stopHost();
+  await cluster.node("a").stopService();
   cluster.node("a").startHost();
   await cluster.waitForPrimary(["a"]);
   await ask(cluster, "a", "INSERT INTO scratch VALUES (0)");

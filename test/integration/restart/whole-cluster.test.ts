@@ -43,7 +43,7 @@ async function restart(
 }
 
 async function stopAtOnce(cluster: DemoCluster): Promise<void> {
-  await Promise.all(cluster.nodes.map((node) => node.stopHost()));
+  await Promise.all(cluster.nodes.map((node) => node.stopService()));
 }
 
 scenario("no row is lost if the primary is stopped last and started first", async (cluster) => {
@@ -51,7 +51,7 @@ scenario("no row is lost if the primary is stopped last and started first", asyn
     cluster,
     "none",
     async (before) => {
-      for (const name of [...standbysOf(cluster, before), before.primary]) await cluster.node(name).stopHost();
+      for (const name of [...standbysOf(cluster, before), before.primary]) await cluster.node(name).stopService();
     },
     async (before) => {
       for (const name of [before.primary, ...standbysOf(cluster, before)]) cluster.node(name).startHost();
@@ -64,7 +64,7 @@ scenario("no row is lost if the primary is stopped first and started first", asy
     cluster,
     "none",
     async (before) => {
-      for (const name of [before.primary, ...standbysOf(cluster, before)]) await cluster.node(name).stopHost();
+      for (const name of [before.primary, ...standbysOf(cluster, before)]) await cluster.node(name).stopService();
     },
     async (before) => {
       for (const name of [before.primary, ...standbysOf(cluster, before)]) cluster.node(name).startHost();
@@ -124,7 +124,7 @@ scenario("a primary that is restarted without pg_replica does not become a secon
       },
       60_000,
     );
-  await node.stopHost();
+  await node.stopService();
   appendFileSync(join(node.pgdata, "postgresql.conf"), "shared_preload_libraries = ''\n");
   await standing(
     cluster,
@@ -142,7 +142,7 @@ scenario("a primary that is restarted without pg_replica does not become a secon
   await isPlainStandby();
   await waitForText(log, /warning: shared_preload_libraries does not name pg_replica/);
   await configure(cluster, [primary], { shared_preload_libraries: "pg_replica" });
-  await node.stopHost();
+  await node.stopService();
   node.startHost();
   await cluster.waitForHealthy(60_000);
 });

@@ -70,7 +70,7 @@ scenario(
     );
 
     // West makes a commit that east never receives, and is then lost.
-    await east.node("a").stopHost();
+    await east.node("a").stopService();
     await ask(west, "x", "INSERT INTO t VALUES ('lost')");
     await Promise.all(west.nodes.map((node) => node.killHost()));
     east.node("a").startHost();

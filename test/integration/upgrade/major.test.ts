@@ -86,7 +86,7 @@ stage(
     await ask(cluster, "a", "CREATE EXTENSION pg_stat_statements");
     await ask(cluster, "a", "CREATE SUBSCRIPTION disabled CONNECTION '' PUBLICATION p WITH (connect = false)");
     const b = cluster.node("b");
-    await b.stopHost();
+    await b.stopService();
     renameSync(join(b.pgdata, "pg_wal"), `${b.pgdata}-wal`);
     symlinkSync(`${b.pgdata}-wal`, join(b.pgdata, "pg_wal"));
     b.startHost();

@@ -71,7 +71,7 @@ export function testUpgradeFrom(previous: Release): Scenarios {
     await previous.prepare?.(cluster);
     load = await Load.start(cluster);
     await installation("b").install(currentBuild);
-    await cluster.node("b").stopHost();
+    await cluster.node("b").stopService();
     cluster.node("b").startHost();
     await waitForUpgraded(cluster, previous, ["b"]);
   });

@@ -70,7 +70,7 @@ scenario("an agent directory that another build has left behind is ignored", asy
 scenario("a running supervise starts the server again after a downgrade has removed the launcher", async (cluster) => {
   const node = cluster.node("a");
   await installation.install(currentBuild);
-  await node.stopHost();
+  await node.stopService();
   node.startHost();
   await cluster.waitForPrimary(["a"]);
   await rm(join(share, "launcher.cjs"));
