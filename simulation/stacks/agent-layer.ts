@@ -10,7 +10,7 @@ import type { AppMessage } from "../../src/transport/types.js";
 import { checkExitNotice, checkPledgeIsDurable, checkRelease } from "../checks/cluster/agents.js";
 import { Checker } from "../checks/cluster/checker.js";
 import { whyNotConverged } from "../checks/cluster/configuration.js";
-import { whyNotRecovered } from "../checks/cluster/recovery.js";
+import { whyNotRecovered, whyRoleIsNotShown } from "../checks/cluster/recovery.js";
 import { whyVoteIsMissing } from "../checks/cluster/votes.js";
 import type { Scope } from "../engine/scope.js";
 import { Violation } from "../engine/violation.js";
@@ -301,7 +301,8 @@ export class AgentLayer implements Layer, AgentRunner {
       this.checker.waits.whyNotRecovered() ??
       this.checker.backups.whyNotRecovered() ??
       whyNotConverged(this.cluster, this.#configChanges.acknowledged) ??
-      this.checker.retention.whyNotRecovered()
+      this.checker.retention.whyNotRecovered() ??
+      whyRoleIsNotShown(this.cluster)
     );
   }
 

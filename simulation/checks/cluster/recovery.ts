@@ -83,16 +83,25 @@ function isSameState(state: ControlState, truth: ControlState): boolean {
   return true;
 }
 
-/** Every agent must hold the committed state. A data node must show its true role and have passed it to `on_role_change`. */
+/** Every agent must hold the committed state. A data node must have passed its true role to `on_role_change`. */
 function agentProblem({ truth, processes }: Cluster): string | null {
   for (const { id, kind } of truth.members) {
     const process = processes[id];
     if (!process || !isSameState(process.state, truth)) return `node ${id} has a different state`;
     const { announcedRole } = process.host;
     const role = currentHolder(truth) === id ? "primary" : "standby";
-    const shown = process.agent.view().self.role;
-    if (kind === "witness" || (shown === role && announcedRole === role)) continue;
-    return `node ${id} is a ${role}, but shows "${shown}" and last announced "${announcedRole}"`;
+    if (kind !== "witness" && announcedRole !== role)
+      return `node ${id} is a ${role}, but last announced "${announcedRole}"`;
+  }
+  return null;
+}
+
+/** A data node must show its true role. Views are costly to build, so ask this last. */
+export function whyRoleIsNotShown({ truth, processes }: Cluster): string | null {
+  for (const { id, kind } of truth.members) {
+    const role = currentHolder(truth) === id ? "primary" : "standby";
+    const shown = processes[id]?.agent.view().self.role;
+    if (kind !== "witness" && shown !== role) return `node ${id} is a ${role}, but shows "${shown}"`;
   }
   return null;
 }

@@ -56,7 +56,8 @@ export class Held {
   }
 
   stateChanged(): void {
-    this.#wake.abort();
+    // Without a reason, every call would create an exception with a stack trace.
+    this.#wake.abort("changed");
   }
 
   /** Resolves when this agent should exit. */

@@ -449,9 +449,11 @@ function toBytes(value: unknown): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(value));
 }
 
+const utf8 = new TextDecoder("utf-8", { fatal: true });
+
 function fromBytes(data: Uint8Array, code: "bad-command" | "bad-state"): unknown {
   try {
-    return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(data));
+    return JSON.parse(utf8.decode(data));
   } catch (error) {
     const why = describeError(error);
     throw new ControlError(code, `${data.length} bytes are not JSON: ${why}`);
