@@ -11,7 +11,8 @@ export interface Width {
 /** Resolves after a while, with the number of cores that were idle, or ran background work, on average meanwhile. */
 export type WatchIdleCores = () => Promise<number>;
 
-const watchMs = 2500;
+/** A place stays empty for this long after each file, and a third of the files take less than ten seconds. */
+const watchMs = 1000;
 const neededCores = 0.6;
 
 export const watchIdleCores: WatchIdleCores = async () => {

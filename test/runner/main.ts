@@ -52,7 +52,8 @@ async function runAll(jobs: readonly Job[], concurrency: number | undefined): Pr
   const pgConfigs = new Map<number | null, string>([...versions].map((major) => [major, pgConfigOf(major)]));
   const outcomes: Outcome[] = [];
   // The long simulations have no deadlines, so they can use the time in which the integration tests wait.
-  const isBackground = ({ major, tier }: Job) => major === null && tier === "release" && versions.size > 0;
+  const isBackground = ({ major, tier, long }: Job) =>
+    major === null && (tier === "release" || long) && versions.size > 0;
   const drain = (queue: Job[], least: number, most = least) => {
     queue.sort((a, b) => Number(b.long) - Number(a.long));
     return runAdmitted(queue, { least, most }, async (job) => {

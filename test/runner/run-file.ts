@@ -11,6 +11,8 @@ import { withSourceLines } from "./source-lines.js";
 /** Several times the slowest file. It turns a hang into a failure that has a name. */
 const limitsMs = { foreground: 15 * 60_000, background: 80 * 60_000 };
 const reporter = new URL("./reporter.js", import.meta.url).href;
+/** Schedules create much short-lived garbage, and a test ends before inlining has repaid the time to compile it. */
+const simulatorFlags = ["--max-semi-space-size=40", "--no-turbo-inlining"];
 
 export interface FileRun {
   readonly results: readonly Result[];
@@ -71,7 +73,8 @@ export async function runFile(
   // A file, because a process that the test leaves behind would keep a pipe open.
   const log = openSync(logFile, "w");
   const lowered = isBackground ? ["setpriv", "--pdeathsig", "KILL", "nice", "-n", "19"] : [];
-  const [command = "", ...args] = [...lowered, cpuCounter, process.execPath, `--test-reporter=${reporter}`, program];
+  const flags = [...(program.includes("/unit/simulation/") ? simulatorFlags : []), `--test-reporter=${reporter}`];
+  const [command = "", ...args] = [...lowered, cpuCounter, process.execPath, ...flags, program];
   const child = spawn(command, args, {
     env,
     detached: isBackground,

@@ -30,6 +30,14 @@ test("only a repeat leaves out the tests that need one version", async () => {
   assert.equal((await runWhole(body, true)).results.map(({ test }) => test).join(), "b");
 });
 
+test("eager tests run one at a time and keep their outcomes, and one that never ends fails the file", async () => {
+  const head = `import { test as eager } from "${new URL("../../support/eager-test.js", import.meta.url)}"; let n = 0;`;
+  const body = `eager("a", async () => { await new Promise(setImmediate); n++; });
+    eager("b", () => { if (n === 1) throw new Error(); }); eager("c", () => {});`;
+  assert.deepEqual(await statuses(head + body), ["a passed", "b failed", "c passed"]);
+  assert.deepEqual(await statuses(`${head} eager("a", () => new Promise(() => {}));`), ["the file failed"]);
+});
+
 for (const [what, body] of Object.entries({
   "runs no test": "",
   "cannot be loaded": "throw new Error();",

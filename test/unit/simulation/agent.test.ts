@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { Marks } from "../../../simulation/engine/marks.js";
 import { Trace } from "../../../simulation/engine/trace.js";
 import { simulate } from "../../../simulation/schedule/simulate.js";
 import { outages } from "../../../simulation/world/conditions/agent-knobs.js";
+import { test } from "../../support/eager-test.js";
 
 test("real agents keep every guarantee through crashes and outages, and recover afterwards", async () => {
   const marks = new Marks();

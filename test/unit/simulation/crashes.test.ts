@@ -1,8 +1,10 @@
+// @long
+
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { Marks } from "../../../simulation/engine/marks.js";
 import { simulate } from "../../../simulation/schedule/simulate.js";
 import { crashes } from "../../../simulation/zoo/crashes.js";
+import { test } from "../../support/eager-test.js";
 
 test("real agents keep the commits of a crashed primary in the schedules that kill the crash mutants", async () => {
   const total = new Marks();

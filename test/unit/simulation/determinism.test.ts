@@ -1,11 +1,11 @@
 /** A schedule is its seed: nothing of the machine, the process or an earlier schedule may leak into it. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { test } from "node:test";
 import { clusterSize } from "../../../simulation/runner/worker.js";
 import type { Scenario } from "../../../simulation/scenarios/script.js";
 import { simulate } from "../../../simulation/schedule/simulate.js";
 import type { Stack } from "../../../simulation/stacks/options.js";
+import { test } from "../../support/eager-test.js";
 
 interface Case {
   readonly seed: number;

@@ -1,7 +1,9 @@
+// @long
+
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { failing, failureReport } from "../../../simulation/runner/report.js";
 import { simulate } from "../../../simulation/schedule/simulate.js";
+import { test } from "../../support/eager-test.js";
 
 const events = ["siteLoss", "remoteFailover", "command:recordSlots", "drain", "command:configure"];
 

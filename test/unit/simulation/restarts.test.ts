@@ -1,8 +1,10 @@
+// @long
+
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { Marks } from "../../../simulation/engine/marks.js";
 import { simulate } from "../../../simulation/schedule/simulate.js";
 import { restartSchedules } from "../../../simulation/zoo/restarts.js";
+import { test } from "../../support/eager-test.js";
 
 const expected = {
   restarts: ["restartedInPlace", "restartedAfterFailover", "crashAfterClaim"],

@@ -1,8 +1,8 @@
 // @tier release
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { failingScenario, failureReport } from "../../../simulation/runner/report.js";
 import { interruptedRotations } from "../../../simulation/scenarios/rotation.js";
+import { test } from "../../support/eager-test.js";
 
 for (const [index, scenario] of interruptedRotations.entries()) {
   test(`${scenario.name}: ${scenario.text}`, async () => {

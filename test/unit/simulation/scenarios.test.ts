@@ -1,9 +1,11 @@
+// @long
+
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { failingScenario, failureReport } from "../../../simulation/runner/report.js";
 import { scenarios } from "../../../simulation/scenarios/index.js";
 import type { Scenario } from "../../../simulation/scenarios/script.js";
 import { simulate } from "../../../simulation/schedule/simulate.js";
+import { test } from "../../support/eager-test.js";
 
 for (const scenario of scenarios) {
   test(`${scenario.name}: ${scenario.text}`, async () => {
