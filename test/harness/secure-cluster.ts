@@ -23,9 +23,18 @@ const plain: Readonly<Record<string, readonly string[]>> = {
   "run other releases or programs, and have not been adapted": ["backups", "clients", "upgrade", "interfaces/page"],
 };
 
+/** The files in those folders whose clusters are secure. */
+const adapted = [
+  "backups/s3",
+  "clients/proxy-sessions",
+  "clients/routing",
+  "upgrade/mixed-protocols",
+  "upgrade/replaced-files",
+];
+
 export function needsPlainCluster(testFile: string): boolean {
   const isIn = (name: string) => ["/", ".test."].some((end) => testFile.includes(`/integration/${name}${end}`));
-  return Object.values(plain).flat().some(isIn);
+  return Object.values(plain).flat().some(isIn) && !adapted.some(isIn);
 }
 
 export class SecureCluster extends DemoCluster {
