@@ -19,21 +19,32 @@ export function wayOutOfOutage(view: NodeView): string | null {
     ...(down.length > 0 ? [`bring back ${namesOf(down, ", ")}`] : []),
     ...ineligible.map(makeEligible),
   ];
+  const binding = bindingRules(view);
+  if (binding.length > 0) remedies.push(`run ${unset(binding)}, which keeps every commit but protects new ones less`);
   const lossless = remedies.join("; or ") || "see the nodes' server logs";
   return `If this does not end by itself, ${lossless}. ${lastResort(view, standbys, chosen !== undefined)}`;
 }
 
 /** Returns null unless the primary is open, and its commits wait for standbys. */
-export function wayOutOfCommitWait({ waitingFor, policies }: NodeView): string | null {
+export function wayOutOfCommitWait(view: NodeView): string | null {
+  const { waitingFor, policies } = view;
   if (!waitingFor?.startsWith("commits wait")) return null;
   const quorum = policies?.quorum ?? {};
-  const unset = (rules: readonly string[]) =>
-    `"pg_replica config unset ${rules.map((rule) => `quorum.${rule}`).join(" ")}"`;
-  const binding = [...(quorum.second_site === "required" ? ["second_site"] : []), ...(quorum.strict ? ["strict"] : [])];
+  const binding = bindingRules(view);
   // Asynchronous mode is refused while any quorum rule is set.
   const first = Object.keys(quorum).length > 0 ? `${unset(Object.keys(quorum))} and ` : "";
   const relax = binding.length > 0 ? unset(binding) : `${first}"pg_replica config set pg_replica.synchronous=async"`;
   return `Start those standbys, or let them finish rejoining. To commit with fewer copies instead, run ${relax}.`;
+}
+
+/** The rules under which a primary neither opens nor commits without a suitable standby. */
+function bindingRules({ policies }: NodeView): string[] {
+  const { second_site, strict } = policies?.quorum ?? {};
+  return [...(second_site === "required" ? ["second_site"] : []), ...(strict ? ["strict"] : [])];
+}
+
+function unset(rules: readonly string[]): string {
+  return `"pg_replica config unset ${rules.map((rule) => `quorum.${rule}`).join(" ")}"`;
 }
 
 /** For a member whose agent runs without a working server. */

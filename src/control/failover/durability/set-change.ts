@@ -16,7 +16,7 @@ import { lsnDifference } from "../../values/lsn.js";
 import { formatToken, tokensEqual } from "../../values/token.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
 import { leaseTimings, longestLeaseMs } from "../lease.js";
-import { isActive, onlyVotes } from "../positions.js";
+import { heardWithin, isActive, onlyVotes } from "../positions.js";
 import type { QuorumPolicy } from "../sites/policy.js";
 import { keepsPolicy, quorumPolicy, setDespiteTags, strongestSet } from "../sites/sync-set.js";
 import { acksFor, canSync, describeSet, hasSet, neededPositions, sameSet, wantedList } from "./rules.js";
@@ -267,11 +267,23 @@ export function trackUnsynced(
   const key = formatToken(promotion.token);
   const earlier: ReadonlyMap<NodeId, Millis> = before.key === key ? before.sinceMs : new Map();
   const sinceMs = new Map<NodeId, Millis>();
+  const leaseMs = longestLeaseMs(state);
+  const isReplaceable = hasLiveStandbys({ state, gossip, now });
   for (const { id, kind } of state.members) {
     if (kind !== "data" || id === holder || isStreaming(state, gossip.get(id), now)) continue;
-    sinceMs.set(id, earlier.get(id) ?? now);
+    // A node that has fallen silent counted as streaming for a lease, and commits have been waiting since.
+    const isLost = isReplaceable && gossip.has(id) && !heardWithin({ gossip, now }, id, leaseMs);
+    sinceMs.set(id, Math.min(earlier.get(id) ?? now, isLost ? now - leaseMs - 1 : now));
   }
   return { key, sinceMs };
+}
+
+/** True if some standbys could confirm commits, and none of them is about to turn out silent too. */
+function hasLiveStandbys(input: Pick<LeaderInput, "state" | "gossip" | "now">): boolean {
+  const { state, gossip, now } = input;
+  const streaming = state.members.filter((one) => canSync(one) && isStreaming(state, gossip.get(one.id), now));
+  const areHeard = streaming.every(({ id }) => heardWithin(input, id, state.leaseMs / 2));
+  return state.phase.kind === "steady" && streaming.length > 0 && areHeard;
 }
 
 /** Whether the node was seen within a lease, has replayed the current marker and is receiving WAL. */
