@@ -6,7 +6,7 @@ import { type Difference, diffDocuments, summarize } from "../../control/config/
 import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/config/document.js";
 import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/config/input.js";
 import { declaredSettings } from "../../control/config/parameters.js";
-import { revisionsOf } from "../../control/config/revisions.js";
+import { managesFiles, revisionsOf } from "../../control/config/revisions.js";
 import { describeError } from "../../control/errors.js";
 import { policyProblems } from "../../control/failover/sites/refusal.js";
 import { stateFeatures } from "../../control/features.js";
@@ -16,7 +16,14 @@ import { accepted, type CommandContext } from "../commands/context.js";
 import { CommandError } from "../errors.js";
 import { agentFeatures } from "../features.js";
 import { waitUntil, withTimeout } from "../runtime/clock.js";
-import { type ChangeRequest, type ChangeResult, type NodeResult, parseAttempt, parseValidation } from "./messages.js";
+import {
+  type ChangeRequest,
+  type ChangeResult,
+  type NodeResult,
+  parseAttempt,
+  parseInherited,
+  parseValidation,
+} from "./messages.js";
 
 /** Here `askMember` also works for this node itself. */
 export interface ChangeContext extends CommandContext {
@@ -47,7 +54,7 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
       const message = `the configuration was changed concurrently and is now at version ${base}`;
       throw new CommandError("config-conflict", message, "Review it and try again.", "40001");
     }
-    const given = requestedDocument(config, request);
+    const given = await withInherited(context, config, request);
     const requested = generated.reduce((next, { update }) => (update ? parseDocument(update(next)) : next), given);
     const isRollback = request.rollback !== undefined;
     const document = isRollback ? parseDocument(rolledBack(requested, config?.document ?? {})) : requested;
@@ -87,6 +94,25 @@ function refuseImpossiblePolicy(
   for (const { path, cause, hint } of policyProblems(document, dataNodes(context), mode === "quorum")) {
     if (differences.some((one) => one.path === path.join("."))) throw new ConfigError(path, cause, hint);
   }
+}
+
+/**
+ * The first version with parameters or rules replaces the generated files. In a copy of another cluster they admit its clients,
+ * so that version takes over their rules and TLS parameters, unless the request has its own.
+ */
+async function withInherited(
+  context: ChangeContext,
+  config: ClusterConfig | undefined,
+  request: ChangeRequest,
+): Promise<ConfigDocument> {
+  const document = requestedDocument(config, request);
+  if (managesFiles(config) || !context.isAuthenticated || !(document.postgresql ?? document.nodes)) return document;
+  // Every node is a copy of the first, so any answer will do.
+  const replies = dataNodes(context).map((member) => ask(context, member, "configInherited", {}).then(parseInherited));
+  const postgresql = await Promise.any(replies).catch(() => null);
+  if (postgresql === null) return document;
+  if (request.allow === undefined) return patchDocument({ postgresql }, document);
+  return withAdmission({ ...config?.document, postgresql }, request.allow);
 }
 
 function requestedDocument(

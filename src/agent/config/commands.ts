@@ -4,7 +4,7 @@ import * as v from "valibot";
 import { type ConfigDocument, nodeConfig } from "../../control/config/document.js";
 import { ConfigError, parseDocument } from "../../control/config/input.js";
 import { managesFiles, revisionsOf } from "../../control/config/revisions.js";
-import { publicDocument } from "../../control/config/secrets.js";
+import { hideRuleSecrets, publicDocument } from "../../control/config/secrets.js";
 import { describeError } from "../../control/errors.js";
 import type { Validation } from "../../postgres/cluster-config/types.js";
 import { type AnyCommand, command, execute } from "../commands/command.js";
@@ -19,6 +19,7 @@ import {
   attemptSchema,
   type ChangeResult,
   changeRequest,
+  inheritedSchema,
   profileSchema,
   validateRequest,
   validationSchema,
@@ -79,6 +80,18 @@ export const configValidate = command({
   run: (_context, request, node: ConfigNode) => validate(node, request).catch(invalidConfig),
 });
 
+export const configInherited = command({
+  args: noArgs,
+  result: inheritedSchema,
+  permission: "admin",
+  runsOn: "receiver",
+  protocol: 4,
+  async run(_context, _args, { configuration }: ConfigNode) {
+    if (configuration === null) throw new CommandError("no-server", "the server is not running");
+    return (await configuration.installedAccess?.().catch(serverFailed)) ?? null;
+  },
+});
+
 export const awaitConfig = command({
   args: versionRequest,
   result: attemptSchema,
@@ -129,6 +142,7 @@ export const profile = command({
 /** A change asks every data node. This node answers without a connection to itself. */
 const askedDuringChange: Readonly<Record<string, AnyCommand<ConfigNode>>> = {
   configValidate,
+  configInherited,
   awaitConfig,
 };
 
@@ -142,10 +156,17 @@ async function validate(
     .validate(config, node === selfName ? applier.membership : null)
     .catch(serverFailed);
   if (result.objection !== null || managesFiles(state().config)) return result;
-  // A cluster that was created from a backup still has the generated files of the original.
+  // A cluster that was created from a backup or an upstream still has the generated files of the original.
   const isClean = await configuration.isInstalled(nodeConfig({}, node)).catch(serverFailed);
-  const leftover = "this replaces the parameters and rules that an earlier cluster left in the generated files";
-  return isClean ? result : { ...result, warnings: [...result.warnings, leftover] };
+  if (isClean) return result;
+  const inherited = await configuration.installedAccess?.().catch(serverFailed);
+  const removed = (["pg_hba", "pg_ident"] as const).flatMap((file) =>
+    (inherited?.[file] ?? [])
+      .filter((rule) => !config[file].includes(rule))
+      .map((rule) => `this removes the rule "${hideRuleSecrets(rule)}", which an earlier cluster left in ${file}.conf`),
+  );
+  const leftover = "this replaces the parameters that an earlier cluster left in the generated files";
+  return { ...result, warnings: [...result.warnings, leftover, ...removed] };
 }
 
 function serverFailed(error: unknown): never {

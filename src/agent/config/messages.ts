@@ -1,6 +1,7 @@
 /** The requests and replies of the configuration commands. */
 import * as v from "valibot";
 import type { Difference } from "../../control/config/diff.js";
+import type { NodeConfig } from "../../control/config/document.js";
 import type { ConfigProfile } from "../../control/config/drift.js";
 import type { Validation } from "../../postgres/cluster-config/types.js";
 import type { Attempt } from "./applier.js";
@@ -60,6 +61,11 @@ export const validationSchema: v.GenericSchema<Validation> = v.object({
   warnings: texts,
 });
 export const parseValidation: (reply: unknown) => Validation = v.parser(validationSchema);
+
+export const inheritedSchema: v.GenericSchema<NodeConfig | null> = v.nullable(
+  v.object({ parameters: v.record(v.string(), v.string()), pg_hba: texts, pg_ident: texts }),
+);
+export const parseInherited: (reply: unknown) => NodeConfig | null = v.parser(inheritedSchema);
 
 export const attemptSchema: v.GenericSchema<Attempt | null> = v.nullable(
   v.object({ version, error: v.nullable(v.string()), pendingRestart: texts, overridden: texts }),

@@ -7,11 +7,13 @@ import { Queue } from "../../storage/queue.js";
 import { roleOf } from "../access/session-settings.js";
 import { type Installation, readStartSettings } from "../checks/settings.js";
 import { restoreOwnLines } from "../config/own-lines.js";
+import { parseSettings } from "../config/parser.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 import { StartFallback } from "./fallback.js";
 import { changesOf, planFiles, writeBytes } from "./files.js";
 import { digestOf, readProfile } from "./profile.js";
+import { blockOf, normalizeRule } from "./render.js";
 import type { ServerConfiguration } from "./types.js";
 import { type ConfiguredServer, overriddenNames, validate } from "./validate.js";
 
@@ -39,6 +41,13 @@ export function createServerConfiguration(
     confirmStart: () => fallback.started(postmaster.runId()),
     validate: (config, membership) => queue.run(() => validate(server, config, membership)),
     isInstalled: async (config) => changesOf(await planFiles(installation, config)).length === 0,
+    async installedAccess() {
+      const files = await planFiles(installation, { parameters: {}, pg_hba: [], pg_ident: [] });
+      const text = (file: keyof NodeConfig) => Buffer.from(files[file].before, "latin1").toString();
+      const tls = [...parseSettings(text("parameters"))].filter(([name]) => name.startsWith("ssl"));
+      const rules = (file: keyof NodeConfig) => blockOf(text(file)).rules.filter(normalizeRule);
+      return { parameters: Object.fromEntries(tls), pg_hba: rules("pg_hba"), pg_ident: rules("pg_ident") };
+    },
     install: (config) =>
       queue.run(async () => {
         const startOnly = await namesWhere("context = 'postmaster'");

@@ -37,6 +37,8 @@ export interface ServerConfiguration {
   /** Changes nothing. @param membership null for another node's configuration, of which only the syntax is checked */
   validate(config: NodeConfig, membership: Membership | null): Promise<Validation>;
   isInstalled(config: NodeConfig): Promise<boolean>;
+  /** The rules and TLS parameters in the generated files. Absent in a model. */
+  installedAccess?(): Promise<NodeConfig>;
   /** Replaces the files one at a time, each atomically. */
   install(config: NodeConfig): Promise<void>;
   /** See src/postgres/config/own-lines.ts. Absent in a model. */
