@@ -60,7 +60,7 @@ const pureImports = new Set([
   ...["Queue", "ServerError", "isFullDisk", "checkMeta", "spokenProtocol", "parseFindings", "replayedAll"],
   ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo"],
   ...["ConninfoError", "describeConninfo", "isCertifiableHost", "isCertifiableName"],
-  ...["expandHosts", "serverName", "upstreamFile", "upstreamProblem"],
+  ...["LoginError", "expandHosts", "serverName", "upstreamFile", "upstreamProblem"],
   ...["describeFiles", "isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
   ...["adoptionFile", "holdFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],
 ]);

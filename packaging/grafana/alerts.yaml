@@ -45,7 +45,7 @@ groups:
           summary: "No node of cluster {{ $labels.cluster }} responds to Prometheus: all are down, or none is scraped"
           description: "If the cluster was decommissioned, this alert ends a day after the last scrape."
       - alert: PgReplicaNotStreaming
-        expr: pg_replica_standby == 1 and pg_replica_streaming == 0 and pg_replica_maintenance == 0
+        expr: pg_replica_standby == 1 and pg_replica_streaming == 0 and pg_replica_maintenance == 0 unless pg_replica_follows_archive == 1
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -51,7 +51,14 @@ import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
 import { novoteTakenBack, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
-import { cascadeLoop, promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
+import {
+  adviceUnderRules,
+  cascadeLoop,
+  promotionInOtherSite,
+  remoteSiteLost,
+  taggedSecondSite,
+  taggedStrictStandby,
+} from "./sites.js";
 import { electionDuringSharedStall, electionDuringStall } from "./stalls.js";
 import {
   handoverAfterForcedPromotion,
@@ -59,7 +66,9 @@ import {
   handoverTakenBack,
   handoverToThirdCluster,
   handoverUsedOnce,
+  promotionDuringUpstreamFailover,
   reinitAfterDemotion,
+  replacedUpstreams,
   upstreamReusesTimeline,
   witnessLeadsStandbyCluster,
 } from "./standby.js";
@@ -86,6 +95,10 @@ export const scenarios: readonly Scenario[] = [
   taggedSecondSite,
   taggedStrictStandby,
   promotionInOtherSite,
+  remoteSiteLost,
+  ...adviceUnderRules,
+  ...replacedUpstreams,
+  promotionDuringUpstreamFailover,
   streamsWaitForStandbys,
   upstreamReusesTimeline,
   handoverUsedOnce,

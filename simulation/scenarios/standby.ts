@@ -188,6 +188,51 @@ export const witnessLeadsStandbyCluster: Scenario = {
   },
 };
 
+export const replacedUpstreams: Scenario[] = Object.entries({
+  restored: { generation: 2 },
+  rebuilt: { clusterId: "new" },
+}).map(([how, change]) => ({
+  name: `upstream-${how}`,
+  text: `A standby cluster keeps the commits that its ${how} upstream lacks until an operator sets the upstream again.`,
+  knobs: { swaps: quiet },
+  async run(script) {
+    const { remote } = script.cluster;
+    await following(script);
+    const first = remote.primary!;
+    const backup = remote.servers.find((server) => server !== first)!;
+    remote.stop(backup, 60_000);
+    first.commit();
+    const { branch, flushed } = first;
+    const haveCommit = () => script.hosts.every((host) => host.branch === branch && host.flushed >= flushed);
+    await script.until("the commit on every node", haveCommit);
+    remote.stop(first, 60_000);
+    backup.phase = "recovery";
+    remote.identity = { ...remote.identity, ...change };
+    remote.promote(1);
+    await script.sleep(20_000);
+    script.expect(haveCommit(), "every node to keep the commit");
+    script.agent(1).command("setUpstream", { upstream: remoteDsn });
+    await following(script);
+  },
+}));
+
+export const promotionDuringUpstreamFailover: Scenario = {
+  name: "promotion-during-upstream-failover",
+  text: "A forced promotion is refused while the upstream is electing a primary.",
+  knobs: { swaps: quiet },
+  async run(script) {
+    const { remote } = script.cluster;
+    script.swaps.isScripted = true;
+    await following(script);
+    remote.stop(remote.primary!, 2 * script.leaseMs);
+    await script.sleep(script.leaseMs / 2);
+    script.agent(1).command("promoteCluster", { allow_data_loss: true });
+    await script.sleep(script.leaseMs);
+    script.expect(script.state.standby !== undefined, "the promotion to be refused");
+    script.swaps.isScripted = false;
+  },
+};
+
 /** Waits until every node streams the WAL of the other cluster's primary. */
 async function following(script: Script): Promise<void> {
   await script.until("every node to follow the other cluster", () => script.checker.swaps.whyNotFollowing() === null);

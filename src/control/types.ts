@@ -280,7 +280,15 @@ export interface StandbyCluster {
   readonly leader: NodeId | null;
   /** The highest timeline on which this upstream has been followed. */
   readonly timeline?: number;
+  /** The cluster that has been followed at this upstream. */
+  readonly followed?: UpstreamIdentity;
   readonly handedOver?: HandedOver;
+}
+
+/** What a cluster's failovers leave unchanged. Releases before 0.5.0 report no generation. */
+export interface UpstreamIdentity {
+  readonly clusterId: string;
+  readonly generation?: number;
 }
 
 /** The promotion that ended the cluster's time as a standby cluster, and the chosen node's position. */
@@ -511,7 +519,12 @@ export type CoreEntry =
       readonly began?: Token;
       readonly text: string;
     }
-  | { readonly type: "upstreamTimeline"; readonly since: Token; readonly timeline: number }
+  | {
+      readonly type: "upstreamTimeline";
+      readonly since: Token;
+      readonly timeline: number;
+      readonly followed?: UpstreamIdentity;
+    }
   | { readonly type: "standbyLeader"; readonly from: Token; readonly node: NodeId; readonly text: string }
   | {
       readonly type: "promoteCluster";
@@ -655,6 +668,8 @@ export interface Gossip {
   readonly upstream: string | null;
   /** From a standby leader: the last known position of the upstream. */
   readonly upstreamLsn?: Lsn;
+  /** Present if the upstream has not confirmed that position at the last attempt. */
+  readonly upstreamLost?: true;
   /** Present while this standby's restore_command is in effect. Absent before 0.4.0. */
   readonly readsArchive?: true;
   /** In a standby cluster: this node's WAL conflicts with the standby leader's. */
@@ -818,6 +833,8 @@ export interface NodeView {
     readonly slot: string | null;
     readonly readsArchive: boolean;
     readonly handedOver: HandedOver | null;
+    /** True if this node would begin quorum mode as the primary. Absent before 0.5.0. */
+    readonly wantsQuorum?: boolean;
   };
   readonly token: Token | null;
   readonly phase: Phase["kind"];

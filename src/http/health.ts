@@ -4,6 +4,7 @@
  */
 
 import { blockerOf } from "../control/api/findings.js";
+import { standbyLeaderOf } from "../control/api/progress.js";
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
 import { lsnDifference } from "../control/values/lsn.js";
 import type { HealthQuery } from "./query.js";
@@ -77,7 +78,10 @@ function isReplica(view: NodeView, query: HealthQuery): boolean {
 /** An unknown lag counts as exceeding the limit. */
 function withinLag(view: NodeView, query: HealthQuery): boolean {
   if (query.lagBytes === null) return true;
-  return view.self.lagBytes !== null && view.self.lagBytes <= query.lagBytes;
+  // A standby cluster keeps serving reads when it cannot ask its upstream.
+  const [lead, own] = [standbyLeaderOf(view)?.lsn, view.self.replayLsn];
+  const lagBytes = view.self.lagBytes ?? (lead && own ? lsnDifference(lead, own) : null);
+  return lagBytes !== null && lagBytes <= query.lagBytes;
 }
 
 function isBalancedReplica(view: NodeView, query: HealthQuery): boolean {

@@ -133,6 +133,11 @@ const ownMetrics: readonly Metric[] = [
     help: "1 if this cluster follows an upstream and has no primary.",
     value: (view) => flag(view.standbyCluster !== undefined),
   },
+  {
+    name: "follows_archive",
+    help: "1 on the leader of a standby cluster whose only upstream is an archive.",
+    value: (view) => flag(isStandbyLeader(view) && view.standbyCluster?.hosts.length === 0),
+  },
   { name: "raft_term", help: "Current Raft term of this node.", value: (view) => view.self.term },
   {
     name: "raft_leader",

@@ -107,6 +107,7 @@ const coreGossip = {
   token: v.nullable(token),
   upstream: v.nullable(text),
   upstreamLsn: v.exactOptional(lsn),
+  upstreamLost: v.exactOptional(v.literal(true)),
   readsArchive: v.exactOptional(v.literal(true)),
   pendingRestart: v.boolean(),
   pendingSettings: v.exactOptional(v.array(text)),

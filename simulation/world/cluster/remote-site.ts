@@ -57,6 +57,8 @@ export class RemoteSite {
   /** True while this site is a primary cluster without the simulated cluster's consent, or the reverse. */
   isSplit = false;
   isCutOff = false;
+  /** A scenario changes this to model a restore or a new cluster. */
+  identity = { clusterId: remoteClusterId, generation: 1 };
   /** The position of the simulated cluster's slot, or null if there is none. */
   slotAt: number | null = null;
   /** The last write that this site acknowledged before it handed over. */
@@ -88,7 +90,8 @@ export class RemoteSite {
     const { role, handedOver } = this;
     const standbyLeader = { name: "r", timeline: server.timeline, lsn: toLsn(server.replayed), streaming: true };
     const cluster = {
-      clusterId: remoteClusterId,
+      ...this.identity,
+      hasMajority: true,
       role,
       token: this.#token,
       ...handoverFields(handedOver, true),

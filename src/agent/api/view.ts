@@ -47,6 +47,7 @@ export interface ViewSources {
   readonly tracking?: {
     readonly source: string | null;
     readonly upstreamLsn: Lsn | undefined;
+    readonly upstreamLost?: boolean;
     readonly diverged: boolean;
   } | null;
   readonly lineage: Pick<Branch, "pointedAt" | "promotedUnder">;
@@ -111,6 +112,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     upstream: observation?.receiver?.status === "streaming" ? upstreamName(sources) : null,
     ...(sources.tracking?.upstreamLsn && { upstreamLsn: sources.tracking.upstreamLsn }),
     ...(observation?.inRecovery && observation.readsArchive && { readsArchive: true }),
+    ...(sources.tracking?.upstreamLost && { upstreamLost: true }),
     ...(sources.tracking?.diverged && { diverged: true }),
     pendingRestart: (observation?.pendingSettings ?? []).length > 0,
     pendingSettings: (observation?.pendingSettings ?? []).slice(0, pendingSettingsTold),
@@ -168,7 +170,7 @@ export function buildView(sources: ViewSources): NodeView {
       replayLsn: own.replayLsn,
       flushLsn: observation?.flushLsn ?? null,
       lagBytes: own.role === "primary" ? 0 : difference(primaryLsn, own.replayLsn),
-      lagSeconds: observation?.lagSeconds ?? null,
+      lagSeconds: state.standby && primaryLsn === null ? lastCommitAge(sources) : (observation?.lagSeconds ?? null),
       ...(observation?.replayedCommitAtMs ? { replayedCommitAtMs: observation.replayedCommitAtMs } : {}),
       ...(sources.hasSeenLeader && { leaderSeenAtMs: sources.wallMs - sources.leaderSeenAgoMs }),
       serverVersion: config.kind === "witness" ? null : versionText(config.server.versionNum),
@@ -194,7 +196,7 @@ export function buildView(sources: ViewSources): NodeView {
     },
     leader: raft.leader === 0 ? null : nameOf(raft.leader),
     primary: holderName(state),
-    ...standbyClusterView(state),
+    ...standbyClusterView(state, config.synchronous),
     token: state.current,
     phase: state.phase.kind,
     ...durabilityView(state),
@@ -222,6 +224,11 @@ export function buildView(sources: ViewSources): NodeView {
     ),
     version: agentVersion,
   };
+}
+
+/** In seconds. To be level with a standby leader that is cut off says nothing about the lag. */
+function lastCommitAge({ observation, wallMs }: ViewSources): number | null {
+  return observation?.replayedCommitAtMs ? Math.max(0, wallMs - observation.replayedCommitAtMs) / 1000 : null;
 }
 
 function upstreamName({ tracking, upstream, state }: ViewSources): string | null {

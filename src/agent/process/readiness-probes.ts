@@ -43,6 +43,8 @@ export function createProbes(
     },
     copy: () => runTask("checkCopying", installation),
     login: checkLogins,
+    upstream: (request) => runTask("checkUpstream", { ...request, installation }),
+    archive: (request) => runTask("findUnfetchedWal", { ...request, pgdata: installation.pgdata }),
   };
 }
 

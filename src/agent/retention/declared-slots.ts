@@ -3,7 +3,9 @@
 import { type Finding, warning } from "../../control/api/findings.js";
 import type { SlotConfig } from "../../control/config/document.js";
 import { describeError } from "../../control/errors.js";
+import { noSlots } from "../../control/retention/record.js";
 import { type LocalSlot, slotNamed } from "../../control/retention/slot-rules.js";
+import type { Token } from "../../control/types.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { LocalSlots } from "./local-slots.js";
 
@@ -45,6 +47,19 @@ export class DeclaredSlots {
         ? []
         : finding(`could not be created: ${error}`, "Correct the cause or the declaration.");
     });
+  }
+
+  /** For the first primary of a former standby cluster. A new logical slot would hide from its consumer what it has missed. */
+  async recordLostInSwap(token: Token): Promise<void> {
+    const { state, submit } = this.#local.context;
+    const { origin, slots, config } = state();
+    const lost = Object.entries(config?.document.slots ?? {}).flatMap(([name, { type }]) =>
+      type === "logical" ? name : [],
+    );
+    if (origin === undefined || slots !== undefined || lost.length === 0) return;
+    const text = `These replication slots are lost, because a standby cluster carries none: ${lost.join(", ")}.`;
+    const outcome = await submit({ type: "recordSlots", token, record: { ...noSlots, version: 1, lost }, text });
+    if (!outcome.ok) throw new Error(outcome.message);
   }
 
   async #create(name: string, config: SlotConfig, lastError: string | undefined): Promise<void> {

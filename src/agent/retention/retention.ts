@@ -149,7 +149,7 @@ export class Retention {
   /** Must succeed before the server leaves recovery. */
   async takeOver(token: Token, marker: Token | null): Promise<void> {
     if (this.#parts === null || !this.#isInUse()) return;
-    const { local, audit, archive } = this.#parts;
+    const { local, audit, archive, declared } = this.#parts;
     await this.#queue.run(async () => {
       const listing = await local.access.list().catch((error: unknown) => {
         // Without workers this needs a login, which must not delay a cluster that has never recorded a slot.
@@ -157,6 +157,7 @@ export class Retention {
       });
       if (!listing?.inRecovery || !tokensEqual(this.#options.state().current, token)) return;
       await new SlotCopier(local, audit, listing).takeOver(token, marker);
+      if (marker === null) await declared.recordLostInSwap(token);
       await archive.takeOver(listing);
       this.#findings = [];
     });

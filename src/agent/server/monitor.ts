@@ -169,6 +169,7 @@ export class ServerMonitor {
     const nowMs = this.#options.clock.now();
     this.#rejectingSinceMs = seen.rejecting ? (this.#rejectingSinceMs ?? nowMs) : null;
     this.#receiverWaitsSinceMs = receiverWaits(seen) ? (this.#receiverWaitsSinceMs ?? nowMs) : null;
+    if (seen.replayLsn !== this.#replayed.lsn) this.#heldByArchiveSinceMs = null;
     const isHeld = seen.waitsForArchive && !seen.readsArchive;
     this.#heldByArchiveSinceMs = isHeld ? (this.#heldByArchiveSinceMs ?? nowMs) : null;
     const isLower = seen.lowerThanPrimary.length > 0;

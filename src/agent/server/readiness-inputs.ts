@@ -11,6 +11,7 @@ import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { Reconciler } from "../failover/reconciler.js";
 import type { GossipTable } from "../peers/gossip.js";
 import type { Reachability } from "../peers/reachability.js";
+import { archiveRequest } from "../standby/archive.js";
 import type { ReadinessOptions } from "./readiness.js";
 
 type RoundTrip = (id: NodeId) => number | null;
@@ -64,7 +65,7 @@ export function readinessInputs(
     volumes: Reporter;
   },
   roundTripMs: RoundTrip,
-): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
+): Pick<ReadinessOptions, "observed" | "peers" | "upstream" | "transition" | "serverStopped"> {
   return {
     observed: (hasPriorityTag) => [
       ...stalls.findings,
@@ -94,6 +95,12 @@ export function readinessInputs(
           member,
           hbaRevision: peerStatus.gossip.get(member.id)?.gossip.readiness?.hbaRevision ?? 0,
         })),
+    upstream: () => {
+      const { standby } = driver.state;
+      if (standby === undefined) return null;
+      const archive = network.isAuthenticated() ? archiveRequest(standby, selfId, reconciler.observation) : null;
+      return { dsn: standby.upstream.dsn, archive };
+    },
     transition: () => {
       const { state } = driver;
       return state.phase.kind !== "steady" || state.handover !== null || isReleased(state);

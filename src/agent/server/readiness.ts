@@ -8,6 +8,7 @@ import {
   skipped,
 } from "../../control/api/findings.js";
 import type { Member } from "../../control/types.js";
+import type { ArchiveRequest, ArchiveState } from "../../postgres/standby/types.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { Logger } from "../runtime/logger.js";
 
@@ -20,6 +21,14 @@ export interface ReadinessProbes {
   }>;
   copy(): Promise<readonly Finding[]>;
   login(peer: Member): Promise<readonly Finding[]>;
+  /** These two are for a data node of a standby cluster. */
+  upstream?(request: UpstreamCheck): Promise<readonly Finding[]>;
+  archive?(request: ArchiveRequest): Promise<ArchiveState>;
+}
+
+interface UpstreamCheck {
+  readonly dsn: string | null;
+  readonly archive: ArchiveRequest | null;
 }
 
 export interface ReadinessOptions {
@@ -29,6 +38,8 @@ export interface ReadinessOptions {
   readonly observed: (hasPriorityTag: boolean) => readonly Finding[];
   /** The other data nodes whose servers are running. */
   readonly peers: () => ReadonlyArray<{ readonly member: Member; readonly hbaRevision: number }>;
+  /** Null outside a standby cluster. */
+  readonly upstream?: () => UpstreamCheck | null;
   /** True during a failover or switchover. */
   readonly transition: () => boolean;
   /** True once the local server is stopping; a rejoin may be rewriting its files. */
@@ -106,6 +117,7 @@ export class ReadinessMonitor {
   readonly #local: Task;
   readonly #copy: Task;
   #logins = new Map<NodeId, { readonly task: Task; readonly dsn: string; readonly hbaRevision: number }>();
+  #upstream: Task[] = [];
   /** Requests waiting for fresh results, with their deadlines. */
   readonly #waiting = new Map<() => void, Millis>();
   #current: Readiness | undefined;
@@ -127,6 +139,10 @@ export class ReadinessMonitor {
     this.#copy.dueMs = options.now() + firstCopyMs;
   }
 
+  get probes(): ReadinessProbes | null {
+    return this.#options.probes;
+  }
+
   /** The most severe findings, for gossip. Undefined until the first check has finished. */
   get current(): Readiness | undefined {
     return this.#current;
@@ -142,7 +158,7 @@ export class ReadinessMonitor {
     this.#publish();
     if (this.#busy() !== null || isPaused) this.#busyAtMs = nowMs;
     if (nowMs - this.#busyAtMs < settleMs) return;
-    const idleGroups = [[this.#local, this.#copy], this.#loginTasks()].filter(
+    const idleGroups = [[this.#local, this.#copy], this.#loginTasks(), this.#upstream].filter(
       (group) => !group.some((task) => task.isRunning),
     );
     const due = idleGroups.flat().find(({ dueMs }) => dueMs <= nowMs);
@@ -167,7 +183,7 @@ export class ReadinessMonitor {
     this.#trackPeers();
     this.#reparseAtMs = 0;
     const files = loginsTo === undefined ? [this.#local, this.#copy] : [this.#local];
-    const logins = this.#loginTasks(loginsTo);
+    const logins = [...this.#loginTasks(loginsTo), ...(loginsTo === undefined ? this.#upstream : [])];
     const finished = new Set<Task>();
     const runInTurn = async (tasks: readonly Task[]) => {
       for (const task of tasks) await task.run().then(() => finished.add(task));
@@ -218,13 +234,22 @@ export class ReadinessMonitor {
   }
 
   #tasks(): Task[] {
-    return [this.#local, this.#copy, ...this.#loginTasks()];
+    return [this.#local, this.#copy, ...this.#loginTasks(), ...this.#upstream];
   }
 
   /** Forgets the result for a peer that stopped or moved, so that it is checked again when it is back. */
   #trackPeers(): void {
-    const { probes, peers, now } = this.#options;
+    const { probes, peers, upstream, now } = this.#options;
     if (probes === null) return;
+    if (!upstream?.()) this.#upstream = [];
+    else if (this.#upstream.length === 0) {
+      const task = new Task("upstream", loginEveryMs, now, async () => {
+        const request = upstream();
+        return (request && probes.upstream?.(request)) ?? [];
+      });
+      task.dueMs = now() + firstCopyMs;
+      this.#upstream = [task];
+    }
     this.#logins = new Map(
       peers().map(({ member, hbaRevision }) => {
         const known = this.#logins.get(member.id);

@@ -5,15 +5,24 @@
 
 import * as v from "valibot";
 import { currentHolder, memberById, nodeName, promotionOf } from "../../control/membership/members.js";
+import { describeLoss } from "../../control/standby/consent.js";
 import { beganAt, handoversTo } from "../../control/standby/handover.js";
 import { defaultCandidate, mostAdvanced, walEndOf } from "../../control/standby/leader.js";
-import { chooseSource, judgePromotion, type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
+import {
+  chooseSource,
+  describeAnswer,
+  judgePromotion,
+  type RemoteRole,
+  type RemoteServer,
+  whyMayBeWritable,
+  whyUnfit,
+} from "../../control/standby/upstream.js";
 import type { CommandBody, ControlState, Lsn, Member, Token, Upstream } from "../../control/types.js";
 import { lsnDifference } from "../../control/values/lsn.js";
 import { newerToken } from "../../control/values/token.js";
 import { upstreamProblem } from "../../postgres/standby/input.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
-import type { LocalServer } from "../../postgres/types.js";
+import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import { command } from "../commands/command.js";
 import {
   accepted,
@@ -33,12 +42,15 @@ import { drainArgs, drainOptions } from "../commands/switchover.js";
 import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
 import { CommandError } from "../errors.js";
-import { survey } from "./compare.js";
+import { sleep } from "../runtime/clock.js";
+import { type AskArchive, archiveRequest, requireArchiveFetched } from "./archive.js";
+import { compareWith, type Survey, survey } from "./compare.js";
 import { withSlot } from "./promotion-slot.js";
 
 export interface StandbyNode extends Pick<NodeContext, "gossip"> {
   readonly server: Pick<LocalServer, "observe" | "upstreamAccess">;
   readonly network: Pick<Network, "isAuthenticated">;
+  readonly readiness?: { readonly probes: { readonly archive?: AskArchive } | null };
 }
 
 /** What a command has done, or in a dry run would do. */
@@ -69,7 +81,7 @@ const upstreamArgs = v.object({
   restore_command: checkedByHandler<string | null>(),
 });
 const demoteArgs = v.object({ ...upstreamArgs.entries, allow_data_loss: flag, ...drainArgs });
-const promoteArgs = v.object({ ...changeArgs.entries, target: nodeArg, allow_data_loss: flag });
+const promoteArgs = v.object({ ...changeArgs.entries, target: nodeArg, allow_data_loss: flag, force: flag });
 
 type ChangeArgs = v.InferOutput<typeof changeArgs>;
 type UpstreamArgs = v.InferOutput<typeof upstreamArgs>;
@@ -122,14 +134,16 @@ async function demote(context: CommandContext, args: DemoteArgs, node: StandbyNo
     throw badUpstream("a demotion requires --upstream", "Name the servers of the cluster that takes over.");
   const servers = await inspectUpstream(node, state, upstream);
   const primary = chooseSource(state, servers);
-  const slots = (state.slots?.slots ?? []).filter(({ logical }) => logical).map(({ name }) => name);
+  const { slots: recorded = [], native = [] } = state.slots ?? {};
+  const slots = [...recorded.filter(({ logical }) => logical).map(({ name }) => name), ...native];
   const warnings = slots.length === 0 ? [] : [`these logical replication slots will be dropped: ${slots.join(", ")}`];
+  const lostSlots = slots.length === 0 ? "" : `The demotion loses these replication slots: ${slots.join(", ")}.`;
   if (primary?.isWritable) {
     if (args.allow_data_loss !== true) {
       const message = `the upstream already has a primary at ${primary.name}, so this cluster's own later commits would be discarded`;
       throw new CommandError("data-loss", message, "Save any data that you need, then add --allow-data-loss.");
     }
-    const text = `An operator demoted this cluster to follow ${primary.name}, discarding any commits that it lacks.`;
+    const text = `An operator demoted this cluster to follow ${primary.name}, discarding any commits that it lacks.${lostSlots && ` ${lostSlots}`}`;
     await submit(context, args, { type: "setUpstream", from, upstream, discardsHistory: true, text });
     return { ...nothingLost, from, lossless: false, lostBytes: null, warnings };
   }
@@ -145,11 +159,12 @@ async function demote(context: CommandContext, args: DemoteArgs, node: StandbyNo
   const successorToken = servers.map(({ cluster }) => cluster?.token ?? null).reduce(newerToken, null);
   const body = { type: "demoteCluster", from, upstream, successor, ...drainOptions(args) } as const;
   const why = await submit(context, args, body, successorToken === null ? {} : { successorToken });
+  if (lostSlots && args.dry_run !== true) void context.submit({ type: "notice", text: lostSlots });
   if (why !== null) warnings.push(`the other cluster will have to infer whether it has used this handover (${why})`);
   return { ...nothingLost, from, node: holder, warnings };
 }
 
-/** Returns the ID of the standby cluster that these servers belong to, provided that it streams on `timeline`. */
+/** Returns the ID of the standby cluster that these servers belong to, if it streams on `timeline` and could be promoted. */
 function successorAmong(servers: readonly RemoteServer[], timeline: number | null): string {
   const roles = servers.flatMap(({ cluster }) => cluster ?? []);
   const [role] = roles;
@@ -158,11 +173,14 @@ function successorAmong(servers: readonly RemoteServer[], timeline: number | nul
       'Name the nodes of one standby cluster. After an upgrade, run "ALTER EXTENSION pg_replica UPDATE" first.';
     throw badUpstream("the upstream is neither a writable primary nor a pg_replica standby cluster", hint);
   }
-  if (roles.some(({ standbyLeader }) => standbyLeader?.streaming && standbyLeader.timeline === timeline))
-    return role.clusterId;
+  const following = roles.filter(
+    ({ standbyLeader }) => standbyLeader?.streaming && standbyLeader.timeline === timeline,
+  );
+  if (following.some(({ whyNotPromotable }) => whyNotPromotable === undefined)) return role.clusterId;
+  const why = following[0]?.whyNotPromotable;
   throw new CommandError(
     "not-ready",
-    `cluster ${role.clusterId} is not streaming from this primary`,
+    `cluster ${role.clusterId} ${why ? `could not be promoted: ${why}` : "is not streaming from this primary"}`,
     'Run "pg_replica doctor" on that cluster.',
   );
 }
@@ -173,15 +191,21 @@ async function changeUpstream(context: CommandContext, args: UpstreamArgs, node:
   const standby = requireStandby(state);
   const before = standby.upstream;
   const upstream = readUpstream(node, state, args);
-  const names = (await inspectUpstream(node, state, upstream)).map(({ name }) => name);
-  const text = `An operator changed the upstream to ${names.join(", ") || "an archive"}.`;
+  const { timeline, replayLsn: lsn } = await node.server.observe();
+  const servers = await inspectUpstream(node, state, upstream);
+  const names = servers.map(({ name }) => name);
+  const primary = servers.find(({ isWritable }) => isWritable);
+  const compared = primary && timeline && lsn && compareWith(requireAccess(node), { timeline, lsn }, primary);
+  const loss = compared ? await compared.then(describeLoss, () => "any commits that it lacks") : null;
+  const text = `An operator changed the upstream to ${names.join(", ") || "an archive"}${loss ? `, discarding ${loss}` : ""}.`;
   // A cluster that was never promoted has used no handover, and need not prove it.
   const kept = state.termOffset === undefined ? {} : { began: beganAt(standby) };
   const why = await submit(context, args, { type: "setUpstream", from, upstream, discardsHistory: false, text }, kept);
   const isSlotLeft = before.dsn !== null && (before.dsn !== upstream.dsn || before.slot !== upstream.slot);
   const warnings = isSlotLeft ? [leftSlot(before)] : [];
   if (why !== null) warnings.push(`a handover that the upstream has already made can no longer be used (${why})`);
-  return { ...nothingLost, from, warnings };
+  if (loss !== null) warnings.push(`following this upstream discards ${loss}`);
+  return { ...nothingLost, ...(loss !== null && { lossless: false, lostBytes: null }), from, warnings };
 }
 
 /** Runs on the node that becomes the primary, because the proof concerns that node's data. */
@@ -193,7 +217,8 @@ async function promote(context: CommandContext, args: PromoteArgs, node: Standby
   if (candidate.id !== context.selfId) {
     return (await context.askMember(candidate, "promoteCluster", { ...args, target: candidate.name })) as RoleChange;
   }
-  const { servers, failures } = await survey(upstream.dsn, requireAccess(node).askRole);
+  const asked = await survey(upstream.dsn, requireAccess(node).askRole);
+  const { servers, failures } = asked;
   const seen = await node.server.observe();
   const { timeline, replayLsn: lsn, markerToken: marker } = seen;
   if (!seen.reachable || timeline === null || lsn === null) {
@@ -220,7 +245,9 @@ async function promote(context: CommandContext, args: PromoteArgs, node: Standby
     if (proof.kind === "upstream-silent") throw new CommandError("upstream-silent", proof.why, hint);
     throw new CommandError("not-fenced", [proof.why, ...failures].join("; "), hint);
   }
-  const end = walEndOf({ state, gossip: node.gossip, now: context.clock.now() }, candidate.id)?.lsn ?? lsn;
+  const doubts = planned || args.force === true ? [] : await requireUpstreamLost(context, node, asked, seen);
+  const heard = walEndOf({ state, gossip: node.gossip, now: context.clock.now() }, candidate.id)?.lsn ?? lsn;
+  const end = lsnDifference(heard, lsn) > 0 ? heard : lsn;
   const offered = handoversTo(state, servers)[0]?.lsn;
   const known = offered ?? node.gossip.get(leader ?? 0)?.gossip.upstreamLsn ?? handedOver?.lsn;
   const lostBytes = planned ? 0 : known === undefined ? null : Math.max(0, lsnDifference(known, end));
@@ -244,10 +271,43 @@ async function promote(context: CommandContext, args: PromoteArgs, node: Standby
   const warnings = planned
     ? []
     : [
+        ...answersIn(asked).map((answer) => `upstream server ${answer}`),
+        ...doubts,
         `any ${loss}`,
         "nothing prevents the upstream from accepting writes again; keep clients away from it until it is demoted",
       ];
   return { from, lossless: planned, lostBytes, node: candidate.name, lsn: planned ? lsn : end, warnings };
+}
+
+function answersIn({ servers, failures }: Survey<RemoteRole>): string[] {
+  return [...servers.map(describeAnswer), ...failures];
+}
+
+/** How long to watch a WAL receiver whose source does not answer. It stays connected to a lost host until its timeout. */
+const arrivalMs = 1000;
+
+/** @returns warnings @throws CommandError if the upstream may accept writes, or can still supply WAL */
+async function requireUpstreamLost(
+  context: CommandContext,
+  node: StandbyNode,
+  asked: Survey<RemoteRole>,
+  seen: ServerObservation,
+): Promise<string[]> {
+  const { clock, selfId } = context;
+  const standby = requireStandby(context.state());
+  let why = whyMayBeWritable(asked.servers, asked.refusing);
+  const isConnected = node.gossip.get(standby.leader ?? 0)?.gossip.state === "streaming";
+  if (why === null && isConnected && seen.receiver && asked.failures.length > 0) {
+    await sleep(clock, arrivalMs);
+    if ((await node.server.observe()).receiveLsn !== seen.receiveLsn) why = "WAL is still arriving from the upstream";
+  }
+  if (why !== null) {
+    const hint = "Demote or stop the upstream. If you are sure that it cannot accept writes, add --force.";
+    throw new CommandError("upstream-writable", `${why} (${answersIn(asked).join("; ")})`, hint);
+  }
+  const ask = node.readiness?.probes?.archive;
+  const request = node.network.isAuthenticated() ? archiveRequest(standby, selfId, seen) : null;
+  return ask && request ? requireArchiveFetched(clock, ask, request) : [];
 }
 
 async function chooseCandidate(

@@ -5,6 +5,7 @@ import { commonPoints, type TimelineHistory, type WalPoint } from "../../control
 import type { RemoteServer } from "../../control/standby/upstream.js";
 import type { Comparison } from "../../control/standby/verdict.js";
 import { expandHosts } from "../../postgres/client/conninfo.js";
+import { LoginError } from "../../postgres/client/login-error.js";
 import { serverName } from "../../postgres/standby/remote.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
 
@@ -12,21 +13,30 @@ export interface Survey<T> {
   readonly servers: readonly T[];
   /** One for each host that did not answer, beginning with its name. */
   readonly failures: readonly string[];
+  /** The names of those among them that are running, but refused the login. */
+  readonly refusing: readonly string[];
 }
 
 /** Asks every host of `dsn` at once. */
 export async function survey<T>(dsn: string | null, ask: (dsn: string) => Promise<T>): Promise<Survey<T>> {
   const failures: string[] = [];
+  const refusing: string[] = [];
   const answers = (dsn === null ? [] : expandHosts(dsn)).map((one) =>
     ask(one).then(
       (server) => [server],
       (error: unknown) => {
         failures.push(`${serverName(one)}: ${describeError(error)}`);
+        if (isRefusal(error)) refusing.push(serverName(one));
         return [];
       },
     ),
   );
-  return { servers: (await Promise.all(answers)).flat(), failures: failures.sort() };
+  return { servers: (await Promise.all(answers)).flat(), failures: failures.sort(), refusing: refusing.sort() };
+}
+
+/** A server that is starting up counts as unreachable, but answers with an SQLSTATE. */
+function isRefusal(error: unknown): boolean {
+  return error instanceof LoginError && (error.reason !== "unreachable" || error.code !== undefined);
 }
 
 /** @param end the end of the local WAL, which must not move meanwhile */

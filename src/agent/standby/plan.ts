@@ -3,8 +3,15 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { promotionOf } from "../../control/membership/members.js";
+import { describeLoss, mayDiscardFor } from "../../control/standby/consent.js";
 import type { WalPoint } from "../../control/standby/history.js";
-import { chooseSource, type RemoteServer, whyLeaderNotCopyable, whyNoSource } from "../../control/standby/upstream.js";
+import {
+  chooseSource,
+  type RemoteServer,
+  whyLeaderNotCopyable,
+  whyNoSource,
+  whyUnfit,
+} from "../../control/standby/upstream.js";
 import { judgeHistory, type Verdict } from "../../control/standby/verdict.js";
 import type { ControlState, Member, Token, Upstream } from "../../control/types.js";
 import { compareTokens } from "../../control/values/token.js";
@@ -40,23 +47,34 @@ export async function findSource(
   access: UpstreamAccess,
   state: ControlState,
   dsn: string | null,
+  end: WalPoint | null,
 ): Promise<RemoteServer | string> {
   const { servers, failures } = await survey(dsn, access.inspect);
-  const others = servers.map((server) => `${server.name}: ${whyNoSource(state, server)}`);
-  return (
-    chooseSource(state, servers) ?? `no server of the upstream can be followed (${[...others, ...failures].join("; ")})`
-  );
+  const source = chooseSource(state, servers);
+  if (source !== undefined) return source;
+  const others = servers.map(async (server) => {
+    const needsConsent = end !== null && server.isWritable && whyUnfit(state, server) === null;
+    const loss = needsConsent && (await compareWith(access, end, server).then(describeLoss, () => null));
+    return `${server.name}: ${whyNoSource(state, server)}${loss ? `, and it lacks ${loss}` : ""}`;
+  });
+  return `no server of the upstream can be followed (${[...(await Promise.all(others)), ...failures].join("; ")})`;
 }
 
-/** For the standby leader. */
-export async function planFromUpstream(situation: Situation, upstream: Upstream): Promise<Plan> {
+/**
+ * For the standby leader, and for a node that has diverged from it.
+ * @param leaderOn for the latter, the timeline that the leader has already accepted
+ */
+export async function planFromUpstream(situation: Situation, upstream: Upstream, leaderOn?: number): Promise<Plan> {
   const { access, state } = situation;
-  const source = await findSource(access, state, upstream.dsn);
+  const source = await findSource(access, state, upstream.dsn, situation.end);
   if (typeof source === "string") return waiting(source);
   if (situation.wantsCopy && !source.isWritable) return waiting("the upstream has no writable primary to copy");
   const judged = await judge(situation, source, upstream.restoreCommand !== null);
   // Only a writable primary shows which history counts.
   if (judged.verdict.kind !== "follow" && !source.isWritable) return waiting(judged.verdict.why);
+  const isAccepted = mayDiscardFor(state.standby, source.cluster) || leaderOn === source.history.timeline;
+  if (judged.loss && judged.verdict.kind !== "wait" && !isAccepted)
+    return waiting(`${source.name} lacks ${judged.loss}, and is not known to have lost them in a failover`);
   return planOf(situation, judged, source, hostsOf(upstream));
 }
 
@@ -74,7 +92,9 @@ export async function planFromLeader(situation: Situation, leader: Member, upstr
     return planOf(situation, { verdict: { ...verdict, kind: "rebuild" } }, source, []);
   }
   // Either of the two may have diverged. If both have, this node keeps its data until the leader is rewound.
-  const plan = await planFromUpstream(situation, upstream).catch((error: unknown) => notCompared(null, error));
+  const plan = await planFromUpstream(situation, upstream, source.history.timeline).catch((error: unknown) =>
+    notCompared(null, error),
+  );
   if (plan.kind === "rejoin") return plan;
   if (plan.kind !== "follow") return waiting(`${verdict.why}; ${plan.why}`, true);
   const why = `${leader.name} has diverged from the upstream`;
@@ -98,6 +118,7 @@ export async function planFromPrimary(situation: Situation, primary: Member): Pr
 interface Judged {
   readonly verdict: Verdict;
   readonly sharedTimeline?: number | undefined;
+  readonly loss?: string | null;
 }
 
 async function judge(situation: Situation, source: RemoteServer, hasArchive = false): Promise<Judged> {
@@ -114,7 +135,7 @@ async function judge(situation: Situation, source: RemoteServer, hasArchive = fa
   if (verdict.kind === "follow" && situation.isStranded && source.history.timeline > end.timeline) {
     return { verdict: { kind: "restart", why: `this server has not switched to the timeline of ${source.name}` } };
   }
-  return { verdict, sharedTimeline: comparison.shared?.timeline };
+  return { verdict, sharedTimeline: comparison.shared?.timeline, loss: describeLoss(comparison) };
 }
 
 function planOf(

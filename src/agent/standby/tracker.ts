@@ -8,8 +8,15 @@ import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { isElectable, memberById } from "../../control/membership/members.js";
+import { addsIdentity, whyReplaced } from "../../control/standby/consent.js";
 import type { WalPoint } from "../../control/standby/history.js";
-import { isAsCompared, type RemoteServer, slotPosition, whyNoSource } from "../../control/standby/upstream.js";
+import {
+  isAsCompared,
+  type RemoteServer,
+  slotPosition,
+  surveyEveryMs,
+  whyNoSource,
+} from "../../control/standby/upstream.js";
 import type { Lsn, StandbyCluster, Token } from "../../control/types.js";
 import { tokensEqual, ZERO_TOKEN } from "../../control/values/token.js";
 import { memberName, memberSlotName } from "../../postgres/replication/slots.js";
@@ -61,9 +68,12 @@ type Stage =
     };
 type Current<K extends Stage["kind"] = Stage["kind"]> = Extract<Stage, { kind: K }> & { readonly token: Token };
 
+const afterDemotion =
+  'Run "pg_replica promote-cluster" on the other cluster. To take the demotion back instead, run "pg_replica promote-cluster --allow-data-loss" here.';
+const withoutSource =
+  'Check the upstream. If it is lost, "pg_replica promote-cluster --allow-data-loss" keeps what this cluster has. "pg_replica set-upstream" accepts a changed upstream, and discards the commits that it lacks.';
+
 const retryMs = 1000;
-/** How often a streaming leader checks the upstream and advances its slot. */
-const surveyEveryMs = 5000;
 /** Without a receiver or any replay for this long, the source is checked again. */
 const stalledMs = 2000;
 /** After this long, a pause, a delay or a reader no longer holds up the replay that a comparison needs. */
@@ -84,6 +94,7 @@ export class Tracker {
   #rejoinedUnder: Token | null = null;
   #announced = "";
   #upstreamLsn: Lsn | undefined;
+  #hasAnswered = false;
 
   constructor(options: TrackerOptions, parts: TrackerParts) {
     this.#options = options;
@@ -96,25 +107,22 @@ export class Tracker {
   get status(): {
     readonly source: string | null;
     readonly upstreamLsn: Lsn | undefined;
+    readonly upstreamLost: boolean;
     readonly diverged: boolean;
   } | null {
     const { standby } = this.#options.state();
     if (standby === undefined) return null;
     const source = this.#stage?.kind === "attached" ? (this.#stage.source?.name ?? null) : null;
     const upstreamLsn = standby.leader === this.#options.selfId ? this.#upstreamLsn : undefined;
-    return { source, upstreamLsn, diverged: this.#hasDiverged };
+    const upstreamLost = upstreamLsn !== undefined && (source === null || !this.#hasAnswered);
+    return { source, upstreamLsn, upstreamLost, diverged: this.#hasDiverged };
   }
 
   get findings(): readonly Finding[] {
+    const { standby } = this.#options.state();
+    const fix = standby?.handedOver && standby.timeline === undefined ? afterDemotion : withoutSource;
     if (this.#problem === null || !tokensEqual(this.#stage?.token ?? null, this.#options.state().current)) return [];
-    return [
-      warning(
-        "upstream",
-        "upstream",
-        this.#problem,
-        'Check the upstream, or change it with "pg_replica set-upstream".',
-      ),
-    ];
+    return [warning("upstream", "upstream", this.#problem, fix)];
   }
 
   /** Call this when another action takes over the server. */
@@ -266,7 +274,7 @@ export class Tracker {
     source: RemoteServer | null,
     end: WalPoint | null,
   ): Promise<void> {
-    const { selfId, state, clock, submit } = this.#options;
+    const { selfId, state, clock } = this.#options;
     const { record, follower } = this.#parts;
     const { token } = action;
     const { standby } = state();
@@ -282,7 +290,11 @@ export class Tracker {
     const isLeader = action.source === null;
     // The upstream can hand over as soon as this node streams, and its timeline tells a new handover from a used one.
     if (isLeader && source?.isWritable && standby.timeline === undefined)
-      await submit({ type: "upstreamTimeline", since: standby.since, timeline: source.history.timeline });
+      await this.#recordFollowed(standby.since, source);
+    if (isLeader && source !== null) {
+      this.#upstreamLsn = source.history.lsn;
+      this.#hasAnswered = true;
+    }
     await access.attach({
       dsn: source?.dsn ?? null,
       // No list of synchronous standbys that pg_replica writes can match this name.
@@ -304,7 +316,7 @@ export class Tracker {
     { upstream, since }: StandbyCluster,
   ): Promise<void> {
     const { dsn, slot } = upstream;
-    const { state, gossip, clock, submit } = this.#options;
+    const { state, gossip, clock } = this.#options;
     const present = stage.source && (await access.inspect(stage.source.dsn).catch(() => null));
     // Do not wait for a new primary. It may be out of reach, and the next one may be this source again.
     if (stage.source !== null && !this.#parts.watch.isStreaming && !isAsCompared(stage.source, present)) {
@@ -312,27 +324,44 @@ export class Tracker {
       return;
     }
     const isStillRight = present?.isWritable === true && whyNoSource(state(), present) === null;
-    const best = isStillRight ? present : await findSource(access, state(), dsn);
+    const { timeline, replayLsn: lsn } = this.#parts.watch.last ?? {};
+    const end = timeline && lsn ? { timeline, lsn } : null;
+    const best = isStillRight ? present : await findSource(access, state(), dsn, end);
+    this.#hasAnswered = typeof best !== "string";
     stage.askAtMs = clock.now() + (isStillRight || stage.source === null ? surveyEveryMs : retryMs);
     if (typeof best === "string") {
-      stage.isOutdated = Boolean(present?.waitsForAnyStandby);
+      stage.isOutdated =
+        present !== null && (present.waitsForAnyStandby || whyReplaced(state().standby, present.cluster) !== null);
       return this.#report(best);
     }
     this.#upstreamLsn = best.history.lsn;
     stage.isOutdated = best.dsn !== stage.source?.dsn;
     if (!best.isWritable) return;
-    const { timeline } = best.history;
-    if (timeline > (state().standby?.timeline ?? 0)) void submit({ type: "upstreamTimeline", since, timeline });
+    // A server that is not being followed yet must neither be trusted nor use up the operator's consent.
+    if (!stage.isOutdated && this.#parts.watch.isStreaming) void this.#recordFollowed(since, best);
+    else if (state().standby?.timeline !== undefined) void this.#recordFollowed(since, { ...best, cluster: null });
     const position = slotPosition(
       { state: state(), gossip, now: clock.now() },
       best.history,
       clock.now() - this.#startedAtMs,
     );
     await access.keepSlot(best.dsn, slot, position).then(
-      () => this.#report(null),
+      () => stage.isOutdated || this.#report(null),
       (error: unknown) =>
         this.#report(`could not maintain replication slot "${slot}" on ${best.name}: ${describeError(error)}`),
     );
+  }
+
+  async #recordFollowed(since: Token, { history: { timeline }, cluster }: RemoteServer): Promise<void> {
+    const { state, submit } = this.#options;
+    const known = state().standby;
+    const command = { type: "upstreamTimeline", since, timeline } as const;
+    if (cluster !== null && addsIdentity(known?.followed, cluster)) {
+      const { clusterId, generation } = cluster;
+      // This is refused while a member is too old.
+      if ((await submit({ ...command, followed: { clusterId, ...(generation && { generation }) } })).ok) return;
+    }
+    if (timeline > (known?.timeline ?? 0)) await submit(command);
   }
 
   /** Runs one remote task at a time, and then another pass of the reconciler. `task` must not reject. */

@@ -1,14 +1,20 @@
 /** Describes a standby cluster to users and to other clusters. Neither form includes a connection string or a command. */
 
 import { standbyLeaderOf } from "../../control/api/progress.js";
+import { declaredSettings } from "../../control/config/parameters.js";
+import type { Mode } from "../../control/failover/durability/mode.js";
 import { nodeName } from "../../control/membership/members.js";
 import type { HandoverReport } from "../../control/standby/handover.js";
+import { whyNoSwap } from "../../control/standby/outlook.js";
 import type { ClusterRole } from "../../control/standby/upstream.js";
 import type { ControlState, HandedOver, NodeView } from "../../control/types.js";
 import { expandHosts } from "../../postgres/client/conninfo.js";
 import { serverName } from "../../postgres/standby/remote.js";
 
-export function standbyClusterView(state: ControlState): Partial<Pick<NodeView, "standbyCluster" | "primary">> {
+export function standbyClusterView(
+  state: ControlState,
+  ownMode: Mode = "async",
+): Partial<Pick<NodeView, "standbyCluster" | "primary">> {
   if (state.standby === undefined) return {};
   const { leader, upstream, handedOver = null } = state.standby;
   return {
@@ -19,6 +25,7 @@ export function standbyClusterView(state: ControlState): Partial<Pick<NodeView, 
       slot: upstream.dsn === null ? null : upstream.slot,
       readsArchive: upstream.restoreCommand !== null,
       handedOver,
+      wantsQuorum: [declaredSettings(state.config?.document).mode ?? ownMode, state.durability.mode].includes("quorum"),
     },
   };
 }
@@ -26,11 +33,15 @@ export function standbyClusterView(state: ControlState): Partial<Pick<NodeView, 
 /** @param isConfirmed true if a majority has just confirmed that the handover, if there is one, awaits its successor */
 export function clusterRole(view: NodeView, isConfirmed: boolean): ClusterRole {
   const { name, state, timeline = null, lsn = null } = standbyLeaderOf(view) ?? {};
+  const whyNotPromotable = view.standbyCluster && whyNoSwap(view);
   const isRunning = name !== undefined && timeline !== null && lsn !== null;
   return {
     clusterId: view.clusterId ?? "",
     role: view.standbyCluster === undefined ? "primary" : "standby",
     standbyLeader: isRunning ? { name, timeline, lsn, streaming: state === "streaming" } : null,
+    generation: view.generation?.number ?? 1,
+    hasMajority: view.quorum,
+    ...(whyNotPromotable && { whyNotPromotable }),
     ...(view.token && { token: view.token }),
     ...handoverFields(view.standbyCluster?.handedOver ?? null, isConfirmed),
   };

@@ -5,6 +5,7 @@ import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
 import { type Finding, skipped } from "../../control/api/findings.js";
 import { describeOutlook, failoverOutlook } from "../../control/api/outlook.js";
 import { siteLosses } from "../../control/failover/sites/site-loss.js";
+import { promotionOutlook } from "../../control/standby/outlook.js";
 import type { MemberView } from "../../control/types.js";
 import { parseFindings } from "../../transport/schemas.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
@@ -37,6 +38,7 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
   const findings = diagnose(view).filter(({ check }) => !(flags.isBeingBuilt && check === "failover"));
   const summary = describeOutlook(outlook);
   const sites = siteLosses(view);
+  const promotion = view.standbyCluster && promotionOutlook(view, await commitAges(agent, members));
   const report = {
     failover_ready: outlook.ready,
     candidates: outlook.ready ? outlook.candidates : [],
@@ -44,10 +46,12 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
     findings,
     sites,
     ...cliFeatures.merge((feature) => feature.doctor?.(view)?.data),
+    ...(promotion && { promotion }),
   };
   const rows = findings.map((finding) => ({ ...finding, blocks: finding.blocks.join(",") }));
   const verdicts = [
     terminal.colors[outlook.ready ? "green" : "red"](printable(summary)),
+    ...(promotion ? [terminal.colors[promotion.ready ? "green" : "red"](printable(promotion.summary))] : []),
     ...sites.map(({ text }) => printable(text)),
   ];
   const pretty = () =>
@@ -64,6 +68,15 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
   const failed = findings.filter(({ level }) => level === "error" || flags.strict === true).length;
   if (failed > 0)
     throw new CliError("not-ready", `${failed} ${failed === 1 ? "problem" : "problems"} found`, "", exitCodes.refused);
+}
+
+async function commitAges(agent: AgentClient, members: readonly MemberView[]): Promise<Map<string, number>> {
+  const standbys = members.filter(({ role }) => role === "standby");
+  const ages = standbys.map(async ({ name: node }) => {
+    const atMs = (await agent.call("nodeView", { node }).catch(() => null))?.self.replayedCommitAtMs;
+    return atMs === undefined ? [] : [[node, Date.now() - atMs] as const];
+  });
+  return new Map((await Promise.all(ages)).flat());
 }
 
 /** Checks the named node, or the agent's own. A failure to ask is returned as a finding of level "unknown". */

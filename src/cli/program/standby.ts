@@ -28,6 +28,10 @@ export function addStandbyCommands(program: Command, terminal: Terminal): void {
   );
   add("promote-cluster", "make a standby cluster accept writes")
     .option("--candidate <node>", "node to promote (default: the one with the most WAL)")
-    .option("--allow-data-loss", "proceed although the upstream has not handed over, as after its loss");
+    .option("--allow-data-loss", "proceed although the upstream has not handed over, as after its loss")
+    .option(
+      "--force",
+      "with --allow-data-loss, proceed although the upstream may be running or its archive has more WAL",
+    );
   withUpstream(add("set-upstream", "change what a standby cluster follows"));
 }

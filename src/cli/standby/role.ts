@@ -64,7 +64,7 @@ const demote: Run = (agent, flags, terminal) =>
 const promote: Run = (agent, flags, terminal) =>
   changeRole(agent, flags, terminal, {
     command: "promoteCluster",
-    args: { target: flags.candidate, allow_data_loss: flags.allowDataLoss },
+    args: { target: flags.candidate, allow_data_loss: flags.allowDataLoss, force: flags.force },
     describe: ({ node, lsn, lossless }) =>
       `promote ${node} at ${lsn}, ${lossless ? "losing nothing" : "accepting the loss of data"}`,
     progress: (before, view) => hasNewPrimary(before, view) || (view.waitingFor ?? `phase ${view.phase}`),

@@ -43,6 +43,7 @@ import type {
   Tags,
   Token,
   Upstream,
+  UpstreamIdentity,
 } from "../types.js";
 import * as c from "../values/check.js";
 import { parseLsn } from "../values/lsn.js";
@@ -97,6 +98,8 @@ export const checkTags = c.object<Tags>({
   delayed: c.optional(c.boolean),
   custom: c.optional(c.record(c.text)),
 });
+const followed = c.optional(c.object<UpstreamIdentity>({ clusterId: c.name, generation: c.optional(c.integer(1)) }));
+
 export const checkUpstream = c.object<Upstream>({
   dsn: c.nullable(c.text),
   slot: c.name,
@@ -221,7 +224,7 @@ const commands: { readonly [K in CoreEntry["type"]]: c.Check<Command> } = {
     began: c.optional(token),
     text: c.text,
   }),
-  upstreamTimeline: kind("upstreamTimeline", { since: token, timeline: c.integer(1) }),
+  upstreamTimeline: kind("upstreamTimeline", { since: token, timeline: c.integer(1), followed }),
   standbyLeader: kind("standbyLeader", { from: token, node: nodeId, text: c.text }),
   promoteCluster: kind("promoteCluster", {
     from: token,
@@ -393,6 +396,7 @@ const coreFields: c.Shape<CoreState> = {
       began: c.optional(token),
       leader: c.nullable(nodeId),
       timeline: c.optional(c.integer(1)),
+      followed,
       handedOver: c.optional(checkHandedOver),
     }),
   ),

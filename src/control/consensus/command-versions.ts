@@ -49,7 +49,7 @@ export const commandVersions: CommandVersions = {
   handover: { command: 1, why: 1, drain: 2, step: 3 },
   demoteCluster: { command: 2, drain: 2, successorToken: 3 },
   setUpstream: { command: 2, began: 3 },
-  upstreamTimeline: 2,
+  upstreamTimeline: { command: 2, followed: 4 },
   standbyLeader: 2,
   promoteCluster: 2,
   cancelHandover: 1,

@@ -18,6 +18,7 @@ import { noDurability } from "../failover/durability/rules.js";
 import { currentHolder, isElectable, isReleased, memberById, nodeName, promotionOf } from "../membership/members.js";
 import type { Command, ControlState, Lsn, StandbyCluster, Upstream } from "../types.js";
 import { tokenAt, tokensEqual } from "../values/token.js";
+import { addsIdentity } from "./consent.js";
 
 /**
  * How far a promoted cluster's token terms start above those of its upstream. The upstream may have promoted nodes whose
@@ -98,11 +99,12 @@ export function setUpstream(state: ControlState, command: CommandOf<"setUpstream
 }
 
 export function upstreamTimeline(state: ControlState, command: CommandOf<"upstreamTimeline">, place: Place): Applied {
-  const { standby } = state;
-  const { since, timeline } = command;
+  const { since, timeline, followed } = command;
+  const isNew = followed !== undefined && addsIdentity(state.standby?.followed, followed);
+  const standby = state.standby && { ...state.standby, ...(isNew && { followed }) };
   if (!tokensEqual(since, standby?.since ?? null) || standby === undefined)
     return refuseToken(state, command.type, since);
-  if (timeline <= (standby.timeline ?? 0)) return accept(state);
+  if (timeline <= (standby.timeline ?? 0)) return accept(isNew ? { ...state, standby } : state);
   const text = `The upstream is on timeline ${timeline}.`;
   const { handedOver, ...kept } = standby;
   // Only a primary on a later timeline can have continued this cluster's WAL.

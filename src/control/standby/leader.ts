@@ -135,10 +135,11 @@ export function keepsUpWithLeader(input: Input, id: NodeId): boolean {
   return id === leader || (isStreaming && lsnDifference(lead.lsn, own.lsn) <= walSlackBytes);
 }
 
-/** The position from which lag is measured: the upstream's if the leader knows it, and otherwise the leader's own. */
+/** The position from which lag is measured. Null unless the leader is in contact with a server of the upstream. */
 export function upstreamPosition(input: Input): Lsn | null {
   const leader = input.state.standby?.leader ?? 0;
-  const own = walEndOf(input, leader)?.lsn ?? null;
-  const upstream = recentGossip(input, leader)?.upstreamLsn ?? null;
-  return upstream !== null && (own === null || compareLsn(upstream, own) > 0) ? upstream : own;
+  const own = walEndOf(input, leader)?.lsn;
+  const { upstreamLsn, upstreamLost } = recentGossip(input, leader) ?? {};
+  if (upstreamLsn === undefined || upstreamLost) return null;
+  return own === undefined || compareLsn(upstreamLsn, own) > 0 ? upstreamLsn : own;
 }

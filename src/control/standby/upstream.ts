@@ -5,6 +5,7 @@ import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState, Lsn, Member, Token } from "../types.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
+import { whyReplaced } from "./consent.js";
 import { type HandoverReport, handoversTo, type Successor } from "./handover.js";
 import { comparePoints, isOnHistory, type WalHistory, type WalPoint } from "./history.js";
 
@@ -13,6 +14,11 @@ export interface ClusterRole extends HandoverReport {
   readonly role: "primary" | "standby";
   /** The cluster's current token. Absent before 0.4.0. */
   readonly token?: Token;
+  /** This field and the next two are absent before 0.5.0. */
+  readonly generation?: number;
+  readonly hasMajority?: boolean;
+  /** Why a standby cluster could not complete a planned promotion now. */
+  readonly whyNotPromotable?: string;
   /** Null unless a standby leader is running. */
   readonly standbyLeader: (WalPoint & { readonly name: string; readonly streaming: boolean }) | null;
 }
@@ -58,7 +64,7 @@ export function whyUnfit(
 /** Returns why the standby leader must not follow this server now, or null. */
 export function whyNoSource(state: ControlState, server: RemoteServer): string | null {
   const { isWritable, history } = server;
-  const unfit = whyUnfit(state, server);
+  const unfit = whyUnfit(state, server) ?? whyReplaced(state.standby, server.cluster);
   if (unfit !== null) return unfit;
   // A cluster that has handed over to this one has no primary, but its nodes can supply the last WAL.
   const hasLastWal = handoversTo(state, [server]).some(({ timeline }) => timeline === history.timeline);
@@ -95,6 +101,9 @@ export function whyLeaderNotCopyable({ standby }: ControlState, name: string, po
   const lacksWal = standby?.handedOver !== undefined && comparePoints(point, standby.handedOver) < 0;
   return lacksWal ? `the standby leader ${name} lacks WAL that this cluster wrote before its demotion` : null;
 }
+
+/** How often a streaming leader checks the upstream and advances its slot. */
+export const surveyEveryMs = 5000;
 
 /** After this long, a silent node no longer holds back the upstream's WAL. */
 const silentLimitMs = 300_000;
@@ -168,4 +177,20 @@ export function judgePromotion(state: Successor, own: Replayed, servers: readonl
   const why =
     servers.length === 0 ? "the upstream cannot be asked" : "the upstream has not handed over to this cluster";
   return { kind: "unproven", why };
+}
+
+/**
+ * Returns why an upstream in which no primary was found may have one now or soon, or null.
+ * @param refusing the servers that are running, but did not let this node log in
+ */
+export function whyMayBeWritable(servers: readonly RemoteRole[], refusing: readonly string[]): string | null {
+  if (refusing.length > 0) return `the server at ${refusing[0]} is running, and may be the upstream's primary`;
+  const isElecting = servers.some(({ cluster }) => cluster?.role === "primary" && cluster.hasMajority);
+  return isElecting ? "the upstream still has a majority, which can elect a primary" : null;
+}
+
+export function describeAnswer({ name, inRecovery, cluster, isAgentSilent }: RemoteRole): string {
+  const role = `${name}: ${inRecovery ? "a standby" : "a primary"}`;
+  if (cluster === null) return isAgentSilent ? `${role} whose agent does not answer` : role;
+  return `${role} in a ${cluster.role} cluster${cluster.hasMajority === false ? " without a majority" : ""}`;
 }

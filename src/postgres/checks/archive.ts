@@ -1,25 +1,28 @@
-/** Looks in the archive for a timeline that restores would follow instead of the primary's. */
-import { mkdtemp, readdir, rm, stat } from "node:fs/promises";
+/** Asks an archive for files through a restore_command. */
+import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Finding, warning } from "../../control/api/findings.js";
+import { parseLsn } from "../../control/values/lsn.js";
+import { readBytes } from "../../storage/limited-read.js";
 import { upstreamArchivePrefix } from "../config/restore-command.js";
-import { newestTimeline, timelineName } from "../prepare/wal-chain.js";
-import { isInProduction } from "../server/control-file.js";
+import { isSegmentName, newestTimeline, segmentName, timelineName } from "../prepare/wal-chain.js";
+import { isInProduction, readControlFile } from "../server/control-file.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
+import type { ArchiveRequest, ArchiveState } from "../standby/types.js";
 import { type Installation, parseBoolean, readStartSettings } from "./settings.js";
 
 /** Leaves time for the other checks of a `doctor` run. */
 const limitMs = 3000;
 
-/** Only a primary with a restore_command can tell. Like a restore, it asks for the next timeline's history file. */
+/** Looks for a timeline that restores would follow instead of the primary's. Only a primary with a restore_command can tell. */
 export async function checkArchive(installation: Installation): Promise<Finding[]> {
   const { pgdata } = installation;
   const command = await restoreCommandOf(installation);
   if (command === undefined || !isInProduction(pgdata)) return [];
   const own = newestTimeline(await readdir(join(pgdata, "pg_wal")));
   const name = `${timelineName(own + 1)}.history`;
-  if (!(await isInArchive(pgdata, command, name))) return [];
+  if (!Buffer.isBuffer(await fetchFile(pgdata, command, name, { limitMs }))) return [];
   const problem = `the archive has timeline ${own + 1}, but the cluster is on timeline ${own}, so a restore would fail or follow the wrong history`;
   const fix = `Move the files whose names begin with ${timelineName(own + 1)} out of the archive, and stop the server that wrote them. Until then, restore with recovery_target_timeline = ${own}.`;
   return [warning("archive", name, problem, fix)];
@@ -36,16 +39,55 @@ async function restoreCommandOf(installation: Installation): Promise<string | un
     .find((command) => command && !command.startsWith(upstreamArchivePrefix));
 }
 
-async function isInArchive(pgdata: string, command: string, name: string): Promise<boolean> {
+/** A command that has transferred nothing for this long is hanging. */
+const stallLimitMs = 20_000;
+const maxSegmentBytes = 1024 ** 3;
+
+/** The exit status does not tell a missing file from a failure. The rest of the output may contain a secret. */
+const failure =
+  /permission denied|access ?denied|forbidden|connection (refused|reset)|timed out|no route to host|unreachable|could not resolve|input\/output error|stale file handle|no space left|ERROR: \[\d+\]|exited with status (126|127|255)|without progress/i;
+
+/** Finds the first file that recovery could still get from the archive. */
+export async function findUnfetchedWal(request: ArchiveRequest & { readonly pgdata: string }): Promise<ArchiveState> {
+  const { pgdata, command, end, isLeader } = request;
+  const size = BigInt(readControlFile(pgdata).walSegmentBytes);
+  const newest = Math.max(end.timeline, newestTimeline(await readdir(join(pgdata, "pg_wal"))));
+  const lookFor = async (names: readonly string[]): Promise<ArchiveState | "fetched"> => {
+    for (const name of names) {
+      const file = await fetchFile(pgdata, command, name, { stallLimitMs });
+      if (typeof file === "string") return { kind: "unreadable", why: `restore_command failed for ${name}: ${file}` };
+      if (file === null) continue;
+      const own = await readBytes(join(pgdata, "pg_wal", name), maxSegmentBytes).catch(() => null);
+      return isSegmentName(name) && own?.equals(file) ? "fetched" : { kind: "waiting", name };
+    }
+    return { kind: "exhausted" };
+  };
+  const timelines = Array.from({ length: newest - end.timeline + 1 }, (_, index) => newest - index);
+  // The leader passes on only whole records, so another node's last segment never equals the archive's.
+  for (let segment = (parseLsn(end.lsn) + (isLeader ? 0n : size - 1n)) / size; ; segment++) {
+    const names = timelines.map((timeline) => segmentName(timeline, segment, size));
+    const found = await lookFor(isLeader ? [...names, `${timelineName(newest + 1)}.history`] : names);
+    if (found !== "fetched") return found;
+  }
+}
+
+/** Returns the content, the cause of a failure, or null if the archive lacks the file. */
+async function fetchFile(
+  pgdata: string,
+  command: string,
+  name: string,
+  limit: { readonly limitMs: number } | { readonly stallLimitMs: number },
+): Promise<Buffer | string | null> {
   const directory = await mkdtemp(join(tmpdir(), "pg_replica-"));
   const path = join(directory, name);
   try {
     const text = expandCommand(command, { p: path, f: name, r: "0".repeat(24) });
-    await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], cwd: pgdata, limitMs });
-    return ((await stat(path).catch(() => null))?.size ?? 0) > 0;
+    await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], cwd: pgdata, ...limit });
+    const content = await readBytes(path, maxSegmentBytes).catch(() => null);
+    return content?.length ? content : null;
   } catch (error) {
-    if (error instanceof ToolError) return false;
-    throw error;
+    if (!(error instanceof ToolError)) throw error;
+    return error.code === "TOOL_KILLED" ? "it hung or was killed" : (failure.exec(error.message)?.[0] ?? null);
   } finally {
     await rm(directory, { recursive: true, force: true });
   }

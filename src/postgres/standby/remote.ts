@@ -40,11 +40,15 @@ const checkRole = c.object<ClusterRole>({
   token: c.optional(checkToken),
   successorToken: c.optional(checkToken),
   isConfirmed: c.optional(c.boolean),
+  generation: c.optional(c.integer(1)),
+  hasMajority: c.optional(c.boolean),
+  whyNotPromotable: c.optional(c.text),
 });
 
 /** Selects the known keys, so that a later release can add others. */
 const roleSql = `(SELECT jsonb_object_agg(key, value) FROM jsonb_each(pg_replica.cluster_role())
-  WHERE key IN ('clusterId', 'role', 'standbyLeader', 'handedOver', 'token', 'successorToken', 'isConfirmed'))`;
+  WHERE key IN ('clusterId', 'role', 'standbyLeader', 'handedOver', 'token', 'successorToken', 'isConfirmed',
+    'generation', 'hasMajority', 'whyNotPromotable'))`;
 
 const factsSql = `
 SELECT pg_is_in_recovery() AS recovery, current_user AS role,

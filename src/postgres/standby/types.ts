@@ -31,3 +31,16 @@ export interface UpstreamAccess {
   /** Sets the local standby's sources of WAL. Works while it rejects connections. */
   attach(source: WalSource): Promise<void>;
 }
+
+export interface ArchiveRequest {
+  readonly command: string;
+  /** The local replay position. */
+  readonly end: WalPoint;
+  readonly isLeader: boolean;
+}
+
+/** Whether the upstream's archive has WAL that this node lacks. */
+export type ArchiveState =
+  | { readonly kind: "exhausted" }
+  | { readonly kind: "waiting"; readonly name: string }
+  | { readonly kind: "unreadable"; readonly why: string };

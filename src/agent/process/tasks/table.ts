@@ -3,6 +3,7 @@
  * See docs/contributing/tasks.md.
  */
 
+import { findUnfetchedWal } from "../../../postgres/checks/archive.js";
 import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-server.js";
 import type { Configured } from "../../../postgres/config/settings.js";
 import { archiveLeftovers } from "../../../postgres/prepare/archive.js";
@@ -14,6 +15,7 @@ import type { Task, TaskContext } from "./features.js";
 import { loadFeatureTasks } from "./features.js";
 import { generationTasks } from "./generation.js";
 import { operationTask } from "./operations/table.js";
+import { checkUpstream } from "./upstream.js";
 
 const tasks = {
   archiveLeftovers: ({ server, request }: { server: Configured; request: LeftoverRequest }, context: TaskContext) =>
@@ -21,6 +23,8 @@ const tasks = {
   askCandidate: ({ dsn, command, args }: { dsn: string; command: string; args: object }) =>
     askCandidate(dsn, command, args),
   checkCopying,
+  checkUpstream,
+  findUnfetchedWal,
   inspectCandidate,
   operationTask,
   ...generationTasks,

@@ -17,6 +17,7 @@ import {
   current,
   foreign,
   heard,
+  history,
   promoted,
   server,
   standbyCluster,
@@ -63,6 +64,8 @@ function agent(facts: Facts) {
     askRole: ask,
     keepSlot: async (dsn, name) => slots.size < slots.add(`${name} on ${dsn}`).size,
     dropSlot: async (dsn, name) => void slots.delete(`${name} on ${dsn}`),
+    localHistory: async (timeline = 4) => history(timeline, "0/400"),
+    hasSameWal: async () => true,
     ...access,
   } as UpstreamAccess;
   const position = { timeline: 4, replayLsn: "0/400" };
@@ -187,7 +190,7 @@ describe("demote-cluster", () => {
 });
 
 describe("set-upstream", () => {
-  const servers = [server(), server({ name: "up2:5432" })];
+  const servers = ["up:5432", "up2:5432"].map((name) => server({ name, history: history(4, "0/900") }));
   const restoreCommand = "cp /wal/%f %p";
 
   test("replaces both the connection string and the restore command, and keeps the slot name", async () => {

@@ -15,7 +15,7 @@ describe("asking the upstream's servers", () => {
   });
 
   test("an upstream that is only an archive has no server to ask", async () => {
-    assert.deepEqual(await survey(null, new FakeUpstream({}).inspect), { servers: [], failures: [] });
+    assert.deepEqual(await survey(null, new FakeUpstream({}).inspect), { servers: [], failures: [], refusing: [] });
   });
 });
 

@@ -115,11 +115,12 @@ test("a node keeps up if it is the running leader, or streams within one segment
   assert(!keepsUp(2, null, {}));
 });
 
-test("lag is measured from the later of the upstream's known position and the leader's", () => {
+test("lag is measured from the later of the upstream's known position and the leader's, and is otherwise unknown", () => {
   const from = (said: Partial<Gossip> | null) => upstreamPosition(input([said]));
   assert.equal(from({ replayLsn: "0/200", upstreamLsn: "0/300" }), "0/300");
   assert.equal(from({ replayLsn: "0/200", upstreamLsn: "0/100" }), "0/200");
   assert.equal(from({ replayLsn: null, upstreamLsn: "0/100" }), "0/100");
-  assert.equal(from({ replayLsn: "0/200" }), "0/200");
+  assert.equal(from({ replayLsn: "0/200" }), null);
+  assert.equal(from({ replayLsn: "0/200", upstreamLsn: "0/200", upstreamLost: true }), null);
   assert.equal(from(null), null);
 });

@@ -1,0 +1,40 @@
+/**
+ * A standby cluster may hold the only copy of a commit. It gives that up by itself only to a failover of the cluster that it
+ * has been following. `setUpstream` forgets that cluster and its timeline, which is the operator's consent to anything else.
+ */
+import type { StandbyCluster, UpstreamIdentity } from "../types.js";
+import { lsnDifference } from "../values/lsn.js";
+import type { WalPoint } from "./history.js";
+
+/** True if `seen` may be recorded, because it completes what is known and contradicts nothing. */
+export function addsIdentity(known: UpstreamIdentity | undefined, seen: UpstreamIdentity): boolean {
+  if (known === undefined) return true;
+  return known.clusterId === seen.clusterId && known.generation === undefined && seen.generation !== undefined;
+}
+
+/** Returns why a server is known not to continue what this cluster has followed, or null. */
+export function whyReplaced(standby: StandbyCluster | undefined, seen: UpstreamIdentity | null): string | null {
+  const known = standby?.followed;
+  if (known === undefined || seen === null) return null;
+  if (seen.clusterId !== known.clusterId) return `it belongs to cluster ${seen.clusterId}, not ${known.clusterId}`;
+  const isSame = !known.generation || !seen.generation || known.generation === seen.generation;
+  return isSame ? null : "its cluster has been restored from a backup";
+}
+
+export function mayDiscardFor(standby: StandbyCluster | undefined, seen: UpstreamIdentity | null): boolean {
+  if (standby?.timeline === undefined) return true;
+  return standby.followed !== undefined && seen !== null && whyReplaced(standby, seen) === null;
+}
+
+/** Names the WAL that a node would discard to follow a server with which it shares `shared`. Null if there is none. */
+export function describeLoss({
+  own,
+  shared,
+}: {
+  readonly own: WalPoint;
+  readonly shared: WalPoint | null;
+}): string | null {
+  if (shared === null) return `all commits up to ${own.lsn}`;
+  const bytes = lsnDifference(own.lsn, shared.lsn);
+  return bytes > 0 ? `the commits between ${shared.lsn} and ${own.lsn} (${bytes} bytes of WAL)` : null;
+}
