@@ -93,3 +93,12 @@ export async function countRejoins(cluster: DemoCluster): Promise<{ rewinds: num
     copies: logs.match(/full copy: /g)?.length ?? 0,
   };
 }
+
+/** Repeats `doctor` until its report matches, because a check can time out on a busy machine. @returns the report */
+export async function waitForDoctor(cluster: DemoCluster, node: string, pattern: RegExp): Promise<string> {
+  const matches = async () => {
+    const { out } = await pgReplica(cluster, node, "doctor");
+    return pattern.test(out) ? { out } : out;
+  };
+  return (await waitFor(`doctor to report ${pattern}`, matches, deadlineMs)).out;
+}

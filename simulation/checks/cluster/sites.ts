@@ -10,7 +10,7 @@ import { holds } from "../../world/postgres/wal.js";
 
 /** Each acknowledged write must be on the disks that the rules demand. */
 export function checkCopies({ knobs, truth, servers }: Cluster, primary: Server, at: number): void {
-  const { second_site, strict } = knobs.sites?.document.quorum ?? {};
+  const { second_site, strict } = truth.config?.document.quorum ?? {};
   if (knobs.sites === null || truth.durability.inForce === null) return;
   // A standby may have begun a rejoin since it confirmed the write.
   const hasCopy = (one: Server) => one.rejoin !== null || holds(one.branch, one.flushed, primary.branch, at);

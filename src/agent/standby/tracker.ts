@@ -107,7 +107,7 @@ export class Tracker {
   get status(): {
     readonly source: string | null;
     readonly upstreamLsn: Lsn | undefined;
-    readonly upstreamLost: boolean;
+    readonly upstreamLost?: true;
     readonly diverged: boolean;
   } | null {
     const { standby } = this.#options.state();
@@ -115,7 +115,7 @@ export class Tracker {
     const source = this.#stage?.kind === "attached" ? (this.#stage.source?.name ?? null) : null;
     const upstreamLsn = standby.leader === this.#options.selfId ? this.#upstreamLsn : undefined;
     const upstreamLost = upstreamLsn !== undefined && (source === null || !this.#hasAnswered);
-    return { source, upstreamLsn, upstreamLost, diverged: this.#hasDiverged };
+    return { source, upstreamLsn, ...(upstreamLost && { upstreamLost }), diverged: this.#hasDiverged };
   }
 
   get findings(): readonly Finding[] {

@@ -14,6 +14,7 @@ import {
   prepareSecondCluster,
   startStandbyCluster,
   upstreamDsn,
+  waitForDoctor,
   waitForStandbyCluster,
   waitForValue,
 } from "../../support/cluster-pair.js";
@@ -31,10 +32,16 @@ scenario(
     const west = await prepareSecondCluster(east, { names: ["x", "y"], failoverTimeoutMs });
     second = west;
     await ask(east, "a", "CREATE TABLE t AS SELECT '1' AS v");
+    await configure(east, "allow", "192.0.2.0/24", "--ssl");
     await startStandbyCluster(west, ["--upstream", upstreamDsn(east, west)]);
     await ask(east, "a", "INSERT INTO t VALUES ('2')");
     await waitForValue(west, rows, "1 2");
     await expectRoles(west);
+    await waitForDoctor(west, "x", /A promotion would work now.* s on x.*would lack: quorum mode.*ssl is off/s);
+    // The first version of the configuration replaces the files that were copied from the upstream.
+    await configure(west, "set", "work_mem=5MB");
+    await waitForValue(west, "SHOW work_mem", "5MB");
+    await waitForValue(west, "SELECT count(*)::int FROM pg_hba_file_rules WHERE address = '192.0.2.0'", 1);
 
     const early = await pgReplica(west, "x", "promote-cluster", "--yes", "--allow-data-loss");
     assert.match(early.err, /the upstream still has a primary/);
@@ -89,6 +96,11 @@ scenario(
     assert.deepEqual(await countRejoins(west), { rewinds: 2, copies: 0 });
   },
 );
+
+async function configure(cluster: DemoCluster, ...args: string[]): Promise<void> {
+  const { code, err } = await pgReplica(cluster, cluster.nodes[0]?.name ?? "", "config", ...args, "--yes");
+  assert.equal(code, 0, err);
+}
 
 async function expectRoles(cluster: DemoCluster): Promise<void> {
   const get = (node: string, path: string) => fetch(`http://127.0.0.1:${cluster.node(node).httpPort}${path}`);

@@ -1,7 +1,7 @@
 // A standby cluster that follows the archive of a server without pg_replica, then the server itself, and finally replaces it.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { chmodSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { createCluster } from "../../harness/cluster.js";
@@ -10,7 +10,13 @@ import { failoverTimeoutMs } from "../../harness/scenario.js";
 import { findPlace, Server } from "../../harness/server.js";
 import { copyTo } from "../../support/archives.js";
 import { ask } from "../../support/checks.js";
-import { changeRole, startStandbyCluster, waitForStandbyCluster, waitForValue } from "../../support/cluster-pair.js";
+import {
+  changeRole,
+  startStandbyCluster,
+  waitForDoctor,
+  waitForStandbyCluster,
+  waitForValue,
+} from "../../support/cluster-pair.js";
 import { pgReplica } from "../../support/commands.js";
 
 const cluster = await createCluster({ names: ["x", "y", "z"], failoverTimeoutMs });
@@ -62,6 +68,12 @@ test("a standby cluster follows an archive, then a plain primary, and is promote
   }
   assert.doesNotMatch(JSON.stringify(await first.view()), /hunter2/);
 
+  assert.equal((await first.view()).self.lagBytes, null, "an archive does not tell how far the upstream is");
+  chmodSync(path("archive"), 0);
+  const report = await waitForDoctor(cluster, "y", /archive cannot be read: .*Permission denied/);
+  assert.doesNotMatch(report, /hunter2/);
+  chmodSync(path("archive"), 0o700);
+
   await sql("ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()");
   assert.match(
     (await pgReplica(cluster, "y", "set-upstream", "--upstream", dsn, "--yes")).err,
@@ -72,8 +84,20 @@ test("a standby cluster follows an archive, then a plain primary, and is promote
   await sql("INSERT INTO t VALUES ('4')");
   await waitForValue(cluster, rows, "1 2 3 4");
 
+  // Only the archive gets the last commits, and the paused leader does not fetch them.
+  await changeRole(cluster, "y", "set-upstream", "--restore-command", restore);
+  await sql("CREATE TABLE late (i int)", "SELECT pg_switch_wal()");
+  await waitForValue(cluster, "SELECT count(*)::int FROM late", 0);
+  const leader = await waitForStandbyCluster(cluster);
+  await waitForValue(cluster, "SELECT current_setting('restore_command') <> ''", true, [leader]);
+  await ask(cluster, leader.name, "SELECT pg_wal_replay_pause()");
+  for (const i of [1, 2, 3, 4]) await sql(`INSERT INTO late VALUES (${i})`, "SELECT pg_switch_wal()");
   await plain.stop();
+  const early = await pgReplica(cluster, "y", "promote-cluster", "--allow-data-loss", "--yes", "--timeout", "1");
+  assert.match(early.err, /but the archive/);
+  await ask(cluster, leader.name, "SELECT pg_wal_replay_resume()");
   const { node } = await changeRole(cluster, "y", "promote-cluster", "--allow-data-loss");
+  await waitForValue(cluster, "SELECT count(*)::int FROM late", 4);
   await ask(cluster, String(node), "INSERT INTO t VALUES ('5')");
   await waitForValue(cluster, rows, "1 2 3 4 5");
   await cluster.waitForHealthy();

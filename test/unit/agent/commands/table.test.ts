@@ -84,6 +84,7 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   configGet: admins,
   configChange: admins,
   configValidate: admins,
+  configInherited: admins,
   demoteCluster: admins,
   promoteCluster: admins,
   setUpstream: admins,

@@ -408,3 +408,19 @@ test("generated rules stay if no primary answers, and a change of rules warns ab
     assert.deepEqual(session.document.postgresql?.pg_hba, [appRule, lookupRule, otherRule]);
   }
 });
+
+test("only the first version with parameters or rules takes over those that another cluster left", async () => {
+  const rule = "hostssl all app 10.0.0.0/8 scram-sha-256";
+  const after = async (request: ChangeRequest, ...history: ConfigDocument[]) => {
+    const session = new Session(...history);
+    session.answers["b:configInherited"] = () => ({ parameters: { ssl: "on" }, pg_hba: [rule], pg_ident: [] });
+    await session.change(request);
+    return session.document.postgresql;
+  };
+  for (const request of [setWorkMem, { document: setWorkMem.patch }])
+    assert.deepEqual(await after(request), { parameters: { ssl: "on", work_mem: "64MB" }, pg_hba: [rule] });
+  const allow = { allow: { network: "10.0.1.0/24" } };
+  const added = "host all all 10.0.1.0/24 scram-sha-256";
+  assert.deepEqual((await after(allow))?.pg_hba, [rule, added]);
+  assert.deepEqual((await after(allow, setWorkMem.patch))?.pg_hba, [added]);
+});

@@ -357,6 +357,15 @@ test("the agent of a dead server only reports that the server is down", async ()
   assert.deepEqual([node.events, node.log.lines], [[], []]);
 });
 
+test("a restore_command is not taken for hanging while replay advances", async () => {
+  const node = await follower({ ...streaming, receiver: null, waitsForArchive: true });
+  for (const replayLsn of ["0/1000", "0/2000", "0/3000"]) {
+    await node.clock.advance(3000);
+    await node.pass({ replayLsn });
+  }
+  assert.equal(node.logged("restore_command is hanging"), 0);
+});
+
 test("the restart for a hanging restore_command is announced once", async () => {
   const node = await follower({ ...streaming, receiver: null, waitsForArchive: true });
   await node.tick(5000);

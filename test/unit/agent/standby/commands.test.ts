@@ -9,6 +9,7 @@ import { refusal } from "../../../../src/control/consensus/outcome.js";
 import { noSlots } from "../../../../src/control/retention/record.js";
 import type { ClusterRole, RemoteServer } from "../../../../src/control/standby/upstream.js";
 import type { Gossip, Outcome } from "../../../../src/control/types.js";
+import { LoginError } from "../../../../src/postgres/client/login-error.js";
 import { serverName } from "../../../../src/postgres/standby/remote.js";
 import type { UpstreamAccess } from "../../../../src/postgres/standby/types.js";
 import type { ServerObservation } from "../../../../src/postgres/types.js";
@@ -178,6 +179,12 @@ describe("demote-cluster", () => {
     ["if the other cluster has no standby leader", { servers: [remote()] }, "not-ready", /not streaming/],
     ["if the other cluster does not stream", following({ streaming: false }), "not-ready", /not streaming/],
     ["if the other cluster streams on another timeline", following({ timeline: 1 }), "not-ready", /not streaming/],
+    [
+      "if the other cluster could not be promoted",
+      { servers: [remote({ standbyLeader, whyNotPromotable: "no majority" })] },
+      "not-ready",
+      /could not be promoted: no majority/,
+    ],
     ["if the primary would not start again", { checkReadiness: async () => [typo] }, "not-ready", /a typo/],
   ];
   for (const [when, facts, code, message = /./] of refusals) {
@@ -210,6 +217,13 @@ describe("set-upstream", () => {
     assert.deepEqual(await warningsOf({ upstream: "host=up", restore_command: restoreCommand }), []);
     assert.deepEqual(await warningsOf({ upstream: "host=up2" }), left);
     assert.deepEqual(await warningsOf({ upstream: "host=up", slot: "west" }), left);
+  });
+
+  test("names the commits that the upstream lacks", async () => {
+    const restored = [server({ history: history(5, "0/900", [4, "0/300"]) })];
+    const { lossless, warnings } = await agent({ servers: restored, args: { upstream: "host=up" } }).run("setUpstream");
+    assert.equal(lossless, false);
+    assert.match(warnings.join(), /discards the commits between 0\/300 and 0\/400/);
   });
 
   test("does not demote a primary cluster", async () => {
@@ -311,6 +325,32 @@ describe("promote-cluster", () => {
     assert.deepEqual(cluster.state.phase, { kind: "promoted", holder: 1 });
     assert.deepEqual([lossless, cluster.state.origin?.planned, [...slots]], [false, false, []]);
     assert.match(warnings.join("\n"), /after 0\/400 are lost\n.*keep clients away/);
+  });
+
+  const rejecting = (error: LoginError) => ({ access: { askRole: () => Promise.reject(error) } });
+  for (const [when, facts, message] of [
+    [
+      "rejects the login",
+      rejecting(new LoginError("wrong-password", "bad password", "28P01")),
+      /up:5432: bad password/,
+    ],
+    ["is starting up", rejecting(new LoginError("unreachable", "starting up", "57P03")), /up:5432: starting up/],
+    [
+      "has a majority",
+      { servers: [remote({ role: "primary", hasMajority: true })] },
+      /up:5432: a standby in a primary/,
+    ],
+  ] as const) {
+    test(`needs --force if the upstream ${when}, and shows its answer`, async () => {
+      const run = (args: Args) => promoting({ ...facts, args }).run("promoteCluster");
+      await assert.rejects(run(force), { code: "upstream-writable", message });
+      assert.match((await run({ ...force, force: true })).warnings.join(), message);
+    });
+  }
+
+  test("a surviving minority of the upstream does not prevent a forced promotion", async () => {
+    const { run } = promoting({ servers: [remote({ role: "primary", hasMajority: false })], args: force });
+    assert.match((await run("promoteCluster")).warnings.join(), /without a majority/);
   });
 
   const leaderSays = (said: Partial<Gossip>) => ({ gossip: [said, {}, {}] });

@@ -66,6 +66,26 @@ describe("the standby leader", () => {
   }
   const recycled = primary(longer, { oldestLsn: "0/800" });
 
+  const east = { clusterId: "east", generation: 1 };
+  for (const [upstream, followed, seen, expected] of [
+    ["that has failed over", east, east, /^rewind/],
+    ["that was upgraded and has failed over", { clusterId: "east" }, { ...east, generation: 3 }, /^rewind/],
+    ["that was restored", east, { ...east, generation: 2 }, /^wait.*restored.*between 0\/180 and 0\/200/],
+    ["that is a new cluster", east, { clusterId: "new" }, /^wait.*cluster new.*between 0\/180 and 0\/200/],
+    ["whose agent is silent", east, null, /^wait.*between 0\/180 and 0\/200/],
+    ["without pg_replica", undefined, null, /^wait.*between 0\/180 and 0\/200/],
+  ] as const) {
+    test(`${expected.test("rewind") ? "gives up" : "keeps"} WAL that is missing in an upstream ${upstream}`, async () => {
+      const cluster = following(streamOnly);
+      const since = cluster.state.standby?.since ?? assert.fail();
+      cluster.apply({ type: "upstreamTimeline", since, timeline: 2, ...(followed && { followed }) });
+      const e1 = primary(forkedEarlier, {
+        cluster: seen && { ...seen, role: "primary", standbyLeader: null, handedOver: null },
+      });
+      assert.match(summary(await planFromUpstream(situation(cluster, { e1 }), streamOnly)), expected);
+    });
+  }
+
   testEach(
     [
       ["follows the upstream's primary", { e1: standby(longer), e2: primary(longer) }, {}, "follow host=e2"],
