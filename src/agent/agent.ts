@@ -14,6 +14,7 @@ import type { AgentHandle, Environment } from "./environment.js";
 import { CommandError } from "./errors.js";
 import { heedRejoinNote } from "./failover/rejoin-note.js";
 import { handleServerExit } from "./failover/server-exit.js";
+import { Jobs } from "./jobs.js";
 import { establishIdentity, founderId, type Identity, requireReadableDsn } from "./membership/bootstrap.js";
 import { Invitation, type Invited } from "./membership/invitation.js";
 import { sleep, waitUntil } from "./runtime/clock.js";
@@ -81,7 +82,8 @@ export class Agent implements Owner {
     const ownMarker = () => this.#ownMarker();
     const identity = await establishIdentity({ env, config, log: this.log, ownMarker, invitation: this.#invitation });
     if (this.hasServer) await this.changed.resume(env.store, () => env.postmaster.runId());
-    const components = new Components(this, env, await this.#readPersistedState(identity));
+    const past = await this.#readPersistedState(identity);
+    const components = new Components(this, env, past, (node) => new Jobs(node, this));
     await components.inPlace.load();
     await components.hold.load();
     await components.staging.load();

@@ -1,6 +1,6 @@
-/** A running node: its components, and the two events that drive them, the Raft driver's tick and a newly applied state. */
+/** The components of a running node, and how they are connected. */
 
-import { electionFacts, type ViewWithFacts } from "../control/api/rehearsal.js";
+import type { ViewWithFacts } from "../control/api/rehearsal.js";
 import { bracketed } from "../control/api/view.js";
 import { describeError } from "../control/errors.js";
 import { hasCaughtUp } from "../control/failover/durability/set-change.js";
@@ -16,8 +16,6 @@ import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
 import type { NodeState } from "../storage/types.js";
 import type { Transport } from "../transport/types.js";
-import { buildGossip, buildView } from "./api/view.js";
-import { ScheduledSwitchovers } from "./commands/schedule.js";
 import { ConfigApplier, type ConfigContext } from "./config/applier.js";
 import type { ChangedSettings } from "./config/changed-settings.js";
 import { DatabaseKeeper } from "./config/database-keeper.js";
@@ -32,7 +30,6 @@ import { StateCheck } from "./consensus/state-check.js";
 import { controlMachine } from "./consensus/state-machine.js";
 import type { NodeContext } from "./context.js";
 import type { AgentHandle, Environment, Network, Postmaster, StateStore } from "./environment.js";
-import { divergedWalPruner } from "./failover/diverged-wal.js";
 import { ExitNotice } from "./failover/exit-notice.js";
 import { LastCommit } from "./failover/last-commit.js";
 import { LeaderLoop } from "./failover/leader-loop.js";
@@ -46,7 +43,6 @@ import { Staging } from "./generation/staging.js";
 import type { Identity, KnownPeer } from "./membership/bootstrap.js";
 import { MemberKeeper } from "./membership/member-record.js";
 import { NodeSaver } from "./membership/node-saver.js";
-import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
 import { NodeTasks } from "./operations/node-tasks.js";
 import { OperationRunner } from "./operations/runner.js";
 import { GossipTable } from "./peers/gossip.js";
@@ -57,13 +53,11 @@ import { QuorumStatus } from "./peers/quorum-status.js";
 import { Reachability } from "./peers/reachability.js";
 import { ReturnCalls } from "./peers/return-calls.js";
 import { Router } from "./peers/router.js";
-import { askMember } from "./peers/rpc.js";
 import { Retention } from "./retention/retention.js";
 import { RunningFeatures } from "./running-features.js";
 import type { Clock } from "./runtime/clock.js";
-import { idleOf, isChangingPrimary } from "./runtime/idle.js";
+import type { idleOf } from "./runtime/idle.js";
 import type { Logger } from "./runtime/logger.js";
-import { Problems } from "./runtime/logger.js";
 import { LoopLag } from "./runtime/loop-lag.js";
 import { Scheduler } from "./runtime/scheduler.js";
 import { ArchivePermit } from "./server/archive-permit.js";
@@ -96,6 +90,18 @@ export interface Owner extends AgentHandle {
   fail(problem: string): void;
   /** Another cluster with the same data has replaced this one. */
   superseded(why: string): void;
+}
+
+/** What drives the components, and reports on them (`jobs.ts`). */
+export interface Drive {
+  readonly timedForMs: number;
+  readonly stalledAtMs: number;
+  start(): void;
+  tick(withinMs: number): void;
+  applied(): void;
+  idle(): ReturnType<typeof idleOf>;
+  sendGossip(): void;
+  view(): ViewWithFacts;
 }
 
 /** Each component receives this object and calls the others directly, though never from its constructor. */
@@ -176,17 +182,10 @@ export class Components implements NodeContext {
   readonly database: DatabaseKeeper;
   readonly #agent: Owner;
   readonly startedAtMs: number;
-  #tickedAtMs: number;
-  #stalledAtMs = 0;
+  readonly jobs: Drive;
   #peersKey = "";
-  #isStarted = false;
-  /** True if the current tick started a lease renewal, whose quorum round replaces the heartbeat. */
-  #renewalBegun = false;
-  /** The lease duration from which the current intervals are derived. */
-  #timedForMs: number;
-  #stopLeaseJobs: Array<() => void> = [];
 
-  constructor(agent: Owner, env: Environment, past: PersistedState) {
+  constructor(agent: Owner, env: Environment, past: PersistedState, drive: (node: Components) => Drive) {
     const { log, config } = agent;
     const { now } = env.clock;
     const roundTripMs = (id: NodeId) => this.transport.roundTripMs(id);
@@ -211,8 +210,7 @@ export class Components implements NodeContext {
     this.changed = agent.changed;
     this.#agent = agent;
     this.startedAtMs = now();
-    this.#tickedAtMs = now();
-    this.#timedForMs = config().failoverTimeoutMs;
+    this.jobs = drive(this);
     this.loop = new LoopLag((lagMs) => this.#noteLag(lagMs), now);
     this.periodic = new Scheduler(now);
     this.driver = this.#createDriver(env.random);
@@ -286,7 +284,7 @@ export class Components implements NodeContext {
   readonly state = (): ControlState => this.driver.state;
 
   /** The local setting applies until the cluster's is known. */
-  readonly leaseMs = (): number => (this.state().clusterId === "" ? this.#timedForMs : this.state().leaseMs);
+  readonly leaseMs = (): number => (this.state().clusterId === "" ? this.jobs.timedForMs : this.state().leaseMs);
 
   readonly submit = (command: CommandBody): Promise<Outcome> => {
     const outcome = this.proposer.submit(command);
@@ -300,18 +298,14 @@ export class Components implements NodeContext {
   };
 
   readonly announce = (): void => {
-    this.#sendGossip();
+    this.jobs.sendGossip();
     this.leader.evaluate();
   };
 
   start(): void {
     const { standsInFor } = this.config();
     if (standsInFor === "start" || standsInFor === "hold") this.reconciler.serverDied();
-    this.#isStarted = true;
-    this.driver.start();
-    this.#scheduleLeaseJobs();
-    this.#scheduleFixedJobs();
-    this.#applied();
+    this.jobs.start();
     if (standsInFor === "hold") void this.held.run().then(() => this.#endHeldAgent());
   }
 
@@ -322,8 +316,7 @@ export class Components implements NodeContext {
   }
 
   view(): ViewWithFacts {
-    const sources = this.#viewSources();
-    return { ...buildView(sources), election: electionFacts(sources.state, sources.gossip, sources.nowMs) };
+    return this.jobs.view();
   }
 
   /** True if the other nodes have no majority without this one, whose server exited at `sinceMs`. */
@@ -351,142 +344,8 @@ export class Components implements NodeContext {
     });
   }
 
-  #tick(withinMs: number): void {
-    this.loop.tick(withinMs);
-    if (!this.#isStarted) return;
-    this.#renewalBegun = false;
-    const sinceMs = this.clock.now() - this.#tickedAtMs;
-    this.#tickedAtMs += sinceMs;
-    this.quorumStatus.look();
-    this.noteRole();
-    if (this.#votesOnly && this.quorumStatus.isDismissed) this.#agent.terminate();
-    this.readBarrier.ask();
-    this.leader.evaluate();
-    // The first message of a failover ends an idle period, and would find most jobs due.
-    this.periodic.setUrgent(isChangingPrimary(this.state(), this.gossip));
-    this.periodic.tick(sinceMs);
-    this.lease.renewIfLow();
-  }
-
-  #applied(): void {
-    // Peers can deliver entries while the agent is still opening its ports.
-    if (!this.#isStarted) return;
-    this.#retime();
-    this.connectPeers([]);
-    this.lease.stateChanged();
-    if (this.state().clusterId === "" && !this.#votesOnly) this.members.keepRecord();
-    this.features.stateChanged();
-    this.connectionHold.stateChanged();
-    this.slots.maintainIfPromoted();
-    this.archivePermit.update();
-    this.leader.evaluate();
-    this.reconciler.stateChanged();
-    this.applier.poll();
-    this.tasks.stateChanged();
-    this.hold.poll();
-    this.held.stateChanged();
-    this.operations.poll();
-  }
-
-  get #votesOnly(): boolean {
-    return this.config().standsInFor !== undefined;
-  }
-
-  #retime(): void {
-    if (this.leaseMs() === this.#timedForMs || this.#agent.isEnding) return;
-    this.#timedForMs = this.leaseMs();
-    const timings = leaseTimings(this.#timedForMs);
-    const { electionTimeoutMs, heartbeatIntervalMs } = timings;
-    this.driver.retime({ electionTimeoutMs, heartbeatIntervalMs }, tickIntervalMs(timings));
-    this.lease.renew();
-    this.#scheduleLeaseJobs();
-    this.log.info(`the lease is ${this.#timedForMs} ms`);
-  }
-
-  #scheduleLeaseJobs(): void {
-    const timings = leaseTimings(this.#timedForMs);
-    const probe = this.#withServer(() => this.health.probe());
-    this.loop.tickMs = tickIntervalMs(timings);
-    for (const stop of this.#stopLeaseJobs) stop();
-    this.#stopLeaseJobs = [
-      this.periodic.every(timings.renewEveryMs, () => {
-        this.#renewalBegun = this.lease.renew();
-      }),
-      this.periodic.every(Math.max(50, timings.gossipEveryMs), () => {
-        this.health.act();
-        this.lastCommit.look();
-        this.hold.poll();
-        // Waiting for a stalled server is no reason to fail the liveness check.
-        if (this.health.unresponsive() !== null) this.#stalledAtMs = this.clock.now();
-        this.reconciler.regularKick();
-        this.#sendGossip();
-        if (this.state().phase.kind === "recruit") this.reconciler.pledger.repeatReport();
-      }),
-      this.periodic.every(timings.renewEveryMs, probe),
-    ];
-  }
-
-  #scheduleFixedJobs(): void {
-    const { periodic, clock, driver, submit, log } = this;
-    const agent = this.#agent;
-    const preflight = (target: string | null, force: boolean) =>
-      agent.command({ kind: "agent" }, "preflight", { target, force });
-    const switchovers = new ScheduledSwitchovers({ clock, driver, submit, preflight, log });
-    const splitBrain = new SplitBrainDetector({
-      state: this.state,
-      isLeader: () => driver.status().role === "leader",
-      peers: () => this.config().peers,
-      view: () => this.view(),
-      ask: async ({ name, host, port }) =>
-        (await askMember(this.network, { name, address: `${bracketed(host)}:${port}` }, "view", {})) as Claim,
-      stepDown: (why) => agent.superseded(why),
-    });
-    const onServer = (everyMs: number, job: () => void) => periodic.every(everyMs, this.#withServer(job));
-    const routinelyOnServer = (everyMs: number, job: () => void) => periodic.routinely(everyMs, this.#withServer(job));
-    onServer(1000, () => this.health.regularMeasure());
-    onServer(1000, () => this.volumes.tick());
-    onServer(250, () => this.applier.poll());
-    routinelyOnServer(1000, () => this.drift.poll());
-    routinelyOnServer(500, () => this.nodeSaver.tick());
-    routinelyOnServer(1000, () => this.files.poll());
-    onServer(1000, () => void this.database.poll());
-    onServer(2000, () => this.smartStop.look());
-    onServer(3000, () => this.slots.regularRound());
-    onServer(1000, () => this.successors.tick());
-    onServer(2000, () => this.retention.tick());
-    onServer(2000, () => this.archivePermit.update());
-    routinelyOnServer(2000, divergedWalPruner(this));
-    onServer(1000, () => this.staging.poll());
-    routinelyOnServer(3000, () => this.stalls.tick());
-    periodic.every(500, () => switchovers.look());
-    periodic.every(500, () => this.operations.poll());
-    periodic.every(500, () => void agent.notes.flush(submit));
-    periodic.every(1000, () => this.latency.check());
-    periodic.routinely(1000, () => this.reachability.tick());
-    periodic.routinely(1000, () => this.storageWatch.tick());
-    periodic.every(1000, () => this.readiness.tick(periodic.isPaused));
-    // Runs several times while the first primary after force-quorum waits out the old lease.
-    periodic.every(1000, () => splitBrain.look());
-    periodic.every(2000, () => {
-      if (!this.#votesOnly) this.members.keepRecord();
-      if (agent.hasServer) this.members.keepSettings();
-    });
-  }
-
-  /** Skips `job` without a running server. Unreadable server files must not stop the agent, which a failover needs. */
-  #withServer(job: () => void): () => void {
-    const problems = new Problems(this.log, this.clock.now);
-    return () => {
-      try {
-        if (this.#agent.hasServer && !this.reconciler.serverGone) job();
-      } catch (error) {
-        problems.tell(`could not check the local server: ${describeError(error)}`);
-      }
-    };
-  }
-
   #createDriver(random: () => number): RaftDriver {
-    const timings = leaseTimings(this.#timedForMs);
+    const timings = leaseTimings(this.jobs.timedForMs);
     const { storage } = this.identity;
     return new RaftDriver({
       clock: this.clock,
@@ -497,8 +356,8 @@ export class Components implements NodeContext {
       compactEvery: this.store.compactEvery,
       send: (message) => this.transport.sendRaft(message),
       refusalOf: (command) => refusalOf(command, this.state(), this.selfId, this.transport.spoken()),
-      onTick: (withinMs) => this.#tick(withinMs),
-      onApplied: () => this.#applied(),
+      onTick: (withinMs) => this.jobs.tick(withinMs),
+      onApplied: () => this.jobs.applied(),
       onReadState: (readState) => {
         this.leader.roundConfirmed(readState);
         this.stateCheck.readConfirmed(readState);
@@ -507,19 +366,7 @@ export class Components implements NodeContext {
         this.held.stateChanged();
       },
       onFatal: (error) => this.#agent.fail(`the control plane of this node cannot continue: ${describeError(error)}`),
-      idle: () =>
-        idleOf({
-          state: this.state(),
-          leaseMs: this.#timedForMs,
-          role: this.driver.status().role,
-          quietForMs: this.driver.quietForMs,
-          isBusy: this.#agent.isStopping || !this.readBarrier.caughtUp,
-          lease: {
-            holds: this.lease.token !== null,
-            begun: this.#renewalBegun,
-            confirmedAgoMs: this.lease.confirmedAgoMs,
-          },
-        }),
+      idle: () => this.jobs.idle(),
     });
   }
 
@@ -593,69 +440,5 @@ export class Components implements NodeContext {
     this.log.warning(
       `the agent's event loop stalled for ${lagMs} ms; check whether this machine is short of memory or CPU`,
     );
-  }
-
-  #sendGossip(): void {
-    this.features.announced();
-    const { promotionWait } = this.reconciler;
-    const gossip = Object.assign(
-      buildGossip(this.#viewSources()),
-      this.lastCommit.gossip(),
-      this.reachability.gossip(),
-      this.volumes.gossip(),
-      this.successors.gossip(),
-    );
-    this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }));
-  }
-
-  #viewSources(): Parameters<typeof buildView>[0] {
-    const { isOutdated, mayBeOutdated } = this.hold;
-    const isUnconfirmed = this.peerStatus.isNew && !this.readBarrier.caughtUp;
-    return {
-      mayBeOutdated: mayBeOutdated || (isUnconfirmed && this.reconciler.observation?.inRecovery === true),
-      held: this.held.gossip(),
-      config: this.config(),
-      selfId: this.selfId,
-      raft: this.driver.status(),
-      state: this.state(),
-      gossip: this.peerStatus.gossip,
-      // Outdated data has no position.
-      observation: isOutdated ? null : this.reconciler.observation,
-      upstream: this.reconciler.upstreamName,
-      tracking: this.reconciler.tracker.status,
-      lineage: this.reconciler.record,
-      readiness: this.readiness.current,
-      configStatus: this.configuration === null ? undefined : { ...this.applier.status, digest: this.drift.digest },
-      oldestLsn: this.slots.oldestLsn,
-      slots: this.retention.uncarried,
-      serverGone: this.reconciler.serverGone,
-      removed: this.quorumStatus.isRemoved,
-      leaving: this.reconciler.leaving,
-      stopping: this.#agent.isStopping,
-      restartWaitMs: this.inPlace.waitMs(),
-      scheduledRestart: this.restartSchedule.current,
-      rejoining: this.reconciler.rejoining,
-      rejoinGivenUp: this.reconciler.wasRejoinGivenUp,
-      rejoinPercent: this.#agent.rejoinPercent,
-      waitingFor: this.leader.waitingFor,
-      switchover: this.reconciler.switchover.progress,
-      task: this.tasks.progress,
-      features: this.features,
-      lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
-      leaderSeenAgoMs: this.quorumStatus.leaderSeenAgoMs,
-      uncommittedForMs: this.driver.uncommittedForMs,
-      hasSeenLeader: this.quorumStatus.hasSeenLeader,
-      loopAgeMs: this.clock.now() - Math.max(this.#stalledAtMs, this.reconciler.progressAtMs),
-      loopLagMs: this.loop.worstLagMs,
-      unfit: this.lease.token === null ? null : (this.reconciler.unfit() ?? this.health.unresponsive()),
-      incomplete: this.volumes.isIncomplete,
-      walSpace: this.health.walSpace,
-      certificateEndMs: this.network.certificateEndMs(),
-      exitNotice: this.exitNotice,
-      connectionFailure: (id) => this.transport.failure(id),
-      startedAgoMs: this.clock.now() - this.startedAtMs,
-      nowMs: this.clock.now(),
-      wallMs: this.clock.wallMs(),
-    };
   }
 }

@@ -1,0 +1,74 @@
+/** What a node reports about itself: its gossip and its view, gathered from its components. */
+
+import { electionFacts, type ViewWithFacts } from "../control/api/rehearsal.js";
+import { buildGossip, buildView } from "./api/view.js";
+import type { Components, Owner } from "./components.js";
+
+export function viewOf(node: Components, agent: Owner): ViewWithFacts {
+  const sources = viewSources(node, agent);
+  return { ...buildView(sources), election: electionFacts(sources.state, sources.gossip, sources.nowMs) };
+}
+
+export function sendGossip(node: Components, agent: Owner): void {
+  node.features.announced();
+  const { promotionWait } = node.reconciler;
+  const gossip = Object.assign(
+    buildGossip(viewSources(node, agent)),
+    node.lastCommit.gossip(),
+    node.reachability.gossip(),
+    node.volumes.gossip(),
+    node.successors.gossip(),
+  );
+  node.router.sendGossip(Object.assign(gossip, node.health.gossip(), promotionWait && { promotionWait }));
+}
+
+function viewSources(node: Components, agent: Owner): Parameters<typeof buildView>[0] {
+  const { isOutdated, mayBeOutdated } = node.hold;
+  const isUnconfirmed = node.peerStatus.isNew && !node.readBarrier.caughtUp;
+  return {
+    mayBeOutdated: mayBeOutdated || (isUnconfirmed && node.reconciler.observation?.inRecovery === true),
+    held: node.held.gossip(),
+    config: node.config(),
+    selfId: node.selfId,
+    raft: node.driver.status(),
+    state: node.state(),
+    gossip: node.peerStatus.gossip,
+    // Outdated data has no position.
+    observation: isOutdated ? null : node.reconciler.observation,
+    upstream: node.reconciler.upstreamName,
+    tracking: node.reconciler.tracker.status,
+    lineage: node.reconciler.record,
+    readiness: node.readiness.current,
+    configStatus: node.configuration === null ? undefined : { ...node.applier.status, digest: node.drift.digest },
+    oldestLsn: node.slots.oldestLsn,
+    slots: node.retention.uncarried,
+    serverGone: node.reconciler.serverGone,
+    removed: node.quorumStatus.isRemoved,
+    leaving: node.reconciler.leaving,
+    stopping: agent.isStopping,
+    restartWaitMs: node.inPlace.waitMs(),
+    scheduledRestart: node.restartSchedule.current,
+    rejoining: node.reconciler.rejoining,
+    rejoinGivenUp: node.reconciler.wasRejoinGivenUp,
+    rejoinPercent: agent.rejoinPercent,
+    waitingFor: node.leader.waitingFor,
+    switchover: node.reconciler.switchover.progress,
+    task: node.tasks.progress,
+    features: node.features,
+    lease: { token: node.lease.token, remainingMs: node.lease.remainingMs(), open: node.lease.open },
+    leaderSeenAgoMs: node.quorumStatus.leaderSeenAgoMs,
+    uncommittedForMs: node.driver.uncommittedForMs,
+    hasSeenLeader: node.quorumStatus.hasSeenLeader,
+    loopAgeMs: node.clock.now() - Math.max(node.jobs.stalledAtMs, node.reconciler.progressAtMs),
+    loopLagMs: node.loop.worstLagMs,
+    unfit: node.lease.token === null ? null : (node.reconciler.unfit() ?? node.health.unresponsive()),
+    incomplete: node.volumes.isIncomplete,
+    walSpace: node.health.walSpace,
+    certificateEndMs: node.network.certificateEndMs(),
+    exitNotice: node.exitNotice,
+    connectionFailure: (id) => node.transport.failure(id),
+    startedAgoMs: node.clock.now() - node.startedAtMs,
+    nowMs: node.clock.now(),
+    wallMs: node.clock.wallMs(),
+  };
+}
