@@ -584,15 +584,16 @@ define_failover(void)
 							NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.maximum_lag_on_failover",
 							"How far a standby may be behind the last known commit of the primary and still be promoted.",
-							"Applies in asynchronous mode, if it is set. The default applies only in a cluster created before "
-							"0.5.0, unless pg_replica.maximum_lag_time_on_failover is set. -1 disables the limit. A number "
-							"without a unit is in kilobytes.",
+							"Applies in asynchronous mode, if it is set. The default applies only in some upgraded "
+							"clusters (see docs/operating/upgrades.md), unless pg_replica.maximum_lag_time_on_failover is "
+							"set. -1 disables the limit. A number without a unit is in kilobytes.",
 							&pg_replica_maximum_lag_kb, 1024, -1, MAX_KILOBYTES, PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.maximum_lag_time_on_failover",
 							"How old the commits that a standby lacks may be for it still to be promoted.",
-							"Applies in asynchronous mode, if it is set. The default applies only in a cluster created by 0.5.0 "
-							"or later, unless pg_replica.maximum_lag_on_failover is set. -1 disables the limit. A number "
-							"without a unit is in milliseconds.",
+							"Applies in asynchronous mode, if it is set. The default applies unless "
+							"pg_replica.maximum_lag_on_failover is set, except in some upgraded clusters (see "
+							"docs/operating/upgrades.md). -1 disables the limit. A number without a unit is in "
+							"milliseconds.",
 							&pg_replica_maximum_lag_time_ms, 10000, -1, 86400000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.rebuild_max_rate",
 							"Maximum amount of data transferred per second when this node is re-cloned.",

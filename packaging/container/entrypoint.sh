@@ -1,5 +1,5 @@
 #!/bin/sh
-# Creates the node if the volume has none, and then runs it. docs/setup/containers.md lists the variables.
+# Creates the node if the volume has none, and then runs it. docs/reference/containers.md lists the variables.
 set -eu
 
 die() {

@@ -75,7 +75,7 @@ export class CrashChecks {
     );
   }
 
-  /** False in the cases for which docs/operating/failure-modes.md allows a loss before the time limit. */
+  /** False in the cases for which docs/reference/failure-modes.md allows a loss before the time limit. */
   #isAwaited(old: AgentHost, { by, atMs }: Command, state: ControlState): boolean {
     const { phase, members, promotions } = state;
     const { world, voters } = this.#cluster;

@@ -59,7 +59,7 @@ export async function formatArguments(args: readonly string[], port: number): Pr
 function refuseManaged(place: string, { name, value }: Pick<Directive, "name" | "value">, port: number): void {
   if (name !== "hba_file" && !isManagedSetting(name)) return;
   if ((name === "ssl" && parseBoolean(value)) || (name === "port" && parseInteger(value) === port)) return;
-  const hint = hints[name] ?? "See docs/setup/containers.md.";
+  const hint = hints[name] ?? "See docs/reference/containers.md.";
   throw new CliError("bad-usage", `${place} cannot set "${name}", which pg_replica manages`, hint);
 }
 

@@ -162,7 +162,7 @@ test("the Dockerfile pins its base, and runs scripts that exist", () => {
 
 test("the Compose file gives each node a valid environment and its own volume, and one may create the cluster", () => {
   const { services } = parse(readFileSync("packaging/container/compose.yaml", "utf8"), { merge: true });
-  const manual = readFileSync("docs/setup/containers.md", "utf8");
+  const manual = readFileSync("docs/reference/containers.md", "utf8");
   const nodes = Object.entries<ComposeService>(services).map(([name, { environment, hostname, volumes, build }]) => {
     assert.equal(hostname, name);
     assert.deepEqual(volumes, [`${name}:/var/lib/postgresql/data`]);

@@ -154,7 +154,7 @@ async function shake(
 const guest: PeerIdentity = { clusterId: "", id: 0, name: "guest", incarnation: "" };
 const wrong = Buffer.from("not the secret of this cluster");
 
-/** What is tried, and what has to come of it. docs/setup/security.md lists them. */
+/** What is tried, and what has to come of it. docs/reference/security.md lists them. */
 const attacks: ReadonlyArray<readonly [string, (attempt: Attempt) => Promise<void>]> = [
   [
     "HTTP on the peer port",
