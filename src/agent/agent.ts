@@ -19,6 +19,7 @@ import { establishIdentity, founderId, type Identity, requireReadableDsn } from 
 import { Invitation, type Invited } from "./membership/invitation.js";
 import { sleep, waitUntil } from "./runtime/clock.js";
 import { Logger } from "./runtime/logger.js";
+import { modeOf } from "./runtime/mode.js";
 import { HistoryNotes } from "./server/history-notes.js";
 
 /** How long to wait for the previous agent, which may still be handing over. */
@@ -50,7 +51,7 @@ export class Agent implements Owner {
 
   constructor(config: AgentConfig, environment: (agent: AgentHandle) => Environment) {
     this.#config = config;
-    this.hasServer = config.kind !== "witness" && config.standsInFor === undefined;
+    this.hasServer = modeOf(config).hasServer;
     this.log = new Logger((level, message) => this.#env.link.log(level, message), config.logLevel);
     this.notes = new HistoryNotes(this.log);
     this.changed = new ChangedSettings(config, this.log);
@@ -87,7 +88,7 @@ export class Agent implements Owner {
     await components.inPlace.load();
     await components.hold.load();
     await components.staging.load();
-    await components.applier.load();
+    await components.attached?.applier.load();
     await components.volumes.load();
     await components.transport.start();
     components.peerStatus.listening();
@@ -95,10 +96,9 @@ export class Agent implements Owner {
     await env.endpoints?.open(components.periodic);
     this.#components = components;
     this.#saveVoteOnlyConfig();
-    const task =
-      config.standsInFor === undefined
-        ? ""
-        : `, and votes until the ${config.standsInFor} is ${config.standsInFor === "hold" ? "lifted" : "done"}`;
+    const task = !modeOf(config).votesOnly
+      ? ""
+      : `, and votes until the ${config.standsInFor} is ${modeOf(config).isHeld ? "lifted" : "done"}`;
     this.log.info(
       `agent ${agentVersion} of node ${config.nodeId} (member ${identity.meta.raftId}) is up on port ${config.raftPort}${task}`,
     );
@@ -129,7 +129,7 @@ export class Agent implements Owner {
       store.forgetRejoinNote();
     }
     // The previous agent ended before it could stop the server. Otherwise the next start would act on an outdated order.
-    if (this.#config.standsInFor === undefined && store.withdrawRejoin()) {
+    if (!modeOf(this.#config).votesOnly && store.withdrawRejoin()) {
       this.log.warning("canceled a rejoin that had not begun. If it was a reinit, run that command again");
     }
     const rejoinGivenUp = note?.ending === "given-up" ? note.token : "";
@@ -186,10 +186,7 @@ export class Agent implements Owner {
   filesMayHaveChanged(): void {
     this.#env.endpoints?.reloadCredentials();
     this.#components?.readiness.reloaded();
-    this.#components?.applier.reloaded();
-    this.#components?.drift.reloaded();
-    this.#components?.nodeSaver.reloaded();
-    this.#components?.files.reloaded();
+    this.#components?.attached?.reloaded();
   }
 
   get isMissed(): boolean {
@@ -201,7 +198,7 @@ export class Agent implements Owner {
     this.#stopping = true;
     this.#components?.inPlace.serverStopping();
     this.#components?.reconciler.serverStopping();
-    void this.#components?.files.check();
+    void this.#components?.attached?.files.check();
     if (this.#surrendersVote()) this.#components?.announce();
   }
 
@@ -257,7 +254,7 @@ export class Agent implements Owner {
   /** Handles SIGTERM. Exits immediately unless the server is stopping, in which case `postmasterGone` takes over. */
   terminate(): void {
     if ((this.#stopping || this.#ending) && !this.#onlyVotes) return;
-    if (this.#config.kind !== "witness" || !this.#surrendersVote()) {
+    if (modeOf(this.#config).hasData || !this.#surrendersVote()) {
       this.#end(0, null);
       return;
     }

@@ -16,11 +16,9 @@ import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
 import type { NodeState } from "../storage/types.js";
 import type { Transport } from "../transport/types.js";
-import { ConfigApplier, type ConfigContext } from "./config/applier.js";
+import { AttachedServer } from "./attached-server.js";
+import type { ConfigContext } from "./config/applier.js";
 import type { ChangedSettings } from "./config/changed-settings.js";
-import { DatabaseKeeper } from "./config/database-keeper.js";
-import { DriftMonitor } from "./config/drift-monitor.js";
-import { FileKeeper } from "./config/file-keeper.js";
 import { refusalOf } from "./consensus/command-gate.js";
 import { Proposer } from "./consensus/proposer.js";
 import { RaftDriver } from "./consensus/raft-driver.js";
@@ -42,7 +40,6 @@ import { Hold } from "./generation/hold.js";
 import { Staging } from "./generation/staging.js";
 import type { Identity, KnownPeer } from "./membership/bootstrap.js";
 import { MemberKeeper } from "./membership/member-record.js";
-import { NodeSaver } from "./membership/node-saver.js";
 import { NodeTasks } from "./operations/node-tasks.js";
 import { OperationRunner } from "./operations/runner.js";
 import { GossipTable } from "./peers/gossip.js";
@@ -60,21 +57,16 @@ import type { idleOf } from "./runtime/idle.js";
 import type { Logger } from "./runtime/logger.js";
 import { LoopLag } from "./runtime/loop-lag.js";
 import { Scheduler } from "./runtime/scheduler.js";
-import { ArchivePermit } from "./server/archive-permit.js";
 import { ConnectionHold } from "./server/connection-hold.js";
 import { HealthMonitor } from "./server/health.js";
 import type { HistoryNotes } from "./server/history-notes.js";
 import { Hooks } from "./server/hooks.js";
-import { LastingHang } from "./server/lasting-hang.js";
 import { ReadinessMonitor } from "./server/readiness.js";
 import { readinessInputs } from "./server/readiness-inputs.js";
 import { RestartInPlace } from "./server/restart-in-place.js";
 import { RestartSchedule } from "./server/restart-schedule.js";
 import { SlotKeeper } from "./server/slots.js";
-import { SmartStop } from "./server/smart-stop.js";
-import { StallMonitor } from "./server/stall-monitor.js";
 import { StorageWatch } from "./server/storage-watch.js";
-import { SuccessorKeeper } from "./server/successors.js";
 import { VolumeMonitor } from "./server/volumes.js";
 
 export type PersistedState = Pick<Components, "identity" | "nodeState" | "bootId" | "rejoinGivenUp" | "hasCopyFailed">;
@@ -164,22 +156,14 @@ export class Components implements NodeContext {
   readonly health: HealthMonitor;
   readonly volumeProbes: Environment["volumeProbes"];
   readonly volumes: VolumeMonitor;
-  readonly lastingHang: LastingHang;
-  readonly smartStop: SmartStop;
   readonly slots: SlotKeeper;
-  readonly successors: SuccessorKeeper;
   readonly archiveLeftovers: Environment["archiveLeftovers"];
   readonly retention: Retention;
-  readonly archivePermit: ArchivePermit;
-  readonly stalls: StallMonitor;
   readonly members: MemberKeeper;
   readonly saveNode: Environment["saveNode"];
-  readonly nodeSaver: NodeSaver;
   readonly configuration: ConfigContext["configuration"];
-  readonly applier: ConfigApplier;
-  readonly drift: DriftMonitor;
-  readonly files: FileKeeper;
-  readonly database: DatabaseKeeper;
+  /** Null without a server. */
+  attached: AttachedServer | null;
   readonly #agent: Owner;
   readonly startedAtMs: number;
   readonly jobs: Drive;
@@ -257,27 +241,13 @@ export class Components implements NodeContext {
     this.health = new HealthMonitor(this);
     this.volumeProbes = env.volumeProbes;
     this.volumes = new VolumeMonitor(this);
-    this.lastingHang = new LastingHang(this);
-    this.smartStop = new SmartStop({
-      log,
-      isStopping: () => !this.reconciler.leaving && this.postmaster.isStopping(),
-      countClients: () => this.server.countClients(),
-      stopFast: () => this.postmaster.stop("fast"),
-    });
     this.slots = new SlotKeeper(this);
-    this.successors = new SuccessorKeeper(this);
     this.archiveLeftovers = env.archiveLeftovers;
     this.retention = new Retention(this);
-    this.archivePermit = new ArchivePermit(this);
-    this.stalls = new StallMonitor(this);
     this.members = new MemberKeeper(this);
     this.saveNode = env.saveNode;
-    this.nodeSaver = new NodeSaver(this);
     this.configuration = env.configuration ?? null;
-    this.applier = new ConfigApplier(this);
-    this.drift = new DriftMonitor(this);
-    this.files = new FileKeeper(this);
-    this.database = new DatabaseKeeper(this);
+    this.attached = agent.hasServer ? new AttachedServer(this) : null;
     this.readiness = new ReadinessMonitor({ ...readinessInputs(this, roundTripMs), probes: env.probes, now, log });
   }
 

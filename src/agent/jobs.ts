@@ -12,6 +12,7 @@ import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
 import { askMember } from "./peers/rpc.js";
 import { idleOf, isChangingPrimary } from "./runtime/idle.js";
 import { Problems } from "./runtime/logger.js";
+import { modeOf } from "./runtime/mode.js";
 import { sendGossip, viewOf } from "./self-report.js";
 
 export class Jobs implements Drive {
@@ -91,10 +92,10 @@ export class Jobs implements Drive {
     this.#node.features.stateChanged();
     this.#node.connectionHold.stateChanged();
     this.#node.slots.maintainIfPromoted();
-    this.#node.archivePermit.update();
+    this.#node.attached?.archivePermit.update();
     this.#node.leader.evaluate();
     this.#node.reconciler.stateChanged();
-    this.#node.applier.poll();
+    this.#node.attached?.applier.poll();
     this.#node.tasks.stateChanged();
     this.#node.hold.poll();
     this.#node.held.stateChanged();
@@ -102,7 +103,7 @@ export class Jobs implements Drive {
   }
 
   get #votesOnly(): boolean {
-    return this.#node.config().standsInFor !== undefined;
+    return modeOf(this.#node.config()).votesOnly;
   }
 
   #retime(): void {
@@ -158,19 +159,19 @@ export class Jobs implements Drive {
     const routinelyOnServer = (everyMs: number, job: () => void) => periodic.routinely(everyMs, this.#withServer(job));
     onServer(1000, () => this.#node.health.regularMeasure());
     onServer(1000, () => this.#node.volumes.tick());
-    onServer(250, () => this.#node.applier.poll());
-    routinelyOnServer(1000, () => this.#node.drift.poll());
-    routinelyOnServer(500, () => this.#node.nodeSaver.tick());
-    routinelyOnServer(1000, () => this.#node.files.poll());
-    onServer(1000, () => void this.#node.database.poll());
-    onServer(2000, () => this.#node.smartStop.look());
+    onServer(250, () => this.#node.attached?.applier.poll());
+    routinelyOnServer(1000, () => this.#node.attached?.drift.poll());
+    routinelyOnServer(500, () => this.#node.attached?.nodeSaver.tick());
+    routinelyOnServer(1000, () => this.#node.attached?.files.poll());
+    onServer(1000, () => void this.#node.attached?.database.poll());
+    onServer(2000, () => this.#node.attached?.smartStop.look());
     onServer(3000, () => this.#node.slots.regularRound());
-    onServer(1000, () => this.#node.successors.tick());
+    onServer(1000, () => this.#node.attached?.successors.tick());
     onServer(2000, () => this.#node.retention.tick());
-    onServer(2000, () => this.#node.archivePermit.update());
+    onServer(2000, () => this.#node.attached?.archivePermit.update());
     routinelyOnServer(2000, divergedWalPruner(this.#node));
     onServer(1000, () => this.#node.staging.poll());
-    routinelyOnServer(3000, () => this.#node.stalls.tick());
+    routinelyOnServer(3000, () => this.#node.attached?.stalls.tick());
     periodic.every(500, () => switchovers.look());
     periodic.every(500, () => this.#node.operations.poll());
     periodic.every(500, () => void agent.notes.flush(submit));

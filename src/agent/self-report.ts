@@ -17,7 +17,7 @@ export function sendGossip(node: Components, agent: Owner): void {
     node.lastCommit.gossip(),
     node.reachability.gossip(),
     node.volumes.gossip(),
-    node.successors.gossip(),
+    node.attached?.successors.gossip(),
   );
   node.router.sendGossip(Object.assign(gossip, node.health.gossip(), promotionWait && { promotionWait }));
 }
@@ -39,7 +39,10 @@ function viewSources(node: Components, agent: Owner): Parameters<typeof buildVie
     tracking: node.reconciler.tracker.status,
     lineage: node.reconciler.record,
     readiness: node.readiness.current,
-    configStatus: node.configuration === null ? undefined : { ...node.applier.status, digest: node.drift.digest },
+    configStatus:
+      node.attached === null || node.configuration === null
+        ? undefined
+        : { ...node.attached.applier.status, digest: node.attached.drift.digest },
     oldestLsn: node.slots.oldestLsn,
     slots: node.retention.uncarried,
     serverGone: node.reconciler.serverGone,

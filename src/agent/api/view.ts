@@ -29,6 +29,7 @@ import { formatToken, tokensEqual } from "../../control/values/token.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import type { ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId, Status } from "../../raft/types.js";
+import { modeOf } from "../runtime/mode.js";
 import { standbyClusterView } from "../standby/view.js";
 
 /** Set by the bundle from package.json. */
@@ -173,8 +174,8 @@ export function buildView(sources: ViewSources): NodeView {
       lagSeconds: state.standby && primaryLsn === null ? lastCommitAge(sources) : (observation?.lagSeconds ?? null),
       ...(observation?.replayedCommitAtMs ? { replayedCommitAtMs: observation.replayedCommitAtMs } : {}),
       ...(sources.hasSeenLeader && { leaderSeenAtMs: sources.wallMs - sources.leaderSeenAgoMs }),
-      serverVersion: config.kind === "witness" ? null : versionText(config.server.versionNum),
-      serverVersionNum: config.kind === "witness" ? null : config.server.versionNum,
+      serverVersion: modeOf(config).hasData ? versionText(config.server.versionNum) : null,
+      serverVersionNum: modeOf(config).hasData ? config.server.versionNum : null,
       ...(sources.rejoinGivenUp === true ? { rejoinGivenUp: true } : {}),
       postmasterStartTime: observation?.postmasterStartTime ?? null,
       pendingRestart: own.pendingRestart,
@@ -301,7 +302,7 @@ function serverRole(sources: ViewSources): Gossip["role"] {
 
 function serverState(sources: ViewSources): ServerState {
   const { observation } = sources;
-  if (sources.config.kind === "witness") return sources.removed ? "removed" : "running";
+  if (!modeOf(sources.config).hasData) return sources.removed ? "removed" : "running";
   if (sources.rejoining) return "rejoining";
   if (sources.serverGone) return "stopped";
   if (sources.leaving) return "stopping";

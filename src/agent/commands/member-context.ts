@@ -49,8 +49,8 @@ export function contextOf(components: Components): CommandContext {
     checkReadiness: async (loginsTo) => {
       const startedAtMs = components.clock.now();
       await Promise.all([
-        components.files.check(),
-        components.drift.check(),
+        components.attached?.files.check(),
+        components.attached?.drift.check(),
         components.retention.refresh(),
         components.reachability.check(loginsTo),
         components.storageWatch.check(),

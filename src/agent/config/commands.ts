@@ -27,8 +27,7 @@ import {
 } from "./messages.js";
 
 interface ConfigNode extends ConfigContext {
-  readonly applier: ConfigApplier;
-  readonly drift: DriftMonitor;
+  readonly attached: { readonly applier: ConfigApplier; readonly drift: DriftMonitor } | null;
   readonly features: Pick<RunningFeatures, "execute">;
 }
 
@@ -98,8 +97,8 @@ export const awaitConfig = command({
   permission: "read",
   runsOn: "receiver",
   protocol: 2,
-  run: (_context, { version }, { applier, isServerUp }: ConfigNode) =>
-    isServerUp() ? applier.waitFor(version ?? 0, applyTimeoutMs) : null,
+  run: (_context, { version }, { attached, isServerUp }: ConfigNode) =>
+    attached !== null && isServerUp() ? attached.applier.waitFor(version ?? 0, applyTimeoutMs) : null,
 });
 
 export const publicConfig = command({
@@ -136,7 +135,7 @@ export const profile = command({
   permission: "read",
   runsOn: "receiver",
   protocol: 2,
-  run: (_context, _args, { drift }: ConfigNode) => drift.profile().catch(serverFailed),
+  run: (_context, _args, { attached }: ConfigNode) => attached?.drift.profile().catch(serverFailed) ?? null,
 });
 
 /** A change asks every data node. This node answers without a connection to itself. */
@@ -147,13 +146,14 @@ const askedDuringChange: Readonly<Record<string, AnyCommand<ConfigNode>>> = {
 };
 
 async function validate(
-  { state, configuration, isServerUp, selfName, applier }: ConfigNode,
+  { state, configuration, isServerUp, selfName, attached }: ConfigNode,
   { document, node }: v.InferOutput<typeof validateRequest>,
 ): Promise<Validation> {
-  if (configuration === null || !isServerUp()) throw new CommandError("no-server", "the server is not running");
+  if (attached === null || configuration === null || !isServerUp())
+    throw new CommandError("no-server", "the server is not running");
   const config = nodeConfig(parseDocument(document), node);
   const result = await configuration
-    .validate(config, node === selfName ? applier.membership : null)
+    .validate(config, node === selfName ? attached.applier.membership : null)
     .catch(serverFailed);
   if (result.objection !== null || managesFiles(state().config)) return result;
   // A cluster that was created from a backup or an upstream still has the generated files of the original.

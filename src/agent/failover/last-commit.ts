@@ -14,6 +14,7 @@ import type { AppMessageOf } from "../../transport/types.js";
 import type { NodeContext } from "../context.js";
 import type { Network, Postmaster } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
+import { modeOf } from "../runtime/mode.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import type { LeaseKeeper } from "./lease.js";
 import type { NodeRecord } from "./node-record.js";
@@ -109,7 +110,7 @@ export class LastCommit {
   /** Call several times per lease, and when the server's exit has ended the lease. */
   look(): void {
     const { clock, lease, health, leaseMs, config } = this.#options;
-    if (config().standsInFor === "rejoin" || config().standsInFor === "hold") return;
+    if (modeOf(config()).isRejoining || modeOf(config()).isHeld) return;
     const now = clock.now();
     const isLast = this.#token() !== null;
     const isSuspect = this.#unwritableSinceMs !== null || (isLast && health.unresponsive() !== null);

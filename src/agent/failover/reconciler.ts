@@ -55,7 +55,7 @@ export type ReconcilerOptions = ShutdownOptions &
     readonly health: Pick<HealthMonitor, "unfit">;
     readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;
     readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable" | "whyRebuild">;
-    readonly stalls?: { readonly whyRebuild: string | null };
+    readonly attached?: { readonly stalls: { readonly whyRebuild: string | null } } | null;
   };
 
 /**
@@ -307,7 +307,7 @@ export class Reconciler {
     return decideNode({
       rebuildAsked: this.#rejoiner.rebuildAsked,
       whyIncomplete: this.#options.volumes?.whyNotPromotable() ?? null,
-      whyRebuild: this.#options.volumes?.whyRebuild() ?? this.#options.stalls?.whyRebuild ?? null,
+      whyRebuild: this.#options.volumes?.whyRebuild() ?? this.#options.attached?.stalls.whyRebuild ?? null,
       now: this.#options.clock.now(),
       selfId,
       state,

@@ -16,6 +16,7 @@ import type { StateStore } from "../environment.js";
 import type { Reconciler } from "../failover/reconciler.js";
 import { sleep } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
+import { modeOf } from "../runtime/mode.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import type { RestartInPlace } from "../server/restart-in-place.js";
 
@@ -69,7 +70,7 @@ export class Hold {
     const { reconciler, config } = this.#options;
     const { record, observation } = reconciler;
     if (observation?.reachable || observation?.replayDone) this.#marker = observation.markerToken;
-    return config().kind !== "witness" && isOutdated(this.generation, record, observation?.markerToken ?? this.#marker);
+    return modeOf(config()).hasData && isOutdated(this.generation, record, observation?.markerToken ?? this.#marker);
   }
 
   /** True if this node's data is known to belong to an earlier generation. */
@@ -96,7 +97,7 @@ export class Hold {
   /** A restarted agent replays stops that are long over. */
   get #stop(): ClusterStop | undefined {
     const { state, readBarrier, config } = this.#options;
-    return readBarrier.caughtUp && config().kind !== "witness" ? state().stop : undefined;
+    return readBarrier.caughtUp && modeOf(config()).hasData ? state().stop : undefined;
   }
 
   readonly #act = singleFlight(() =>
@@ -105,13 +106,13 @@ export class Hold {
 
   async #step(): Promise<void> {
     const { state, selfId, reconciler, config } = this.#options;
-    const { standsInFor } = config();
+    const { isHeld, isRejoining, votesOnly } = modeOf(config());
     const stop = this.#stop;
-    if (standsInFor === "hold") return;
+    if (isHeld) return;
     if (reconciler.serverGone || reconciler.leaving) {
       if (stop !== undefined || this.isOutdated) await this.write();
       // `prepare` finds the file when this agent has exited, or its rejoin has failed.
-      if (standsInFor === "start") this.#terminate();
+      if (votesOnly && !isRejoining) this.#terminate();
     } else if (this.isOutdated) {
       await this.#stopServer("its data is from before the last restore or upgrade");
     } else if (stop === undefined) {

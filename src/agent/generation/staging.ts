@@ -17,6 +17,7 @@ import type { NodeRecord } from "../failover/node-record.js";
 import type { Identity } from "../membership/bootstrap.js";
 import type { NodeTasks } from "../operations/node-tasks.js";
 import { Problems } from "../runtime/logger.js";
+import { modeOf } from "../runtime/mode.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import type { RestartInPlace } from "../server/restart-in-place.js";
 import type { DataDirectory } from "./data-directory.js";
@@ -90,7 +91,7 @@ export class Staging {
     if (!overwriting || currentStep(operation)?.action !== overwriting) return;
     const { state, config, reconciler } = this.#options;
     const { current } = state();
-    if (config().standsInFor !== "hold" || current === null) throw new Error("this node's server has not stopped");
+    if (!modeOf(config()).isHeld || current === null) throw new Error("this node's server has not stopped");
     // As in any rejoin, the node no longer vouches for WAL that it has acknowledged.
     await reconciler.record.saveRejoin(current);
   }

@@ -24,6 +24,7 @@ import type { Environment, Network } from "../environment.js";
 import { AgentError } from "../errors.js";
 import { sleep } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
+import { modeOf } from "../runtime/mode.js";
 import type { Invitation } from "./invitation.js";
 
 export interface KnownPeer {
@@ -89,7 +90,7 @@ async function findIdentity(options: IdentityOptions, hasUpstream: boolean): Pro
     checkMeta(meta, {
       nodeName: config.nodeId,
       // A vote-only agent has the settings of the server's last run, which may predate an upgrade.
-      ...(config.standsInFor === undefined && { systemIdentifier: config.server.systemIdentifier }),
+      ...(!modeOf(config).votesOnly && { systemIdentifier: config.server.systemIdentifier }),
     });
     if (meta.raftId !== 0) return reopen(options, meta);
     const info = await findCluster(options);
@@ -164,7 +165,7 @@ export function describeSelf(config: AgentConfig, incarnation: string, hostname:
 }
 
 function dsnOf(config: AgentConfig, hostname: string): string {
-  if (config.kind === "witness") return "";
+  if (!modeOf(config).hasData) return "";
   const host = config.peers.find(({ name }) => name === config.nodeId)?.host ?? hostname;
   const own = config.advertiseDsn === "" ? `host=${host} port=${config.server.port}` : config.advertiseDsn;
   // The connection string is stored in every node's log and sent to joining nodes.
@@ -238,7 +239,7 @@ async function register(options: IdentityOptions, meta: Meta, info: ClusterInfo)
   const request: GuestRequest = {
     kind: "register",
     member: describeSelf(config, meta.incarnation, options.env.network.hostname()),
-    ...(config.kind === "witness"
+    ...(!modeOf(config).hasData
       ? { systemIdentifier: null, serverMajor: null }
       : {
           systemIdentifier: config.server.systemIdentifier,
@@ -269,7 +270,7 @@ function checkCluster(config: AgentConfig, meta: Meta, info: ClusterInfo): void 
       "Correct pg_replica.peers, or join again with an empty state directory.",
     );
   }
-  if (config.kind === "witness") return;
+  if (!modeOf(config).hasData) return;
   if (info.systemIdentifier !== config.server.systemIdentifier) {
     throw new AgentError(
       "wrong-system",

@@ -13,6 +13,7 @@ import type { Millis, NodeId } from "../../raft/types.js";
 import type { Transport } from "../../transport/types.js";
 import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
+import { modeOf } from "../runtime/mode.js";
 import type { GossipTable } from "./gossip.js";
 
 export interface ReachabilityOptions extends Pick<NodeContext, "clock" | "state" | "selfId" | "config" | "gossip"> {
@@ -64,7 +65,7 @@ export class Reachability {
     const { state, selfId, gossip, peerStatus, config } = this.#options;
     const isUp = ({ id, kind }: Member) =>
       kind === "data" && id !== selfId && peerStatus.isAlive(id) && acceptsLogins.has(gossip.get(id)?.gossip.state);
-    return config().kind === "witness" ? [] : state().members.filter(isUp);
+    return modeOf(config()).hasData ? state().members.filter(isUp) : [];
   }
 
   isClosed(id: NodeId): boolean {

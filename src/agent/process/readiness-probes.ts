@@ -8,6 +8,7 @@ import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkPeerLogin } from "../../postgres/client/peer-login.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { hintOf } from "../errors.js";
+import { modeOf } from "../runtime/mode.js";
 import type { ReadinessProbes } from "../server/readiness.js";
 import { checkExpiry } from "./certificate-expiry.js";
 import { loadCredentials, loadHttpConfigToken, loadHttpTls, loadHttpToken } from "./credentials.js";
@@ -50,7 +51,7 @@ export function createProbes(
 
 /** A witness has only its certificates to check. Returns null for any other agent. */
 export function createWitnessProbes(config: () => AgentConfig): ReadinessProbes | null {
-  if (config().kind !== "witness" || config().tlsCertFile === "") return null;
+  if (modeOf(config()).hasData || config().tlsCertFile === "") return null;
   return {
     local: async () => {
       const findings = checkExpiry((await loadCredentials(config())).tls, isProvisioned(config()), Date.now());

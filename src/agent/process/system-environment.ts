@@ -27,6 +27,7 @@ import { LocalSocket, localSocketPath } from "../api/local-socket.js";
 import type { Args } from "../commands/context.js";
 import type { AgentHandle, Endpoints, Environment, Network, Postmaster } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
+import { modeOf } from "../runtime/mode.js";
 import { loadCredentials } from "./credentials.js";
 import { localDataDirectory } from "./data-directory.js";
 import { directoryProbes } from "./directory-probes.js";
@@ -75,7 +76,7 @@ export function systemEnvironment(
       link,
       runHook,
       access: featureAdapters.merge((adapter) => adapter({ agent, server, provisioning, runTask })),
-      dataDirectory: agent.config().kind === "witness" ? undefined : localDataDirectory(agent.config(), runTask),
+      dataDirectory: modeOf(agent.config()).hasData ? localDataDirectory(agent.config(), runTask) : undefined,
       runStepTask: stepTasks(agent, runTask),
       probes: agent.hasServer
         ? createProbes(agent.config, server, runTask, () => agent.state())

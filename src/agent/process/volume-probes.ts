@@ -5,10 +5,12 @@ import type { AgentConfig } from "../../control/types.js";
 import { observeFixedVolumes, observeTablespaces } from "../../postgres/volumes/observe.js";
 import { readTablespaceRecords, writeTablespaceRecords } from "../../postgres/volumes/records.js";
 import { serverMajor } from "../membership/bootstrap.js";
+import { modeOf } from "../runtime/mode.js";
 import type { VolumeProbes } from "../server/volumes.js";
 
-export function createVolumeProbes({ kind, server, stateDir }: AgentConfig): VolumeProbes | undefined {
-  if (kind === "witness") return undefined;
+export function createVolumeProbes(config: AgentConfig): VolumeProbes | undefined {
+  if (!modeOf(config).hasData) return undefined;
+  const { server, stateDir } = config;
   const { pgdata, versionNum } = server;
   return {
     observe: async () => ({

@@ -11,32 +11,18 @@ import { voteOnlyFile } from "../../postgres/prepare/index.js";
 import { writeFileAtomically } from "../../storage/index.js";
 import { readText } from "../../storage/limited-read.js";
 import { AgentError } from "../errors.js";
+import { type Duty, withoutServer } from "../runtime/mode.js";
 import { configSchema } from "./supervisor-link.js";
 
-/** Saves the paths of secret files, but no secrets and no server-specific settings. */
 export async function saveVoteOnlyConfig(config: AgentConfig): Promise<void> {
-  const kept: AgentConfig = {
-    ...config,
-    bootstrap: false,
-    advertiseDsn: "",
-    replicationUser: "",
-    markerKey: "",
-    onRoleChange: "",
-    prePromote: "",
-    preSwitchover: "",
-    server: { ...config.server, postmasterPid: 0 },
-  };
   const path = join(config.stateDir, voteOnlyFile);
-  const text = `${JSON.stringify(kept)}\n`;
+  const text = `${JSON.stringify(withoutServer(config))}\n`;
   // Skip the write if nothing has changed, which is the usual case. It would fail on a full volume.
   if ((await readText(path).catch(() => "")) !== text) await writeFileAtomically(path, text, 0o600);
 }
 
 /** @throws AgentError if the file is missing or invalid */
-export async function readVoteOnlyConfig(
-  stateDir: string,
-  standsInFor: NonNullable<AgentConfig["standsInFor"]>,
-): Promise<AgentConfig> {
+export async function readVoteOnlyConfig(stateDir: string, standsInFor: Duty): Promise<AgentConfig> {
   const path = join(stateDir, voteOnlyFile);
   try {
     const config = v.parse(configSchema, JSON.parse(await readText(path)));

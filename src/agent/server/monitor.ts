@@ -10,6 +10,7 @@ import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { NodeRecord } from "../failover/node-record.js";
 import { Problems } from "../runtime/logger.js";
+import { modeOf } from "../runtime/mode.js";
 
 export interface ServerMonitorOptions extends NodeContext {
   readonly server: Pick<LocalServer, "observe">;
@@ -44,7 +45,7 @@ export class ServerMonitor {
     this.#options = options;
     this.#record = record;
     this.#problems = new Problems(options.log, options.clock.now);
-    this.#isGone = options.config().standsInFor === "rejoin";
+    this.#isGone = modeOf(options.config()).isRejoining;
     this.#replayed = { lsn: null, sinceMs: options.clock.now() };
     this.observedAtMs = options.clock.now();
   }

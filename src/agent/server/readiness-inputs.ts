@@ -32,17 +32,11 @@ export function readinessInputs(
     network,
     peerStatus,
     reconciler,
-    lastingHang,
-    smartStop,
-    applier,
-    drift,
-    database,
-    successors,
     retention,
     features,
     reachability,
     storageWatch,
-    stalls,
+    attached,
     volumes,
   }: {
     selfId: NodeId;
@@ -51,31 +45,19 @@ export function readinessInputs(
     network: { isAuthenticated(): boolean };
     peerStatus: GossipTable;
     reconciler: Reconciler;
-    lastingHang: Reporter;
-    smartStop: Reporter;
-    applier: Reporter;
-    drift: Reporter;
-    database: Reporter;
-    successors: Reporter;
     retention: Reporter;
     features: Reporter;
     reachability: Pick<Reachability, "findings" | "servers" | "isClosed">;
     storageWatch: Reporter;
-    stalls: Reporter;
+    attached: Reporter | null;
     volumes: Reporter;
   },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "upstream" | "transition" | "serverStopped"> {
   return {
     observed: (hasPriorityTag) => [
-      ...stalls.findings,
+      ...(attached?.findings ?? []),
       ...volumes.findings,
-      ...applier.findings,
-      ...drift.findings,
-      ...database.findings,
-      ...lastingHang.findings,
-      ...(reconciler.serverGone ? [] : smartStop.findings),
-      ...successors.findings,
       ...retention.findings,
       ...features.findings,
       ...reachability.findings,

@@ -18,6 +18,7 @@ import type { StateStore } from "../environment.js";
 import type { LeaseKeeper } from "../failover/lease.js";
 import type { NodeRecord } from "../failover/node-record.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
+import { modeOf } from "../runtime/mode.js";
 
 export interface RestartInPlaceOptions extends NodeContext {
   readonly store: Pick<StateStore, "readFile" | "writeFile">;
@@ -69,7 +70,7 @@ export class RestartInPlace {
     const { store, config } = this.#options;
     const parsed = v.safeParse(noteSchema, await store.readFile(restartNoteFile).catch(() => null));
     if (!parsed.success) return;
-    const hasServer = config().standsInFor === undefined;
+    const { hasServer } = modeOf(config());
     if (hasServer) await this.#save(null);
     if ((parsed.output.claimed === true) === hasServer) this.#note = parsed.output;
   }
@@ -82,7 +83,7 @@ export class RestartInPlace {
   /** `Gossip.restartWaitMs`; zero once the restart has succeeded or failed. */
   waitMs(): number {
     const { clock, lease, reconciler, config } = this.#options;
-    if (this.#note?.claimed === true && config().standsInFor === undefined) {
+    if (this.#note?.claimed === true && !modeOf(config()).votesOnly) {
       if (lease.live || reconciler.serverGone || reconciler.observation?.inRecovery === true) this.#note = null;
     }
     if (this.#note === null) return 0;

@@ -17,6 +17,7 @@ import type { Postmaster, StateStore } from "../environment.js";
 import type { LeaseKeeper } from "../failover/lease.js";
 import type { Link } from "../process/supervisor-link.js";
 import { sleep } from "../runtime/clock.js";
+import { modeOf } from "../runtime/mode.js";
 
 export interface ShutdownOptions extends NodeContext {
   readonly lease: Pick<LeaseKeeper, "forget">;
@@ -55,7 +56,7 @@ export class Shutdown {
 
   constructor(options: ShutdownOptions) {
     this.#options = options;
-    this.#rejoining = options.config().standsInFor === "rejoin";
+    this.#rejoining = modeOf(options.config()).isRejoining;
     this.#underWay = this.#rejoining;
   }
 

@@ -34,6 +34,7 @@ import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
+import { modeOf } from "../runtime/mode.js";
 import { singleFlight } from "../runtime/single-flight.js";
 
 export interface VolumeProbes {
@@ -89,7 +90,7 @@ export class VolumeMonitor {
       return [];
     });
     this.#saved = JSON.stringify(this.#records);
-    if (config().standsInFor === undefined) await withTimeout(clock, firstLookMs, this.#look());
+    if (!modeOf(config()).votesOnly) await withTimeout(clock, firstLookMs, this.#look());
   }
 
   /** Call every second while the server runs. */

@@ -1,5 +1,6 @@
 /** Restores a cluster, or a copy, from its backups (docs/internals/generations.md). */
 
+import { modeOf } from "../../agent/runtime/mode.js";
 import type { Feature } from "../feature.js";
 import { restoreAgent } from "./agent/feature.js";
 import { restore as definition } from "./state/operation.js";
@@ -8,7 +9,7 @@ export const restore: Feature = {
   state: { operations: { restore: definition } },
   agent: restoreAgent,
   adapter({ agent: { config }, runTask }) {
-    if (config().kind === "witness") return {};
+    if (!modeOf(config()).hasData) return {};
     return {
       planRestore(request, signal) {
         const { server, stateDir } = config();

@@ -7,6 +7,7 @@ import type { EnrollmentHandler } from "../../../transport/types.js";
 import type { Provisioner } from "../../commands/host.js";
 import type { AgentHandle, Network } from "../../environment.js";
 import { CommandError, describeWithHint } from "../../errors.js";
+import { modeOf } from "../../runtime/mode.js";
 import type { Scheduler } from "../../runtime/scheduler.js";
 import { createToken, enroll, listTokens } from "./enroll.js";
 import { credentialFiles, isProvisioned } from "./files.js";
@@ -52,7 +53,7 @@ export class Provisioning {
   /** Undefined if this node has no credentials to hand out. */
   get enrollmentHandler(): EnrollmentHandler | undefined {
     const config = this.#agent.config();
-    if (!isProvisioned(config) || config.kind === "witness") return undefined;
+    if (!isProvisioned(config) || !modeOf(config).hasData) return undefined;
     return async (args, remote, session) => {
       try {
         if (asksForInvitation(args)) return { ok: true, result: await invite(this.#agent, args, session) };
@@ -71,7 +72,7 @@ export class Provisioning {
 
   /** A data node whose certificate expired while it was down renews it before connecting to anyone. */
   async prepare(): Promise<void> {
-    if (this.#agent.config().kind === "witness") return;
+    if (!modeOf(this.#agent.config()).hasData) return;
     await this.#reloadServerIfStale().catch((error: unknown) =>
       this.#agent.log.warning(`could not make the server load this node's certificate: ${describeError(error)}`),
     );

@@ -11,6 +11,7 @@ import { type Args, type CommandContext, namedMember } from "../../commands/cont
 import type { Network } from "../../environment.js";
 import { CommandError } from "../../errors.js";
 import { askMember } from "../../peers/rpc.js";
+import { modeOf } from "../../runtime/mode.js";
 import { credentialFiles, readClusterFacts } from "./files.js";
 
 /** Well before the expiry warnings begin, which therefore mean that renewal is failing. */
@@ -30,10 +31,9 @@ export async function renewCertificate(
 ): Promise<string> {
   await requireIssuing();
   const request = await createRequest(credentialFiles.key);
-  const certificate =
-    config.kind === "witness"
-      ? await askDataNodes(network, members, { node: config.nodeId, request })
-      : await issueCertificate(credentialFiles, request, { name: config.nodeId, host: ownHost(config) });
+  const certificate = !modeOf(config).hasData
+    ? await askDataNodes(network, members, { node: config.nodeId, request })
+    : await issueCertificate(credentialFiles, request, { name: config.nodeId, host: ownHost(config) });
   await verifyCertificate(certificate, await readText(credentialFiles.ca));
   await replaceFileAsync(credentialFiles.cert, Buffer.from(certificate), 0o600);
   return new Date(certificateEndMs(certificate)).toISOString();

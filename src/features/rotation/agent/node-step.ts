@@ -6,6 +6,7 @@ import * as v from "valibot";
 import { type CommandContext, namedMember, requireNoConflict } from "../../../agent/commands/context.js";
 import type { Network } from "../../../agent/environment.js";
 import { CommandError } from "../../../agent/errors.js";
+import { modeOf } from "../../../agent/runtime/mode.js";
 import { splitAddress } from "../../../control/api/view.js";
 import { currentHolder, memberById } from "../../../control/membership/members.js";
 import type { StepId } from "../../../control/operations/record.js";
@@ -222,7 +223,7 @@ export class NodeStep {
   }
 
   get #isWitness(): boolean {
-    return this.node.config().kind === "witness";
+    return !modeOf(this.node.config()).hasData;
   }
 
   /** Returns nothing but that credential, and only if this rotation has staged it. */

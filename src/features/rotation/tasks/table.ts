@@ -7,6 +7,7 @@ import {
   readClusterFacts,
 } from "../../../agent/process/provisioning/files.js";
 import { parsePasswords } from "../../../agent/process/provisioning/password-file.js";
+import { modeOf } from "../../../agent/runtime/mode.js";
 import { describeError } from "../../../control/errors.js";
 import type { AgentConfig } from "../../../control/types.js";
 import { findPassword, parseConninfo } from "../../../postgres/client/conninfo.js";
@@ -61,10 +62,10 @@ async function checkSecret({ config }: NodeFacts): Promise<void> {
 }
 
 async function checkPassword({ config, dsns }: NodeFacts): Promise<void> {
-  if (config.kind === "witness") return;
+  if (!modeOf(config).hasData) return;
   const role = (await readClusterFacts()).replicationUser;
   // The vote-only agent does not know the setting.
-  if (config.standsInFor === undefined) requireSetting("pg_replica.replication_user", config.replicationUser, role);
+  if (!modeOf(config).votesOnly) requireSetting("pg_replica.replication_user", config.replicationUser, role);
   await requireOwnFile(files.passwords);
   const password = parsePasswords(await readText(files.passwords)).get(role);
   if (password === undefined) throw new Error(`"${files.passwords}" has no line that begins with *:*:*:${role}:`);
@@ -85,7 +86,7 @@ async function checkCa({ config, settings, dsns }: NodeFacts): Promise<void> {
   const own = new X509Certificate(await readText(files.cert));
   const isOurs = parseCertificates(ca).some((one) => isOwnAuthority(one) && own.checkIssued(one));
   if (!isOurs || !(await readClusterFacts()).issuesCertificates) throw new Error("the CA was not created by setup");
-  const isData = config.kind !== "witness";
+  const isData = modeOf(config).hasData;
   for (const file of [files.ca, files.cert, ...(isData ? [files.caKey] : [])]) await requireOwnFile(file);
   if (isData && findIssuer(ca, await readText(files.caKey)) === undefined) {
     throw new Error(`no certificate in "${files.ca}" matches "${files.caKey}"`);

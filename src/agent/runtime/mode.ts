@@ -1,0 +1,50 @@
+/**
+ * Every agent is a member: it runs Raft, the transport and HTTP. Its mode says what else it has. The mode changes at most
+ * once, when an agent that has outlived its server takes a duty from `prepare`.
+ */
+import type { AgentConfig } from "../../control/types.js";
+
+/** What `prepare` is waiting for while the agent keeps this node's vote. */
+export type Duty = NonNullable<AgentConfig["standsInFor"]>;
+
+export interface Mode {
+  /** A postmaster has started the agent. It may have exited since. */
+  readonly hasServer: boolean;
+  readonly hasData: boolean;
+  /** The agent serves `prepare`, with the settings of the server's last run. */
+  readonly votesOnly: boolean;
+  /** A rewind or a copy is replacing the data. */
+  readonly isRejoining: boolean;
+  /** The agent may replace the data, and decides when the server can start. */
+  readonly isHeld: boolean;
+}
+
+const member: Mode = { hasServer: false, hasData: false, votesOnly: false, isRejoining: false, isHeld: false };
+const voter: Mode = { ...member, hasData: true, votesOnly: true };
+
+const modes: Readonly<Record<"data" | "witness" | Duty, Mode>> = {
+  witness: member,
+  data: { ...member, hasServer: true, hasData: true },
+  start: voter,
+  rejoin: { ...voter, isRejoining: true },
+  hold: { ...voter, isHeld: true },
+};
+
+export function modeOf({ kind, standsInFor }: Pick<AgentConfig, "kind" | "standsInFor">): Mode {
+  return modes[standsInFor ?? kind ?? "data"];
+}
+
+/** The settings of a vote-only agent: the paths of secret files, but no secrets, hooks or logins. */
+export function withoutServer(config: AgentConfig): AgentConfig {
+  return {
+    ...config,
+    bootstrap: false,
+    advertiseDsn: "",
+    replicationUser: "",
+    markerKey: "",
+    onRoleChange: "",
+    prePromote: "",
+    preSwitchover: "",
+    server: { ...config.server, postmasterPid: 0 },
+  };
+}
