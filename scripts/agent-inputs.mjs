@@ -6,11 +6,11 @@ const excluded = [
   /^src\/(cli|page)\//,
   /^src\/agent\/process\/tasks\/(?!(child|features|protocol)\.ts)/,
   /^src\/features\/\w+\/(cli|tasks)\//,
-  /^src\/postgres\/bootstrap\/(clone|copyable|init|restored-copy)\.ts/,
+  /^src\/postgres\/bootstrap\/(clone|init)\.ts/,
   /^src\/postgres\/generation\/(binaries|swap)\.ts/,
   /^src\/postgres\/checks\/archive\.ts/,
   /^src\/postgres\/client\/remote-server\.ts/,
-  /^src\/postgres\/prepare\/(archive|copy-check|prepare|reclone|recover|rejoin|rewind|rewind-\w+)\.ts/,
+  /^src\/postgres\/prepare\/(archive|copy-check|copyable|prepare|reclone|recover|rejoin|restored-copy|rewind|rewind-\w+)\.ts/,
 ];
 
 /** The packages that the agent's sources may import. Each one stays in memory on every node. */

@@ -52,8 +52,7 @@ function featureProblem(file, path) {
 }
 
 /** The agent's entry points and adapters. The rest of the agent runs in the simulator and must use its `Environment`. */
-const adapters = ["src/agent/process/", "src/agent/api/local-socket.ts", "src/agent/api/http-endpoint.ts"];
-const isAdapter = (path) => adapters.some((adapter) => `src/${asCore(path)}`.startsWith(adapter));
+const isAdapter = (path) => asCore(path).startsWith("agent/process/");
 
 /** The only values that the rest of the agent may import from layers that do I/O. */
 const pureImports = new Set([
@@ -65,7 +64,7 @@ const pureImports = new Set([
   ...["adoptionFile", "holdFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],
 ]);
 const ambientIo =
-  /\b(?:set(?:Timeout|Interval|Immediate)|Date\.now|new Date\(\)|Math\.random|AbortSignal\.timeout|(?:fetch|import)\(|(?:process|performance|crypto|console)\.\w+)/g;
+  /\b(?:set(?:Timeout|Interval|Immediate)|Date\.now|new Date\(\)|Math\.random|AbortSignal\.timeout|(?:fetch|import)\(|(?:process|performance|crypto|console)\.(?!js")\w+)/g;
 
 /** Returns what a file of the agent uses without going through its environment. */
 function bypasses(file, text) {

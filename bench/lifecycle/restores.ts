@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { readControlFile } from "../../src/postgres/server/control-file.js";
+import { readControlFile } from "../../src/postgres/formats/control-file.js";
 import { TestPooler } from "../../test/clients/pooler.js";
 import { account, own } from "../../test/harness/installation.js";
 import { waitFor } from "../../test/harness/wait.js";

@@ -3,7 +3,7 @@ import "../../test/support/features.js";
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { currentStep, isActive } from "../../src/control/operations/progress.js";
-import type { Operation } from "../../src/control/operations/record.js";
+import type { Operation } from "../../src/control/state/operations/record.js";
 import { upgradePlan } from "../../src/features/upgrade/agent/plan.js";
 import { dataMajor } from "../../src/postgres/generation/binaries.js";
 import { Hopeless, waitFor } from "../../test/harness/wait.js";

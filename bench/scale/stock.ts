@@ -3,7 +3,7 @@ import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
-import { hasCrashed } from "../../src/postgres/server/control-file.js";
+import { hasCrashed } from "../../src/postgres/formats/control-file.js";
 import { own, runTool } from "../../test/harness/installation.js";
 import type { Settings } from "../../test/harness/server.js";
 import { waitFor } from "../../test/harness/wait.js";

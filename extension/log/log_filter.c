@@ -10,7 +10,7 @@
 #include "config/config_files.h"
 #include "log/log_filter.h"
 
-/* Written by src/postgres/cluster-config/render.ts. */
+/* Written by src/postgres/config/render.ts. */
 #define PARAMETER_FILE "pg_replica.cluster.conf"
 #define SENSITIVE_MARK "\t# sensitive\n"
 

@@ -372,7 +372,7 @@ append_server(StringInfo json)
 	appendStringInfoChar(json, '}');
 }
 
-/* The fields of AgentConfig in src/control/types.ts. */
+/* The fields of AgentConfig in src/control/config/agent-config.ts. */
 char *
 agent_message_config(const char *marker_key)
 {

@@ -10,7 +10,7 @@
 
 #pragma GCC visibility push(hidden)
 
-/* promotionsKept in src/control/membership/members.ts */
+/* promotionsKept in src/control/state/queries.ts */
 #define MAX_SWITCHES 64
 
 /* The timeline switches for which the cluster knows where the former primary's WAL ended. */

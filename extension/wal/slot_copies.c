@@ -1,6 +1,6 @@
 /*
  * slot_copies.c
- *		The control worker's commands that read, write and drop replication slots (src/postgres/replication/slot-access.ts).
+ *		The control worker's commands that read, write and drop replication slots (src/postgres/retention/slot-access.ts).
  *
  * A copy of a logical slot gets the original's persistent fields and the serialized snapshot at its restart position. That is
  * all that the original keeps across a restart. Without the snapshot, decoding could skip the transactions that were running
@@ -30,7 +30,7 @@
 #include "wal/slot_lookup.h"
 #include "wal/successors.h"
 
-/* maxLoggedLength in src/control/retention/record.ts */
+/* maxLoggedLength in src/control/state/retention.ts */
 #define MAX_SNAPSHOT_BYTES (1024 * 1024)
 
 #if PG_VERSION_NUM >= 170000

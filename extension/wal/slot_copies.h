@@ -1,6 +1,6 @@
 /*
  * slot_copies.h
- *		The control worker's commands that read, write and drop replication slots (src/postgres/replication/slot-access.ts).
+ *		The control worker's commands that read, write and drop replication slots (src/postgres/retention/slot-access.ts).
  */
 #ifndef PG_REPLICA_SLOT_COPIES_H
 #define PG_REPLICA_SLOT_COPIES_H

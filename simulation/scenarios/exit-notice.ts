@@ -1,4 +1,4 @@
-import { currentHolder } from "../../src/control/membership/members.js";
+import { currentHolder } from "../../src/control/state/queries.js";
 import { tokensEqual } from "../../src/control/values/token.js";
 import type { Scenario } from "./script.js";
 

@@ -1,8 +1,8 @@
 /** Restores and upgrades that are interrupted or missed. Each must end with all nodes in one generation. */
 
 import { isActive, nextOperationId } from "../../src/control/operations/progress.js";
-import type { Operation, Plan, StepId } from "../../src/control/operations/record.js";
-import type { CommandBody } from "../../src/control/types.js";
+import type { CommandBody } from "../../src/control/state/entries.js";
+import type { Operation, Plan, StepId } from "../../src/control/state/operations/record.js";
 import { tokensEqual } from "../../src/control/values/token.js";
 import { upgradePlan } from "../../src/features/upgrade/agent/plan.js";
 import { planRestore, planUpgrade } from "../faults/cluster/generations.js";

@@ -1,4 +1,4 @@
-import { memberById } from "../../src/control/membership/members.js";
+import { memberById } from "../../src/control/state/queries.js";
 import type { AgentHost } from "../world/agent/host.js";
 import type { Scenario, Script } from "./script.js";
 

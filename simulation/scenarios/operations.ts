@@ -1,9 +1,9 @@
 /** Operations that are interrupted, and requests of their steps that arrive late. */
 
-import type { RestartPlan, RestartStep } from "../../src/control/operations/kinds/rolling-restart.js";
 import { isActive, nextOperationId } from "../../src/control/operations/progress.js";
-import type { Operation } from "../../src/control/operations/record.js";
-import type { NodeView } from "../../src/control/types.js";
+import type { Operation } from "../../src/control/state/operations/record.js";
+import type { RestartPlan, RestartStep } from "../../src/control/state/operations/rolling-restart.js";
+import type { NodeView } from "../../src/control/view/node-view.js";
 import { planRollingRestart } from "../faults/cluster/operations.js";
 import type { AgentHost } from "../world/agent/host.js";
 import type { Scenario, Script } from "./script.js";

@@ -1,6 +1,6 @@
 /** Nodes that are removed while the cluster still depends on them. */
 
-import { isFormerMember } from "../../src/control/membership/members.js";
+import { isFormerMember } from "../../src/control/state/queries.js";
 import type { Scenario } from "./script.js";
 
 const never = Number.POSITIVE_INFINITY;

@@ -1,7 +1,7 @@
 /** Rotations of the credentials that are interrupted. */
 
 import { activeOperation, nextOperationId } from "../../src/control/operations/progress.js";
-import type { Operation } from "../../src/control/operations/record.js";
+import type { Operation } from "../../src/control/state/operations/record.js";
 import { credentials } from "../../src/features/rotation/state/names.js";
 import { activeRotation, awaitsConfirmation } from "../../src/features/rotation/state/rotation.js";
 import { requestRotation } from "../faults/cluster/rotations.js";

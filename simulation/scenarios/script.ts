@@ -4,8 +4,9 @@
  * and the cluster must recover after the last step.
  */
 
-import { effectiveTags, memberById } from "../../src/control/membership/members.js";
-import type { ControlState, Tags } from "../../src/control/types.js";
+import type { ControlState } from "../../src/control/state/control-state.js";
+import type { Tags } from "../../src/control/state/member.js";
+import { effectiveTags, memberById } from "../../src/control/state/queries.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Checker } from "../checks/cluster/checker.js";
 import { Violation } from "../engine/violation.js";

@@ -1,5 +1,5 @@
 /** A primary crashes on a healthy host, with commits that no standby has. The checks reject the loss of any of them. */
-import { currentHolder } from "../../src/control/membership/members.js";
+import { currentHolder } from "../../src/control/state/queries.js";
 import type { AgentHost } from "../world/agent/host.js";
 import type { Scenario, Script } from "./script.js";
 

@@ -2,9 +2,9 @@
 
 import { encodeState } from "../../src/control/consensus/codec.js";
 import { leaseTimings, longestLeaseMs } from "../../src/control/failover/lease.js";
-import { memberById } from "../../src/control/membership/members.js";
-import type { Token } from "../../src/control/types.js";
-import { holdFile } from "../../src/postgres/types.js";
+import { memberById } from "../../src/control/state/queries.js";
+import type { Token } from "../../src/control/values/token.js";
+import { holdFile } from "../../src/postgres/start-orders.js";
 import type { NodeId, RaftNode } from "../../src/raft/types.js";
 import type { AppMessage } from "../../src/transport/types.js";
 import { checkExitNotice, checkPledgeIsDurable, checkRelease } from "../checks/cluster/agents.js";

@@ -194,16 +194,10 @@ export const failover: readonly Mutant[] = [
   ),
   exposedBy(
     confirmingStandbyIsDown,
-    bug(
-      "one-fewer-position",
-      "3",
-      "An election needs one position too few.",
-      "src/control/failover/durability/rules.js",
-      {
-        "export function neededPositions(":
-          "export const neededPositions = (set) => Math.max(1, needed(set) - 1); function needed(",
-      },
-    ),
+    bug("one-fewer-position", "3", "An election needs one position too few.", "src/control/durability/rules.js", {
+      "export function neededPositions(":
+        "export const neededPositions = (set) => Math.max(1, needed(set) - 1); function needed(",
+    }),
   ),
   exposedBy(
     confirmingStandbyIsCopied,
@@ -296,7 +290,7 @@ export const failover: readonly Mutant[] = [
     "target-kept",
     "I26",
     "A set change continues towards a set without the new primary.",
-    "src/control/failover/durability/rules.js",
+    "src/control/durability/rules.js",
     { "durability.target?.members.includes(node) === true ? durability.target : null": "durability.target" },
     { ...setChanges, reloadMeanMs: 1000 },
   ),

@@ -55,7 +55,7 @@ export const liveness: readonly Mutant[] = [
       "stranded-leader-stays",
       "I46",
       "A primary whose commits wait keeps the Raft leadership.",
-      "src/control/failover/durability/set-change.js",
+      "src/control/failover/quorum/set-change.js",
       { "members.length - late.length >= acks": "true" },
     ),
   ),

@@ -86,7 +86,7 @@ export const restarts: readonly Mutant[] = [
     "maintenance-vote-surrendered-in-quorum-mode",
     "4b",
     "A stopped node gives up its vote in quorum mode, which reduces the copies of each commit.",
-    "src/control/membership/surrendered-vote.js",
+    "src/control/failover/surrendered-vote.js",
     { "return isAsynchronous &&": "return" },
     restartSchedules.quorumMaintenance,
   ),

@@ -1,13 +1,13 @@
 /** Bugs in quorum rules, the preferred site and cascading. */
 
-import type { ConfigDocument } from "../../src/control/config/document.js";
+import type { ConfigDocument } from "../../src/control/state/config.js";
 import { cascadeLoop, promotionInOtherSite, taggedSecondSite } from "../scenarios/sites.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { lagging } from "./scenarios.js";
 
 const under = (document: ConfigDocument) => ({ ...lagging, sites: { document, cascades: false } });
 const required = under({ quorum: { second_site: "required" } });
-const syncSet = "src/control/failover/sites/sync-set.js";
+const syncSet = "src/control/failover/quorum/sync-set.js";
 
 /** The leader almost always corrects a wrong set before the new primary opens, which masks such a bug. */
 function withoutEarlySetChange(mutant: Mutant): Mutant {
@@ -15,7 +15,7 @@ function withoutEarlySetChange(mutant: Mutant): Mutant {
   const replace = 'if (!renews(input) || (state.phase.kind !== "steady" && durability.inForce !== null))';
   return {
     ...mutant,
-    patches: [...mutant.patches, { file: "src/control/failover/durability/set-change.js", find, replace }],
+    patches: [...mutant.patches, { file: "src/control/failover/quorum/set-change.js", find, replace }],
   };
 }
 
@@ -42,7 +42,7 @@ export const sites: readonly Mutant[] = [
       "site-required-yields-to-tags",
       "3a",
       "Local standbys replace a required second site whose standbys are tagged nosync.",
-      "src/control/failover/durability/set-change.js",
+      "src/control/failover/quorum/set-change.js",
       { "?? setDespiteTags(state, policy, primary)": "" },
     ),
   ),

@@ -38,7 +38,7 @@ export const standby: readonly Mutant[] = [
       "standby-notices-lost-source-late",
       "5f",
       "A standby leader that has stopped streaming checks its source no sooner than one that streams.",
-      "src/agent/standby/tracker.js",
+      "src/agent/failover/tracker.js",
       { "stage.source !== null && !watch.isStreaming": "false" },
     ),
   ),

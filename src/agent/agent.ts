@@ -1,26 +1,29 @@
 /** The lifecycle of an agent process: start, reloads, commands and exit. All of its I/O goes through an `Environment`. */
 
+import type { AgentConfig } from "../control/config/agent-config.js";
 import { describeError } from "../control/errors.js";
-import { surrendersVote } from "../control/membership/surrendered-vote.js";
-import type { AgentConfig, ControlState, NodeView, Token } from "../control/types.js";
+import { surrendersVote } from "../control/failover/surrendered-vote.js";
+import type { ControlState } from "../control/state/control-state.js";
+import type { Token } from "../control/values/token.js";
+import type { NodeView } from "../control/view/node-view.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
-import { agentVersion } from "./api/view.js";
-import type { Caller } from "./commands/access.js";
-import type { Args } from "./commands/context.js";
-import { dispatch } from "./commands/dispatch.js";
+import { dispatch } from "./api/dispatch.js";
 import { Components, type Owner, type PersistedState } from "./components.js";
 import { ChangedSettings } from "./config/changed-settings.js";
 import type { AgentHandle, Environment } from "./environment.js";
 import { CommandError } from "./errors.js";
 import { heedRejoinNote } from "./failover/rejoin-note.js";
-import { handleServerExit } from "./failover/server-exit.js";
 import { Jobs } from "./jobs.js";
 import { establishIdentity, founderId, type Identity, requireReadableDsn } from "./membership/bootstrap.js";
 import { Invitation, type Invited } from "./membership/invitation.js";
+import type { Caller } from "./requests/access.js";
+import type { Args } from "./requests/context.js";
 import { sleep, waitUntil } from "./runtime/clock.js";
 import { Logger } from "./runtime/logger.js";
 import { modeOf } from "./runtime/mode.js";
 import { HistoryNotes } from "./server/history-notes.js";
+import { handleServerExit } from "./server-exit.js";
+import { agentVersion } from "./view.js";
 
 /** How long to wait for the previous agent, which may still be handing over. */
 const lockWaitMs = 10_000;

@@ -1,6 +1,6 @@
 /** The components that look after a running server. An agent without a server does not have them. */
 
-import type { Finding } from "../control/api/findings.js";
+import type { Finding } from "../control/values/findings.js";
 import type { LocalServer } from "../postgres/types.js";
 import { ConfigApplier } from "./config/applier.js";
 import { DatabaseKeeper } from "./config/database-keeper.js";

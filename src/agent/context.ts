@@ -1,6 +1,9 @@
 /** What every component of a running agent can use. Each component adds the collaborators that it calls. */
+
+import type { AgentConfig } from "../control/config/agent-config.js";
 import type { HeardGossip } from "../control/peers/heard.js";
-import type { AgentConfig, CommandBody, ControlState, Outcome } from "../control/types.js";
+import type { ControlState } from "../control/state/control-state.js";
+import type { CommandBody, Outcome } from "../control/state/entries.js";
 import type { NodeId } from "../raft/types.js";
 import type { Clock } from "./runtime/clock.js";
 import type { Logger } from "./runtime/logger.js";

@@ -1,27 +1,31 @@
 /** Everything outside the agent's own memory. Production and the simulator each provide one implementation. */
 
+import type { AgentConfig } from "../control/config/agent-config.js";
 import type { ShutdownProgress } from "../control/server/shutdown-watch.js";
-import type { AgentConfig, ControlState, Lsn, NodeView, Token } from "../control/types.js";
+import type { VolumeObservation, VolumeRecord } from "../control/server/volumes/condition.js";
+import type { ControlState } from "../control/state/control-state.js";
+import type { Member } from "../control/state/member.js";
+import type { Facts, Plan } from "../control/state/operations/record.js";
+import type { Finding } from "../control/values/findings.js";
+import type { Lsn } from "../control/values/lsn.js";
+import type { Token } from "../control/values/token.js";
+import type { NodeView } from "../control/view/node-view.js";
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
+import type { ArchiveRequest, ArchiveState } from "../postgres/standby/types.js";
 import type { LocalServer, RestartProbes } from "../postgres/types.js";
 import type { ArchiveLeftovers } from "../postgres/wal/leftover-wal.js";
 import type { WalEnd } from "../postgres/wal/wal-end.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
-import type { Caller } from "./commands/access.js";
-import type { Args } from "./commands/context.js";
-import type { Host } from "./commands/host.js";
-import type { DataDirectory } from "./generation/data-directory.js";
-import type { NodeFacts } from "./membership/node-saver.js";
-import type { RunStepTask } from "./operations/node-tasks.js";
-import type { Link } from "./process/supervisor-link.js";
+import type { Link } from "./link.js";
+import type { Caller } from "./requests/access.js";
+import type { Args } from "./requests/context.js";
+import type { Host } from "./requests/host.js";
 import type { Clock } from "./runtime/clock.js";
 import type { Logger } from "./runtime/logger.js";
 import type { Scheduler } from "./runtime/scheduler.js";
-import type { ReadinessProbes } from "./server/readiness.js";
-import type { VolumeProbes } from "./server/volumes.js";
 
 export interface Environment {
   readonly clock: Clock;
@@ -177,4 +181,74 @@ export interface Endpoints {
   prepare(): Promise<void>;
   open(scheduler: Scheduler): Promise<void>;
   reloadCredentials(): void;
+}
+
+export interface DataDirectory {
+  /**
+   * @param named the directory that the upgrade was told to look in
+   * @throws if the programs of that version are not installed; the hint says what to install
+   */
+  useBinaries(major: number, named?: string): Promise<void>;
+  /**
+   * Replaces the data with the staged data, or finishes doing so. Resolves with false, and changes nothing, if there is no
+   * staged data whose shutdown checkpoint ends at `endLsn`.
+   */
+  swap(endLsn: Lsn): Promise<boolean>;
+  /** Deletes staged data, and the data that a swap has replaced. */
+  cleanUp(): Promise<void>;
+  /** Null unless the server was a primary and has stopped cleanly. */
+  cleanShutdownLsn(): Promise<Lsn | null>;
+  /** Lets the server start again; with `asPrimary`, once outside recovery. */
+  release(asPrimary: boolean): Promise<void>;
+}
+
+export interface NodeFacts {
+  readonly clusterId: string;
+  /** The Raft addresses of the other members. */
+  readonly addresses: readonly string[];
+  /** The directories whose volumes may be unmounted now. */
+  readonly lostPaths: readonly string[];
+}
+
+/** What the process of a task is given. */
+export interface TaskCall {
+  readonly kind: Plan["kind"];
+  readonly operation: number;
+  readonly name: string;
+  readonly input: Facts;
+  /** Absent from the tasks that run after their operation has ended. */
+  readonly plan?: Plan;
+}
+
+/** Settles when the task has ended. `signal` cancels it. */
+export type RunStepTask = (call: TaskCall, signal: AbortSignal, onProgress: (text: string) => void) => Promise<Facts>;
+
+export interface ReadinessProbes {
+  /** @param reparse also ask PostgreSQL about files that have not changed */
+  local(reparse: boolean): Promise<{
+    readonly findings: readonly Finding[];
+    readonly hbaText: string | null;
+    readonly hasPriorityTag: boolean;
+  }>;
+  copy(): Promise<readonly Finding[]>;
+  login(peer: Member): Promise<readonly Finding[]>;
+  /** These two are for a data node of a standby cluster. */
+  upstream?(request: UpstreamCheck): Promise<readonly Finding[]>;
+  archive?(request: ArchiveRequest): Promise<ArchiveState>;
+}
+
+export interface UpstreamCheck {
+  readonly dsn: string | null;
+  readonly archive: ArchiveRequest | null;
+}
+
+export interface VolumeProbes {
+  /** `tablespaces` is null if the data directory cannot be read. */
+  observe(): Promise<{
+    readonly fixed: readonly VolumeObservation[];
+    readonly tablespaces: readonly VolumeObservation[] | null;
+  }>;
+  serverStartMs(): Promise<number>;
+  readRecords(): Promise<readonly VolumeRecord[]>;
+  writeRecords(records: readonly VolumeRecord[]): Promise<void>;
 }

@@ -1,24 +1,22 @@
 /** What an optional feature adds to the agent, and what it may use. */
 
-import type { Finding } from "../control/api/findings.js";
 import type { Difference } from "../control/config/diff.js";
-import type { ConfigDocument } from "../control/config/document.js";
-import type {
-  CommandBody,
-  ControlState,
-  Gossip,
-  Member,
-  NodeView,
-  SwitchoverProgress,
-  Token,
-} from "../control/types.js";
+import type { Gossip, SwitchoverProgress } from "../control/peers/gossip.js";
+import type { ConfigDocument } from "../control/state/config.js";
+import type { ControlState } from "../control/state/control-state.js";
+import type { CommandBody } from "../control/state/entries.js";
+import type { Member } from "../control/state/member.js";
+import type { Finding } from "../control/values/findings.js";
 import { Seam } from "../control/values/seam.js";
+import type { Token } from "../control/values/token.js";
+import type { NodeView } from "../control/view/node-view.js";
 import type { LocalServer } from "../postgres/types.js";
 import type { NodeId } from "../raft/types.js";
-import type { AnyCommand } from "./commands/command.js";
 import type { NodeContext } from "./context.js";
 import type { FeatureAccess, Network } from "./environment.js";
-import type { Kind } from "./operations/step.js";
+import type { DrainParticipants } from "./failover/switchover.js";
+import type { AnyCommand } from "./requests/command.js";
+import type { Kind } from "./steps/step.js";
 
 /** The small part that is always loaded. */
 export interface AgentFeature {
@@ -67,15 +65,6 @@ export interface Running<Node = unknown> {
   gossip?(): Partial<Gossip>;
   view?(): Partial<NodeView>;
   readonly drain?: DrainParticipants;
-}
-
-/** Programs that hold their clients back while the primary drains. */
-export interface DrainParticipants {
-  /** False while some may not have found this agent yet. */
-  readonly areKnown: boolean;
-  connected(): string[];
-  /** Those that may still send a transaction. */
-  undrained(): string[];
 }
 
 export interface FeatureMember extends NodeContext {

@@ -1,18 +1,16 @@
 /** Starts each optional feature when it is first needed, and passes the agent's events to those that have started. */
 
-import type { Finding } from "../control/api/findings.js";
 import { describeError } from "../control/errors.js";
-import type { CommandBody, Gossip, Member, NodeView, Token } from "../control/types.js";
-import { execute } from "./commands/command.js";
-import type { Args, CommandContext } from "./commands/context.js";
-import {
-  type AgentFeature,
-  agentFeatures,
-  type DrainParticipants,
-  type FeatureMember,
-  featureWithCommand,
-  type Running,
-} from "./features.js";
+import type { Gossip } from "../control/peers/gossip.js";
+import type { CommandBody } from "../control/state/entries.js";
+import type { Member } from "../control/state/member.js";
+import type { Finding } from "../control/values/findings.js";
+import type { Token } from "../control/values/token.js";
+import type { NodeView } from "../control/view/node-view.js";
+import type { DrainParticipants } from "./failover/switchover.js";
+import { type AgentFeature, agentFeatures, type FeatureMember, featureWithCommand, type Running } from "./features.js";
+import { execute } from "./requests/command.js";
+import type { Args, CommandContext } from "./requests/context.js";
 import type { Scheduler } from "./runtime/scheduler.js";
 
 type Options = FeatureMember & { readonly periodic: Pick<Scheduler, "every"> };

@@ -1,8 +1,8 @@
 /** What a node reports about itself: its gossip and its view, gathered from its components. */
 
 import { electionFacts, type ViewWithFacts } from "../control/api/rehearsal.js";
-import { buildGossip, buildView } from "./api/view.js";
 import type { Components, Owner } from "./components.js";
+import { buildGossip, buildView } from "./view.js";
 
 export function viewOf(node: Components, agent: Owner): ViewWithFacts {
   const sources = viewSources(node, agent);

@@ -3,9 +3,9 @@
 import { agentFeatures } from "../agent/features.js";
 import { featureAdapters } from "../agent/process/features.js";
 import { taskFeatures } from "../agent/process/tasks/features.js";
-import { featureSections } from "../control/config/document.js";
 import { stateFeatures } from "../control/features.js";
-import { featureOperations } from "../control/operations/kinds.js";
+import { featureSections } from "../control/state/config.js";
+import { featureOperations } from "../control/state/operations/kinds.js";
 import { backups } from "../features/backups/index.js";
 import type { Feature } from "../features/feature.js";
 import { pooler } from "../features/pooler/index.js";

@@ -1,8 +1,9 @@
 /** What an optional feature adds to the command line. */
 
 import type { Command } from "commander";
-import type { ControlState, NodeView } from "../control/types.js";
+import type { ControlState } from "../control/state/control-state.js";
 import { Seam } from "../control/values/seam.js";
+import type { NodeView } from "../control/view/node-view.js";
 import type { CloneOptions } from "../postgres/bootstrap/clone.js";
 import type { AgentClient, TargetOptions } from "./client/agent-client.js";
 import type { Terminal } from "./output/terminal.js";

@@ -1,14 +1,16 @@
 /** What an optional feature adds to the replicated state. Every member applies it, whether or not the feature is in use. */
 
 import type { Millis } from "../raft/types.js";
-import type { Finding } from "./api/findings.js";
-import type { ConfigDocument, ConfigSection } from "./config/document.js";
-import type { Applied, CommandOf, Place } from "./consensus/outcome.js";
-import type { Definition } from "./operations/definition.js";
 import type { HeardGossip } from "./peers/heard.js";
-import type { Command, ControlState, CoreEntry, NodeView } from "./types.js";
+import type { ConfigDocument, ConfigSection } from "./state/config.js";
+import type { ControlState } from "./state/control-state.js";
+import type { Command, CoreEntry } from "./state/entries.js";
+import type { Definition } from "./state/operations/definition.js";
+import type { Applied, CommandOf, Place } from "./state/outcome.js";
 import type { Check, Shape } from "./values/check.js";
+import type { Finding } from "./values/findings.js";
 import { Seam } from "./values/seam.js";
+import type { NodeView } from "./view/node-view.js";
 
 interface EntryRules<C> {
   /** The version of the peer protocol that introduced the entry. */

@@ -1,9 +1,12 @@
 /** The JSON bodies, in Patroni's shape: /patroni (also the body of every health check), /cluster, /history. */
 
-import { standbyLeaderOf } from "../control/api/progress.js";
-import type { Lsn, MemberView, NodeView, ServerState, Token } from "../control/types.js";
+import type { ServerState } from "../control/peers/gossip.js";
+import type { Lsn } from "../control/values/lsn.js";
 import { lsnDifference } from "../control/values/lsn.js";
+import type { Token } from "../control/values/token.js";
 import { formatToken, tokensEqual } from "../control/values/token.js";
+import type { MemberView, NodeView } from "../control/view/node-view.js";
+import { standbyLeaderOf } from "../control/view/progress.js";
 import { isStandbyLeader, isWritablePrimary, ownMember, patroniTags, replicationState } from "./health.js";
 
 /**

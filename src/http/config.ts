@@ -4,10 +4,10 @@
  */
 
 import * as v from "valibot";
-import { type ConfigDocument, maxDocumentBytes } from "../control/config/document.js";
 import { ConfigError } from "../control/config/input.js";
 import { parseBoolean } from "../control/config/parameters.js";
-import type { NodeView } from "../control/types.js";
+import { type ConfigDocument, maxDocumentBytes } from "../control/state/config.js";
+import type { NodeView } from "../control/view/node-view.js";
 import { authorize, type TokenSource } from "./auth.js";
 import { readBody } from "./body.js";
 import type { RunCommand } from "./commands.js";

@@ -3,7 +3,7 @@
  * no more than one. A slow client is disconnected and reconnects by itself. So is one whose
  * token has been revoked.
  */
-import type { NodeView } from "../control/types.js";
+import type { NodeView } from "../control/view/node-view.js";
 import { pageEvents, pageState } from "./page-model.js";
 import { always, json, toResponse } from "./responses.js";
 

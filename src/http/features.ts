@@ -1,6 +1,7 @@
 /** What an optional feature adds to the HTTP endpoint. */
-import type { NodeView } from "../control/types.js";
+
 import { Seam } from "../control/values/seam.js";
+import type { NodeView } from "../control/view/node-view.js";
 import type { HttpCallerKind, RunCommand } from "./commands.js";
 import type { Reply } from "./responses.js";
 

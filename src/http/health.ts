@@ -3,10 +3,11 @@
  * balancers and monitoring that are configured for it keep working.
  */
 
-import { blockerOf } from "../control/api/findings.js";
-import { standbyLeaderOf } from "../control/api/progress.js";
-import type { MemberView, NodeView, ServerState } from "../control/types.js";
+import type { ServerState } from "../control/peers/gossip.js";
+import { blockerOf } from "../control/values/findings.js";
 import { lsnDifference } from "../control/values/lsn.js";
+import type { MemberView, NodeView } from "../control/view/node-view.js";
+import { standbyLeaderOf } from "../control/view/progress.js";
 import type { HealthQuery } from "./query.js";
 
 export type HealthCheck = (view: NodeView, query: HealthQuery) => boolean;

@@ -7,9 +7,10 @@
 import Gauge from "prom-client/lib/gauge.js";
 import Registry from "prom-client/lib/registry.js";
 import { diagnose } from "../control/api/diagnosis.js";
-import type { Finding } from "../control/api/findings.js";
 import { failoverOutlook } from "../control/api/outlook.js";
-import type { MemberView, NodeView, ServerState } from "../control/types.js";
+import type { ServerState } from "../control/peers/gossip.js";
+import type { Finding } from "../control/values/findings.js";
+import type { MemberView, NodeView } from "../control/view/node-view.js";
 import { dcsLastSeen, isUnlocked, toBytes } from "./bodies.js";
 import type { Metric } from "./features.js";
 import { httpFeatures } from "./features.js";

@@ -1,7 +1,7 @@
 /** Patroni's POST /reload and /reinitialize, which apply to the node that receives them. */
 
 import * as v from "valibot";
-import type { NodeView } from "../control/types.js";
+import type { NodeView } from "../control/view/node-view.js";
 import { flagField, readBody } from "./body.js";
 import type { RunCommand } from "./commands.js";
 import { type Reply, text } from "./responses.js";

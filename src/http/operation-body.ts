@@ -1,8 +1,8 @@
 /** The public form of an operation's record, which HTTP, the page and the CLI share. */
 
-import { definitionOf } from "../control/operations/kinds.js";
 import { describeStatus, operationName } from "../control/operations/progress.js";
-import type { Operation } from "../control/operations/record.js";
+import { definitionOf } from "../control/state/operations/kinds.js";
+import type { Operation } from "../control/state/operations/record.js";
 
 export interface OperationBody {
   readonly id: number;

@@ -2,9 +2,10 @@
 
 import { type Diagnosis, diagnose } from "../control/api/diagnosis.js";
 import { describeOutlook, failoverOutlook } from "../control/api/outlook.js";
-import { describeUpstream, standbyLeaderOf, whyNotPromoted } from "../control/api/progress.js";
-import type { HistoryEntry, MemberView, NodeView } from "../control/types.js";
+import type { HistoryEntry } from "../control/state/control-state.js";
 import { formatToken } from "../control/values/token.js";
+import type { MemberView, NodeView } from "../control/view/node-view.js";
+import { describeUpstream, standbyLeaderOf, whyNotPromoted } from "../control/view/progress.js";
 import type { PageCards } from "./features.js";
 import { httpFeatures } from "./features.js";
 import { isWritablePrimary, patroniTags } from "./health.js";

@@ -1,5 +1,5 @@
 /** Serves the files of the status page with their security headers. */
-import type { NodeView } from "../control/types.js";
+import type { NodeView } from "../control/view/node-view.js";
 import { memberOrigin } from "./page-model.js";
 import { content, type Reply } from "./responses.js";
 

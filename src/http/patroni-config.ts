@@ -1,10 +1,11 @@
 /** Translates between the cluster configuration and the body of /config, which also has Patroni's top-level keys. */
-import type { ConfigDocument } from "../control/config/document.js";
+
 import { ConfigError, isMapping, parseDocument, patchDocument } from "../control/config/input.js";
 import { declaredSettings, parseBoolean } from "../control/config/parameters.js";
 import { hidden } from "../control/config/secrets.js";
-import type { NodeView } from "../control/types.js";
+import type { ConfigDocument } from "../control/state/config.js";
 import { parseBytes } from "../control/values/quantity.js";
+import type { NodeView } from "../control/view/node-view.js";
 import { configBody } from "./bodies.js";
 
 type Body = Readonly<Record<string, unknown>>;

@@ -1,7 +1,7 @@
 /** The routes that only read. They are answered from the node's view without touching PostgreSQL. */
 
 import { describeError } from "../control/errors.js";
-import type { NodeView } from "../control/types.js";
+import type { NodeView } from "../control/view/node-view.js";
 import { authorize, type Denial } from "./auth.js";
 import { clusterBody, configBody, historyBody, nodeBody, withoutVersions } from "./bodies.js";
 import { onBehalfOf } from "./commands.js";

@@ -1,7 +1,7 @@
 /** Patroni's POST and DELETE /restart, which apply to the node that receives them. */
 
 import * as v from "valibot";
-import type { RestartRequest } from "../control/types.js";
+import type { RestartRequest } from "../control/state/planned.js";
 import { parseDurationMs } from "../control/values/quantity.js";
 import { flagField, readBody } from "./body.js";
 import type { NodeWrite } from "./node-writes.js";

@@ -2,7 +2,7 @@
 import { createServer, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import type { Server as Entrance, Socket } from "node:net";
-import type { NodeView } from "../control/types.js";
+import type { NodeView } from "../control/view/node-view.js";
 import { closeAll, listen } from "../transport/listener.js";
 import { Lobby } from "../transport/lobby.js";
 import { TlsQueue } from "../transport/tls-queue.js";

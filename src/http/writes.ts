@@ -5,8 +5,8 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
-import { cancellation, hasNewPrimary } from "../control/api/progress.js";
-import type { NodeView } from "../control/types.js";
+import type { NodeView } from "../control/view/node-view.js";
+import { cancellation, hasNewPrimary } from "../control/view/progress.js";
 import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js";
 import { flagField, readBody, textField } from "./body.js";
 import { type Dispatch, onBehalfOf, type RunCommand } from "./commands.js";

@@ -1,5 +1,5 @@
 /** Computes the topology diagram's node positions, arrow labels and headline. */
-import { replicationTree } from "../control/failover/sites/tree.js";
+import { replicationTree } from "../control/view/tree.js";
 import type { PageMember, PageState } from "../http/page-model.js";
 
 export type Tone = "good" | "warn" | "bad" | "idle";

@@ -1,11 +1,15 @@
 /** Validates incoming peer messages other than those of Raft (rule 61). */
 
 import * as v from "valibot";
-import type { Finding } from "../control/api/findings.js";
 import { checkCommand, checkNewMember } from "../control/consensus/codec.js";
 import { describeIssues } from "../control/errors.js";
-import type { Gossip, Member, Outcome, Report, Token } from "../control/types.js";
+import type { Gossip } from "../control/peers/gossip.js";
+import type { Outcome } from "../control/state/entries.js";
+import type { Member } from "../control/state/member.js";
+import type { Report } from "../control/state/promotion.js";
 import { type Check, Mismatch } from "../control/values/check.js";
+import type { Finding } from "../control/values/findings.js";
+import type { Token } from "../control/values/token.js";
 import { gossipFields, integer, millis } from "./fields.js";
 import { scheduledRestartSchema } from "./restart-schemas.js";
 import type { AppMessage, GuestRequest, GuestResponse } from "./types.js";

@@ -1,5 +1,11 @@
 /** The interface of the peer transport, which sends length-prefixed JSON frames over one TCP port per node. */
-import type { Command, Gossip, Lsn, Outcome, Report, Token } from "../control/types.js";
+
+import type { Gossip } from "../control/peers/gossip.js";
+import type { Command, Outcome } from "../control/state/entries.js";
+import type { Member } from "../control/state/member.js";
+import type { Report } from "../control/state/promotion.js";
+import type { Lsn } from "../control/values/lsn.js";
+import type { Token } from "../control/values/token.js";
 import type { Message, NodeId } from "../raft/types.js";
 import type { PeerCredentials } from "./credentials.js";
 
@@ -29,7 +35,7 @@ export type GuestRequest =
   | { readonly kind: "clusterInfo" }
   | {
       readonly kind: "register";
-      readonly member: Omit<import("../control/types.js").Member, "id">;
+      readonly member: Omit<Member, "id">;
       /** This and `serverMajor` are null for a witness. */
       readonly systemIdentifier: string | null;
       readonly serverMajor: number | null;

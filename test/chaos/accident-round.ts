@@ -3,7 +3,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { Random } from "../../simulation/engine/random.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
-import type { Token } from "../../src/control/types.js";
+import type { Token } from "../../src/control/values/token.js";
 import { compareTokens } from "../../src/control/values/token.js";
 import { waitFor } from "../harness/wait.js";
 import { names } from "../support/checks.js";

@@ -3,7 +3,7 @@ import "../support/features.js";
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { activeOperation, nextOperationId } from "../../src/control/operations/progress.js";
-import type { Operation } from "../../src/control/operations/record.js";
+import type { Operation } from "../../src/control/state/operations/record.js";
 import { waitFor } from "../harness/wait.js";
 import { pgReplica } from "../support/commands.js";
 

@@ -1,7 +1,7 @@
 // Finds a server's processes by their titles, which works while logins fail or catalogs are locked.
 import { readFileSync } from "node:fs";
 import type { DemoNode } from "../../src/cli/demo/demo-cluster.js";
-import { runningPids } from "../../src/postgres/prepare/processes.js";
+import { runningPids } from "../../src/postgres/os/processes.js";
 import { waitFor } from "../harness/wait.js";
 
 export type ProcessType = "walsender" | "walreceiver" | "startup";

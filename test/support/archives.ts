@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { timelineName } from "../../src/postgres/prepare/wal-chain.js";
+import { timelineName } from "../../src/postgres/formats/wal-chain.js";
 import { runTool } from "../harness/installation.js";
 import { watchLog } from "../harness/scenario.js";
 import { waitFor } from "../harness/wait.js";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import type { BackupsView } from "../../src/features/backups/state/view-types.js";
-import { titleOf } from "../../src/postgres/prepare/processes.js";
+import { titleOf } from "../../src/postgres/os/processes.js";
 import { childPids } from "../harness/server.js";
 import { pgReplica } from "./commands.js";
 import "./pgbackrest.js";

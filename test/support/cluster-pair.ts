@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import type { DemoCluster, DemoNode, DemoOptions } from "../../src/cli/demo/demo-cluster.js";
-import { standbyLeaderOf } from "../../src/control/api/progress.js";
+import { standbyLeaderOf } from "../../src/control/view/progress.js";
 import { createCluster } from "../harness/cluster.js";
 import { waitFor } from "../harness/wait.js";
 import { ask } from "./checks.js";

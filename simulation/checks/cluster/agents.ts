@@ -1,6 +1,6 @@
 /** What an agent says about its pledge and its lease must be true. */
 
-import type { Token } from "../../../src/control/types.js";
+import type { Token } from "../../../src/control/values/token.js";
 import { compareTokens, parseToken, tokensEqual } from "../../../src/control/values/token.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";

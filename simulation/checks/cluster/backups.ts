@@ -1,7 +1,8 @@
 /** A scheduled backup is taken once per cluster, by the primary, and no failover or crash makes it fail. */
 
-import { currentHolder } from "../../../src/control/membership/members.js";
-import type { Command, ControlState } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { Command } from "../../../src/control/state/entries.js";
+import { currentHolder } from "../../../src/control/state/queries.js";
 import { scheduleOf } from "../../../src/features/backups/state/policy.js";
 import { branchOf } from "../../../src/features/backups/state/schedule.js";
 import { Violation } from "../../engine/violation.js";

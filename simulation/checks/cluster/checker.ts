@@ -1,11 +1,14 @@
 /** The safety invariants of the failover protocol. It also passes events on to the checks of single features. */
 
-import { hasSet } from "../../../src/control/failover/durability/rules.js";
+import { hasSet } from "../../../src/control/durability/rules.js";
 import { longestLeaseMs } from "../../../src/control/failover/lease.js";
-import { currentHolder, isReleased } from "../../../src/control/membership/members.js";
-import type { Command, ControlState, SyncList, Token } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { SyncList } from "../../../src/control/state/durability.js";
+import type { Command } from "../../../src/control/state/entries.js";
+import { currentHolder, isReleased } from "../../../src/control/state/queries.js";
+import type { Token } from "../../../src/control/values/token.js";
 import { compareTokens, formatToken, parseToken, tokensEqual } from "../../../src/control/values/token.js";
-import { historyForks } from "../../../src/postgres/prepare/wal-chain.js";
+import { historyForks } from "../../../src/postgres/formats/wal-chain.js";
 import type { Configuration, NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";

@@ -1,8 +1,8 @@
 /** No acknowledged change of the cluster configuration is lost, and no invalid one is committed. */
 
 import { isDeepStrictEqual } from "node:util";
-import { nodeConfig } from "../../../src/control/config/document.js";
 import { declaredSettings } from "../../../src/control/config/parameters.js";
+import { nodeConfig } from "../../../src/control/state/config.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentHost } from "../../world/agent/host.js";
 import type { Cluster } from "../../world/cluster/cluster.js";

@@ -2,8 +2,10 @@
  * I45: without the quorum guarantee, no node is chosen that lacks an acknowledged commit which is on the disk of a
  * healthy, connected last primary, until `pg_replica.crash_recovery_timeout` has passed.
  */
-import { isElectable, memberById } from "../../../src/control/membership/members.js";
-import type { Command, ControlState } from "../../../src/control/types.js";
+
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { Command } from "../../../src/control/state/entries.js";
+import { isElectable, memberById } from "../../../src/control/state/queries.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentHost } from "../../world/agent/host.js";

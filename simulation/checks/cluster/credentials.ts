@@ -1,7 +1,8 @@
 /** Members always share credentials, new ones reach only members, and a finished rotation leaves no old one (I50). */
 
 import { activeOperation } from "../../../src/control/operations/progress.js";
-import type { Command, ControlState } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { Command } from "../../../src/control/state/entries.js";
 import { activeRotation } from "../../../src/features/rotation/state/rotation.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentHost } from "../../world/agent/host.js";

@@ -1,7 +1,9 @@
 /** After a restore or an upgrade has committed, no data of an earlier generation is used again (I49). */
-import type { Command, ControlState } from "../../../src/control/types.js";
+
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { Command } from "../../../src/control/state/entries.js";
 import { compareTokens, newerToken, parseToken, tokensEqual } from "../../../src/control/values/token.js";
-import { holdFile } from "../../../src/postgres/types.js";
+import { holdFile } from "../../../src/postgres/start-orders.js";
 import { Violation } from "../../engine/violation.js";
 import type { Copy } from "../../world/agent/staged-data.js";
 import type { Cluster } from "../../world/cluster/cluster.js";

@@ -1,7 +1,9 @@
 /** A step of an operation has its effect at most once, and not while the server of an earlier step is down (I48). */
-import { memberById } from "../../../src/control/membership/members.js";
-import type { StepId } from "../../../src/control/operations/record.js";
-import type { Command, ControlState } from "../../../src/control/types.js";
+
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { Command } from "../../../src/control/state/entries.js";
+import type { StepId } from "../../../src/control/state/operations/record.js";
+import { memberById } from "../../../src/control/state/queries.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { AgentHost } from "../../world/agent/host.js";

@@ -1,8 +1,8 @@
 /** After the faults there must be one writable primary, all standbys streaming from it, and no unfinished operation. */
 
 import { isDeepStrictEqual } from "node:util";
-import { currentHolder } from "../../../src/control/membership/members.js";
-import type { ControlState } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import { currentHolder } from "../../../src/control/state/queries.js";
 import { tokensEqual } from "../../../src/control/values/token.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import type { Cluster } from "../../world/cluster/cluster.js";

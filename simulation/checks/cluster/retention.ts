@@ -1,9 +1,10 @@
 /** The guarantees for logical slots and the archive; see docs/internals/retention.md. */
 
 import { isDeepStrictEqual } from "node:util";
-import { type RecordedSlot, smallSnapshotLength } from "../../../src/control/retention/record.js";
 import { catalogGuard, slotNamed, walGuard } from "../../../src/control/retention/slot-rules.js";
-import type { Command, ControlState } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { Command } from "../../../src/control/state/entries.js";
+import { type RecordedSlot, smallSnapshotLength } from "../../../src/control/state/retention.js";
 import { tokensEqual } from "../../../src/control/values/token.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentHost } from "../../world/agent/host.js";

@@ -1,6 +1,6 @@
 /** What sites, quorum rules and cascading require. */
 
-import { memberById } from "../../../src/control/membership/members.js";
+import { memberById } from "../../../src/control/state/queries.js";
 import { Violation } from "../../engine/violation.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import { siteOf } from "../../world/conditions/addresses.js";

@@ -3,8 +3,9 @@
  * if the standbys were healthy until shortly before, and stay up; see docs/operating/subscriptions.md.
  */
 import type { KnownSwitch } from "../../../src/control/failover/lineage/switches.js";
-import { isElectable } from "../../../src/control/membership/members.js";
-import type { Command, ControlState } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { Command } from "../../../src/control/state/entries.js";
+import { isElectable } from "../../../src/control/state/queries.js";
 import { Violation } from "../../engine/violation.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import type { Server } from "../../world/postgres/server.js";

@@ -1,5 +1,5 @@
 /** A planned swap of two clusters loses no write, and never leaves both writable. */
-import { memberById } from "../../../src/control/membership/members.js";
+import { memberById } from "../../../src/control/state/queries.js";
 import { Violation } from "../../engine/violation.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import type { SwapObserver } from "../../world/cluster/observer.js";

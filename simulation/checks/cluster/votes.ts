@@ -1,6 +1,6 @@
 /** Maintenance must not weaken quorum mode, and every vote must return after it. */
-import { hasSet } from "../../../src/control/failover/durability/rules.js";
-import type { ControlState } from "../../../src/control/types.js";
+import { hasSet } from "../../../src/control/durability/rules.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { Configuration, NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { Cluster } from "../../world/cluster/cluster.js";

@@ -1,8 +1,8 @@
 /** Promotions and switchovers must wait for what they need, and the leader must let them. */
 
 import { longestLeaseMs } from "../../../src/control/failover/lease.js";
-import { currentHolder } from "../../../src/control/membership/members.js";
-import type { ControlState } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import { currentHolder } from "../../../src/control/state/queries.js";
 import { tokensEqual } from "../../../src/control/values/token.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";

@@ -2,9 +2,10 @@
  * Lost, damaged and rolled-back state directories. The agent halts, and the operator replaces the member under the
  * same name, with the old data if it is intact and otherwise with a new copy (docs/operating/nodes.md).
  */
-import { hasSet, neededPositions } from "../../../src/control/failover/durability/rules.js";
-import { memberById } from "../../../src/control/membership/members.js";
-import type { Member, SyncSet } from "../../../src/control/types.js";
+import { hasSet, neededPositions } from "../../../src/control/durability/rules.js";
+import type { SyncSet } from "../../../src/control/state/durability.js";
+import type { Member } from "../../../src/control/state/member.js";
+import { memberById } from "../../../src/control/state/queries.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import type { NodeState } from "../../../src/storage/types.js";
 import type { Cluster } from "../../world/cluster/cluster.js";

@@ -1,8 +1,8 @@
 /** An operator who restores and upgrades the cluster, and sometimes cancels. */
 
-import { healthyPrimary } from "../../../src/control/api/progress.js";
 import { activeOperation, nextOperationId } from "../../../src/control/operations/progress.js";
-import type { ControlState } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import { healthyPrimary } from "../../../src/control/view/progress.js";
 import type { RestorePlan } from "../../../src/features/backups/state/plan.js";
 import { type ClusterRestorePlan, planClusterRestore } from "../../../src/features/restore/state/operation.js";
 import { upgradePlan } from "../../../src/features/upgrade/agent/plan.js";

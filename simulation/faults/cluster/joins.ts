@@ -1,7 +1,7 @@
 /** The ways in which a new node finds its cluster, and the mistakes that an operator makes while adding it. */
 
-import type { CandidateAccess } from "../../../src/agent/commands/host.js";
-import type { AgentConfig } from "../../../src/control/types.js";
+import type { CandidateAccess } from "../../../src/agent/requests/host.js";
+import type { AgentConfig } from "../../../src/control/config/agent-config.js";
 import type { Candidate } from "../../../src/postgres/client/remote-server.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { AgentHost } from "../../world/agent/host.js";

@@ -1,9 +1,9 @@
 /** An operator who starts and cancels rolling restarts. */
 import { chooseOrder, type PendingByNode, planFor } from "../../../src/agent/operations/rolling-restart/plan.js";
-import { OperationError } from "../../../src/agent/operations/step.js";
-import type { RestartPlan } from "../../../src/control/operations/kinds/rolling-restart.js";
+import { OperationError } from "../../../src/agent/steps/step.js";
 import { activeOperation, nextOperationId } from "../../../src/control/operations/progress.js";
-import type { NodeView } from "../../../src/control/types.js";
+import type { RestartPlan } from "../../../src/control/state/operations/rolling-restart.js";
+import type { NodeView } from "../../../src/control/view/node-view.js";
 import { Random } from "../../engine/random.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 

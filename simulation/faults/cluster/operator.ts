@@ -1,6 +1,6 @@
 /** An operator who sends commands to random nodes and edits their settings. */
 
-import { currentHolder, effectiveTags, memberById } from "../../../src/control/membership/members.js";
+import { currentHolder, effectiveTags, memberById } from "../../../src/control/state/queries.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import { clearedTags, newMember } from "../../world/conditions/initial-state.js";

@@ -2,7 +2,7 @@
  * Models the two long waits of a promoted node: a slow `pre_promote` hook, and a prepared transaction that blocks the marker
  * on every node until an operator finishes it.
  */
-import { hasSet } from "../../../src/control/failover/durability/rules.js";
+import { hasSet } from "../../../src/control/durability/rules.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import type { Server } from "../../world/postgres/server.js";
 import { type Branch, holds } from "../../world/postgres/wal.js";

@@ -1,7 +1,7 @@
 /** An operator who starts, confirms and cancels rotations of the credentials. */
 
 import { CommandError } from "../../../src/agent/errors.js";
-import { OperationError } from "../../../src/agent/operations/step.js";
+import { OperationError } from "../../../src/agent/steps/step.js";
 import { nextOperationId } from "../../../src/control/operations/progress.js";
 import type { RotationStatus } from "../../../src/features/rotation/agent/commands.js";
 import { chooseNodes, planRotation, type RotationWish } from "../../../src/features/rotation/agent/plan.js";

@@ -1,5 +1,5 @@
 /** The loss of a site, and standbys that change their upstream. */
-import { effectiveTags, memberById } from "../../../src/control/membership/members.js";
+import { effectiveTags, memberById } from "../../../src/control/state/queries.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 
 export function startSiteFaults(cluster: Cluster): void {

@@ -1,8 +1,8 @@
 /** Runs the code of `pg_replica doctor` against a simulated agent. */
 import { examine } from "../../../src/agent/commands/examination.js";
-import { type Finding, skipped } from "../../../src/control/api/findings.js";
 import { failoverOutlook, type Outlook } from "../../../src/control/api/outlook.js";
-import type { NodeView } from "../../../src/control/types.js";
+import { type Finding, skipped } from "../../../src/control/values/findings.js";
+import type { NodeView } from "../../../src/control/view/node-view.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Script } from "../script.js";
 

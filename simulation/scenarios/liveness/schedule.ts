@@ -6,9 +6,10 @@
  */
 
 import { describeOutlook } from "../../../src/control/api/outlook.js";
-import { inOtherSites } from "../../../src/control/failover/sites/policy.js";
-import { isElectable, majorityOf, memberById } from "../../../src/control/membership/members.js";
-import type { ControlState, Member } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { Member } from "../../../src/control/state/member.js";
+import { inOtherSites } from "../../../src/control/state/policy.js";
+import { isElectable, majorityOf, memberById } from "../../../src/control/state/queries.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { Random } from "../../engine/random.js";
 import { Violation } from "../../engine/violation.js";

@@ -2,11 +2,15 @@
 
 import "./features.js";
 import { Agent } from "../../../src/agent/agent.js";
-import type { Args } from "../../../src/agent/commands/context.js";
 import type { AgentHandle, Environment } from "../../../src/agent/environment.js";
 import { AgentError, CommandError } from "../../../src/agent/errors.js";
-import { emptyControlState } from "../../../src/control/consensus/state.js";
-import type { AgentConfig, CommandBody, ControlState, Member, PromotionWait } from "../../../src/control/types.js";
+import type { Args } from "../../../src/agent/requests/context.js";
+import type { AgentConfig } from "../../../src/control/config/agent-config.js";
+import type { PromotionWait } from "../../../src/control/peers/gossip.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import { emptyControlState } from "../../../src/control/state/control-state.js";
+import type { CommandBody } from "../../../src/control/state/entries.js";
+import type { Member } from "../../../src/control/state/member.js";
 import type { TransportEvents } from "../../../src/transport/types.js";
 import { system } from "../conditions/initial-state.js";
 import { crash } from "../machines/lifecycle.js";

@@ -1,10 +1,13 @@
 /** A modelled server, together with the files and faults of its machine that outlive an agent process. */
 
+import type { AgentConfig } from "../../../src/control/config/agent-config.js";
 import { unfitSource } from "../../../src/control/failover/lineage/lineage.js";
-import type { AgentConfig, ControlState, Member, Token } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { Member } from "../../../src/control/state/member.js";
+import type { Token } from "../../../src/control/values/token.js";
 import { formatToken, newerToken, parseToken } from "../../../src/control/values/token.js";
 import type { RejoinNote } from "../../../src/postgres/prepare/index.js";
-import { holdFile, type RejoinIntent } from "../../../src/postgres/types.js";
+import { holdFile, type RejoinIntent } from "../../../src/postgres/start-orders.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { emptyNodeState } from "../../../src/storage/node-state.js";
 import type { Meta } from "../../../src/storage/types.js";

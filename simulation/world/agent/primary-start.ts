@@ -1,9 +1,9 @@
 /** Models the part of `prepare` and the extension that lets a server start outside recovery. */
 
 import type { Agent } from "../../../src/agent/agent.js";
-import type { Token } from "../../../src/control/types.js";
+import type { Token } from "../../../src/control/values/token.js";
 import { tokensEqual } from "../../../src/control/values/token.js";
-import { adoptionFile, holdFile, restartNoteFile } from "../../../src/postgres/types.js";
+import { adoptionFile, holdFile, restartNoteFile } from "../../../src/postgres/start-orders.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { Server, ServerCluster, ServerData } from "../postgres/server.js";

@@ -1,9 +1,9 @@
 /** The servers and agents of one simulated cluster. Its faults and checks are connected through two interfaces. */
 
-import type { CandidateAccess } from "../../../src/agent/commands/host.js";
+import type { CandidateAccess } from "../../../src/agent/requests/host.js";
 import { decodeCommand } from "../../../src/control/consensus/codec.js";
 import { applyCommand } from "../../../src/control/consensus/state.js";
-import { currentHolder, memberById } from "../../../src/control/membership/members.js";
+import { currentHolder, memberById } from "../../../src/control/state/queries.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
 import type { Entry, NodeId } from "../../../src/raft/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";

@@ -1,5 +1,9 @@
 /** What the models, the agents and the operator of a cluster report. Any method may throw a `Violation`. */
-import type { Command, ControlState, SyncList, Token } from "../../../src/control/types.js";
+
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { SyncList } from "../../../src/control/state/durability.js";
+import type { Command } from "../../../src/control/state/entries.js";
+import type { Token } from "../../../src/control/values/token.js";
 import type { Configuration, NodeId } from "../../../src/raft/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Server, ServerObserver } from "../postgres/server.js";

@@ -2,7 +2,8 @@
 
 import { handoverFields } from "../../../src/agent/standby/view.js";
 import { type ClusterRole, judgePromotion, type RemoteRole } from "../../../src/control/standby/upstream.js";
-import type { HandedOver, Token } from "../../../src/control/types.js";
+import type { HandedOver } from "../../../src/control/state/standby.js";
+import type { Token } from "../../../src/control/values/token.js";
 import { remoteIds } from "../conditions/addresses.js";
 import { endSession, ship } from "../postgres/replication.js";
 import { Server, type ServerCluster } from "../postgres/server.js";

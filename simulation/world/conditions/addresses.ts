@@ -1,5 +1,5 @@
 /** Where the simulated nodes are: their host names and sites, and the servers of the other cluster. */
-import type { Member } from "../../../src/control/types.js";
+import type { Member } from "../../../src/control/state/member.js";
 
 export const remoteIds = [30, 31];
 export const remoteDsn = `host=${remoteIds.map((id) => `n${id}`).join(",")}`;

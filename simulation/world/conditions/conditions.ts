@@ -1,6 +1,6 @@
 /** What all models of a cluster share: the knobs, the committed state, delays, and whether a fault may happen now. */
 
-import type { ControlState } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import type { Random } from "../../engine/random.js";
 import type { World } from "../machines/world.js";

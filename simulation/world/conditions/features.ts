@@ -1,7 +1,7 @@
 /** The knobs of the features that only some schedules have: sites, a second cluster, slots with an archive, and operations. */
 
-import type { ConfigDocument } from "../../../src/control/config/document.js";
-import type { QuorumPolicy } from "../../../src/control/failover/sites/policy.js";
+import type { ConfigDocument } from "../../../src/control/state/config.js";
+import type { QuorumPolicy } from "../../../src/control/state/policy.js";
 import { Random } from "../../engine/random.js";
 
 export interface SiteKnobs {

@@ -1,9 +1,12 @@
 /** The replicated state that a simulated cluster starts with. */
 
-import { applyCommand, emptyControlState } from "../../../src/control/consensus/state.js";
-import { effectiveTags } from "../../../src/control/membership/members.js";
+import { applyCommand } from "../../../src/control/consensus/state.js";
 import { asStandbyCluster } from "../../../src/control/standby/apply.js";
-import type { CommandBody, ControlState, Member, Tags } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import { emptyControlState } from "../../../src/control/state/control-state.js";
+import type { CommandBody } from "../../../src/control/state/entries.js";
+import type { Member, Tags } from "../../../src/control/state/member.js";
+import { effectiveTags } from "../../../src/control/state/queries.js";
 import { remoteDsn, withSite } from "./addresses.js";
 import type { ClusterKnobs } from "./knobs.js";
 

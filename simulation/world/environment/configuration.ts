@@ -1,6 +1,6 @@
 /** The files of the cluster configuration on each machine. */
 import { isDeepStrictEqual } from "node:util";
-import { type NodeConfig, nodeConfig } from "../../../src/control/config/document.js";
+import { type NodeConfig, nodeConfig } from "../../../src/control/state/config.js";
 import type { ServerConfiguration } from "../../../src/postgres/cluster-config/types.js";
 import type { AgentHost } from "../agent/host.js";
 import type { Process } from "../agent/process.js";

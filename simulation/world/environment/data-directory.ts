@@ -1,6 +1,6 @@
 /** What a change of generation does to a simulated machine's files. */
-import type { DataDirectory } from "../../../src/agent/generation/data-directory.js";
-import { holdFile } from "../../../src/postgres/types.js";
+import type { DataDirectory } from "../../../src/agent/environment.js";
+import { holdFile } from "../../../src/postgres/start-orders.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import { toLsn } from "../postgres/wal.js";
 

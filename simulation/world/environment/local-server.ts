@@ -1,15 +1,17 @@
 /** `LocalServer` on the server model. Markers are read by the real `MarkerReader`. */
 
-import type { Lsn } from "../../../src/control/types.js";
+import type { Lsn } from "../../../src/control/values/lsn.js";
 import { compareTokens, formatToken } from "../../../src/control/values/token.js";
 import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
 import { rejectingState, ServerError } from "../../../src/postgres/errors.js";
+import type { ServerObservation } from "../../../src/postgres/observation.js";
+import { unreachable } from "../../../src/postgres/observe/observe.js";
+import type { FollowTarget } from "../../../src/postgres/replication/follow.js";
 import { receiverConninfo } from "../../../src/postgres/replication/follow.js";
 import { MarkerReader } from "../../../src/postgres/replication/marker-reader.js";
 import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import { formatSyncList } from "../../../src/postgres/replication/sync-standbys.js";
-import { unreachable } from "../../../src/postgres/server/observe.js";
-import type { FollowTarget, LocalServer, ServerObservation } from "../../../src/postgres/types.js";
+import type { LocalServer } from "../../../src/postgres/types.js";
 import type { AgentHost } from "../agent/host.js";
 import type { Process } from "../agent/process.js";
 import type { Cluster } from "../cluster/cluster.js";

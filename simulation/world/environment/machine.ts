@@ -2,7 +2,7 @@
 
 import type { Environment, Postmaster, StateStore } from "../../../src/agent/environment.js";
 import { tokensEqual, ZERO_TOKEN } from "../../../src/control/values/token.js";
-import type { RejoinIntent } from "../../../src/postgres/types.js";
+import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
 import { Queue } from "../../../src/storage/queue.js";
 import type { Process } from "../agent/process.js";
 import type { Cluster } from "../cluster/cluster.js";

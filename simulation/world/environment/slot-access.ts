@@ -2,7 +2,7 @@
 
 import { walGuard } from "../../../src/control/retention/slot-rules.js";
 import { ServerError } from "../../../src/postgres/errors.js";
-import type { SlotAccess } from "../../../src/postgres/replication/slot-access-types.js";
+import type { SlotAccess } from "../../../src/postgres/retention/slot-access-types.js";
 import type { Process } from "../agent/process.js";
 import type { Cluster } from "../cluster/cluster.js";
 import { hostOf } from "../conditions/addresses.js";

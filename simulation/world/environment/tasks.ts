@@ -1,12 +1,12 @@
 /** The tasks that restores and upgrades run on a node. A task that is not listed only takes time. */
 
-import type { RunStepTask, TaskCall } from "../../../src/agent/operations/node-tasks.js";
+import type { RunStepTask, TaskCall } from "../../../src/agent/environment.js";
 import { sleep } from "../../../src/agent/runtime/clock.js";
 import { finalLsn } from "../../../src/control/generation/rules.js";
-import type { Facts } from "../../../src/control/operations/record.js";
+import type { Facts } from "../../../src/control/state/operations/record.js";
 import type { Restored } from "../../../src/features/restore/tasks/types.js";
 import type { Converted } from "../../../src/features/upgrade/tasks/types.js";
-import type { RejoinIntent } from "../../../src/postgres/types.js";
+import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { AgentHost } from "../agent/host.js";
 import { Branch, branchAt, toLsn } from "../postgres/wal.js";

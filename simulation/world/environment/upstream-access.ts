@@ -1,7 +1,7 @@
 /** `UpstreamAccess` on the server model, for servers of either cluster. */
 import type { TimelineHistory } from "../../../src/control/standby/history.js";
 import type { RemoteRole } from "../../../src/control/standby/upstream.js";
-import type { ControlState } from "../../../src/control/types.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
 import { parseHistory } from "../../../src/postgres/standby/remote.js";
 import type { UpstreamAccess } from "../../../src/postgres/standby/types.js";
 import { Violation } from "../../engine/violation.js";

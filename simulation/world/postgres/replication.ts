@@ -1,7 +1,7 @@
 /** Streaming replication and synchronous commit between modelled servers. */
 
-import { memberById } from "../../../src/control/membership/members.js";
-import type { SyncList } from "../../../src/control/types.js";
+import type { SyncList } from "../../../src/control/state/durability.js";
+import { memberById } from "../../../src/control/state/queries.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { Conditions } from "../conditions/conditions.js";

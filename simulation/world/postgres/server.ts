@@ -1,6 +1,7 @@
 /** A model of PostgreSQL with the extension: WAL, recovery, promotion, the fence, orphaned backends and restarts. */
 
-import type { SyncList, Token } from "../../../src/control/types.js";
+import type { SyncList } from "../../../src/control/state/durability.js";
+import type { Token } from "../../../src/control/values/token.js";
 import { compareTokens, tokensEqual } from "../../../src/control/values/token.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { foreverMs } from "../conditions/knobs.js";

@@ -1,8 +1,8 @@
 /** One server's user slots, oldest WAL and archive queue. One counter stands for both WAL positions and transaction IDs. */
 
-import { type SlotState, smallSnapshotLength } from "../../../src/control/retention/record.js";
 import { catalogGuard, type LocalSlot, walGuard } from "../../../src/control/retention/slot-rules.js";
 import type { Successors } from "../../../src/control/server/successors.js";
+import { type SlotState, smallSnapshotLength } from "../../../src/control/state/retention.js";
 import type { Conditions } from "../conditions/conditions.js";
 import { confirmedBy, type Peer } from "./replication.js";
 import { branchAt, fromLsn, toLsn } from "./wal.js";

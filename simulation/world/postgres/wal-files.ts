@@ -3,7 +3,7 @@
  * its start, so a restart or promotion in between finds it incomplete. The repairs are the product's own code.
  */
 
-import { historyForks, segmentName, timelineName, timelineOf } from "../../../src/postgres/prepare/wal-chain.js";
+import { historyForks, segmentName, timelineName, timelineOf } from "../../../src/postgres/formats/wal-chain.js";
 import { forkSegments } from "../../../src/postgres/wal/switch-segment.js";
 import { isBypassed, placeholderHistory, withoutUnreached } from "../../../src/postgres/wal/timeline-history.js";
 import { type Branch, toLsn } from "./wal.js";

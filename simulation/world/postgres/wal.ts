@@ -3,8 +3,9 @@
  * A branch has one writer and is only appended to, so a position on a branch names one record for ever.
  */
 
-import type { Lsn, Token } from "../../../src/control/types.js";
+import type { Lsn } from "../../../src/control/values/lsn.js";
 import { parseLsn } from "../../../src/control/values/lsn.js";
+import type { Token } from "../../../src/control/values/token.js";
 
 export interface MarkerRecord {
   readonly at: number;

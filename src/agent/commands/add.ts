@@ -2,7 +2,7 @@
 
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
-import type { ControlState } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
 import {
   ConninfoError,
   describeConninfo,
@@ -13,12 +13,12 @@ import {
 import type { Candidate } from "../../postgres/client/remote-server.js";
 import { CommandError, hintOf } from "../errors.js";
 import { serverMajor } from "../membership/bootstrap.js";
+import { command } from "../requests/command.js";
+import { type CommandContext, noMajority } from "../requests/context.js";
+import type { CandidateAccess, Host } from "../requests/host.js";
+import { checkedByHandler, flag } from "../requests/schemas.js";
 import { waitUntil } from "../runtime/clock.js";
-import { command } from "./command.js";
-import { type CommandContext, noMajority } from "./context.js";
-import type { CandidateAccess, Host } from "./host.js";
 import { join } from "./join.js";
-import { checkedByHandler, flag } from "./schemas.js";
 
 /** This plus the new node's own wait stays below the SQL function's 30 s timeout. */
 const voterWaitMs = 8_000;

@@ -1,8 +1,8 @@
 /** Cancels an operation, or dismisses the warning about one that has failed. */
 import * as v from "valibot";
-import { command } from "./command.js";
-import { accepted, requester } from "./context.js";
-import { noResult, operationId, userArg } from "./schemas.js";
+import { command } from "../requests/command.js";
+import { accepted, requester } from "../requests/context.js";
+import { noResult, operationId, userArg } from "../requests/schemas.js";
 
 export const cancelOperation = command({
   args: v.object({ id: operationId, user: userArg }),

@@ -1,13 +1,9 @@
 /** Checks the `source` argument of "reinit" before the server is stopped. */
 
-import {
-  cloneSourceHint,
-  describeCloneSource,
-  whyNotCloneSource,
-} from "../../control/failover/lineage/clone-source.js";
 import { hasRepository } from "../../control/features.js";
+import { cloneSourceHint, describeCloneSource, whyNotCloneSource } from "../../control/server/clone-source.js";
 import { CommandError } from "../errors.js";
-import type { CommandContext } from "./context.js";
+import type { CommandContext } from "../requests/context.js";
 
 const noCommandSql = "SELECT 1 WHERE coalesce(current_setting('pg_replica.clone_command', true), '') = ''";
 

@@ -1,5 +1,5 @@
 /** A planned switchover to a node that sorts text differently needs the operator's consent. */
-import type { MemberView } from "../../control/types.js";
+import type { MemberView } from "../../control/view/node-view.js";
 import { CommandError } from "../errors.js";
 
 /** @throws CommandError if the candidate's collation version differs from the primary's */

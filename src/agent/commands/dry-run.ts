@@ -4,11 +4,11 @@
  */
 import * as v from "valibot";
 import { applyCommand } from "../../control/consensus/state.js";
-import type { CommandBody, Outcome } from "../../control/types.js";
+import type { CommandBody, Outcome } from "../../control/state/entries.js";
 import { CommandError } from "../errors.js";
-import { type AnyCommand, command, execute } from "./command.js";
-import type { Args, CommandContext } from "./context.js";
-import { checkedByHandler, noResult } from "./schemas.js";
+import { type AnyCommand, command, execute } from "../requests/command.js";
+import type { Args, CommandContext } from "../requests/context.js";
+import { checkedByHandler, noResult } from "../requests/schemas.js";
 import { drainArgs } from "./switchover.js";
 
 class ChecksPassed extends Error {}

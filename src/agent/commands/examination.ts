@@ -1,6 +1,6 @@
 /** Gathers the view on which `doctor` bases its verdict. All I/O is injected. */
-import type { Finding } from "../../control/api/findings.js";
-import type { MemberView, NodeView } from "../../control/types.js";
+import type { Finding } from "../../control/values/findings.js";
+import type { MemberView, NodeView } from "../../control/view/node-view.js";
 
 /** Has every member run its checks. The view is read again afterwards, because they can take seconds. */
 export async function examine(

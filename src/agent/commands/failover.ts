@@ -1,10 +1,9 @@
 /** The `failover` command, which is a switchover if the primary is healthy. */
 import * as v from "valibot";
-import type { Token } from "../../control/types.js";
+import type { Token } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import { CommandError } from "../errors.js";
-import { moveStandbyLeader, type StandbyNode } from "../standby/commands.js";
-import { command } from "./command.js";
+import { command } from "../requests/command.js";
 import {
   accepted,
   type CommandContext,
@@ -13,9 +12,10 @@ import {
   requirePrimary,
   resolveTarget,
   targetName,
-} from "./context.js";
+} from "../requests/context.js";
+import { expectedPrimary, flag, nodeArg, stepArg } from "../requests/schemas.js";
 import { requireSafeSwitchover } from "./preflight.js";
-import { expectedPrimary, flag, nodeArg, stepArg } from "./schemas.js";
+import { moveStandbyLeader, type StandbyNode } from "./standby.js";
 import { drainArgs, startSwitchover } from "./switchover.js";
 import { findUnloggedWarning } from "./unlogged.js";
 

@@ -1,9 +1,9 @@
 /** The `join` command, which `add` sends over SQL to a node that has no cluster yet. */
 import * as v from "valibot";
 import type { Invited } from "../membership/invitation.js";
-import { earlyCommand } from "./command.js";
-import type { Args } from "./context.js";
-import { checkedByHandler, flag } from "./schemas.js";
+import { earlyCommand } from "../requests/command.js";
+import type { Args } from "../requests/context.js";
+import { checkedByHandler, flag } from "../requests/schemas.js";
 
 export interface Invitable {
   /** See `Invitation.answer`. */

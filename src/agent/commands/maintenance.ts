@@ -2,12 +2,13 @@
 
 import * as v from "valibot";
 import { maintenanceRisks } from "../../control/membership/maintenance.js";
-import type { ControlState, Member } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { Member } from "../../control/state/member.js";
 import { CommandError } from "../errors.js";
+import { command } from "../requests/command.js";
+import { accepted, type CommandContext, namedMember, primaryId, requireDispensable } from "../requests/context.js";
+import { flag, nodeArg } from "../requests/schemas.js";
 import { waitUntil } from "../runtime/clock.js";
-import { command } from "./command.js";
-import { accepted, type CommandContext, namedMember, primaryId, requireDispensable } from "./context.js";
-import { flag, nodeArg } from "./schemas.js";
 
 /** How long the answer waits for the node to leave the synchronous set. */
 const leaveSetTimeoutMs = 10_000;

@@ -1,6 +1,7 @@
 /** Submits a command with fields that it can do without, so that an old or absent member does not block it. */
-import type { CommandOf } from "../../control/consensus/outcome.js";
-import type { CommandBody, Outcome } from "../../control/types.js";
+
+import type { CommandBody, Outcome } from "../../control/state/entries.js";
+import type { CommandOf } from "../../control/state/outcome.js";
 
 export type NewerFields<C extends CommandBody> = Partial<CommandOf<C["type"]>>;
 

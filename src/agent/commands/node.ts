@@ -1,17 +1,18 @@
 /** The `reinit` command, and the checks that it shares with the other commands on one member's server. */
 
 import * as v from "valibot";
-import { standbyLeaderOf } from "../../control/api/progress.js";
-import { describeCloneSource } from "../../control/failover/lineage/clone-source.js";
 import { hasRepository } from "../../control/features.js";
+import { describeCloneSource } from "../../control/server/clone-source.js";
 import { whyLeaderNotCopyable } from "../../control/standby/upstream.js";
-import type { ControlState, Member } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { Member } from "../../control/state/member.js";
+import { standbyLeaderOf } from "../../control/view/progress.js";
 import { CommandError } from "../errors.js";
+import { command } from "../requests/command.js";
+import { type CommandContext, namedMember, primaryId, requireNoConflict } from "../requests/context.js";
+import { checkedByHandler, nodeArg } from "../requests/schemas.js";
 import { requireCloneSource } from "./clone-source.js";
-import { command } from "./command.js";
-import { type CommandContext, namedMember, primaryId, requireNoConflict } from "./context.js";
 import { requireRestartable } from "./preflight.js";
-import { checkedByHandler, nodeArg } from "./schemas.js";
 
 const reinitArgs = v.object({ node: nodeArg, source: checkedByHandler<string>() });
 type ReinitArgs = v.InferOutput<typeof reinitArgs>;

@@ -1,8 +1,8 @@
 /** Turns automatic failover off and on. */
 import * as v from "valibot";
-import { command } from "./command.js";
-import { accepted, type CommandContext } from "./context.js";
-import { noArgs } from "./schemas.js";
+import { command } from "../requests/command.js";
+import { accepted, type CommandContext } from "../requests/context.js";
+import { noArgs } from "../requests/schemas.js";
 
 export const pause = command({
   args: noArgs,

@@ -3,16 +3,16 @@
  * back. Only a failed check refuses an operation; a node that cannot be checked does not.
  */
 import * as v from "valibot";
-import { blockerOf, describeFinding, type Finding, skipped } from "../../control/api/findings.js";
-import { isElectable, memberById } from "../../control/membership/members.js";
-import type { Member } from "../../control/types.js";
+import type { Member } from "../../control/state/member.js";
+import { isElectable, memberById } from "../../control/state/queries.js";
+import { blockerOf, describeFinding, type Finding, skipped } from "../../control/values/findings.js";
 import type { NodeId } from "../../raft/types.js";
 import { parseFindings } from "../../transport/schemas.js";
 import { CommandError } from "../errors.js";
+import { command } from "../requests/command.js";
+import { type CommandContext, namedMember, primaryId, requireCandidate, resolveTarget } from "../requests/context.js";
+import { flag, lenient, nodeArg, noResult, outline } from "../requests/schemas.js";
 import { requireSameCollation } from "./collation.js";
-import { command } from "./command.js";
-import { type CommandContext, namedMember, primaryId, requireCandidate, resolveTarget } from "./context.js";
-import { flag, lenient, nodeArg, noResult, outline } from "./schemas.js";
 
 const tooOld = skipped("node", "the node is older than 0.3.0", "Upgrade pg_replica on this node.");
 

@@ -2,11 +2,16 @@
 import * as v from "valibot";
 import { joinTokenId, maxTokenLifetimeSeconds, maxTokenUses } from "../../control/membership/join-tokens.js";
 import { CommandError } from "../errors.js";
-import { command } from "./command.js";
-import { accepted, namedMember } from "./context.js";
-import type { Host, Provisioner } from "./host.js";
-import { applicantSchema, grantSchema, inheritedConfigSchema, tokenRowSchema } from "./provisioning-messages.js";
-import { checkedByHandler, noArgs, nodeArg, noResult, onlyNode } from "./schemas.js";
+import { command } from "../requests/command.js";
+import { accepted, namedMember } from "../requests/context.js";
+import type { Host, Provisioner } from "../requests/host.js";
+import {
+  applicantSchema,
+  grantSchema,
+  inheritedConfigSchema,
+  tokenRowSchema,
+} from "../requests/provisioning-messages.js";
+import { checkedByHandler, noArgs, nodeArg, noResult, onlyNode } from "../requests/schemas.js";
 
 interface ProvisionedNode {
   readonly selfName: string;

@@ -1,14 +1,14 @@
 /** Reloads one member's configuration and reports what PostgreSQL accepted. */
 
 import * as v from "valibot";
-import { describeFinding, type Finding, isProblem } from "../../control/api/findings.js";
-import type { Member } from "../../control/types.js";
+import type { Member } from "../../control/state/member.js";
+import { describeFinding, type Finding, isProblem } from "../../control/values/findings.js";
 import { CommandError } from "../errors.js";
+import { command } from "../requests/command.js";
+import { type CommandContext, namedMember } from "../requests/context.js";
+import { onlyNode } from "../requests/schemas.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
-import { command } from "./command.js";
-import { type CommandContext, namedMember } from "./context.js";
 import { requireServer } from "./node.js";
-import { onlyNode } from "./schemas.js";
 
 /** For each question to the server. Together with the readiness checks, they must fit in a request between agents. */
 const probeTimeoutMs = 1000;

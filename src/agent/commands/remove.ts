@@ -1,12 +1,12 @@
 /** The `remove` command, which takes a node out of the cluster. */
 
 import * as v from "valibot";
-import { majorityOf, memberById, nodeName } from "../../control/membership/members.js";
-import type { CommandBody, ControlState, Member } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { CommandBody } from "../../control/state/entries.js";
+import type { Member } from "../../control/state/member.js";
+import { majorityOf, memberById, nodeName } from "../../control/state/queries.js";
 import { CommandError } from "../errors.js";
-import type { RunningFeatures } from "../running-features.js";
-import { waitUntil } from "../runtime/clock.js";
-import { command } from "./command.js";
+import { command } from "../requests/command.js";
 import {
   accepted,
   type CommandContext,
@@ -14,9 +14,11 @@ import {
   primaryId,
   requireDispensable,
   requireNoOperation,
-} from "./context.js";
+} from "../requests/context.js";
+import { onlyNode } from "../requests/schemas.js";
+import type { RunningFeatures } from "../running-features.js";
+import { waitUntil } from "../runtime/clock.js";
 import { submitWithNewerFields } from "./newer-fields.js";
-import { onlyNode } from "./schemas.js";
 
 /** How long the command waits for the removal. After that, the removal continues in the background. */
 const removalWaitMs = 10_000;

@@ -1,22 +1,23 @@
 /** Commands that restart one member's server, now or later. They are forwarded to that member's agent. */
 
 import * as v from "valibot";
-import { restartCanceled } from "../../control/api/progress.js";
 import { describeError } from "../../control/errors.js";
 import { awaitsRestart, staleStep } from "../../control/operations/conflict.js";
-import type { StepId } from "../../control/operations/record.js";
 import { unmetCondition } from "../../control/server/restart-conditions.js";
 import { wouldFailOver } from "../../control/server/restart-permit.js";
-import type { Member, RestartRequest } from "../../control/types.js";
-import type { PendingRestart } from "../../postgres/types.js";
+import type { Member } from "../../control/state/member.js";
+import type { StepId } from "../../control/state/operations/record.js";
+import type { RestartRequest } from "../../control/state/planned.js";
+import { restartCanceled } from "../../control/view/progress.js";
+import type { PendingRestart } from "../../postgres/observation.js";
 import { restartRequestSchema } from "../../transport/restart-schemas.js";
 import { CommandError } from "../errors.js";
-import { command } from "./command.js";
-import { type CommandContext, namedMember, primaryId, requireNoConflict } from "./context.js";
+import { command } from "../requests/command.js";
+import { type CommandContext, namedMember, primaryId, requireNoConflict } from "../requests/context.js";
+import { checkedByHandler, nodeArg, noResult, onlyNode, outline, stepArg } from "../requests/schemas.js";
 import { requireServer, requireSteady } from "./node.js";
 import { requireRestartable } from "./preflight.js";
 import { dueTime } from "./schedule.js";
-import { checkedByHandler, nodeArg, noResult, onlyNode, outline, stepArg } from "./schemas.js";
 import { drainArgs, drainOptions } from "./switchover.js";
 
 /** How long the leader waits for a primary that restarts in place, unless the request says otherwise. */

@@ -1,8 +1,8 @@
 /** The command by which a step of an operation has a task run on a node (docs/internals/operations.md). */
 import * as v from "valibot";
-import type { NodeTasks, TaskStatus } from "../operations/node-tasks.js";
-import { command } from "./command.js";
-import { nodeArg, outline, stepArg } from "./schemas.js";
+import { command } from "../requests/command.js";
+import { nodeArg, outline, stepArg } from "../requests/schemas.js";
+import type { NodeTasks, TaskStatus } from "../steps/node-tasks.js";
 
 export const runTask = command({
   args: v.object({

@@ -2,19 +2,19 @@
 
 import * as v from "valibot";
 import { dueSwitchover } from "../../control/failover/schedule.js";
-import { nodeName } from "../../control/membership/members.js";
 import { conflictOf } from "../../control/operations/conflict.js";
-import type { CommandBody, Outcome } from "../../control/types.js";
+import type { CommandBody, Outcome } from "../../control/state/entries.js";
+import { nodeName } from "../../control/state/queries.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import { CommandError } from "../errors.js";
+import { command } from "../requests/command.js";
+import { accepted, type CommandContext, primaryId, resolveTarget, targetName } from "../requests/context.js";
+import { checkedByHandler, expectedPrimary, noArgs, nodeArg } from "../requests/schemas.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { command } from "./command.js";
-import { accepted, type CommandContext, primaryId, resolveTarget, targetName } from "./context.js";
 import { requireSafeSwitchover } from "./preflight.js";
 import { parseTime } from "./schedule-time.js";
-import { checkedByHandler, expectedPrimary, noArgs, nodeArg } from "./schemas.js";
 import { drainArgs, drainOptions } from "./switchover.js";
 
 const scheduleArgs = v.object({

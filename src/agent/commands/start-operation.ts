@@ -1,12 +1,12 @@
 /** The command that records an operation, which the Raft leader then runs (docs/internals/operations.md). */
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
-import { checkPlan, type Plan } from "../../control/operations/record.js";
+import { checkPlan, type Plan } from "../../control/state/operations/record.js";
 import type { Network } from "../environment.js";
 import { CommandError } from "../errors.js";
-import { command } from "./command.js";
-import { accepted, namedMember, requester, requireNoOperation } from "./context.js";
-import { checkedByHandler, noResult, operationId, userArg } from "./schemas.js";
+import { command } from "../requests/command.js";
+import { accepted, namedMember, requester, requireNoOperation } from "../requests/context.js";
+import { checkedByHandler, noResult, operationId, userArg } from "../requests/schemas.js";
 
 /** The caller chooses the ID, so that it can repeat a request whose answer was lost. */
 export const startOperation = command({

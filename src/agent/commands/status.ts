@@ -1,13 +1,13 @@
 /** The commands that report the cluster as one agent sees it. */
 import * as v from "valibot";
 import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
-import { healthyPrimary } from "../../control/api/progress.js";
-import type { NodeView } from "../../control/types.js";
 import { formatToken } from "../../control/values/token.js";
-import { historyRow } from "../api/history-row.js";
-import { type StartupWaitOptions, waitForStartup } from "../consensus/startup-wait.js";
-import { command } from "./command.js";
-import { flag, noArgs, onlyNode, outline } from "./schemas.js";
+import type { NodeView } from "../../control/view/node-view.js";
+import { healthyPrimary } from "../../control/view/progress.js";
+import { type StartupWaitOptions, waitForStartup } from "../peers/startup-wait.js";
+import { command } from "../requests/command.js";
+import { flag, noArgs, onlyNode, outline } from "../requests/schemas.js";
+import { historyRow } from "./history-row.js";
 
 /** The extension's SQL functions declare the columns. */
 const row = v.record(v.string(), v.unknown());

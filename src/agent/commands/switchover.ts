@@ -1,14 +1,16 @@
 /** Starts a switchover with its drain options, cancels it, and waits for its outcome. */
 import * as v from "valibot";
-import { currentHolder, isReleased, memberById, nodeName } from "../../control/membership/members.js";
-import type { StepId } from "../../control/operations/record.js";
-import type { ControlState, DrainOptions, Token } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { StepId } from "../../control/state/operations/record.js";
+import type { DrainOptions } from "../../control/state/planned.js";
+import { currentHolder, isReleased, memberById, nodeName } from "../../control/state/queries.js";
+import type { Token } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import { CommandError } from "../errors.js";
+import { command } from "../requests/command.js";
+import { accepted, type CommandContext, resolveTarget } from "../requests/context.js";
+import { checkedByHandler, flag, nodeArg, stepArg } from "../requests/schemas.js";
 import { waitUntil } from "../runtime/clock.js";
-import { command } from "./command.js";
-import { accepted, type CommandContext, resolveTarget } from "./context.js";
-import { checkedByHandler, flag, nodeArg, stepArg } from "./schemas.js";
 
 const maxDrainSeconds = 3600;
 /** One call waits this long, well below the timeouts of the agent's socket. */

@@ -5,12 +5,12 @@
  */
 
 import * as v from "valibot";
-import type { Member } from "../../control/types.js";
+import type { Member } from "../../control/state/member.js";
 import { CommandError } from "../errors.js";
-import { command } from "./command.js";
-import type { Args, CommandContext } from "./context.js";
-import type { Host } from "./host.js";
-import { lenient, noResult } from "./schemas.js";
+import { command } from "../requests/command.js";
+import type { Args, CommandContext } from "../requests/context.js";
+import type { Host } from "../requests/host.js";
+import { lenient, noResult } from "../requests/schemas.js";
 
 const answerSchema = v.picklist(["usable", "missing", "shared"]);
 type Answer = v.InferOutput<typeof answerSchema>;

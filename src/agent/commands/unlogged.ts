@@ -1,10 +1,10 @@
 /** Warns of the unlogged data that a switchover would discard. */
 import * as v from "valibot";
-import { memberById } from "../../control/membership/members.js";
+import { memberById } from "../../control/state/queries.js";
+import { command } from "../requests/command.js";
+import { type CommandContext, primaryId } from "../requests/context.js";
+import { noArgs } from "../requests/schemas.js";
 import { withTimeout } from "../runtime/clock.js";
-import { command } from "./command.js";
-import { type CommandContext, primaryId } from "./context.js";
-import { noArgs } from "./schemas.js";
 
 const timeoutMs = 2000;
 

@@ -3,13 +3,13 @@
  * what it has written, so it recovers in the same way from a crash, from missed versions and from an edit by hand.
  */
 
-import { type Finding, restartBlocker, warning } from "../../control/api/findings.js";
 import { abbreviate } from "../../control/config/diff.js";
-import { type ClusterConfig, type NodeConfig, nodeConfig } from "../../control/config/document.js";
 import { managesFiles } from "../../control/config/revisions.js";
 import { describeError } from "../../control/errors.js";
-import { memberById } from "../../control/membership/members.js";
-import type { ConfigStatus } from "../../control/types.js";
+import type { ConfigStatus } from "../../control/peers/gossip.js";
+import { type ClusterConfig, type NodeConfig, nodeConfig } from "../../control/state/config.js";
+import { memberById } from "../../control/state/queries.js";
+import { type Finding, restartBlocker, warning } from "../../control/values/findings.js";
 import type { Effect, Membership, ServerConfiguration } from "../../postgres/cluster-config/types.js";
 import type { NodeContext } from "../context.js";
 import { waitUntil } from "../runtime/clock.js";

@@ -3,18 +3,18 @@
 import { withAdmission } from "../../control/config/allow.js";
 import { rolledBack } from "../../control/config/credentials.js";
 import { type Difference, diffDocuments, summarize } from "../../control/config/diff.js";
-import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/config/document.js";
 import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/config/input.js";
 import { declaredSettings } from "../../control/config/parameters.js";
+import { policyProblems } from "../../control/config/policy-problems.js";
 import { managesFiles, revisionsOf } from "../../control/config/revisions.js";
 import { describeError } from "../../control/errors.js";
-import { policyProblems } from "../../control/failover/sites/refusal.js";
 import { stateFeatures } from "../../control/features.js";
-import type { Member } from "../../control/types.js";
+import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/state/config.js";
+import type { Member } from "../../control/state/member.js";
 import type { Objection, Validation } from "../../postgres/cluster-config/types.js";
-import { accepted, type CommandContext } from "../commands/context.js";
 import { CommandError } from "../errors.js";
 import { agentFeatures } from "../features.js";
+import { accepted, type CommandContext } from "../requests/context.js";
 import { waitUntil, withTimeout } from "../runtime/clock.js";
 import {
   type ChangeRequest,

@@ -4,8 +4,8 @@
  */
 
 import * as v from "valibot";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
-import type { AgentConfig } from "../../control/types.js";
 import type { StateStore } from "../environment.js";
 import type { Logger } from "../runtime/logger.js";
 

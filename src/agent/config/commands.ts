@@ -1,16 +1,16 @@
 /** The commands that read and change the cluster configuration. */
 
 import * as v from "valibot";
-import { type ConfigDocument, nodeConfig } from "../../control/config/document.js";
 import { ConfigError, parseDocument } from "../../control/config/input.js";
 import { managesFiles, revisionsOf } from "../../control/config/revisions.js";
 import { hideRuleSecrets, publicDocument } from "../../control/config/secrets.js";
 import { describeError } from "../../control/errors.js";
+import { type ConfigDocument, nodeConfig } from "../../control/state/config.js";
 import type { Validation } from "../../postgres/cluster-config/types.js";
-import { type AnyCommand, command, execute } from "../commands/command.js";
-import type { CommandContext } from "../commands/context.js";
-import { noArgs, outline } from "../commands/schemas.js";
 import { CommandError } from "../errors.js";
+import { type AnyCommand, command, execute } from "../requests/command.js";
+import type { CommandContext } from "../requests/context.js";
+import { noArgs, outline } from "../requests/schemas.js";
 import type { RunningFeatures } from "../running-features.js";
 import type { ConfigApplier, ConfigContext } from "./applier.js";
 import { changeConfig, documentAt } from "./change.js";

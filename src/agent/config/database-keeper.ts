@@ -3,17 +3,17 @@
  * the marker and the replication role's privileges into the new one.
  */
 
-import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { promotionOf } from "../../control/membership/members.js";
-import type { Token } from "../../control/types.js";
+import { promotionOf } from "../../control/state/queries.js";
+import { type Finding, warning } from "../../control/values/findings.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { DatabaseState, MarkerDatabase } from "../../postgres/replication/marker-database.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
-import type { LeaseKeeper } from "../failover/lease.js";
 import { Problems } from "../runtime/logger.js";
+import type { LeaseKeeper } from "../server/lease.js";
 
 export interface DatabaseKeeperOptions
   extends Pick<NodeContext, "selfName" | "log" | "clock" | "config" | "state" | "gossip"> {

@@ -3,11 +3,11 @@
  * Gossip carries only a digest of each node's profile. The primary's profile is fetched when a digest changes.
  */
 
-import type { Finding } from "../../control/api/findings.js";
 import { type ConfigProfile, findDrift } from "../../control/config/drift.js";
 import { describeError } from "../../control/errors.js";
-import { currentHolder, isElectable, memberById } from "../../control/membership/members.js";
-import type { Member } from "../../control/types.js";
+import type { Member } from "../../control/state/member.js";
+import { currentHolder, isElectable, memberById } from "../../control/state/queries.js";
+import type { Finding } from "../../control/values/findings.js";
 import type { Network } from "../environment.js";
 import { askMember } from "../peers/rpc.js";
 import { withTimeout } from "../runtime/clock.js";

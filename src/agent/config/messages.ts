@@ -1,8 +1,8 @@
 /** The requests and replies of the configuration commands. */
 import * as v from "valibot";
 import type { Difference } from "../../control/config/diff.js";
-import type { NodeConfig } from "../../control/config/document.js";
 import type { ConfigProfile } from "../../control/config/drift.js";
+import type { NodeConfig } from "../../control/state/config.js";
 import type { Validation } from "../../postgres/cluster-config/types.js";
 import type { Attempt } from "./applier.js";
 

@@ -1,8 +1,9 @@
 /** Keeps a command out of the log until every member's version understands it. */
 
 import { type CommandVersions, commandVersions, notUnderstood } from "../../control/consensus/command-versions.js";
-import type { Refusal } from "../../control/consensus/outcome.js";
-import type { Command, ControlState } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { Command } from "../../control/state/entries.js";
+import type { Refusal } from "../../control/state/outcome.js";
 import type { NodeId } from "../../raft/types.js";
 import { spokenProtocol } from "../../transport/handshake.js";
 

@@ -1,6 +1,6 @@
 /** Gets a command into the Raft log: proposes it on the leader, or forwards it there and waits for the outcome. */
 
-import type { Command, CommandBody, Outcome } from "../../control/types.js";
+import type { Command, CommandBody, Outcome } from "../../control/state/entries.js";
 import type { NodeId, Term } from "../../raft/types.js";
 import type { Transport } from "../../transport/types.js";
 import type { Environment } from "../environment.js";

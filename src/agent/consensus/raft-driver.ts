@@ -3,9 +3,10 @@
  * proposals. This is the only place where the core meets disk, network and time.
  */
 
-import type { Refusal } from "../../control/consensus/outcome.js";
 import { ControlError } from "../../control/errors.js";
-import type { Command, ControlState, Outcome } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { Command, Outcome } from "../../control/state/entries.js";
+import type { Refusal } from "../../control/state/outcome.js";
 import type {
   ConfChange,
   LogIndex,

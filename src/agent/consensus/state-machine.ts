@@ -4,8 +4,10 @@
  */
 
 import { decodeCommand, decodeState, encodeCommand, encodeState } from "../../control/consensus/codec.js";
-import { applyCommand, emptyControlState } from "../../control/consensus/state.js";
-import type { Command, ControlState, Outcome } from "../../control/types.js";
+import { applyCommand } from "../../control/consensus/state.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import { emptyControlState } from "../../control/state/control-state.js";
+import type { Command, Outcome } from "../../control/state/entries.js";
 import type { LogIndex, Term } from "../../raft/types.js";
 
 /** Pure: the same entries in the same order give the same state on every node. */

@@ -1,7 +1,7 @@
 /** Picks the standby that a node tagged `replicatefrom` streams from, and avoids one that delivers no WAL. */
-import { getsNothing } from "../../control/failover/durability/set-change.js";
+import { getsNothing } from "../../control/failover/quorum/set-change.js";
 import { cascadeUpstream } from "../../control/failover/sites/cascade.js";
-import type { Member } from "../../control/types.js";
+import type { Member } from "../../control/state/member.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";

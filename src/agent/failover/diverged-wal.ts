@@ -1,9 +1,9 @@
 /** Keeps a former primary's lost WAL before the loss is reported, and removes such copies when they exceed their limits. */
 
 import { describeError } from "../../control/errors.js";
-import type { LossClaim } from "../../control/failover/decisions.js";
+import type { LossClaim } from "../../control/failover/lineage/loss.js";
 import { describeKeptWal } from "../../control/failover/lineage/loss.js";
-import type { Token } from "../../control/types.js";
+import type { Token } from "../../control/values/token.js";
 import { formatToken } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";

@@ -5,8 +5,10 @@
  */
 
 import { answerPatienceMs, countUnanswered } from "../../control/failover/tenure-end.js";
-import { currentHolder, promotionOf } from "../../control/membership/members.js";
-import type { Gossip, Lsn, Token } from "../../control/types.js";
+import type { Gossip } from "../../control/peers/gossip.js";
+import { currentHolder, promotionOf } from "../../control/state/queries.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";

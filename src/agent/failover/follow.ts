@@ -1,9 +1,10 @@
 /** Points the local standby at its upstream, and detects when the upstream no longer has the WAL that it needs. */
 
 import { type Fork, forksTo } from "../../control/failover/lineage/lineage.js";
-import { memberById, promotionOf } from "../../control/membership/members.js";
-import type { Lsn, Token } from "../../control/types.js";
+import { memberById, promotionOf } from "../../control/state/queries.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { ServerError } from "../../postgres/errors.js";
@@ -15,8 +16,8 @@ import type { Network } from "../environment.js";
 import type { GossipTable } from "../peers/gossip.js";
 import type { Hooks } from "../server/hooks.js";
 import type { ServerMonitor } from "../server/monitor.js";
+import type { NodeRecord } from "../server/node-record.js";
 import { Cascade } from "./cascade.js";
-import type { NodeRecord } from "./node-record.js";
 
 export interface UpstreamOptions extends NodeContext {
   readonly server: Pick<LocalServer, "follow" | "followUnasked">;

@@ -5,9 +5,11 @@
 
 import { describeError } from "../../control/errors.js";
 import { defaultCrashRecoveryTimeoutMs, unreplicatedFrom } from "../../control/failover/crash-wait.js";
-import { memberById } from "../../control/membership/members.js";
-import type { Gossip, Lsn, Token, WalOffer } from "../../control/types.js";
+import type { Gossip, WalOffer } from "../../control/peers/gossip.js";
+import { memberById } from "../../control/state/queries.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { compareTokens, tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { AppMessageOf } from "../../transport/types.js";
@@ -16,8 +18,8 @@ import type { Network, Postmaster } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import { modeOf } from "../runtime/mode.js";
 import { singleFlight } from "../runtime/single-flight.js";
-import type { LeaseKeeper } from "./lease.js";
-import type { NodeRecord } from "./node-record.js";
+import type { LeaseKeeper } from "../server/lease.js";
+import type { NodeRecord } from "../server/node-record.js";
 import { walSubject } from "./wal-handover.js";
 
 export interface LastCommitOptions extends NodeContext {

@@ -14,19 +14,22 @@ import { stateAhead } from "../../control/consensus/ahead.js";
 import { applyCommand } from "../../control/consensus/state.js";
 import { OutageClock } from "../../control/failover/crash-wait.js";
 import type { LeaderAction, LeaderInput } from "../../control/failover/decisions.js";
-import {
-  noneUnsynced,
-  trackUnsynced,
-  type Unsynced,
-  whyCommitsWait,
-} from "../../control/failover/durability/set-change.js";
 import { giveWayAfterMs, toBetterConnected } from "../../control/failover/give-way.js";
 import { reportedProgress } from "../../control/failover/handover.js";
 import { lagLimits } from "../../control/failover/lag.js";
 import { decideLeader, promoteAhead } from "../../control/failover/leader.js";
 import { LeaseGrantor } from "../../control/failover/lease.js";
-import { isReleased } from "../../control/membership/members.js";
-import type { Command, CommandBody, ControlState, Report, Token } from "../../control/types.js";
+import {
+  noneUnsynced,
+  trackUnsynced,
+  type Unsynced,
+  whyCommitsWait,
+} from "../../control/failover/quorum/set-change.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { Command, CommandBody } from "../../control/state/entries.js";
+import type { Report } from "../../control/state/promotion.js";
+import { isReleased } from "../../control/state/queries.js";
+import type { Token } from "../../control/values/token.js";
 import { compareTokens, formatToken } from "../../control/values/token.js";
 import type { LogIndex, NodeId, ReadState, ReadToken, Status } from "../../raft/types.js";
 import type { AppMessageOf } from "../../transport/types.js";

@@ -1,5 +1,5 @@
 /** Lets an agent that is about to exit hand its Raft leadership to another. */
-import { successorOf } from "../../control/membership/members.js";
+import { successorOf } from "../../control/state/queries.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import { type Clock, waitUntil } from "../runtime/clock.js";

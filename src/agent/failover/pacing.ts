@@ -1,6 +1,6 @@
 /** Limits how often the Raft leader acts: one proposal at a time, with a backoff for rejections and leadership transfers. */
 
-import type { Outcome } from "../../control/types.js";
+import type { Outcome } from "../../control/state/entries.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 

@@ -7,18 +7,22 @@ import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { type Branch, strayed, strayedFrom } from "../../control/failover/lineage/lineage.js";
 import { confirmsCommits, isDelayedStandby } from "../../control/membership/delay.js";
-import { isElectable, lastFollowable, memberById } from "../../control/membership/members.js";
-import type { Lsn, Report, Token } from "../../control/types.js";
+import type { Report } from "../../control/state/promotion.js";
+import { isElectable, lastFollowable, memberById } from "../../control/state/queries.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
-import { replayedAll } from "../../postgres/server/observe.js";
-import type { LocalServer, PledgeResult, ServerObservation } from "../../postgres/types.js";
+import type { ServerObservation } from "../../postgres/observation.js";
+import { replayedAll } from "../../postgres/observe/observe.js";
+import type { PledgeResult } from "../../postgres/replication/pledge.js";
+import type { LocalServer } from "../../postgres/types.js";
 import type { AppMessageOf } from "../../transport/types.js";
 import type { NodeContext } from "../context.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep } from "../runtime/clock.js";
 import type { ServerMonitor } from "../server/monitor.js";
+import type { NodeRecord } from "../server/node-record.js";
 import type { VolumeMonitor } from "../server/volumes.js";
-import type { NodeRecord } from "./node-record.js";
 
 export interface PledgerOptions extends NodeContext {
   readonly server: Pick<LocalServer, "pledge" | "followUnasked" | "leftTimelineAt">;

@@ -5,26 +5,31 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
-import { promotionOf } from "../../control/membership/members.js";
-import type { CommandBody, Lsn, PromotionWait, SyncList, Token } from "../../control/types.js";
+import type { PromotionWait } from "../../control/peers/gossip.js";
+import type { SyncList } from "../../control/state/durability.js";
+import type { CommandBody } from "../../control/state/entries.js";
+import { promotionOf } from "../../control/state/queries.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { formatToken, tokensEqual } from "../../control/values/token.js";
 import { ServerError } from "../../postgres/errors.js";
-import { adoptionFile, type LocalServer } from "../../postgres/types.js";
+import { adoptionFile } from "../../postgres/start-orders.js";
+import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
+import type { Link } from "../link.js";
 import type { GossipTable } from "../peers/gossip.js";
-import type { Link } from "../process/supervisor-link.js";
 import type { Retention } from "../retention/retention.js";
 import { withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import type { ConnectionHold } from "../server/connection-hold.js";
 import type { Hooks } from "../server/hooks.js";
+import type { LeaseKeeper } from "../server/lease.js";
 import type { ServerMonitor } from "../server/monitor.js";
+import type { NodeRecord } from "../server/node-record.js";
 import type { SlotKeeper } from "../server/slots.js";
 import type { SyncStandbys } from "../server/sync-standbys.js";
 import { whyMarkerIsBlocked } from "./blocked-marker.js";
-import type { LeaseKeeper } from "./lease.js";
-import type { NodeRecord } from "./node-record.js";
 
 export interface PromoterOptions extends NodeContext {
   readonly server: Pick<LocalServer, "promote" | "writeMarker">;

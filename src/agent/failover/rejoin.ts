@@ -1,9 +1,12 @@
 /** Stops a server that cannot follow the primary, so that `prepare` rewinds or re-clones it, and reports the commits it loses. */
 
 import { describeError } from "../../control/errors.js";
-import type { LossClaim, NodeAction } from "../../control/failover/decisions.js";
-import type { CommandBody, Member, Token } from "../../control/types.js";
+import type { NodeAction } from "../../control/failover/decisions.js";
+import type { LossClaim } from "../../control/failover/lineage/loss.js";
+import type { CommandBody } from "../../control/state/entries.js";
+import type { Member } from "../../control/state/member.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { formatToken, tokensEqual } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { isFullDisk } from "../../storage/index.js";
@@ -11,10 +14,10 @@ import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import type { ServerMonitor } from "../server/monitor.js";
+import type { NodeRecord } from "../server/node-record.js";
 import type { Shutdown } from "../server/shutdown.js";
 import type { VolumeMonitor } from "../server/volumes.js";
 import { keepLostWal } from "./diverged-wal.js";
-import type { NodeRecord } from "./node-record.js";
 
 export interface RejoinerOptions extends NodeContext {
   readonly server: Pick<LocalServer, "countCommits" | "divergedWal">;

@@ -10,12 +10,16 @@ import {
   isCheckpointWorthwhile,
   notReadyFor,
 } from "../../control/failover/handover.js";
-import type { CommandBody, ControlState, DrainOptions, Lsn, SwitchoverProgress } from "../../control/types.js";
+import type { SwitchoverProgress } from "../../control/peers/gossip.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { CommandBody } from "../../control/state/entries.js";
+import type { DrainOptions } from "../../control/state/planned.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { tokensEqual } from "../../control/values/token.js";
-import type { LocalServer, OpenTransaction } from "../../postgres/types.js";
+import type { OpenTransaction } from "../../postgres/access/open-transactions.js";
+import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import { CommandError } from "../errors.js";
-import type { DrainParticipants } from "../features.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import type { Hooks } from "../server/hooks.js";
@@ -39,6 +43,15 @@ interface SwitchoverParts {
 }
 
 type Handover = NonNullable<ControlState["handover"]>;
+
+/** Programs that hold their clients back while the primary drains. */
+export interface DrainParticipants {
+  /** False while some may not have found this agent yet. */
+  readonly areKnown: boolean;
+  connected(): string[];
+  /** Those that may still send a transaction. */
+  undrained(): string[];
+}
 
 const pollMs = 10;
 const observeEveryMs = 500;

@@ -6,8 +6,9 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction, NodeInput } from "../../control/failover/decisions.js";
 import { handoverPatienceMs, walOfferOf } from "../../control/failover/wal-handover.js";
-import type { Lsn, Token } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { formatToken, tokensEqual } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";

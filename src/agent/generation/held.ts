@@ -2,19 +2,18 @@
  * The work of a held agent: the vote-only agent that `prepare` runs while the server must not start (`hold.ts`). It waits
  * for the outcome of the stop, settles any staged data, and exits once the server may start or a rejoin is requested.
  */
-import { catchUp } from "../../control/generation/catch-up.js";
+import { catchUp } from "../../control/failover/catch-up.js";
 import { isOutdated } from "../../control/generation/rules.js";
-import { currentHolder } from "../../control/membership/members.js";
-import { unclaimedPermit } from "../../control/server/restart-permit.js";
-import type { Gossip } from "../../control/types.js";
+import type { Gossip } from "../../control/peers/gossip.js";
+import { currentHolder, unclaimedPermit } from "../../control/state/queries.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
+import type { DataDirectory } from "../environment.js";
 import { describeWithHint } from "../errors.js";
 import type { Reconciler } from "../failover/reconciler.js";
 import type { GossipTable } from "../peers/gossip.js";
 import { sleep } from "../runtime/clock.js";
 import type { RestartInPlace } from "../server/restart-in-place.js";
-import type { DataDirectory } from "./data-directory.js";
 import type { Hold } from "./hold.js";
 import type { Staging } from "./staging.js";
 

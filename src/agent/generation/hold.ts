@@ -3,14 +3,15 @@
  * hold is a file, which the server refuses to start with. `prepare` then runs a held agent (`held.ts`), which alone lifts it.
  */
 import { describeError } from "../../control/errors.js";
-import type { ClusterStop } from "../../control/generation/record.js";
 import { finalLsn, hasStoppedWriting, holdText, isOutdated } from "../../control/generation/rules.js";
-import { currentHolder } from "../../control/membership/members.js";
 import { activeOperation } from "../../control/operations/progress.js";
-import type { Token } from "../../control/types.js";
+import type { ClusterStop } from "../../control/state/generation.js";
+import { currentHolder } from "../../control/state/queries.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { newerToken } from "../../control/values/token.js";
-import { holdFile, type LocalServer } from "../../postgres/types.js";
+import { holdFile } from "../../postgres/start-orders.js";
+import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
 import type { Reconciler } from "../failover/reconciler.js";

@@ -4,23 +4,22 @@
  */
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
-import type { Generation } from "../../control/generation/record.js";
-import { promotionOf } from "../../control/membership/members.js";
-import { definitionOf } from "../../control/operations/kinds.js";
 import { activeOperation, currentStep, isPastReturn } from "../../control/operations/progress.js";
-import type { Operation, Plan } from "../../control/operations/record.js";
+import type { Generation } from "../../control/state/generation.js";
+import { definitionOf } from "../../control/state/operations/kinds.js";
+import type { Operation, Plan } from "../../control/state/operations/record.js";
+import { promotionOf } from "../../control/state/queries.js";
 import { Queue } from "../../storage/queue.js";
 import type { NodeContext } from "../context.js";
-import type { StateStore } from "../environment.js";
+import type { DataDirectory, StateStore } from "../environment.js";
 import { CommandError } from "../errors.js";
-import type { NodeRecord } from "../failover/node-record.js";
 import type { Identity } from "../membership/bootstrap.js";
-import type { NodeTasks } from "../operations/node-tasks.js";
 import { Problems } from "../runtime/logger.js";
 import { modeOf } from "../runtime/mode.js";
 import { singleFlight } from "../runtime/single-flight.js";
+import type { NodeRecord } from "../server/node-record.js";
 import type { RestartInPlace } from "../server/restart-in-place.js";
-import type { DataDirectory } from "./data-directory.js";
+import type { NodeTasks } from "../steps/node-tasks.js";
 
 export interface StagingOptions extends NodeContext {
   readonly store: Pick<StateStore, "readFile" | "writeFile" | "writeMeta">;

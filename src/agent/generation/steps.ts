@@ -1,10 +1,14 @@
 /** The steps that every operation which replaces the database has: stop, commit and open. */
-import type { ClusterStop, StagedData } from "../../control/generation/record.js";
+
 import { finalLsn, hasStoppedWriting } from "../../control/generation/rules.js";
-import { currentHolder, memberById } from "../../control/membership/members.js";
-import type { ControlState, Gossip, Lsn, Member } from "../../control/types.js";
+import type { Gossip } from "../../control/peers/gossip.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { ClusterStop, StagedData } from "../../control/state/generation.js";
+import type { Member } from "../../control/state/member.js";
+import { currentHolder, memberById } from "../../control/state/queries.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { tokensEqual } from "../../control/values/token.js";
-import { leaderOf, Obsolete, OperationError, poll, type RunContext } from "../operations/step.js";
+import { leaderOf, Obsolete, OperationError, poll, type RunContext } from "../steps/step.js";
 
 /** Clients wait during these steps, and each look only reads memory. */
 const everyMs = 10;

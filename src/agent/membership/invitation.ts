@@ -4,8 +4,8 @@
  */
 
 import { splitAddress } from "../../control/api/view.js";
-import type { Args } from "../commands/context.js";
 import { CommandError } from "../errors.js";
+import type { Args } from "../requests/context.js";
 import { type Clock, waitUntil } from "../runtime/clock.js";
 
 export interface Invited {

@@ -1,17 +1,19 @@
 /** Keeps this node's member record and the cluster-wide settings in the Raft log in step with the local settings. */
 
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { declaredSettings } from "../../control/config/parameters.js";
 import { checkTags } from "../../control/consensus/codec.js";
-import { modeDisagreement, wantedMode } from "../../control/failover/durability/mode.js";
+import { modeDisagreement, wantedMode } from "../../control/durability/mode.js";
 import { isDelayedStandby } from "../../control/membership/delay.js";
-import { currentHolder } from "../../control/membership/members.js";
-import type { AgentConfig, CommandBody, Member, Tags } from "../../control/types.js";
-import type { ServerObservation } from "../../postgres/types.js";
+import type { CommandBody } from "../../control/state/entries.js";
+import type { Member, Tags } from "../../control/state/member.js";
+import { currentHolder } from "../../control/state/queries.js";
+import type { ServerObservation } from "../../postgres/observation.js";
 import type { ChangedSettings } from "../config/changed-settings.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
-import type { LeaseKeeper } from "../failover/lease.js";
+import type { LeaseKeeper } from "../server/lease.js";
 import type { VolumeMonitor } from "../server/volumes.js";
 import { describeSelf, founderId, holdsPassword, type Identity, serverMajor } from "./bootstrap.js";
 

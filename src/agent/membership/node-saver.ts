@@ -4,15 +4,8 @@ import { bracketed } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
 import { isLost, type VolumeRecord } from "../../control/server/volumes/condition.js";
 import type { NodeContext } from "../context.js";
+import type { NodeFacts } from "../environment.js";
 import { singleFlight } from "../runtime/single-flight.js";
-
-export interface NodeFacts {
-  readonly clusterId: string;
-  /** The Raft addresses of the other members. */
-  readonly addresses: readonly string[];
-  /** The directories whose volumes may be unmounted now. */
-  readonly lostPaths: readonly string[];
-}
 
 export interface NodeSaverOptions extends NodeContext {
   readonly saveNode: ((facts: NodeFacts) => Promise<void>) | undefined;

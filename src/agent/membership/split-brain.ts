@@ -6,8 +6,11 @@
  * A first node that lost its disk also creates a second cluster if its peers are down. So a cluster of one polls the
  * peers that have not joined it, and steps down if they run a cluster that has this node as a member.
  */
+
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { isCompeting } from "../../control/membership/force-quorum.js";
-import type { AgentConfig, ControlState, MemberView, NodeView } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { MemberView, NodeView } from "../../control/view/node-view.js";
 
 export type Claim = Pick<NodeView, "clusterId" | "systemIdentifier"> & {
   readonly members: readonly Pick<MemberView, "name" | "host" | "port" | "role">[];

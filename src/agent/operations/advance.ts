@@ -2,10 +2,10 @@
 
 import { describeError } from "../../control/errors.js";
 import { currentStep, isRollingBack, operationName } from "../../control/operations/progress.js";
-import type { Operation, StepCommand } from "../../control/operations/record.js";
+import type { Operation, StepCommand } from "../../control/state/operations/record.js";
 import { agentFeatures } from "../features.js";
+import { failureOf, type Kind, Obsolete, OperationError, type StepContext, type StepRules } from "../steps/step.js";
 import { rollingRestart } from "./rolling-restart/steps.js";
-import { failureOf, type Kind, Obsolete, OperationError, type StepContext, type StepRules } from "./step.js";
 
 /** Returns the entry that records the work, or null if it became obsolete. */
 export async function advance(operation: Operation, given: StepContext): Promise<StepCommand | null> {

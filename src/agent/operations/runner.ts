@@ -1,12 +1,12 @@
 /** Runs the active operation while this node is the Raft leader. All that the next leader needs is in the record. */
 import { describeError } from "../../control/errors.js";
 import { activeOperation, describeStatus, isRetrying, operationName } from "../../control/operations/progress.js";
-import type { Operation } from "../../control/operations/record.js";
+import type { Operation } from "../../control/state/operations/record.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import { sleep, waitUntil } from "../runtime/clock.js";
+import type { StepContext } from "../steps/step.js";
 import { advance } from "./advance.js";
-import type { StepContext } from "./step.js";
 
 export interface OperationRunnerOptions extends Pick<NodeContext, "clock" | "log" | "state" | "submit" | "gossip"> {
   readonly driver: Pick<RaftDriver, "status">;

@@ -1,6 +1,8 @@
 /** The latest status that each member has gossiped, and when it arrived. */
+
+import type { Gossip, Reached } from "../../control/peers/gossip.js";
 import { furthest, type Heard, type HeardGossip, hear } from "../../control/peers/heard.js";
-import type { Gossip, Lsn, Reached } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import type { NodeId } from "../../raft/types.js";
 
 export class GossipTable {

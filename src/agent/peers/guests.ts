@@ -1,12 +1,14 @@
 /** Answers requests from non-members: joining nodes and remote command-line clients. */
 
-import type { CommandBody, ControlState, Member, Outcome } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { CommandBody, Outcome } from "../../control/state/entries.js";
+import type { Member } from "../../control/state/member.js";
 import { formatToken } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { GuestPeer, GuestRequest, GuestResponse } from "../../transport/types.js";
-import type { Caller } from "../commands/access.js";
-import type { Args } from "../commands/context.js";
 import { CommandError } from "../errors.js";
+import type { Caller } from "../requests/access.js";
+import type { Args } from "../requests/context.js";
 
 export interface GuestContext {
   readonly selfId: NodeId;

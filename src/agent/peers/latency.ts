@@ -1,6 +1,6 @@
 /** Compares the round-trip time to each peer with the lease. */
 import { maxRoundTripMs } from "../../control/failover/lease.js";
-import type { ControlState } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
 import type { NodeId } from "../../raft/types.js";
 import type { Logger } from "../runtime/logger.js";
 

@@ -1,4 +1,4 @@
-import type { Member } from "../../control/types.js";
+import type { Member } from "../../control/state/member.js";
 import type { PeerIdentity } from "../../transport/types.js";
 
 /** Checks the identity of a peer that has presented the cluster's ID and secret. Pure. */

@@ -1,6 +1,6 @@
 /** Tracks whether this node can reach a majority and is still a member. Each change is logged once. */
 
-import { isFormerMember } from "../../control/membership/members.js";
+import { isFormerMember } from "../../control/state/queries.js";
 import { isVoter } from "../../raft/index.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";

@@ -3,11 +3,12 @@
  * normal operation, such as those between standbys.
  */
 
-import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { currentHolder } from "../../control/membership/members.js";
+import type { Gossip, ServerState } from "../../control/peers/gossip.js";
 import { defaultUnresponsiveTimeoutMs } from "../../control/server/health.js";
-import type { Gossip, Member, ServerState } from "../../control/types.js";
+import type { Member } from "../../control/state/member.js";
+import { currentHolder } from "../../control/state/queries.js";
+import { type Finding, warning } from "../../control/values/findings.js";
 import { formatToken } from "../../control/values/token.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { Transport } from "../../transport/types.js";

@@ -1,6 +1,6 @@
 /** Sends a request to a member that cannot be dialed over the connection that the member itself has opened. */
 import { describeError } from "../../control/errors.js";
-import { memberById } from "../../control/membership/members.js";
+import { memberById } from "../../control/state/queries.js";
 import type { NodeId } from "../../raft/types.js";
 import type { GuestPeer, GuestRequest, GuestResponse, Transport } from "../../transport/types.js";
 import type { NodeContext } from "../context.js";

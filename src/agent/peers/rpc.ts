@@ -1,11 +1,11 @@
 /** Runs a command on another member's agent through its peer port, using this node's credentials. */
 
 import { describeError } from "../../control/errors.js";
-import type { Member } from "../../control/types.js";
+import type { Member } from "../../control/state/member.js";
 import type { GuestResponse } from "../../transport/types.js";
-import type { Args } from "../commands/context.js";
 import type { Network } from "../environment.js";
 import { CommandError } from "../errors.js";
+import type { Args } from "../requests/context.js";
 
 const askTimeoutMs = 10_000;
 

@@ -1,6 +1,6 @@
 /** Readiness findings for a node certificate, or a CA in its chain, that expires soon. */
 import type { X509Certificate } from "node:crypto";
-import { type Finding, restartBlocker, warning } from "../../control/api/findings.js";
+import { type Finding, restartBlocker, warning } from "../../control/values/findings.js";
 import { certificateEndMs, describeExpiry, type TlsFiles } from "../../transport/credentials.js";
 import { parseCertificates } from "../../transport/pki.js";
 

@@ -1,6 +1,6 @@
 /** The local data directory, as a change of generation uses it. */
-import type { AgentConfig } from "../../control/types.js";
-import type { DataDirectory } from "../generation/data-directory.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
+import type { DataDirectory } from "../environment.js";
 import type { RunTask } from "./tasks/protocol.js";
 
 export function localDataDirectory({ server, stateDir }: AgentConfig, runTask: RunTask): DataDirectory {

@@ -1,7 +1,7 @@
 /** The file operations behind the check of a new tablespace's directory. */
 import { mkdtemp, rmdir, stat } from "node:fs/promises";
 import { basename, isAbsolute, join } from "node:path";
-import type { DirectoryProbes } from "../commands/host.js";
+import type { DirectoryProbes } from "../requests/host.js";
 
 export const directoryProbes: DirectoryProbes = {
   async createProbe(location) {

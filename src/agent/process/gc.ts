@@ -1,7 +1,7 @@
 /** Keeps the agent small while it runs for months beside a database. */
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import type { ControlState } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
 
 const v8Major = Number.parseInt(process.versions.v8, 10);
 

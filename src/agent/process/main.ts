@@ -1,6 +1,6 @@
 /** Entry of the agent process: started by the supervisor with fd 3 and fd 4, exits with 0 or 1 only. */
 
-import type { AgentConfig } from "../../control/types.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { useLibpqOf } from "../../postgres/client/libpq.js";
 import { Agent } from "../agent.js";
 import { AgentError, describeWithHint } from "../errors.js";

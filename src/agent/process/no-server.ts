@@ -1,6 +1,6 @@
 /** The `LocalServer` of a witness, which has no PostgreSQL server to observe or control. */
 import { ServerError } from "../../postgres/errors.js";
-import { unreachable } from "../../postgres/server/observe.js";
+import { unreachable } from "../../postgres/observe/observe.js";
 import type { LocalServer } from "../../postgres/types.js";
 
 const why = "a witness has no server";

@@ -1,6 +1,6 @@
 /** The link of an agent that has no server, and therefore no supervisor or lease. It logs to standard error. */
 import { AgentError } from "../errors.js";
-import type { Link } from "./supervisor-link.js";
+import type { Link } from "../link.js";
 
 async function refuse(): Promise<never> {
   throw new AgentError("no-supervisor", "this node has no server and therefore no shared-memory lease");

@@ -1,15 +1,17 @@
 /** The readiness checks that touch the real server, its files and its peers. */
 
-import { type Finding, restartBlocker, skipped, warning } from "../../control/api/findings.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
-import type { AgentConfig, ControlState, Member } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { Member } from "../../control/state/member.js";
+import { type Finding, restartBlocker, skipped, warning } from "../../control/values/findings.js";
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkPeerLogin } from "../../postgres/client/peer-login.js";
 import type { LocalServer } from "../../postgres/types.js";
+import type { ReadinessProbes } from "../environment.js";
 import { hintOf } from "../errors.js";
 import { modeOf } from "../runtime/mode.js";
-import type { ReadinessProbes } from "../server/readiness.js";
 import { checkExpiry } from "./certificate-expiry.js";
 import { loadCredentials, loadHttpConfigToken, loadHttpTls, loadHttpToken } from "./credentials.js";
 import { isProvisioned } from "./provisioning/files.js";

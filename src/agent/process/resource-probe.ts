@@ -1,6 +1,8 @@
 /** Compares the local server's workers, slots and WAL senders with what the cluster needs of them. */
-import type { Finding } from "../../control/api/findings.js";
-import type { AgentConfig, ControlState } from "../../control/types.js";
+
+import type { AgentConfig } from "../../control/config/agent-config.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { Finding } from "../../control/values/findings.js";
 import { checkResources, readResourceUse } from "../../postgres/checks/resources.js";
 import type { LocalServer } from "../../postgres/types.js";
 

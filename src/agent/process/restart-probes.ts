@@ -1,5 +1,5 @@
 /** The production implementation of `RestartProbes`. */
-import { pendingOnStandby, readPendingRestart } from "../../postgres/server/pending-restart.js";
+import { pendingOnStandby, readPendingRestart } from "../../postgres/observe/pending-restart.js";
 import { unloggedBytes } from "../../postgres/server/unlogged.js";
 import type { LocalServer, RestartProbes } from "../../postgres/types.js";
 

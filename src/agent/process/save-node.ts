@@ -1,13 +1,13 @@
 /** Collects and writes what this node needs if its data directory is emptied. */
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import type { AgentConfig } from "../../control/types.js";
-import { mountPointOf } from "../../postgres/prepare/mounts.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { readNodeFiles } from "../../postgres/prepare/node-files.js";
 import { readSavedNode, saveNode } from "../../postgres/prepare/saved-node.js";
 import { surveyLayout } from "../../postgres/prepare/state.js";
+import { mountPointOf } from "../../postgres/volumes/mounts.js";
+import type { NodeFacts } from "../environment.js";
 import { serverMajor } from "../membership/bootstrap.js";
-import type { NodeFacts } from "../membership/node-saver.js";
 
 export async function saveLocalNode(
   config: AgentConfig,

@@ -1,5 +1,5 @@
 /** Loads the cluster secret and this node's certificates. Replaced files take effect without a restart. */
-import type { AgentConfig } from "../../control/types.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import type { HttpTls } from "../../http/server.js";
 import { certificateEndMs, describeExpiry } from "../../transport/index.js";
 import { isOwnAuthority, parseCertificates } from "../../transport/pki.js";

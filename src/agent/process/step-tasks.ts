@@ -1,7 +1,6 @@
 /** Runs the tasks of operations in the agent's task processes. */
-import type { AgentHandle } from "../environment.js";
-import type { RunStepTask } from "../operations/node-tasks.js";
-import type { StepTaskNews } from "./tasks/operations/table.js";
+import type { AgentHandle, RunStepTask } from "../environment.js";
+import type { StepTaskNews } from "./tasks/operation.js";
 import type { RunTask } from "./tasks/protocol.js";
 
 export function stepTasks({ config, log }: Pick<AgentHandle, "config" | "log">, runTask: RunTask): RunStepTask {

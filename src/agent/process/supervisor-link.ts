@@ -2,25 +2,20 @@
  * The agent's side of fd 3 (JSON lines to and from the supervisor) and fd 4 (the postmaster-death pipe).
  * The messages are described in docs/internals/supervisor-protocol.md.
  */
+
 import { Socket } from "node:net";
 import { StringDecoder } from "node:string_decoder";
 import * as v from "valibot";
-import { effectiveTags } from "../../control/membership/members.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import type { LogicalStreams, Successors } from "../../control/server/successors.js";
-import type { AgentConfig, Token } from "../../control/types.js";
+import { effectiveTags } from "../../control/state/queries.js";
+import type { Token } from "../../control/values/token.js";
 import { formatToken, parseToken } from "../../control/values/token.js";
 import type { SharedStatus } from "../../postgres/access/worker-access.js";
 import type { ReplayEnd } from "../../postgres/server/startup-process.js";
 import { AgentError } from "../errors.js";
+import type { LeaseWord, Link } from "../link.js";
 import { DrainingSocket } from "./draining-socket.js";
-
-export interface LeaseWord {
-  readonly token: Token;
-  /** On the same clock as the timestamps. It is a few nanoseconds earlier than requested. */
-  readonly deadlineNs: string;
-  readonly remainingMs: number;
-  readonly open: boolean;
-}
 
 export interface SupervisorEvents {
   onConfig(config: AgentConfig): void;
@@ -154,24 +149,6 @@ const messageSchema = v.variant("type", [
   }),
 ]);
 
-/** The services that the agent needs from its supervisor. */
-export type Link = Pick<
-  SupervisorLink,
-  | "log"
-  | "stamp"
-  | "token"
-  | "renew"
-  | "open"
-  | "expire"
-  | "replay"
-  | "status"
-  | "holdConnections"
-  | "admitConnections"
-  | "allowRepair"
-  | "setSuccessors"
-  | "stopServer"
->;
-
 type Waiter = { readonly resolve: (value: never) => void; readonly reject: (error: Error) => void };
 
 /** The supervisor's output buffer. A status grows with the number of walsenders. */
@@ -179,7 +156,7 @@ const maxLineBytes = 1024 * 1024;
 /** A worker that does not answer within this time is frozen or gone. The lease then expires by itself. */
 const requestTimeoutMs = 2000;
 
-export class SupervisorLink {
+export class SupervisorLink implements Link {
   readonly #socket: Socket;
   readonly #postmaster: Socket;
   readonly #waiters = new Map<number, Waiter & { readonly timer: NodeJS.Timeout }>();
@@ -199,18 +176,15 @@ export class SupervisorLink {
     this.#postmaster.resume();
   }
 
-  /** Writes to PostgreSQL's log, or to the server's standard error once the supervisor has exited. */
   log(level: "debug" | "info" | "warning" | "error", message: string): void {
     if (this.#socket.destroyed) process.stderr.write(`pg_replica: ${level}: ${message}\n`);
     else this.#send({ type: "log", level, message: message.slice(0, 8000) });
   }
 
-  /** CLOCK_BOOTTIME in ns, read by the worker; opaque to the agent. */
   stamp(): Promise<string> {
     return this.#request<string>((id) => ({ type: "stamp", id }));
   }
 
-  /** Installs a newer token with the lease expired and writes disabled. Returns the resulting lease. */
   token(token: Token): Promise<LeaseWord> {
     return this.#request<LeaseWord>((id) => ({ type: "token", id, token: formatToken(token) }));
   }
@@ -227,27 +201,22 @@ export class SupervisorLink {
     return this.#request<LeaseWord>((id) => ({ type: "expire", id }));
   }
 
-  /** Returns the replay position, even if the server rejects connections. */
   replay(): Promise<ReplayEnd> {
     return this.#request<ReplayEnd>((id) => ({ type: "replay", id }));
   }
 
-  /** Reads the server's state from shared memory. The 0.1.0 library does not understand this request. */
   status(): Promise<SharedStatus> {
     return this.#request<SharedStatus>((id) => ({ type: "status", id }));
   }
 
-  /** Holds new connections until writes are enabled, for at most `pg_replica.connection_wait` from now. */
   holdConnections(): void {
     this.#send({ type: "hold" });
   }
 
-  /** Lets a superuser remove what blocks the marker, until the lease is opened, expired or replaced. */
   allowRepair(): void {
     this.#send({ type: "repair" });
   }
 
-  /** Names the standbys that logical replication waits for. Needs `takesSuccessors` in the configuration. */
   setSuccessors(successors: Successors): Promise<LogicalStreams> {
     return this.#request<LogicalStreams>((id) => ({ type: "successors", id, ...successors }));
   }

@@ -1,7 +1,7 @@
 /** The state directory on disk. */
 
 import { join } from "node:path";
-import type { AgentConfig } from "../../control/types.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { forgetRejoinNote, readRejoinNote, withdrawIntent } from "../../postgres/prepare/index.js";
 import * as storage from "../../storage/index.js";
 import { readText } from "../../storage/limited-read.js";

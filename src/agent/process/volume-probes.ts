@@ -1,12 +1,12 @@
 /** The volume checks that touch the real file systems. */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import type { AgentConfig } from "../../control/types.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { observeFixedVolumes, observeTablespaces } from "../../postgres/volumes/observe.js";
 import { readTablespaceRecords, writeTablespaceRecords } from "../../postgres/volumes/records.js";
+import type { VolumeProbes } from "../environment.js";
 import { serverMajor } from "../membership/bootstrap.js";
 import { modeOf } from "../runtime/mode.js";
-import type { VolumeProbes } from "../server/volumes.js";
 
 export function createVolumeProbes(config: AgentConfig): VolumeProbes | undefined {
   if (!modeOf(config).hasData) return undefined;

@@ -5,8 +5,8 @@
 
 import { join } from "node:path";
 import * as v from "valibot";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
-import type { AgentConfig } from "../../control/types.js";
 import { voteOnlyFile } from "../../postgres/prepare/index.js";
 import { writeFileAtomically } from "../../storage/index.js";
 import { readText } from "../../storage/limited-read.js";

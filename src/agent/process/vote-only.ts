@@ -5,9 +5,9 @@
 
 import { randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
-import { healthyPrimary } from "../../control/api/progress.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
-import type { AgentConfig } from "../../control/types.js";
+import { healthyPrimary } from "../../control/view/progress.js";
 import { cloneRepository } from "../../postgres/prepare/repository.js";
 import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
 import { readMeta } from "../../storage/index.js";

@@ -3,7 +3,7 @@
  * runs until it is stopped.
  */
 
-import type { AgentConfig } from "../../control/types.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { Agent } from "../agent.js";
 import { describeWithHint } from "../errors.js";
 import { builtInParts } from "./built-in-parts.js";

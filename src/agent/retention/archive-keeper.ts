@@ -1,11 +1,13 @@
 /** Has a new primary archive what its predecessors left, and reports WAL that the archive will not get. */
 
-import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { currentHolder } from "../../control/membership/members.js";
-import type { ControlState, Lsn, Token } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import { currentHolder } from "../../control/state/queries.js";
+import { type Finding, warning } from "../../control/values/findings.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
-import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { Token } from "../../control/values/token.js";
+import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
 import { Problems } from "../runtime/logger.js";
 import { type LocalSlots, report } from "./local-slots.js";
 

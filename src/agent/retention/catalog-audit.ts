@@ -3,11 +3,11 @@
  * after a promotion by release 0.3.0, a session could remove such rows.
  */
 import { describeError } from "../../control/errors.js";
-import type { SlotState } from "../../control/retention/record.js";
 import { earlierLsn, harms, type Removal, withRemoval } from "../../control/retention/slot-rules.js";
-import type { Lsn } from "../../control/types.js";
+import type { SlotState } from "../../control/state/retention.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
-import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
 import { withTimeout } from "../runtime/clock.js";
 import type { LocalSlots } from "./local-slots.js";
 

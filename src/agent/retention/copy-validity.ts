@@ -1,10 +1,11 @@
 /** The condition under which a node may offer a recorded slot. See docs/internals/retention.md. */
 
-import type { RecordedSlot } from "../../control/retention/record.js";
 import { covers, isAhead, type LocalSlot, mappingLsn } from "../../control/retention/slot-rules.js";
-import type { Lsn, Token } from "../../control/types.js";
+import type { RecordedSlot } from "../../control/state/retention.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
-import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { Token } from "../../control/values/token.js";
+import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
 import type { Verdict } from "./catalog-audit.js";
 
 /** Why this node cannot have a slot. */

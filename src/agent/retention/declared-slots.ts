@@ -1,12 +1,12 @@
 /** Creates the slots of the cluster configuration on the primary. From there they are carried like any other slot. */
 
-import { type Finding, warning } from "../../control/api/findings.js";
-import type { SlotConfig } from "../../control/config/document.js";
 import { describeError } from "../../control/errors.js";
-import { noSlots } from "../../control/retention/record.js";
 import { type LocalSlot, slotNamed } from "../../control/retention/slot-rules.js";
-import type { Token } from "../../control/types.js";
-import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { SlotConfig } from "../../control/state/config.js";
+import { noSlots } from "../../control/state/retention.js";
+import { type Finding, warning } from "../../control/values/findings.js";
+import type { Token } from "../../control/values/token.js";
+import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
 import type { LocalSlots } from "./local-slots.js";
 
 /** Each failure is an error in the server log. */

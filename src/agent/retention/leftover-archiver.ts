@@ -1,12 +1,12 @@
 /** Archives the WAL that `prepare` has kept from this node's time as the primary, while the server is back in service. */
 
-import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { currentHolder } from "../../control/membership/members.js";
-import { mustLetGo, type WalSpace } from "../../control/server/health.js";
+import { mustLetGo, type WalSpace } from "../../control/retention/wal-space.js";
 import { forOver, stallLimitMs } from "../../control/server/stalls/timer.js";
+import { currentHolder } from "../../control/state/queries.js";
+import { type Finding, warning } from "../../control/values/findings.js";
 import { tokensEqual } from "../../control/values/token.js";
-import type { ServerObservation } from "../../postgres/types.js";
+import type { ServerObservation } from "../../postgres/observation.js";
 import { describeFiles } from "../../postgres/wal/archive-status.js";
 import type { ArchiveLeftovers, LeftoverRequest, LeftoverResult } from "../../postgres/wal/leftover-wal.js";
 import type { NodeContext } from "../context.js";

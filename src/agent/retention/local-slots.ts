@@ -1,10 +1,10 @@
 /** Changes the local server's slots, and remembers which of them belong to the cluster. */
 import { describeError } from "../../control/errors.js";
 import { formatOrigins, type Origin, originsFile, parseOrigins } from "../../control/retention/origins.js";
-import type { SlotState } from "../../control/retention/record.js";
 import { catalogGuard, isMemberSlot, matches, slotNamed } from "../../control/retention/slot-rules.js";
+import type { SlotState } from "../../control/state/retention.js";
 import { ServerError } from "../../postgres/errors.js";
-import type { SlotAccess, SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { SlotAccess, SlotListing } from "../../postgres/retention/slot-access-types.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
 

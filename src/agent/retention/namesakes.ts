@@ -2,9 +2,10 @@
  * Renames a logical slot that a user created on a standby under the name of one of the primary's. After a promotion, the consumer
  * of the primary's slot would otherwise connect to it and miss changes without an error.
  */
-import type { SlotRecord } from "../../control/retention/record.js";
+
 import { type LocalSlot, stateOf } from "../../control/retention/slot-rules.js";
-import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { SlotRecord } from "../../control/state/retention.js";
+import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
 import { type LocalSlots, report } from "./local-slots.js";
 
 const maxNameLength = 63;

@@ -1,9 +1,6 @@
 /** Carries users' replication slots and unarchived WAL across a change of primary. See docs/internals/retention.md. */
 
-import { type Finding, skipped, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { currentHolder, memberById } from "../../control/membership/members.js";
-import type { SlotState } from "../../control/retention/record.js";
 import { segmentStart } from "../../control/retention/room.js";
 import {
   catalogGuard,
@@ -14,11 +11,17 @@ import {
   staleLimitMs,
   walGuard,
 } from "../../control/retention/slot-rules.js";
-import type { Lsn, Token } from "../../control/types.js";
+import { currentHolder, memberById } from "../../control/state/queries.js";
+import type { SlotState } from "../../control/state/retention.js";
+import { type Finding, skipped, warning } from "../../control/values/findings.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
-import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
-import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
+import type { ServerObservation } from "../../postgres/observation.js";
+import type { SlotsFound } from "../../postgres/replication/logical-slots.js";
+import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
+import type { LocalServer } from "../../postgres/types.js";
 import type { ArchiveLeftovers } from "../../postgres/wal/leftover-wal.js";
 import type { NodeId } from "../../raft/types.js";
 import { Queue } from "../../storage/queue.js";

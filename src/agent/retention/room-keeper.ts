@@ -1,9 +1,6 @@
 /** Keeps room on a standby's WAL volume, by giving up the oldest WAL that it holds for others. See docs/internals/retention.md. */
 
-import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { currentHolder } from "../../control/membership/members.js";
-import type { SlotState } from "../../control/retention/record.js";
 import {
   floorFor,
   lacksRoom,
@@ -21,12 +18,16 @@ import {
   slotNamed,
   walGuard,
 } from "../../control/retention/slot-rules.js";
-import { mustLetGo, type WalSpace } from "../../control/server/health.js";
-import type { Lsn, Token } from "../../control/types.js";
+import { mustLetGo, type WalSpace } from "../../control/retention/wal-space.js";
+import { currentHolder } from "../../control/state/queries.js";
+import type { SlotState } from "../../control/state/retention.js";
+import { type Finding, warning } from "../../control/values/findings.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, lsnDifference } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { compareTokens } from "../../control/values/token.js";
-import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";
+import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import { Problems } from "../runtime/logger.js";

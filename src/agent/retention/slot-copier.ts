@@ -1,10 +1,7 @@
 /** Brings a standby's slots to their recorded states: periodically, and once more before a promotion. */
 
-import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { memberById, promotionOf } from "../../control/membership/members.js";
 import type { Origin } from "../../control/retention/origins.js";
-import { noSlots, type RecordedSlot, type SlotRecord } from "../../control/retention/record.js";
 import {
   covers,
   earlierLsn,
@@ -13,10 +10,14 @@ import {
   oldestXmin,
   slotNamed,
 } from "../../control/retention/slot-rules.js";
-import type { Lsn, Token } from "../../control/types.js";
+import { memberById, promotionOf } from "../../control/state/queries.js";
+import { noSlots, type RecordedSlot, type SlotRecord } from "../../control/state/retention.js";
+import { type Finding, warning } from "../../control/values/findings.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { ServerError } from "../../postgres/errors.js";
-import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
 import type { CatalogAudit } from "./catalog-audit.js";
 import { type CopyFacts, type Obstacle, obstacles, refused, whyInvalid, whyNotReady } from "./copy-validity.js";
 import { type LocalSlots, report } from "./local-slots.js";

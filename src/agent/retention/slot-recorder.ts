@@ -1,16 +1,5 @@
 /** Records the primary's slots in the Raft log, and retains the catalog rows that the recorded states need. */
-import { type Finding, warning } from "../../control/api/findings.js";
-import {
-  type LoggedSnapshot,
-  maxLoggedLength,
-  maxSnapshotLength,
-  noSlots,
-  type RecordedSlot,
-  type SlotRecord,
-  type SlotState,
-  sameRecord,
-  smallSnapshotLength,
-} from "../../control/retention/record.js";
+
 import {
   catalogGuard,
   covers,
@@ -23,10 +12,24 @@ import {
   staleLimitMs,
   stateOf,
 } from "../../control/retention/slot-rules.js";
-import type { Lsn, Outcome, Token } from "../../control/types.js";
+import type { Outcome } from "../../control/state/entries.js";
+import {
+  type LoggedSnapshot,
+  maxLoggedLength,
+  maxSnapshotLength,
+  noSlots,
+  type RecordedSlot,
+  type SlotRecord,
+  type SlotState,
+  sameRecord,
+  smallSnapshotLength,
+} from "../../control/state/retention.js";
+import { type Finding, warning } from "../../control/values/findings.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { formatToken } from "../../control/values/token.js";
-import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
 import { sleep } from "../runtime/clock.js";
 import type { CatalogAudit } from "./catalog-audit.js";
 import { obstacles } from "./copy-validity.js";

@@ -2,7 +2,7 @@
  * Every agent is a member: it runs Raft, the transport and HTTP. Its mode says what else it has. The mode changes at most
  * once, when an agent that has outlived its server takes a duty from `prepare`.
  */
-import type { AgentConfig } from "../../control/types.js";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 
 /** What `prepare` is waiting for while the agent keeps this node's vote. */
 export type Duty = NonNullable<AgentConfig["standsInFor"]>;

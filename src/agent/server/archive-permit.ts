@@ -3,8 +3,8 @@
  * so the archive never gets two timelines with one number, and a restore never prefers an abandoned promotion.
  */
 import { describeError } from "../../control/errors.js";
-import { promotionOf } from "../../control/membership/members.js";
-import type { Token } from "../../control/types.js";
+import { promotionOf } from "../../control/state/queries.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";

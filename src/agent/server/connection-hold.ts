@@ -5,12 +5,13 @@
  */
 
 import { expectedSuccessor } from "../../control/failover/handover.js";
-import { currentHolder } from "../../control/membership/members.js";
-import type { Gossip, Token } from "../../control/types.js";
+import type { Gossip } from "../../control/peers/gossip.js";
+import { currentHolder } from "../../control/state/queries.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
-import type { Link } from "../process/supervisor-link.js";
+import type { Link } from "../link.js";
 import type { Hooks } from "./hooks.js";
 
 export interface ConnectionHoldOptions extends NodeContext {

@@ -3,28 +3,27 @@
 import { describeError } from "../../control/errors.js";
 import { lagLimits } from "../../control/failover/lag.js";
 import { whyNoReplacement } from "../../control/failover/replacement.js";
-import { currentHolder } from "../../control/membership/members.js";
+import type { Gossip } from "../../control/peers/gossip.js";
+import { fillBytesPerSecond, reserveOf, type WalSample, type WalSpace } from "../../control/retention/wal-space.js";
 import {
   decideHealth,
   defaultUnresponsiveTimeoutMs,
-  fillBytesPerSecond,
   type Health,
   type HealthInput,
   mustAskForCheckpoint,
-  reserveOf,
   successorsOf,
-  type WalSample,
-  type WalSpace,
 } from "../../control/server/health.js";
-import type { Gossip, Lsn } from "../../control/types.js";
+import { currentHolder } from "../../control/state/queries.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { ServerError } from "../../postgres/errors.js";
-import type { LocalServer, ServerObservation } from "../../postgres/types.js";
+import type { ServerObservation } from "../../postgres/observation.js";
+import type { LocalServer } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster, StateStore } from "../environment.js";
-import type { LeaseKeeper } from "../failover/lease.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
+import type { LeaseKeeper } from "./lease.js";
 import { StorageCheck } from "./storage-check.js";
 import type { VolumeMonitor } from "./volumes.js";
 

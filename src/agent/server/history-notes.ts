@@ -1,5 +1,5 @@
 /** Records in the cluster's history what this node has done to its own files. */
-import type { CommandBody, Outcome } from "../../control/types.js";
+import type { CommandBody, Outcome } from "../../control/state/entries.js";
 import type { DisabledLine } from "../../postgres/config/rejected-lines.js";
 import type { Logger } from "../runtime/logger.js";
 

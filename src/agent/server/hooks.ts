@@ -3,7 +3,7 @@
  * switchover. `pg_replica.on_role_change` is notified at every start and role change.
  */
 
-import type { Token } from "../../control/types.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { NodeContext } from "../context.js";
 import type { Environment } from "../environment.js";

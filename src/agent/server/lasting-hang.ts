@@ -1,7 +1,8 @@
 /** Reports a primary that stays unresponsive past its timeout, which happens when no other node may replace it. */
-import type { Finding } from "../../control/api/findings.js";
+
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { defaultUnresponsiveTimeoutMs } from "../../control/server/health.js";
-import type { AgentConfig } from "../../control/types.js";
+import type { Finding } from "../../control/values/findings.js";
 
 export interface LastingHangOptions {
   readonly health: { unresponsive(): string | null };

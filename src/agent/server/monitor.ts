@@ -3,14 +3,16 @@
 import { markerOf } from "../../control/failover/lineage/lineage.js";
 import { stagedMarker } from "../../control/generation/rules.js";
 import { ownMarker } from "../../control/standby/origin.js";
-import type { Lsn, Token } from "../../control/types.js";
+import type { Lsn } from "../../control/types.js";
 import { compareLsn, lsnDifference } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { newerToken, tokensEqual } from "../../control/values/token.js";
-import type { LocalServer, ServerObservation } from "../../postgres/types.js";
+import type { ServerObservation } from "../../postgres/observation.js";
+import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
-import type { NodeRecord } from "../failover/node-record.js";
 import { Problems } from "../runtime/logger.js";
 import { modeOf } from "../runtime/mode.js";
+import type { NodeRecord } from "./node-record.js";
 
 export interface ServerMonitorOptions extends NodeContext {
   readonly server: Pick<LocalServer, "observe">;

@@ -1,4 +1,6 @@
 /** Schedules this node's readiness checks and holds their latest results. All I/O is injected. */
+
+import type { Member } from "../../control/state/member.js";
 import {
   bySeverity,
   describeFinding,
@@ -6,30 +8,10 @@ import {
   isProblem,
   type Readiness,
   skipped,
-} from "../../control/api/findings.js";
-import type { Member } from "../../control/types.js";
-import type { ArchiveRequest, ArchiveState } from "../../postgres/standby/types.js";
+} from "../../control/values/findings.js";
 import type { Millis, NodeId } from "../../raft/types.js";
+import type { ReadinessProbes, UpstreamCheck } from "../environment.js";
 import type { Logger } from "../runtime/logger.js";
-
-export interface ReadinessProbes {
-  /** @param reparse also ask PostgreSQL about files that have not changed */
-  local(reparse: boolean): Promise<{
-    readonly findings: readonly Finding[];
-    readonly hbaText: string | null;
-    readonly hasPriorityTag: boolean;
-  }>;
-  copy(): Promise<readonly Finding[]>;
-  login(peer: Member): Promise<readonly Finding[]>;
-  /** These two are for a data node of a standby cluster. */
-  upstream?(request: UpstreamCheck): Promise<readonly Finding[]>;
-  archive?(request: ArchiveRequest): Promise<ArchiveState>;
-}
-
-interface UpstreamCheck {
-  readonly dsn: string | null;
-  readonly archive: ArchiveRequest | null;
-}
 
 export interface ReadinessOptions {
   /** Null on a node without a server. */

@@ -7,18 +7,21 @@
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
 import { wouldFailOver } from "../../control/server/restart-permit.js";
-import type { CommandBody, Lsn, Outcome, Token } from "../../control/types.js";
+import type { CommandBody, Outcome } from "../../control/state/entries.js";
+import type { Lsn } from "../../control/types.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
-import { restartNoteFile, type ServerObservation } from "../../postgres/types.js";
+import type { ServerObservation } from "../../postgres/observation.js";
+import { restartNoteFile } from "../../postgres/start-orders.js";
 import { Queue } from "../../storage/queue.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
-import type { LeaseKeeper } from "../failover/lease.js";
-import type { NodeRecord } from "../failover/node-record.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import { modeOf } from "../runtime/mode.js";
+import type { LeaseKeeper } from "./lease.js";
+import type { NodeRecord } from "./node-record.js";
 
 export interface RestartInPlaceOptions extends NodeContext {
   readonly store: Pick<StateStore, "readFile" | "writeFile">;

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
 import { latestStartMs } from "../../control/failover/schedule.js";
-import type { RestartRequest, ScheduledRestart } from "../../control/types.js";
+import type { RestartRequest, ScheduledRestart } from "../../control/state/planned.js";
 import { scheduledRestartSchema } from "../../transport/restart-schemas.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";

@@ -5,19 +5,23 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
-import { inSameSite } from "../../control/failover/sites/policy.js";
 import { describeProcesses, type ShutdownPurpose, ShutdownWatch } from "../../control/server/shutdown-watch.js";
 import { lacksVolume } from "../../control/server/volumes/findings.js";
-import type { ControlState, Lsn, Report, Token } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import { inSameSite } from "../../control/state/policy.js";
+import type { Report } from "../../control/state/promotion.js";
+import type { Lsn } from "../../control/types.js";
+import type { Token } from "../../control/values/token.js";
 import { formatToken } from "../../control/values/token.js";
+import type { ServerObservation } from "../../postgres/observation.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";
-import type { RejoinIntent, ServerObservation } from "../../postgres/types.js";
+import type { RejoinIntent } from "../../postgres/start-orders.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster, StateStore } from "../environment.js";
-import type { LeaseKeeper } from "../failover/lease.js";
-import type { Link } from "../process/supervisor-link.js";
+import type { Link } from "../link.js";
 import { sleep } from "../runtime/clock.js";
 import { modeOf } from "../runtime/mode.js";
+import type { LeaseKeeper } from "./lease.js";
 
 export interface ShutdownOptions extends NodeContext {
   readonly lease: Pick<LeaseKeeper, "forget">;

@@ -1,19 +1,22 @@
 /** Maintains a slot for every other data node, so that this server retains the WAL that they need. */
 
 import { describeError } from "../../control/errors.js";
-import { currentHolder, memberById } from "../../control/membership/members.js";
-import { mustLetGo } from "../../control/server/health.js";
-import type { Lsn, Token } from "../../control/types.js";
+import { mustLetGo } from "../../control/retention/wal-space.js";
+import { currentHolder, memberById } from "../../control/state/queries.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { newerToken, tokensEqual } from "../../control/values/token.js";
-import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
+import type { ServerObservation } from "../../postgres/observation.js";
+import type { SlotsFound } from "../../postgres/replication/logical-slots.js";
+import type { LocalServer } from "../../postgres/types.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster } from "../environment.js";
-import type { NodeRecord } from "../failover/node-record.js";
 import type { GossipTable } from "../peers/gossip.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import type { HealthMonitor } from "./health.js";
+import type { NodeRecord } from "./node-record.js";
 
 export interface SlotKeeperOptions extends NodeContext {
   readonly server: Pick<LocalServer, "maintainSlots" | "keepLogicalSlots">;

@@ -4,8 +4,8 @@
  * have left.
  */
 
-import { type Finding, warning } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
+import { type Finding, warning } from "../../control/values/findings.js";
 import type { Logger } from "../runtime/logger.js";
 
 export interface SmartStopOptions {

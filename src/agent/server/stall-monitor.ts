@@ -1,19 +1,19 @@
 /** Checks that receiving, replay, archiving and the slot copies advance. Repairs a stalled WAL receiver and damaged WAL. */
 
-import { describeFinding, type Finding } from "../../control/api/findings.js";
 import { primaryPosition } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
-import { memberById } from "../../control/membership/members.js";
 import { ArchivingWatch } from "../../control/server/stalls/archiving.js";
 import { DamageWatch } from "../../control/server/stalls/damaged-wal.js";
 import { ReceivingWatch } from "../../control/server/stalls/receiving.js";
 import { ReplayWatch, replayFinding } from "../../control/server/stalls/replay.js";
 import { SlotCopiesWatch } from "../../control/server/stalls/slot-copies.js";
 import { offeredPosition, type StandbySample } from "../../control/server/stalls/standby-sample.js";
+import { memberById } from "../../control/state/queries.js";
+import { describeFinding, type Finding } from "../../control/values/findings.js";
 import { tokensEqual } from "../../control/values/token.js";
-import type { SlotAccess } from "../../postgres/replication/slot-access-types.js";
-import type { StallProbes } from "../../postgres/server/stall-probes-types.js";
-import type { ServerObservation } from "../../postgres/types.js";
+import type { ServerObservation } from "../../postgres/observation.js";
+import type { StallProbes } from "../../postgres/observe/stall-probes-types.js";
+import type { SlotAccess } from "../../postgres/retention/slot-access-types.js";
 import type { NodeContext } from "../context.js";
 import { singleFlight } from "../runtime/single-flight.js";
 

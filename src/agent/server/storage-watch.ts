@@ -3,8 +3,8 @@
  * nothing else shows that it could not record a vote or a pledge.
  */
 
-import type { Finding, Operation } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
+import type { Finding, Operation } from "../../control/values/findings.js";
 import type { Millis } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster, StateStore } from "../environment.js";

@@ -3,11 +3,10 @@
  * reports the problems of its streams.
  */
 
-import type { Finding } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
 import { expectedHandicapOf } from "../../control/failover/handicap.js";
 import { knownSwitches } from "../../control/failover/lineage/switches.js";
-import { currentHolder } from "../../control/membership/members.js";
+import type { Gossip } from "../../control/peers/gossip.js";
 import {
   checkStreams,
   consumerPatienceMs,
@@ -16,13 +15,15 @@ import {
   type SuccessorInput,
   successorsOf,
 } from "../../control/server/successors.js";
-import type { Gossip, Promotion } from "../../control/types.js";
-import type { ServerObservation } from "../../postgres/types.js";
+import type { Promotion } from "../../control/state/promotion.js";
+import { currentHolder } from "../../control/state/queries.js";
+import type { Finding } from "../../control/values/findings.js";
+import type { ServerObservation } from "../../postgres/observation.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
+import type { Link } from "../link.js";
 import type { GossipTable } from "../peers/gossip.js";
-import type { Link } from "../process/supervisor-link.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import type { SlotKeeper } from "./slots.js";
 

@@ -3,11 +3,14 @@
  * persisted.
  */
 
+import { hasSet, sameSet } from "../../control/durability/rules.js";
 import type { NodeInput } from "../../control/failover/decisions.js";
-import { hasSet, sameSet } from "../../control/failover/durability/rules.js";
-import type { ControlState, Lsn, SyncList } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { SyncList } from "../../control/state/durability.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import type { ServerObservation } from "../../postgres/observation.js";
 import { formatSyncList, parseSyncList } from "../../postgres/replication/sync-standbys.js";
-import type { LocalServer, ServerObservation } from "../../postgres/types.js";
+import type { LocalServer } from "../../postgres/types.js";
 import { type Clock, sleep } from "../runtime/clock.js";
 
 /** How long to wait for the proof before the reconciler observes the server again. */

@@ -3,9 +3,8 @@
  * noloadbalance in its member record. Every release then keeps it from being promoted, while its WAL position still counts.
  */
 
-import type { Finding } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
-import { currentHolder, isElectable, memberById } from "../../control/membership/members.js";
+import type { Gossip } from "../../control/peers/gossip.js";
 import { defaultUnresponsiveTimeoutMs } from "../../control/server/health.js";
 import {
   completeMembers,
@@ -28,25 +27,17 @@ import {
   unresponsiveFinding,
   volumeName,
 } from "../../control/server/volumes/findings.js";
-import type { Gossip, Token } from "../../control/types.js";
+import { currentHolder, isElectable, memberById } from "../../control/state/queries.js";
+import type { Finding } from "../../control/values/findings.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
+import type { VolumeProbes } from "../environment.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import { modeOf } from "../runtime/mode.js";
 import { singleFlight } from "../runtime/single-flight.js";
-
-export interface VolumeProbes {
-  /** `tablespaces` is null if the data directory cannot be read. */
-  observe(): Promise<{
-    readonly fixed: readonly VolumeObservation[];
-    readonly tablespaces: readonly VolumeObservation[] | null;
-  }>;
-  serverStartMs(): Promise<number>;
-  readRecords(): Promise<readonly VolumeRecord[]>;
-  writeRecords(records: readonly VolumeRecord[]): Promise<void>;
-}
 
 export interface VolumeMonitorOptions extends NodeContext {
   /** Absent on a witness. */

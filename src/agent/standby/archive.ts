@@ -1,8 +1,8 @@
 /** Holds a forced promotion back while the upstream's archive has more WAL, because the promotion turns the archive off. */
 import { describeError } from "../../control/errors.js";
-import type { StandbyCluster } from "../../control/types.js";
+import type { StandbyCluster } from "../../control/state/standby.js";
+import type { ServerObservation } from "../../postgres/observation.js";
 import type { ArchiveRequest, ArchiveState } from "../../postgres/standby/types.js";
-import type { ServerObservation } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { CommandError } from "../errors.js";
 import { type Clock, sleep, withTimeout } from "../runtime/clock.js";

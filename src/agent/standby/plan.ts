@@ -2,7 +2,6 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
-import { promotionOf } from "../../control/membership/members.js";
 import { describeLoss, mayDiscardFor } from "../../control/standby/consent.js";
 import type { WalPoint } from "../../control/standby/history.js";
 import {
@@ -13,7 +12,11 @@ import {
   whyUnfit,
 } from "../../control/standby/upstream.js";
 import { judgeHistory, type Verdict } from "../../control/standby/verdict.js";
-import type { ControlState, Member, Token, Upstream } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { Member } from "../../control/state/member.js";
+import { promotionOf } from "../../control/state/queries.js";
+import type { Upstream } from "../../control/state/standby.js";
+import type { Token } from "../../control/values/token.js";
 import { compareTokens } from "../../control/values/token.js";
 import { expandHosts } from "../../postgres/client/conninfo.js";
 import { serverName } from "../../postgres/standby/remote.js";

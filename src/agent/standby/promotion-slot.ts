@@ -1,10 +1,10 @@
 /** Creates a slot before a promotion, whose checkpoint could remove the WAL that the demoted cluster needs. */
 import { describeError } from "../../control/errors.js";
-import { currentHolder } from "../../control/membership/members.js";
-import type { Member } from "../../control/types.js";
+import type { Member } from "../../control/state/member.js";
+import { currentHolder } from "../../control/state/queries.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
-import type { CommandContext } from "../commands/context.js";
 import { CommandError } from "../errors.js";
+import type { CommandContext } from "../requests/context.js";
 
 /** The last request for each server. Requests take turns, so that none relies on a slot that another is about to drop. */
 const lastRequests = new WeakMap<UpstreamAccess, Promise<unknown>>();

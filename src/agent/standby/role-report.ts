@@ -1,9 +1,9 @@
 /** Answers `pg_replica.cluster_role()`, on which another cluster bases its promotion. */
 import * as v from "valibot";
 import type { ClusterRole } from "../../control/standby/upstream.js";
-import { command } from "../commands/command.js";
-import { type CommandContext, requireCaughtUp } from "../commands/context.js";
-import { noArgs, outline } from "../commands/schemas.js";
+import { command } from "../requests/command.js";
+import { type CommandContext, requireCaughtUp } from "../requests/context.js";
+import { noArgs, outline } from "../requests/schemas.js";
 import { clusterRole as roleInView } from "./view.js";
 
 export const clusterRole = command({

@@ -1,13 +1,15 @@
 /** Describes a standby cluster to users and to other clusters. Neither form includes a connection string or a command. */
 
-import { standbyLeaderOf } from "../../control/api/progress.js";
 import { declaredSettings } from "../../control/config/parameters.js";
-import type { Mode } from "../../control/failover/durability/mode.js";
-import { nodeName } from "../../control/membership/members.js";
+import type { Mode } from "../../control/durability/mode.js";
 import type { HandoverReport } from "../../control/standby/handover.js";
 import { whyNoSwap } from "../../control/standby/outlook.js";
 import type { ClusterRole } from "../../control/standby/upstream.js";
-import type { ControlState, HandedOver, NodeView } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import { nodeName } from "../../control/state/queries.js";
+import type { HandedOver } from "../../control/state/standby.js";
+import type { NodeView } from "../../control/view/node-view.js";
+import { standbyLeaderOf } from "../../control/view/progress.js";
 import { expandHosts } from "../../postgres/client/conninfo.js";
 import { serverName } from "../../postgres/standby/remote.js";
 

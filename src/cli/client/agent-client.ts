@@ -5,11 +5,11 @@ import { lstat, readdir, stat } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import * as v from "valibot";
-import { upgradeHint } from "../../agent/commands/command.js";
-import type { Args } from "../../agent/commands/context.js";
-import { type ArgsOf, type CommandName, commandNamed, commands, type ResultOf } from "../../agent/commands/table.js";
+import { type ArgsOf, type CommandName, commandNamed, commands, type ResultOf } from "../../agent/api/table.js";
+import { upgradeHint } from "../../agent/requests/command.js";
+import type { Args } from "../../agent/requests/context.js";
 import { describeError, describeIssues } from "../../control/errors.js";
-import type { NodeView } from "../../control/types.js";
+import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { readText } from "../../storage/limited-read.js";
 import type { GuestResponse } from "../../transport/types.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
@@ -157,7 +157,7 @@ async function voteOnlySocket(stateDir: string): Promise<string | null> {
   if (!(await isLocked(stateDir))) return null;
   const [{ readVoteOnlyConfig }, { localSocketPath }] = await Promise.all([
     import("../../agent/process/vote-only-config.js"),
-    import("../../agent/api/local-socket.js"),
+    import("../../agent/process/local-socket.js"),
   ]);
   const { server } = await readVoteOnlyConfig(stateDir, "rejoin");
   return localSocketPath(server.socketDirectory, server.port);
@@ -315,4 +315,12 @@ export function readInformedView(agent: AgentClient): Promise<NodeView> {
 /** @throws CliError */
 export function parseView(agent: Pick<AgentClient, "where">, result: unknown): NodeView {
   return checkedResult<"view">(agent.where, commands.view.result, result);
+}
+
+/** Returns the newest member of that name; a node gets a new entry when its disk is replaced. @throws CliError */
+export function memberNamed(view: NodeView, node: string): MemberView {
+  const member = view.members.findLast(({ name }) => name === node);
+  if (member !== undefined) return member;
+  const names = view.members.map(({ name }) => name).join(", ");
+  throw new CliError("unknown-node", `there is no node "${node}"`, `The nodes are: ${names}.`);
 }

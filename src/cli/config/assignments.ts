@@ -1,7 +1,7 @@
 /** Turns the arguments of `config set` and `config unset` into a merge patch. */
 
-import { featureSections } from "../../control/config/document.js";
 import { isMapping, sectionNames } from "../../control/config/input.js";
+import { featureSections } from "../../control/state/config.js";
 import { CliError } from "../errors.js";
 
 type Patch = Record<string, unknown>;

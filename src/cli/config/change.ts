@@ -1,9 +1,9 @@
 /** The steps that all commands share which change the cluster configuration: preview, confirmation and report. */
 import type { ChangeRequest, ChangeResult } from "../../agent/config/messages.js";
 import { CliError, exitCodes } from "../errors.js";
+import { agentOf, type ChangeFlags } from "../options/options.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
 import { confirm, type Terminal } from "../output/terminal.js";
-import { agentOf, type ChangeFlags } from "../program/options.js";
 import { callConfig } from "./client.js";
 import { differenceTable, prettyDifferences } from "./show.js";
 import { readConfigFile } from "./yaml-file.js";

@@ -1,9 +1,9 @@
 /** Calls the agent's configuration commands. */
-import type { ArgsOf, CommandName, ResultOf } from "../../agent/commands/table.js";
+import type { ArgsOf, CommandName, ResultOf } from "../../agent/api/table.js";
 import type { Versioned } from "../../agent/config/commands.js";
 import type { AgentClient } from "../client/agent-client.js";
+import { isUnknownCommand } from "../client/preflight.js";
 import { CliError } from "../errors.js";
-import { isUnknownCommand } from "../manage/preflight.js";
 
 export async function callConfig<N extends CommandName>(
   agent: AgentClient,

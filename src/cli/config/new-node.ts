@@ -1,6 +1,6 @@
 /** Gives a new clone its own part of the cluster configuration, so that it needs no restart after its first start. */
 import { join } from "node:path";
-import { nodeConfig } from "../../control/config/document.js";
+import { nodeConfig } from "../../control/state/config.js";
 import { installBeforeFirstStart } from "../../postgres/cluster-config/server-configuration.js";
 import { findAgent, type TargetOptions } from "../client/agent-client.js";
 import { CliError, describeError } from "../errors.js";

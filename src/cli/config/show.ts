@@ -1,12 +1,11 @@
 /** `config show`, `config diff` and `config history`. */
 import { type Difference, diffDocuments } from "../../control/config/diff.js";
-import { nodeConfig } from "../../control/config/document.js";
-import { readView } from "../client/agent-client.js";
+import { nodeConfig } from "../../control/state/config.js";
+import { memberNamed, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
-import { memberNamed } from "../manage/failover.js";
+import { agentOf, type TargetFlags } from "../options/options.js";
 import { formatted, parseFormat, prettyTable, printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
-import { agentOf, type TargetFlags } from "../program/options.js";
 import { callConfig, fetchConfig } from "./client.js";
 import { readConfigFile, toYaml } from "./yaml-file.js";
 

@@ -1,7 +1,7 @@
 /** Reads and writes the cluster configuration as YAML, of which JSON is a subset. */
 import { isMap, isNode, isScalar, isSeq, LineCounter, parseDocument as parseYaml, stringify, visit } from "yaml";
-import { type ConfigDocument, maxDocumentBytes } from "../../control/config/document.js";
 import { ConfigError, formatPath, type Path, parseDocument, tooLarge } from "../../control/config/input.js";
+import { type ConfigDocument, maxDocumentBytes } from "../../control/state/config.js";
 import { decodeText } from "../../control/values/text.js";
 import { errorCode } from "../../storage/errors.js";
 import { FileTooLargeError, readBytes, readStream } from "../../storage/limited-read.js";

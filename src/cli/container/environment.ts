@@ -2,11 +2,11 @@
 import { hostname } from "node:os";
 import { dirname, isAbsolute, resolve } from "node:path";
 import { databaseDefaults } from "../../postgres/bootstrap/init.js";
-import { parseBoolean } from "../../postgres/checks/settings.js";
+import { parseBoolean } from "../../postgres/config/start-settings.js";
 import { isCertifiableHost, isCertifiableName } from "../../transport/pki.js";
 import { CliError } from "../errors.js";
 import { normalizePeers, type Peer, parsePeers, siteName } from "../node/peers.js";
-import { wholeNumber } from "../program/values.js";
+import { wholeNumber } from "../options/values.js";
 import type { Plan } from "../setup/layout.js";
 
 export interface Container {

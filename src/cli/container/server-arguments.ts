@@ -5,16 +5,16 @@
 import { existsSync } from "node:fs";
 import { isAbsolute, join } from "node:path";
 import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
-import { parseBoolean, parseInteger } from "../../postgres/checks/settings.js";
+import { writeIncludedSettings } from "../../postgres/config/settings.js";
+import { parseBoolean, parseInteger } from "../../postgres/config/start-settings.js";
+import { readConfigTree } from "../../postgres/config/tree.js";
 import {
   appendLines,
   changeSettings,
   type Directive,
   editRawFile,
   quoteSetting,
-} from "../../postgres/config/parser.js";
-import { writeIncludedSettings } from "../../postgres/config/settings.js";
-import { readConfigTree } from "../../postgres/config/tree.js";
+} from "../../postgres/formats/config-file.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { CliError, describeError } from "../errors.js";
 import { setting } from "../node/node-options.js";

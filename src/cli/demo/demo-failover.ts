@@ -5,7 +5,7 @@
  * asynchronous mode too.
  */
 import type pg from "pg";
-import type { HistoryEntry } from "../../control/types.js";
+import type { HistoryEntry } from "../../control/state/control-state.js";
 import { tokensEqual } from "../../control/values/token.js";
 import { toClientConfig } from "../../postgres/client/conninfo.js";
 import { type Acknowledgement, ClusterWriter, prepareTable, withClient } from "./cluster-writer.js";

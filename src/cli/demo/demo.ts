@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
-import { showCluster } from "../output/cluster-output.js";
+import { showCluster } from "../cluster-output.js";
 import type { Terminal } from "../output/terminal.js";
 import { createDemoCluster, type DemoCluster } from "./demo-cluster.js";
 import { describeRound, runCrashRound, runFailoverRounds } from "./demo-failover.js";

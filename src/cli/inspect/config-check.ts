@@ -2,18 +2,17 @@
 
 import { existsSync, statSync } from "node:fs";
 import { isAbsolute, join, resolve } from "node:path";
-import { bySeverity, type Finding as ReadinessFinding } from "../../control/api/findings.js";
 import { describeError } from "../../control/errors.js";
+import { bySeverity, type Finding as ReadinessFinding } from "../../control/values/findings.js";
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
-import { type Installation, parseBoolean, parseInteger, parseList } from "../../postgres/checks/settings.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkedSettings, checkServerSettings, lastConfigFile, readSetting } from "../../postgres/config/settings.js";
+import { type Installation, parseBoolean, parseInteger, parseList } from "../../postgres/config/start-settings.js";
 import { ToolError } from "../../postgres/server/tools.js";
 import { readBytesSync } from "../../storage/limited-read.js";
 import { certificateEndMs, describeExpiry } from "../../transport/credentials.js";
 import { parseSecretFile, parseTokenFile } from "../../transport/secret-text.js";
-import { findAgent } from "../client/agent-client.js";
-import { standbyDrift } from "../config/standby-drift.js";
+import { type AgentClient, findAgent, readView } from "../client/agent-client.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
 import { findNodeBindir } from "../node/bindir.js";
 import { isLoopback, nodeId, type Peer, parsePeers } from "../node/peers.js";
@@ -454,4 +453,17 @@ function checkRest({ pgdata, settings }: ConfigFacts): Finding[] {
     });
   }
   return found;
+}
+
+/** Standbys compare themselves with the primary, so the primary has to ask them. */
+async function standbyDrift(agent: AgentClient): Promise<ReadinessFinding[]> {
+  const view = await readView(agent);
+  if (view.primary !== view.self.name) return [];
+  const driftOn = async (node: string) =>
+    (await freshFindings(agent, node))
+      .filter(({ check }) => check === "drift")
+      .map((finding) => ({ ...finding, blocks: [], problem: `on node "${node}", ${finding.problem}` }));
+  return (
+    await Promise.all(view.members.filter(({ role }) => role === "standby").map(({ name }) => driftOn(name)))
+  ).flat();
 }

@@ -2,16 +2,16 @@
 
 import { examine, withFindings } from "../../agent/commands/examination.js";
 import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
-import { type Finding, skipped } from "../../control/api/findings.js";
 import { describeOutlook, failoverOutlook } from "../../control/api/outlook.js";
-import { siteLosses } from "../../control/failover/sites/site-loss.js";
+import { siteLosses } from "../../control/api/site-loss.js";
 import { promotionOutlook } from "../../control/standby/outlook.js";
-import type { MemberView } from "../../control/types.js";
+import { type Finding, skipped } from "../../control/values/findings.js";
+import type { MemberView } from "../../control/view/node-view.js";
 import { parseFindings } from "../../transport/schemas.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { isUnknownCommand } from "../client/preflight.js";
 import { CliError, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
-import { isUnknownCommand } from "../manage/preflight.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 

@@ -1,9 +1,10 @@
 /** `pg_replica events`: streams the cluster's history for other programs, one event per line. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { historyRow } from "../../agent/api/history-row.js";
+import { historyRow } from "../../agent/commands/history-row.js";
 import { describeError } from "../../control/errors.js";
-import type { HistoryEntry, NodeView } from "../../control/types.js";
+import type { HistoryEntry } from "../../control/state/control-state.js";
+import type { NodeView } from "../../control/view/node-view.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { printable } from "../output/formats.js";

@@ -1,16 +1,18 @@
 /** `pg_replica explain`: describes the cluster's state and why it did or did not fail over. */
-import { describeFinding, isProblem } from "../../control/api/findings.js";
+
 import { failoverOutlook } from "../../control/api/outlook.js";
-import { describeUpstream, healthyPrimary, standbyLeaderOf } from "../../control/api/progress.js";
 import { wayOutOfCommitWait, wayOutOfOutage } from "../../control/api/way-out.js";
-import type { HistoryEntry, MemberView, NodeView } from "../../control/types.js";
+import type { HistoryEntry } from "../../control/state/control-state.js";
+import { describeFinding, isProblem } from "../../control/values/findings.js";
+import type { MemberView, NodeView } from "../../control/view/node-view.js";
+import { describeUpstream, healthyPrimary, standbyLeaderOf } from "../../control/view/progress.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { tokenText } from "../cluster-output.js";
 import { slotsLeftBehind } from "../manage/failover.js";
-import { tokenText } from "../output/cluster-output.js";
+import { describeClosedNodes, findClosedNodes, findFailedNodes } from "../node/hba-check.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 import { recheck } from "./doctor.js";
-import { describeClosedNodes, findClosedNodes, findFailedNodes } from "./hba-check.js";
 
 export interface Finding {
   readonly about: string;

@@ -4,9 +4,9 @@
  */
 import { isSensitive } from "../../control/config/secrets.js";
 import { formatConninfo, parseConninfo } from "../../postgres/client/conninfo.js";
-import { directiveOfLine, quoteSetting, toRaw } from "../../postgres/config/parser.js";
 import { disabledPrefix, keptSuffix } from "../../postgres/config/rejected-lines.js";
 import { isInclude } from "../../postgres/config/tree.js";
+import { directiveOfLine, quoteSetting, toRaw } from "../../postgres/formats/config-file.js";
 import { removed } from "./redact.js";
 
 const publicConnectionOptions =

@@ -5,7 +5,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { getSystemErrorMap } from "node:util";
-import { runProgram } from "../../postgres/checks/system.js";
+import { runProgram } from "../../postgres/os/system.js";
 import { maxLargeFileBytes, readBytes } from "../../storage/limited-read.js";
 import { removed } from "./redact.js";
 

@@ -1,8 +1,8 @@
 /** `list`, `topology`, `watch`, `history`. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { showCluster, showHistory } from "../cluster-output.js";
 import { errorLines } from "../errors.js";
-import { showCluster, showHistory } from "../output/cluster-output.js";
 import { parseFormat } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 

@@ -1,7 +1,10 @@
 /** The commands `switchover`, `failover`, `pause` and `resume`. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import type { ArgsOf, CommandName } from "../../agent/commands/table.js";
+import { describeUnfinishedSwitchover, switchoverTimeline } from "../../control/api/switchover-timeline.js";
+import { describeError } from "../../control/errors.js";
+import type { ForeignSlot } from "../../control/peers/gossip.js";
+import type { NodeView } from "../../control/view/node-view.js";
 import {
   cancellation,
   cancellationHint,
@@ -11,18 +14,18 @@ import {
   lastIndex,
   timelineAfter,
   whyNotPromoted,
-} from "../../control/api/progress.js";
-import { describeUnfinishedSwitchover, switchoverTimeline } from "../../control/api/switchover-timeline.js";
-import { describeError } from "../../control/errors.js";
-import type { ForeignSlot, MemberView, NodeView } from "../../control/types.js";
-import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
+} from "../../control/view/progress.js";
+import { type AgentClient, memberNamed, readInformedView, readView } from "../client/agent-client.js";
+import { dryRun } from "../client/preflight.js";
+import { propose } from "../client/propose.js";
+import { tokenText } from "../cluster-output.js";
 import { CliError, exitCodes } from "../errors.js";
-import { tokenText } from "../output/cluster-output.js";
 import { switchoverProgress } from "../output/switchover-progress.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { moveStandbyLeader } from "../standby/role.js";
-import { dryRun } from "./preflight.js";
 import { warnOfUnloggedData } from "./unlogged.js";
+
+const pollMs = 100;
 
 export interface FailoverOptions extends ChangeOptions {
   readonly kind: "switchover" | "failover";
@@ -32,7 +35,6 @@ export interface FailoverOptions extends ChangeOptions {
   readonly deadlineMs: number;
 }
 
-const pollMs = 100;
 const pauseDeadlineMs = 10_000;
 
 export async function runFailover(agent: AgentClient, options: FailoverOptions, terminal: Terminal): Promise<void> {
@@ -87,47 +89,6 @@ export function slotsLeftBehind(view: NodeView, candidate: string | null): strin
 
 function isRequest(entry: NodeView["history"][number], before: NodeView): boolean {
   return entry.index > lastIndex(before) && (entry.kind === "handover" || entry.kind === "begin");
-}
-
-export interface Patience {
-  readonly deadlineMs: number;
-  readonly terminal: Terminal;
-  readonly isDone: () => Promise<boolean>;
-}
-
-/** Errors after which the outcome is unknown: the leader changed, or the request itself stopped the agent. */
-const lostCodes: ReadonlySet<string> = new Set(["lost", "no-leader", "no-answer"]);
-
-/** Repeats a request whose outcome is unknown, unless `isDone` shows that it took effect. */
-export async function propose<N extends CommandName>(
-  agent: AgentClient,
-  command: N,
-  args: ArgsOf<N>,
-  { deadlineMs, terminal, isDone }: Patience,
-): Promise<unknown> {
-  let isRepeated = false;
-  for (const untilMs = performance.now() + deadlineMs; ; await sleep(pollMs)) {
-    try {
-      return await agent.call(command, args);
-    } catch (error) {
-      const code = error instanceof CliError ? error.code : "";
-      const lost = lostCodes.has(code) || (isRepeated && code === "no-agent");
-      // If the agent is unreachable, the next attempt reports that.
-      if ((lost || isRepeated) && (await isDone().catch(() => false))) return "it is under way";
-      if (!lost || performance.now() >= untilMs) throw error;
-      if (!isRepeated)
-        terminal.note(`${describeError(error)}; trying again for up to ${Math.round(deadlineMs / 1000)} s`);
-      isRepeated = true;
-    }
-  }
-}
-
-/** Returns the newest member of that name; a node gets a new entry when its disk is replaced. @throws CliError */
-export function memberNamed(view: NodeView, node: string): MemberView {
-  const member = view.members.findLast(({ name }) => name === node);
-  if (member !== undefined) return member;
-  const names = view.members.map(({ name }) => name).join(", ");
-  throw new CliError("unknown-node", `there is no node "${node}"`, `The nodes are: ${names}.`);
 }
 
 export function checkRequest(view: NodeView, options: Pick<FailoverOptions, "kind" | "candidate">): void {

@@ -4,14 +4,15 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { decodeCommand, decodeState, encodeState } from "../../control/consensus/codec.js";
-import { applyCommand, emptyControlState } from "../../control/consensus/state.js";
+import { applyCommand } from "../../control/consensus/state.js";
 import { isOutdated } from "../../control/generation/rules.js";
 import { forceQuorum } from "../../control/membership/force-quorum.js";
-import type { ControlState } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import { emptyControlState } from "../../control/state/control-state.js";
 import { parseToken } from "../../control/values/token.js";
 import { lastConfigFile, readStateDirectory } from "../../postgres/config/settings.js";
-import { serversIn } from "../../postgres/prepare/processes.js";
-import { readControlFile } from "../../postgres/server/control-file.js";
+import { readControlFile } from "../../postgres/formats/control-file.js";
+import { serversIn } from "../../postgres/os/processes.js";
 import type { Configuration, PersistentState, Snapshot } from "../../raft/types.js";
 import {
   finishRefounding,

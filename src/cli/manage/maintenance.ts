@@ -1,10 +1,9 @@
 /** `maintenance`: takes a node out of service or returns it. */
 import { maintenanceRisks } from "../../control/membership/maintenance.js";
-import { type AgentClient, readInformedView } from "../client/agent-client.js";
+import { type AgentClient, memberNamed, readInformedView } from "../client/agent-client.js";
+import { dryRun } from "../client/preflight.js";
 import { CliError } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
-import { memberNamed } from "./failover.js";
-import { dryRun } from "./preflight.js";
 
 export async function runMaintenance(
   agent: AgentClient,

@@ -1,17 +1,13 @@
 /** `reload` and `reinit`. */
 
 import { describeError } from "../../control/errors.js";
-import {
-  cloneSourceHint,
-  describeCloneSource,
-  whyNotCloneSource,
-} from "../../control/failover/lineage/clone-source.js";
 import { hasRepository } from "../../control/features.js";
-import type { MemberView, NodeView } from "../../control/types.js";
+import { cloneSourceHint, describeCloneSource, whyNotCloneSource } from "../../control/server/clone-source.js";
+import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { type AgentClient, readInformedView } from "../client/agent-client.js";
+import { dryRun } from "../client/preflight.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
-import { dryRun } from "./preflight.js";
 import { startTime, waitForRestart } from "./restart.js";
 import { serverNamed } from "./restart-plan.js";
 

@@ -1,14 +1,15 @@
 /** `remove`: removes a node from the cluster permanently. */
 
-import { healthyPrimary } from "../../control/api/progress.js";
-import type { MemberView, NodeView } from "../../control/types.js";
-import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
+import type { MemberView, NodeView } from "../../control/view/node-view.js";
+import { healthyPrimary } from "../../control/view/progress.js";
+import { type AgentClient, memberNamed, readInformedView, readView } from "../client/agent-client.js";
+import { dryRun } from "../client/preflight.js";
+import { propose } from "../client/propose.js";
 import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
-import { memberNamed, propose, runFailover } from "./failover.js";
-import { dryRun } from "./preflight.js";
+import { runFailover } from "./failover.js";
 
 export interface RemoveOptions extends ChangeOptions {
   /** Allows removing the primary, after a switchover. */

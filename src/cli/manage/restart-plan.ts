@@ -6,12 +6,13 @@ import {
   type PendingByNode,
   type RestartOrder,
 } from "../../agent/operations/rolling-restart/plan.js";
-import { whyNotPromoted } from "../../control/api/progress.js";
-import type { DrainOptions, MemberView, NodeView } from "../../control/types.js";
+import type { DrainOptions } from "../../control/state/planned.js";
+import type { MemberView, NodeView } from "../../control/view/node-view.js";
+import { whyNotPromoted } from "../../control/view/progress.js";
+import { memberNamed } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { rethrowForCli } from "../operations/errors.js";
 import type { ChangeOptions } from "../output/terminal.js";
-import { memberNamed } from "./failover.js";
 
 export interface RestartOptions extends ChangeOptions, OrderOptions {
   /** Null for a rolling restart. */

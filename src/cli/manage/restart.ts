@@ -8,16 +8,17 @@ import {
   restartReport,
   serversInService,
 } from "../../agent/operations/rolling-restart/servers.js";
-import type { NodeView, RestartRequest } from "../../control/types.js";
-import type { PendingRestart } from "../../postgres/types.js";
+import type { RestartRequest } from "../../control/state/planned.js";
+import type { NodeView } from "../../control/view/node-view.js";
+import type { PendingRestart } from "../../postgres/observation.js";
 import { type AgentClient, readInformedView } from "../client/agent-client.js";
+import { isUnknownCommand, preflight } from "../client/preflight.js";
 import { CliError } from "../errors.js";
 import { rethrowForCli } from "../operations/errors.js";
 import { printReport } from "../operations/progress.js";
 import { localContext, runOperation } from "../operations/run.js";
 import { isAgreed, type Terminal } from "../output/terminal.js";
 import { warnOfSlots } from "./failover.js";
-import { isUnknownCommand, preflight } from "./preflight.js";
 import { planRestart, type RestartOptions } from "./restart-plan.js";
 import { warnOfUnloggedData } from "./unlogged.js";
 

@@ -1,10 +1,10 @@
 /** `switchover --scheduled`, and `flush`, which cancels scheduled operations. */
 
-import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
+import { type AgentClient, memberNamed, readInformedView, readView } from "../client/agent-client.js";
+import { dryRun } from "../client/preflight.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
-import { checkRequest, memberNamed } from "./failover.js";
-import { dryRun } from "./preflight.js";
+import { checkRequest } from "./failover.js";
 import { warnOfUnloggedData } from "./unlogged.js";
 
 export interface ScheduleOptions extends ChangeOptions {

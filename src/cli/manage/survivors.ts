@@ -2,11 +2,13 @@
 import { resolve } from "node:path";
 import { splitAddress } from "../../control/api/view.js";
 import { isCompeting, mayLackAcknowledged } from "../../control/membership/force-quorum.js";
-import { majorityOf, nodeName } from "../../control/membership/members.js";
-import type { ControlState, Member, NodeView } from "../../control/types.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { Member } from "../../control/state/member.js";
+import { majorityOf, nodeName } from "../../control/state/queries.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import type { NodeView } from "../../control/view/node-view.js";
 import { type Configured, readOwnSetting } from "../../postgres/config/settings.js";
-import type { ControlFileDetails } from "../../postgres/server/control-file.js";
+import type { ControlFileDetails } from "../../postgres/formats/control-file.js";
 import type { NodeId } from "../../raft/types.js";
 import { errorCode } from "../../storage/errors.js";
 import { guestRequest } from "../../transport/index.js";

@@ -8,9 +8,7 @@ import { rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { hidden, isSensitive } from "../../control/config/secrets.js";
 import { describeError } from "../../control/errors.js";
-import { commandLineSettings, parseList, readStartSettings } from "../../postgres/checks/settings.js";
 import { describeConninfo } from "../../postgres/client/conninfo.js";
-import { readRawFile } from "../../postgres/config/parser.js";
 import {
   type Configured,
   checkedSettings,
@@ -24,9 +22,11 @@ import {
   writeNodeConfiguration,
 } from "../../postgres/config/settings.js";
 import { lowLimits } from "../../postgres/config/standby-limits.js";
+import { commandLineSettings, parseList, readStartSettings } from "../../postgres/config/start-settings.js";
+import { readRawFile } from "../../postgres/formats/config-file.js";
+import { readControlFile } from "../../postgres/formats/control-file.js";
+import { serversIn } from "../../postgres/os/processes.js";
 import { lostWithState } from "../../postgres/prepare/consent.js";
-import { serversIn } from "../../postgres/prepare/processes.js";
-import { readControlFile } from "../../postgres/server/control-file.js";
 import { noteAdoption } from "../../postgres/server/primary-start.js";
 import { runSingleUserRecovery, runTool } from "../../postgres/server/tools.js";
 import { readFileIfThere } from "../../storage/durable-file.js";

@@ -1,9 +1,9 @@
 /** Checks that an existing database can become the first primary of a new cluster. Shared by `init` and `setup`. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { parseBoolean, parseList } from "../../postgres/checks/settings.js";
 import { type Configured, readOwnSetting } from "../../postgres/config/settings.js";
-import { readControlFile } from "../../postgres/server/control-file.js";
+import { parseBoolean, parseList } from "../../postgres/config/start-settings.js";
+import { readControlFile } from "../../postgres/formats/control-file.js";
 import { CliError } from "../errors.js";
 
 export const restoreHint =

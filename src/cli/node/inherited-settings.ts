@@ -1,7 +1,7 @@
 /** Keeps a new node's defaults from overriding what the operator configured on the primary. */
 import { join } from "node:path";
-import { readStartSettings } from "../../postgres/checks/settings.js";
 import { withOwnLibrary, writeIncludedSettings } from "../../postgres/config/settings.js";
+import { readStartSettings } from "../../postgres/config/start-settings.js";
 import type { Terminal } from "../output/terminal.js";
 import { type NodeFlags, nodeSettings } from "./node-options.js";
 

@@ -3,8 +3,6 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { initCluster } from "../../postgres/bootstrap/init.js";
-import { parseBoolean } from "../../postgres/checks/settings.js";
-import { editRawFile } from "../../postgres/config/parser.js";
 import {
   ensureHbaLines,
   lastConfigFile,
@@ -12,12 +10,13 @@ import {
   writeNodeConfiguration,
 } from "../../postgres/config/settings.js";
 import { lowLimits } from "../../postgres/config/standby-limits.js";
+import { parseBoolean } from "../../postgres/config/start-settings.js";
+import { editRawFile } from "../../postgres/formats/config-file.js";
 import { runSingleUserRecovery } from "../../postgres/server/tools.js";
 import { type CliCredentials, checkPasswordFile, readCredentials } from "../client/credentials.js";
 import { CliError } from "../errors.js";
 import { shellCommand } from "../output/shell.js";
 import type { Terminal } from "../output/terminal.js";
-import { asksForStandbyCluster, initStandbyCluster, type StandbyInitFlags } from "../standby/init.js";
 import { findBindir } from "./bindir.js";
 import { describeSecret, makeSecret, withOwnSecret } from "./cluster-secret.js";
 import { describeChoices } from "./database-choices.js";
@@ -43,6 +42,7 @@ import {
   serverMajor,
 } from "./preconditions.js";
 import { makeReplicationRole, planReplicationRole } from "./replication-role.js";
+import { asksForStandbyCluster, initStandbyCluster, type StandbyInitFlags } from "./standby-init.js";
 
 export async function runInit(given: StandbyInitFlags, terminal: Terminal): Promise<void> {
   const flags = withOwnSecret(normalizeFlags(given));

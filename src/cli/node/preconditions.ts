@@ -2,13 +2,13 @@
 import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { parseInteger } from "../../postgres/checks/settings.js";
 import { checkListenAddresses, checkMemory, checkSocketDirectories } from "../../postgres/checks/startup.js";
-import { pathProblem } from "../../postgres/checks/system.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkServerSettings, withOwnLibrary } from "../../postgres/config/settings.js";
+import { parseInteger } from "../../postgres/config/start-settings.js";
 import { checkStartup } from "../../postgres/config/startup-check.js";
-import { readControlFile } from "../../postgres/server/control-file.js";
+import { readControlFile } from "../../postgres/formats/control-file.js";
+import { pathProblem } from "../../postgres/os/system.js";
 import { runTool } from "../../postgres/server/tools.js";
 import { CliError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";

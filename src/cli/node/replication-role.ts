@@ -1,9 +1,9 @@
 /** `init --replication-user`: creates the role, or grants an existing role the privileges that it lacks. */
 
 import { describeError } from "../../control/errors.js";
-import { replicationRoleSql } from "../../postgres/bootstrap/replication-role.js";
 import { withConnection } from "../../postgres/client/connection.js";
 import { databaseOf, findPassword, withParameters } from "../../postgres/client/conninfo.js";
+import { replicationRoleSql } from "../../postgres/client/replication-role.js";
 import type { Configured } from "../../postgres/config/settings.js";
 import { majorVersionOf } from "../../postgres/prepare/index.js";
 import { runSingleUserSql } from "../../postgres/server/tools.js";

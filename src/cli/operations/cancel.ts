@@ -1,8 +1,8 @@
 /** `operation cancel`. */
 import { describeStatus, isActive, operationName } from "../../control/operations/progress.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
-import { propose } from "../manage/failover.js";
-import { dryRun } from "../manage/preflight.js";
+import { dryRun } from "../client/preflight.js";
+import { propose } from "../client/propose.js";
 import { printable } from "../output/formats.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { follow } from "./follow.js";

@@ -1,6 +1,6 @@
 /** Gives the errors of operations their exit statuses. */
-import { OperationError } from "../../agent/operations/step.js";
-import type { Failure } from "../../control/operations/record.js";
+import { OperationError } from "../../agent/steps/step.js";
+import type { Failure } from "../../control/state/operations/record.js";
 import { refusalExitCode } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
 import { isActive } from "../../control/operations/progress.js";
-import type { Operation } from "../../control/operations/record.js";
+import type { Operation } from "../../control/state/operations/record.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { switchoverProgress } from "../output/switchover-progress.js";

@@ -6,8 +6,8 @@ import {
   isRetrying,
   operationName,
 } from "../../control/operations/progress.js";
-import type { Operation, StepReport } from "../../control/operations/record.js";
-import type { NodeView } from "../../control/types.js";
+import type { Operation, StepReport } from "../../control/state/operations/record.js";
+import type { NodeView } from "../../control/view/node-view.js";
 import { CliError, exitCodes } from "../errors.js";
 import { printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";

@@ -1,17 +1,17 @@
 /** Has the cluster run an operation, or runs its steps in this process if the cluster cannot. */
 import { userInfo } from "node:os";
 import { isDeepStrictEqual } from "node:util";
-import type { CommandName } from "../../agent/commands/table.js";
+import type { CommandName } from "../../agent/api/table.js";
 import { advance } from "../../agent/operations/advance.js";
-import type { StepContext } from "../../agent/operations/step.js";
 import { systemClock } from "../../agent/process/system-clock.js";
-import { definitionOf } from "../../control/operations/kinds.js";
+import type { StepContext } from "../../agent/steps/step.js";
 import { afterStepCommand, isActive, newOperation, nextOperationId } from "../../control/operations/progress.js";
-import type { Operation, Plan } from "../../control/operations/record.js";
-import type { NodeView } from "../../control/types.js";
+import { definitionOf } from "../../control/state/operations/kinds.js";
+import type { Operation, Plan } from "../../control/state/operations/record.js";
+import type { NodeView } from "../../control/view/node-view.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
+import { propose } from "../client/propose.js";
 import { CliError } from "../errors.js";
-import { propose } from "../manage/failover.js";
 import { switchoverProgress } from "../output/switchover-progress.js";
 import type { Terminal } from "../output/terminal.js";
 import { follow } from "./follow.js";

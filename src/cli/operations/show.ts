@@ -1,7 +1,7 @@
 /** `operation list` and `operation show`. */
 import { isActive } from "../../control/operations/progress.js";
-import type { Operation } from "../../control/operations/record.js";
-import type { NodeView } from "../../control/types.js";
+import type { Operation } from "../../control/state/operations/record.js";
+import type { NodeView } from "../../control/view/node-view.js";
 import { type OperationBody, operationBody } from "../../http/operation-body.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { CliError } from "../errors.js";

@@ -1,4 +1,4 @@
-import type { NodeView } from "../../control/types.js";
+import type { NodeView } from "../../control/view/node-view.js";
 import type { Terminal } from "./terminal.js";
 
 const everyMs = 1000;

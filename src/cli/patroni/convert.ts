@@ -1,8 +1,8 @@
 /** Converts Patroni's dynamic and local configuration to a cluster configuration, following Patroni's precedence. */
 import { isDeepStrictEqual } from "node:util";
-import type { ConfigDocument } from "../../control/config/document.js";
 import { ConfigError, parseDocument } from "../../control/config/input.js";
 import { parseBoolean } from "../../control/config/parameters.js";
+import type { ConfigDocument } from "../../control/state/config.js";
 import { parseBytes, parseDurationMs } from "../../control/values/quantity.js";
 import { CliError } from "../errors.js";
 import { adoptionOptions, type PatroniNode } from "./node-options.js";

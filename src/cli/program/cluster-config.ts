@@ -3,9 +3,9 @@ import type { Command } from "commander";
 import type { ChangeRequest } from "../../agent/config/messages.js";
 import type { Admission } from "../../control/config/allow.js";
 import type { ConfigChangeFlags } from "../config/change.js";
+import { type TargetFlags, withChange, withFormat, withTarget } from "../options/options.js";
+import { wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
-import { type TargetFlags, withChange, withFormat, withTarget } from "./options.js";
-import { wholeNumber } from "./values.js";
 
 type NodeFlags = ConfigChangeFlags & { readonly node?: string };
 

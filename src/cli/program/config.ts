@@ -1,9 +1,9 @@
 /** The `config` command and its subcommands. */
 import type { Command } from "commander";
 import type { ConfigFlags } from "../inspect/config-check.js";
+import { configFileOption, withDataDirectory, withFormat } from "../options/options.js";
 import type { Terminal } from "../output/terminal.js";
 import { addClusterConfigCommands } from "./cluster-config.js";
-import { configFileOption, withDataDirectory, withFormat } from "./options.js";
 
 export function addConfigCommands(program: Command, terminal: Terminal): void {
   const config = program.command("config").description("inspect and change the configuration");

@@ -1,9 +1,9 @@
 /** Commands that move the primary role or control automatic failover. */
 import { type Command, Option } from "commander";
+import { drainingAgentOf, withDrain } from "../options/drain.js";
+import { agentOf, type ChangeFlags, changeOf, type TimedFlags, withChange, withTarget } from "../options/options.js";
+import { seconds } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
-import { drainingAgentOf, withDrain } from "./drain.js";
-import { agentOf, type ChangeFlags, changeOf, type TimedFlags, withChange, withTarget } from "./options.js";
-import { seconds } from "./values.js";
 
 interface FailoverFlags extends TimedFlags {
   readonly candidate?: string;

@@ -2,10 +2,10 @@
 import type { Command } from "commander";
 import type { TargetOptions } from "../client/agent-client.js";
 import type { DoctorFlags } from "../inspect/doctor.js";
+import { agentOf, type TargetFlags, withFormat, withTarget } from "../options/options.js";
+import { keyword, keywordOption, seconds, wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
 import type { UriOptions } from "../routing/uri.js";
-import { agentOf, type TargetFlags, withFormat, withTarget } from "./options.js";
-import { keyword, keywordOption, seconds, wholeNumber } from "./values.js";
 
 export function addInspectCommands(program: Command, terminal: Terminal): void {
   addShowCommands(program, terminal);

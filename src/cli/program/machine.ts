@@ -9,11 +9,11 @@ import { cliFeatures } from "../features.js";
 import { withInitdbOptions } from "../node/initdb-options.js";
 import { setting } from "../node/node-options.js";
 import { nodeId, siteName } from "../node/peers.js";
+import { agentOf, type TargetFlags, withChange, withFormat, withTarget } from "../options/options.js";
+import { absolutePath } from "../options/paths.js";
+import { copyRate, seconds, wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
 import type { SetupFlags } from "../setup/flags.js";
-import { agentOf, type TargetFlags, withChange, withFormat, withTarget } from "./options.js";
-import { absolutePath } from "./paths.js";
-import { copyRate, seconds, wholeNumber } from "./values.js";
 
 export function addMachineCommands(program: Command, terminal: Terminal): void {
   addSetup(program, terminal);

@@ -2,8 +2,7 @@
 
 import { Argument, type Command } from "commander";
 import { CliError } from "../errors.js";
-import type { Terminal } from "../output/terminal.js";
-import { type DrainFlags, drainingAgentOf, drainOf, withDrain } from "./drain.js";
+import { type DrainFlags, drainingAgentOf, drainOf, withDrain } from "../options/drain.js";
 import {
   agentOf,
   type ChangeFlags,
@@ -12,8 +11,9 @@ import {
   type TimedFlags,
   withChange,
   withTarget,
-} from "./options.js";
-import { seconds } from "./values.js";
+} from "../options/options.js";
+import { seconds } from "../options/values.js";
+import type { Terminal } from "../output/terminal.js";
 
 interface ReinitFlags extends TimedFlags {
   readonly wait?: boolean;

@@ -1,9 +1,9 @@
 /** The subcommands of `operation`. */
 import type { Command } from "commander";
 import type { ShowFlags } from "../operations/show.js";
+import { agentOf, type ChangeFlags, changeOf, withChange, withFormat, withTarget } from "../options/options.js";
+import { wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
-import { agentOf, type ChangeFlags, changeOf, withChange, withFormat, withTarget } from "./options.js";
-import { wholeNumber } from "./values.js";
 
 const operationId = wholeNumber(1, 2 ** 31);
 

@@ -1,10 +1,10 @@
 /** Commands that configure proxies for the cluster. */
 import type { Command } from "commander";
 import type { TargetOptions } from "../client/agent-client.js";
+import { withTarget } from "../options/options.js";
+import { wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
 import type { HaproxyOptions } from "../routing/haproxy.js";
-import { withTarget } from "./options.js";
-import { wholeNumber } from "./values.js";
 
 export function addRoutingCommands(program: Command, terminal: Terminal): void {
   withTarget(program.command("haproxy").description("print an HAProxy configuration for this cluster"))

@@ -5,11 +5,11 @@ import { exitCodes } from "../errors.js";
 import type { ConfirmMoveFlags } from "../manage/confirm-move.js";
 import type { ForceQuorumFlags } from "../manage/force-quorum.js";
 import { nodeId, normalizePeers, siteName } from "../node/peers.js";
+import { configFileOption, type PrepareFlags, withChange, withDataDirectory } from "../options/options.js";
+import { bytes, copyRate, isEnabledInEnvironment, keyword, milliseconds, wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
 import { ownProgram } from "../run.js";
 import type { WitnessFlags } from "../service/witness.js";
-import { configFileOption, type PrepareFlags, withChange, withDataDirectory } from "./options.js";
-import { bytes, copyRate, isEnabledInEnvironment, keyword, milliseconds, wholeNumber } from "./values.js";
 
 export function addServiceCommands(program: Command, terminal: Terminal): void {
   withDataDirectory(

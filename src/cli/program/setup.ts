@@ -7,11 +7,11 @@ import { withInitdbOptions } from "../node/initdb-options.js";
 import type { JoinFlags } from "../node/join.js";
 import { addNodeOptions, authMethod, type NodeFlags } from "../node/node-options.js";
 import { nodeId } from "../node/peers.js";
+import { withDataDirectory } from "../options/options.js";
+import { copyRate, seconds, wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
-import { withDataDirectory } from "./options.js";
 import { superviseNode } from "./service.js";
 import { withUpstream } from "./standby.js";
-import { copyRate, seconds, wholeNumber } from "./values.js";
 
 export function addSetupCommands(program: Command, terminal: Terminal): void {
   const init = program.command("init").description("create a cluster from an empty directory or an existing primary");

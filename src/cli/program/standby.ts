@@ -1,10 +1,10 @@
 /** Commands for standby clusters. */
 import { type Command, Option } from "commander";
+import { withDrain } from "../options/drain.js";
+import { agentOf, withChange, withFormat, withTarget } from "../options/options.js";
+import { seconds } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
 import type { RoleFlags } from "../standby/flags.js";
-import { withDrain } from "./drain.js";
-import { agentOf, withChange, withFormat, withTarget } from "./options.js";
-import { seconds } from "./values.js";
 
 export function withUpstream(command: Command): Command {
   return command

@@ -2,9 +2,9 @@
 import type { Command } from "commander";
 import type { DemoFlags } from "../demo/demo.js";
 import type { ReportFlags } from "../inspect/report.js";
+import { configFileOption, withDataDirectory } from "../options/options.js";
+import { collect } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
-import { configFileOption, withDataDirectory } from "./options.js";
-import { collect } from "./values.js";
 
 export function addToolCommands(program: Command, terminal: Terminal): void {
   program
@@ -27,7 +27,7 @@ export function addToolCommands(program: Command, terminal: Terminal): void {
     .description("print a completion script for bash, zsh or fish")
     .addHelpText("after", "\nExample: source <(pg_replica completion bash)")
     .action(async (shell: string) => {
-      const { completionScript } = await import("../output/completion.js");
+      const { completionScript } = await import("./completion.js");
       terminal.print(completionScript(program, shell));
     });
 }

@@ -1,7 +1,7 @@
 /** `pg_replica uri`: a connection string that lists every data node and selects the primary. */
 
 import { bracketed } from "../../control/api/view.js";
-import type { NodeView } from "../../control/types.js";
+import type { NodeView } from "../../control/view/node-view.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";

@@ -5,7 +5,7 @@ import { endOrphans } from "../../postgres/prepare/orphans.js";
 import { isHeld } from "../../postgres/prepare/state.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { discardStartTicket } from "../../postgres/server/primary-start.js";
-import { holdFile } from "../../postgres/types.js";
+import { holdFile } from "../../postgres/start-orders.js";
 import { CliError, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { VoteOnlyAgent } from "./vote-only.js";

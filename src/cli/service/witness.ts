@@ -1,8 +1,8 @@
 /** `witness`: a voter without data and without PostgreSQL, for two data nodes. */
 
 import { resolve } from "node:path";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { defaultLagBytes } from "../../control/failover/lag.js";
-import type { AgentConfig } from "../../control/types.js";
 import { CliError } from "../errors.js";
 import { parsePeers } from "../node/peers.js";
 

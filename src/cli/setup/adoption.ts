@@ -8,8 +8,8 @@ import {
   lastConfigFile,
   readOwnSetting,
 } from "../../postgres/config/settings.js";
+import { readControlFile } from "../../postgres/formats/control-file.js";
 import { majorVersionOf } from "../../postgres/prepare/index.js";
-import { readControlFile } from "../../postgres/server/control-file.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError } from "../errors.js";
 import { requirePromotable, restoreHint } from "../node/first-node.js";

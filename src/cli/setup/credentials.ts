@@ -2,10 +2,10 @@
 import { createHmac, randomBytes } from "node:crypto";
 import { join } from "node:path";
 import * as v from "valibot";
-import { type Applicant, type Grant, grantSchema } from "../../agent/commands/provisioning-messages.js";
 import { credentialFiles as files, rotationFiles } from "../../agent/process/provisioning/files.js";
+import { type Applicant, type Grant, grantSchema } from "../../agent/requests/provisioning-messages.js";
+import { readControlFile } from "../../postgres/formats/control-file.js";
 import { readSavedNode } from "../../postgres/prepare/saved-node.js";
-import { readControlFile } from "../../postgres/server/control-file.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { readMeta } from "../../storage/index.js";
 import { requestEnrollment } from "../../transport/enrollment.js";

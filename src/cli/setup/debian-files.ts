@@ -9,8 +9,8 @@ import {
   refreshListing,
   refusalStart,
 } from "../../postgres/config/debian-listing.js";
-import { appendLines, changeSettingsFile, editRawFile } from "../../postgres/config/parser.js";
-import { isThere } from "../../postgres/prepare/entries.js";
+import { isThere } from "../../postgres/directory/entries.js";
+import { appendLines, changeSettingsFile, editRawFile } from "../../postgres/formats/config-file.js";
 import { majorVersionOf } from "../../postgres/prepare/index.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import type { Terminal } from "../output/terminal.js";

@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
-import { localSocketPath } from "../../agent/api/local-socket.js";
+import { localSocketPath } from "../../agent/process/local-socket.js";
 import { credentialFiles } from "../../agent/process/provisioning/files.js";
 import { activeConfigFile } from "../../postgres/config/active-file.js";
 import { readFileIfThere } from "../../storage/durable-file.js";

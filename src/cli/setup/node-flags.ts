@@ -1,7 +1,7 @@
 /** Translates a plan into the options of `init` and `join`, and into pg_hba.conf entries. */
 
-import type { ClusterFacts } from "../../agent/commands/provisioning-messages.js";
 import { credentialFiles as files } from "../../agent/process/provisioning/files.js";
+import type { ClusterFacts } from "../../agent/requests/provisioning-messages.js";
 import { bracketed } from "../../control/api/view.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
 import { activeConfigFile } from "../../postgres/config/active-file.js";

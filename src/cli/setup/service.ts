@@ -3,8 +3,8 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, existsSync, fchownSync, openSync, writeFileSync } from "node:fs";
-import type { ClusterFacts } from "../../agent/commands/provisioning-messages.js";
 import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import type { ClusterFacts } from "../../agent/requests/provisioning-messages.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { isLocked } from "../../storage/index.js";

@@ -3,11 +3,11 @@
 import { once } from "node:events";
 import { existsSync, mkdirSync } from "node:fs";
 import { createServer } from "node:net";
-import { localSocketPath } from "../../agent/api/local-socket.js";
+import { localSocketPath } from "../../agent/process/local-socket.js";
 import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
 import { isAgentAlive } from "../../control/api/outlook.js";
-import { healthyPrimary } from "../../control/api/progress.js";
 import { joinTokenId } from "../../control/membership/join-tokens.js";
+import { healthyPrimary } from "../../control/view/progress.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";

@@ -2,9 +2,9 @@
 
 import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
 import { describeSetting } from "../../control/config/secrets.js";
-import type { NodeView } from "../../control/types.js";
-import { memoryLimit } from "../../postgres/checks/memory-limit.js";
+import type { NodeView } from "../../control/view/node-view.js";
 import { sizeMemory } from "../../postgres/config/memory-sizing.js";
+import { memoryLimit } from "../../postgres/os/memory.js";
 import { describeChoices } from "../node/database-choices.js";
 import { clientUri } from "../routing/uri.js";
 import { describeChangedSettings } from "./adoption.js";

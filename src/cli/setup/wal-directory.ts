@@ -2,7 +2,7 @@
 import { existsSync, lstatSync, mkdirSync, readdirSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { copyFile, open } from "node:fs/promises";
 import { join } from "node:path";
-import { isThere } from "../../postgres/prepare/entries.js";
+import { isThere } from "../../postgres/directory/entries.js";
 import { fsyncDirectory } from "../../storage/durable-file.js";
 import { CliError } from "../errors.js";
 

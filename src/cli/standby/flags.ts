@@ -1,6 +1,6 @@
 /** The options of the commands for standby clusters. */
-import type { DrainFlags } from "../program/drain.js";
-import type { TimedFlags } from "../program/options.js";
+import type { DrainFlags } from "../options/drain.js";
+import type { TimedFlags } from "../options/options.js";
 
 export interface UpstreamFlags {
   readonly upstream?: string;

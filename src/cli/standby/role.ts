@@ -1,14 +1,14 @@
 /** `demote-cluster`, `promote-cluster` and `set-upstream`, and a change of the standby leader. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import type { ArgsOf } from "../../agent/commands/table.js";
-import type { RoleChange } from "../../agent/standby/commands.js";
-import { cancellation, describeUpstream, hasNewPrimary, standbyLeaderOf } from "../../control/api/progress.js";
-import type { NodeView } from "../../control/types.js";
+import type { ArgsOf } from "../../agent/api/table.js";
+import type { RoleChange } from "../../agent/commands/standby.js";
 import { tokensEqual } from "../../control/values/token.js";
+import type { NodeView } from "../../control/view/node-view.js";
+import { cancellation, describeUpstream, hasNewPrimary, standbyLeaderOf } from "../../control/view/progress.js";
 import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
+import { tokenText } from "../cluster-output.js";
 import { CliError, exitCodes } from "../errors.js";
-import { tokenText } from "../output/cluster-output.js";
 import { type Cell, formatted, parseFormat } from "../output/formats.js";
 import { type ChangeOptions, confirm, isAgreed, type Terminal } from "../output/terminal.js";
 import type { RoleFlags } from "./flags.js";

@@ -1,12 +1,12 @@
 /** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
 
-import { policyProblems } from "../failover/sites/refusal.js";
+import { policyProblems } from "../config/policy-problems.js";
 import { stateFeatures } from "../features.js";
 import { operationFindings } from "../operations/view.js";
-import type { MemberView, NodeView } from "../types.js";
-import { bySeverity, type Finding, skipped, warning } from "./findings.js";
+import { bySeverity, type Finding, skipped, warning } from "../values/findings.js";
+import type { MemberView, NodeView } from "../view/node-view.js";
+import { leadingMember } from "../view/progress.js";
 import { failoverOutlook, isAgentAlive } from "./outlook.js";
-import { leadingMember } from "./progress.js";
 import { wayOutOfCommitWait, wayOutOfOutage, wayOutOfStoppedServer } from "./way-out.js";
 
 /** The public form of a finding, as `doctor`, `pg_replica.readiness()` and the page show it. */

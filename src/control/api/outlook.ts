@@ -3,13 +3,14 @@
  * itself says who would be chosen. This adds what it cannot know: whether it could be held, and whether its choice could serve.
  */
 
-import { canSync } from "../failover/durability/rules.js";
-import { inOtherSites } from "../failover/sites/policy.js";
-import { majorityOf, memberById, whyNotElectable } from "../membership/members.js";
-import { areLinked, linkedGroups } from "../peers/linked-groups.js";
-import type { ControlState, MemberView, NodeView } from "../types.js";
-import { blockerOf, describeFinding } from "./findings.js";
-import { leadingMember } from "./progress.js";
+import { canSync } from "../durability/rules.js";
+import type { ControlState } from "../state/control-state.js";
+import { inOtherSites } from "../state/policy.js";
+import { majorityOf, memberById, whyNotElectable } from "../state/queries.js";
+import { blockerOf, describeFinding } from "../values/findings.js";
+import { areLinked, linkedGroups } from "../view/linked-groups.js";
+import type { MemberView, NodeView } from "../view/node-view.js";
+import { leadingMember } from "../view/progress.js";
 import { Rehearsal, type ViewWithFacts } from "./rehearsal.js";
 
 export type Outlook =

@@ -1,17 +1,21 @@
 /** Runs the election as if the primary's host had just been lost. No rule of the election is restated here. */
 
 import type { Millis, NodeId } from "../../raft/types.js";
-import { emptyControlState } from "../consensus/state.js";
+import { hasSet } from "../durability/rules.js";
 import type { LeaderInput } from "../failover/decisions.js";
-import { hasSet } from "../failover/durability/rules.js";
 import { type Election, elect } from "../failover/election.js";
 import type { Recruit } from "../failover/positions.js";
 import { stateFeatures } from "../features.js";
+import type { Gossip } from "../peers/gossip.js";
 import type { Heard, HeardGossip } from "../peers/heard.js";
-import type { ControlState, Gossip, Member, MemberView, NodeView, Report } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import { emptyControlState } from "../state/control-state.js";
+import type { Member } from "../state/member.js";
+import type { Report } from "../state/promotion.js";
+import type { Finding } from "../values/findings.js";
 import { formatLsn, parseLsn } from "../values/lsn.js";
-import type { Finding } from "./findings.js";
-import { healthyPrimary } from "./progress.js";
+import type { MemberView, NodeView } from "../view/node-view.js";
+import { healthyPrimary } from "../view/progress.js";
 
 /** What an election reads. It travels with the view as JSON, so it holds no secret. */
 export interface ElectionFacts {

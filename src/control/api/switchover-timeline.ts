@@ -1,5 +1,7 @@
 /** Tells the course of a switchover in an operator's words. The history keeps the protocol's own. */
-import type { HistoryEntry, NodeView } from "../types.js";
+
+import type { HistoryEntry } from "../state/control-state.js";
+import type { NodeView } from "../view/node-view.js";
 
 /** Steps that take no time of their own and call for no action. */
 const internalKinds: readonly string[] = ["grant", "marked", "beginSetChange", "settleSetChange"];

@@ -1,15 +1,19 @@
 /** Builds the member views from the committed members, the Raft status and the latest gossip. */
 
 import type { Millis, NodeId, Status } from "../../raft/types.js";
-import { getsNothing } from "../failover/durability/set-change.js";
-import { currentHolder } from "../membership/members.js";
+import { getsNothing } from "../failover/quorum/set-change.js";
+import { upstreamPosition } from "../failover/standby-leader.js";
+import type { CollationVersions, ConfigStatus, Gossip } from "../peers/gossip.js";
+import { differingLibraries } from "../peers/gossip.js";
 import { type Heard, type HeardGossip, writtenUnder } from "../peers/heard.js";
 import { lastingLagBytes } from "../peers/lasting-lag.js";
-import { differingLibraries } from "../server/collations.js";
-import { upstreamPosition } from "../standby/leader.js";
-import type { CollationVersions, ConfigStatus, ControlState, Gossip, Lsn, Member, MemberView } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import type { Member } from "../state/member.js";
+import { currentHolder } from "../state/queries.js";
+import { describeFinding, type Finding, isProblem, warning } from "../values/findings.js";
+import type { Lsn } from "../values/lsn.js";
 import { lsnDifference } from "../values/lsn.js";
-import { describeFinding, type Finding, isProblem, warning } from "./findings.js";
+import type { MemberView } from "../view/node-view.js";
 
 /** `gossip` includes this node's own. A node that has not been seen for a lease is shown as unreachable. */
 export function memberViews(state: ControlState, raft: Status | null, gossip: HeardGossip, now: Millis): MemberView[] {

@@ -1,8 +1,8 @@
 /** What an operator can do when the cluster cannot accept writes by itself. The remedies that lose nothing come first. */
 
-import type { MemberView, NodeView } from "../types.js";
+import type { MemberView, NodeView } from "../view/node-view.js";
+import { healthyPrimary, leadingMember, whyNotPromoted } from "../view/progress.js";
 import { isAgentAlive } from "./outlook.js";
-import { healthyPrimary, leadingMember, whyNotPromoted } from "./progress.js";
 
 /** Returns null if the cluster has a primary, is paused, or is not meant to have a primary. */
 export function wayOutOfOutage(view: NodeView): string | null {

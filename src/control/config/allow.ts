@@ -1,5 +1,5 @@
 /** `config allow`: adds the pg_hba.conf rule that admits an application's network. */
-import type { ConfigDocument } from "./document.js";
+import type { ConfigDocument } from "../state/config.js";
 import { ConfigError, patchDocument } from "./input.js";
 import { networkBits } from "./network.js";
 

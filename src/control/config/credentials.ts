@@ -1,5 +1,5 @@
 /** The parameters that say which credentials are accepted. Going back to an earlier configuration must not undo a revocation. */
-import type { ConfigDocument, ServerConfig } from "./document.js";
+import type { ConfigDocument, ServerConfig } from "../state/config.js";
 
 type Parameters = Readonly<Record<string, string>>;
 

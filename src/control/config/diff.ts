@@ -1,5 +1,5 @@
 /** The differences between two configuration documents. */
-import type { ConfigDocument } from "./document.js";
+import type { ConfigDocument } from "../state/config.js";
 import { isMapping } from "./input.js";
 import { hidden, hideRuleSecrets, isSensitive } from "./secrets.js";
 

@@ -1,5 +1,5 @@
 /** Compares a standby's configuration with the primary's. Findings name parameters and lines, but no values. */
-import { type Finding, warning } from "../api/findings.js";
+import { type Finding, warning } from "../values/findings.js";
 import { abbreviate } from "./diff.js";
 import type { HbaRule } from "./hba.js";
 import { isLoopback, networkBits, networkContains } from "./network.js";

@@ -1,7 +1,6 @@
 /** Turns a document or a patch, as a user wrote it, into a canonical `ConfigDocument`. */
 
-import type { QuorumPolicy, SitePolicy } from "../failover/sites/policy.js";
-import type { CoreDocument } from "./document.js";
+import type { CoreDocument } from "../state/config.js";
 import {
   type ConfigDocument,
   checkDocument,
@@ -10,7 +9,8 @@ import {
   maxDocumentBytes,
   type ServerConfig,
   type SlotConfig,
-} from "./document.js";
+} from "../state/config.js";
+import type { QuorumPolicy, SitePolicy } from "../state/policy.js";
 import { parseBoolean, whyRefused } from "./parameters.js";
 import { hidden } from "./secrets.js";
 

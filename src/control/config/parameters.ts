@@ -1,5 +1,5 @@
 /** Which parameters the cluster configuration may set, and how pg_replica interprets some of them. */
-import type { ConfigDocument } from "./document.js";
+import type { ConfigDocument } from "../state/config.js";
 
 /** The agent or the extension sets these. */
 const managed = [

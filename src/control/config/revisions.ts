@@ -1,7 +1,8 @@
 /** Applies the `configure` command to the replicated state. */
-import { type Applied, accept, type CommandOf, note, type Place, refuse } from "../consensus/outcome.js";
-import type { ControlState } from "../types.js";
-import { type ClusterConfig, type ConfigRevision, documentBytes, sameDocument } from "./document.js";
+
+import { type ClusterConfig, type ConfigRevision, documentBytes, sameDocument } from "../state/config.js";
+import type { ControlState } from "../state/control-state.js";
+import { type Applied, accept, type CommandOf, note, type Place, refuse } from "../state/outcome.js";
 
 /** Earlier revisions are part of every snapshot, so both their number and their size are bounded. */
 const earlierKept = 50;

@@ -1,5 +1,5 @@
 /** Which parts of the cluster configuration may hold a secret. */
-import type { ConfigDocument, ServerConfig } from "./document.js";
+import type { ConfigDocument, ServerConfig } from "../state/config.js";
 
 export const hidden = "[hidden]";
 

@@ -4,7 +4,8 @@
  * release is committed.
  */
 import type { LogIndex, Term } from "../../raft/types.js";
-import type { Command, ControlState } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import type { Command } from "../state/entries.js";
 import { applyCommand } from "./state.js";
 
 export interface Pending {

@@ -3,12 +3,16 @@
  * decoded would halt every node that applies it.
  */
 
-import { checkClusterConfig, checkDocument } from "../config/document.js";
 import { ControlError, describeError } from "../errors.js";
-import { noDurability } from "../failover/durability/rules.js";
 import { featureEntries, stateFeatures } from "../features.js";
-import type { ClusterStop, Generation } from "../generation/record.js";
-import { checkDrain } from "../operations/definition.js";
+import { checkClusterConfig, checkDocument } from "../state/config.js";
+import type { ControlState, CoreState, HistoryEntry } from "../state/control-state.js";
+import type { Durability, SyncSet } from "../state/durability.js";
+import { noDurability } from "../state/durability.js";
+import type { Command, CoreEntry } from "../state/entries.js";
+import type { ClusterStop, Generation } from "../state/generation.js";
+import type { JoinToken, Maintenance, Member, Tags } from "../state/member.js";
+import { checkDrain } from "../state/operations/definition.js";
 import {
   checkBaseline,
   checkFailure,
@@ -16,38 +20,16 @@ import {
   checkPlan,
   checkStepId,
   checkStepReport,
-} from "../operations/record.js";
-import { checkArchiveRecord, checkSlotRecord } from "../retention/record.js";
-import type {
-  Command,
-  ControlState,
-  CoreEntry,
-  CoreState,
-  Demotion,
-  DrainOptions,
-  Durability,
-  FailoverReason,
-  HandedOver,
-  HistoryEntry,
-  JoinToken,
-  Loss,
-  Maintenance,
-  Member,
-  Origin,
-  Phase,
-  Promotion,
-  RestartPermit,
-  Scheduled,
-  StandbyCluster,
-  SyncSet,
-  Tags,
-  Token,
-  Upstream,
-  UpstreamIdentity,
-} from "../types.js";
+} from "../state/operations/record.js";
+import type { CommandOf } from "../state/outcome.js";
+import type { DrainOptions, RestartPermit, Scheduled } from "../state/planned.js";
+import type { FailoverReason, Loss, Phase, Promotion } from "../state/promotion.js";
+import { checkArchiveRecord, checkSlotRecord } from "../state/retention.js";
+import type { Demotion, HandedOver, Origin, StandbyCluster, Upstream } from "../state/standby.js";
+import type { UpstreamIdentity } from "../types.js";
 import * as c from "../values/check.js";
 import { parseLsn } from "../values/lsn.js";
-import type { CommandOf } from "./outcome.js";
+import type { Token } from "../values/token.js";
 
 /** @throws ControlError `bad-command` if the command does not match its type */
 export function encodeCommand(command: Command): Uint8Array {

@@ -5,8 +5,9 @@
 
 import type { NodeId } from "../../raft/types.js";
 import { featureEntry } from "../features.js";
-import type { CommandBody, ControlState, CoreEntry } from "../types.js";
-import { type CommandOf, type Refusal, refusal } from "./outcome.js";
+import type { ControlState } from "../state/control-state.js";
+import type { CommandBody, CoreEntry } from "../state/entries.js";
+import { type CommandOf, type Refusal, refusal } from "../state/outcome.js";
 
 /** Only optional fields can be newer than their command, because older log entries lack them. */
 type OptionalFields<T> = { [F in keyof T]-?: Record<never, never> extends Pick<T, F> ? F : never }[keyof T];

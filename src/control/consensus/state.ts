@@ -11,10 +11,9 @@ import {
   hasSet,
   isNeeded,
   isReplaced,
-  noDurability,
   promotedIn,
   settleSetChange,
-} from "../failover/durability/rules.js";
+} from "../durability/rules.js";
 import { loss, withLoss } from "../failover/lineage/loss.js";
 import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } from "../failover/schedule.js";
 import { featureEntry, stateFeatures } from "../features.js";
@@ -22,7 +21,6 @@ import { commitGeneration, leaseEnded, refuseWhileStopped, stopCluster } from ".
 import { predatesGeneration } from "../generation/rules.js";
 import { claimJoinToken, createJoinToken, revokeJoinToken } from "../membership/join-tokens.js";
 import { maintenance, withMaintenanceOf } from "../membership/maintenance.js";
-import { currentHolder, isElectable, memberById, nodeName, promotionsKept, showToken } from "../membership/members.js";
 import { cancelOperation, recordStep, startOperation } from "../operations/apply.js";
 import { conflictOf } from "../operations/conflict.js";
 import { recordArchive, recordSlots, rewindArchive } from "../retention/apply.js";
@@ -37,10 +35,10 @@ import {
   standbyLeader,
   upstreamTimeline,
 } from "../standby/apply.js";
-import type { Command, ControlState, CoreEntry, Member, Promotion } from "../types.js";
-import { formatToken, tokenAt, tokensEqual } from "../values/token.js";
-import { checkTags } from "./codec.js";
-import { versionNeeded } from "./command-versions.js";
+import type { ControlState } from "../state/control-state.js";
+import { tokenAt } from "../state/control-state.js";
+import type { Command, CoreEntry } from "../state/entries.js";
+import type { Member } from "../state/member.js";
 import {
   type Applied,
   accept,
@@ -56,35 +54,15 @@ import {
   refuseTarget,
   refuseToken,
   refuseUnknown,
-} from "./outcome.js";
+} from "../state/outcome.js";
+import type { Promotion } from "../state/promotion.js";
+import { currentHolder, isElectable, memberById, nodeName, promotionsKept, showToken } from "../state/queries.js";
+import { formatToken, tokensEqual } from "../values/token.js";
+import { checkTags } from "./codec.js";
+import { versionNeeded } from "./command-versions.js";
 
 /** Shortest lease that may be committed (docs/internals/decisions.md D6). */
 const minimumLeaseMs = 500;
-
-export function emptyControlState(): ControlState {
-  return {
-    format: 1,
-    clusterId: "",
-    systemIdentifier: "",
-    serverMajor: 0,
-    leaseMs: 3000,
-    leaseSetAt: 0,
-    leaseCeilingMs: 3000,
-    nextNodeId: 1,
-    members: [],
-    phase: { kind: "empty" },
-    current: null,
-    promotions: [],
-    lastGranted: null,
-    released: null,
-    handover: null,
-    paused: false,
-    durability: noDurability,
-    leaving: [],
-    superseded: [],
-    history: [],
-  };
-}
 
 /** Applies one committed command. Pure and total: the same inputs give the same result on every node. */
 export function applyCommand(state: ControlState, command: Command, place: Place): Applied {

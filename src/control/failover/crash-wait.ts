@@ -4,10 +4,13 @@
  * as a standby, reports the highest position and is chosen again.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
-import { type Finding, warning } from "../api/findings.js";
-import { isElectable, memberById, promotionOf } from "../membership/members.js";
-import type { ControlState, Gossip, Lsn, Token } from "../types.js";
+import type { Gossip } from "../peers/gossip.js";
+import type { ControlState } from "../state/control-state.js";
+import { isElectable, memberById, promotionOf } from "../state/queries.js";
+import { type Finding, warning } from "../values/findings.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
 import { holderWaitMs } from "./lease.js";

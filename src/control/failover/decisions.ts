@@ -3,11 +3,20 @@
  * says what the Raft leader should propose next, `decideNode` (node.ts) says what a node should do to its local
  * PostgreSQL to converge on the committed state.
  */
+
 import type { ConfChange, LogIndex, Millis, NodeId, Term } from "../../raft/types.js";
+import type { WalOffer } from "../peers/gossip.js";
 import type { HeardGossip } from "../peers/heard.js";
-import type { CommandBody, ControlState, Lsn, Member, Report, SyncList, Token, WalOffer } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import type { SyncList } from "../state/durability.js";
+import type { CommandBody } from "../state/entries.js";
+import type { Member } from "../state/member.js";
+import type { Report } from "../state/promotion.js";
+import type { Lsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
 import type { LagLimits } from "./lag.js";
 import type { GrantAnswer } from "./lease.js";
+import type { LossClaim } from "./lineage/loss.js";
 
 export interface LeaderInput extends LagLimits {
   readonly now: Millis;
@@ -151,18 +160,6 @@ export interface NodeInput {
   readonly reportedFor?: { readonly token: Token; readonly agoMs: Millis } | null;
   /** The time since this agent learned of `state.current`. It restarts when that primary can be followed. */
   readonly currentForMs: Millis;
-}
-
-/** What a replaced primary reports about the end of its WAL before it follows or rejoins. */
-export interface LossClaim {
-  /** The promotion at which the histories diverge. */
-  readonly token: Token;
-  /** The tenure that ended. */
-  readonly lost: Token;
-  readonly fromLsn: Lsn;
-  readonly endLsn: Lsn;
-  /** The timeline on which this node has the lost WAL. */
-  readonly timeline: number;
 }
 
 export type NodeAction =

@@ -4,6 +4,10 @@
  */
 
 import type { Millis, NodeId } from "../../raft/types.js";
+import { hasSet } from "../durability/rules.js";
+import type { ControlState } from "../state/control-state.js";
+import type { Member } from "../state/member.js";
+import type { FailoverReason, Loss } from "../state/promotion.js";
 import {
   byPreference,
   describeUnelectable,
@@ -12,13 +16,11 @@ import {
   showToken,
   unopenedPromotions,
   whyNotElectable,
-} from "../membership/members.js";
-import { withOrigin } from "../standby/origin.js";
-import type { FailoverReason, Loss, Member } from "../types.js";
+} from "../state/queries.js";
+import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import { judgeCrash, lastCommitOf } from "./crash-wait.js";
 import type { LeaderInput } from "./decisions.js";
-import { hasSet } from "./durability/rules.js";
 import { handicapOf, handicapWorthLossOf } from "./handicap.js";
 import { judgeLag, type LagVerdict, type PrimaryEnd, primaryEnd, sharedUpTo } from "./lag.js";
 import { holderWaitMs } from "./lease.js";
@@ -38,7 +40,7 @@ import {
   provenReport,
   type Recruit,
 } from "./positions.js";
-import { isReserve } from "./sites/sync-set.js";
+import { isReserve } from "./quorum/sync-set.js";
 import { absent, holderAfterRestart, isBeyondCompare, stragglers, tooFew } from "./sufficiency.js";
 import { hasFinalOffer } from "./wal-handover.js";
 
@@ -350,4 +352,22 @@ function describeChoice(
     ...(target ? [`the requested node ${target.name} has not received all WAL`] : []),
   ];
   return `Node ${member.name} is promoted because ${reasonTexts[recruit.reason]}: ${notes.join("; ")}.`;
+}
+
+/**
+ * Narrows an election to the nodes that have the WAL on which the cluster was promoted. Positions without a marker rank by
+ * LSN alone, which would favor a node that followed an abandoned timeline further. After a planned promotion the result
+ * can be empty, and the election then waits.
+ */
+export function withOrigin(
+  { origin }: ControlState,
+  recruit: Recruit,
+  found: readonly Candidate[],
+): readonly Candidate[] {
+  if (origin === undefined) return found;
+  const complete = found.filter(
+    ({ report: { token, timeline, lsn } }) =>
+      token !== null || (timeline >= origin.timeline && (!origin.planned || compareLsn(lsn, origin.lsn) >= 0)),
+  );
+  return complete.length > 0 || (origin.planned && !recruit.allowDataLoss) ? complete : found;
 }

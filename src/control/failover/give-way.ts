@@ -3,11 +3,11 @@
  * passes the leadership on to a voter that may.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
-import { majorityOf, nodeName, unopenedPromotions } from "../membership/members.js";
+import { majorityOf, nodeName, unopenedPromotions } from "../state/queries.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
-import { longStall, whyCommitsWait } from "./durability/set-change.js";
 import { holderWaitMs } from "./lease.js";
 import { heardWithin, isActive } from "./positions.js";
+import { longStall, whyCommitsWait } from "./quorum/set-change.js";
 
 type Transfer = Extract<LeaderAction, { type: "transfer" }>;
 

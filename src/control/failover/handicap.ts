@@ -1,10 +1,11 @@
 /** Judges from gossip which nodes would make a poor primary. An election chooses them last. */
 
-import { blockerOf } from "../api/findings.js";
-import { differingLibraries } from "../server/collations.js";
-import type { Gossip, Member } from "../types.js";
+import { hasSet } from "../durability/rules.js";
+import type { Gossip } from "../peers/gossip.js";
+import { differingLibraries } from "../peers/gossip.js";
+import type { Member } from "../state/member.js";
+import { blockerOf } from "../values/findings.js";
 import type { LeaderInput } from "./decisions.js";
-import { hasSet } from "./durability/rules.js";
 import { heardWithin } from "./positions.js";
 
 type Input = Pick<LeaderInput, "state" | "gossip" | "now">;

@@ -1,12 +1,15 @@
 /** The rules for preparing a switchover: which candidates are ready, and how long each step may take. */
 import type { Millis, NodeId } from "../../raft/types.js";
-import { byPreference, currentHolder, isElectable, memberById, nodeName } from "../membership/members.js";
-import type { ControlState, DrainOptions, Lsn, Member } from "../types.js";
+import { hasSet } from "../durability/rules.js";
+import type { ControlState } from "../state/control-state.js";
+import type { Member } from "../state/member.js";
+import type { DrainOptions } from "../state/planned.js";
+import { byPreference, currentHolder, isElectable, memberById, nodeName } from "../state/queries.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
-import { hasSet } from "./durability/rules.js";
-import { isReserve } from "./sites/sync-set.js";
+import { isReserve } from "./quorum/sync-set.js";
 
 export interface HandoverInput {
   readonly now: Millis;

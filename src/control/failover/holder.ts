@@ -4,19 +4,12 @@
  */
 
 import type { Millis, NodeId } from "../../raft/types.js";
-import {
-  currentHolder,
-  isElectable,
-  isReleased,
-  memberById,
-  nodeName,
-  unopenedPromotions,
-} from "../membership/members.js";
+import { hasSet, neededPositions } from "../durability/rules.js";
 import type { Heard } from "../peers/heard.js";
-import type { Member } from "../types.js";
+import type { Member } from "../state/member.js";
+import { currentHolder, isElectable, isReleased, memberById, nodeName, unopenedPromotions } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
-import { hasSet, neededPositions } from "./durability/rules.js";
 import { plannedLimitMs } from "./election.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
 import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";

@@ -3,14 +3,17 @@
  * commits count. The limit is an age, a size, or both.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
-import { type Finding, warning } from "../api/findings.js";
-import { isElectable, promotionOf } from "../membership/members.js";
+import type { AgentConfig } from "../config/agent-config.js";
+import { hasSet } from "../durability/rules.js";
 import { ageOfMissing, type CommitHistory, type CommitMark } from "../peers/commit-history.js";
 import { type HeardGossip, writtenUnder } from "../peers/heard.js";
-import type { AgentConfig, ControlState, Lsn, Token } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import { isElectable, promotionOf } from "../state/queries.js";
+import { type Finding, warning } from "../values/findings.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn, lsnDifference } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
 import { tokensEqual } from "../values/token.js";
-import { hasSet } from "./durability/rules.js";
 import { holderWaitMs } from "./lease.js";
 
 export interface LagLimits {

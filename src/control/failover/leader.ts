@@ -5,7 +5,9 @@
  */
 
 import type { NodeId } from "../../raft/types.js";
-import { whileStopped } from "../generation/leader.js";
+import { hasStoppedWriting } from "../generation/rules.js";
+import type { ClusterStop } from "../state/generation.js";
+import type { FailoverReason, Phase } from "../state/promotion.js";
 import {
   currentHolder,
   describeUnelectable,
@@ -13,14 +15,9 @@ import {
   isReleased,
   memberById,
   nodeName,
-} from "../membership/members.js";
-import { postponesQuorumMode, surrenderVote } from "../membership/surrendered-vote.js";
-import { membershipChange } from "../membership/voters.js";
-import { unclaimedPermit } from "../server/restart-permit.js";
-import { electStandbyLeader, whyNoStandbyLeader } from "../standby/leader.js";
-import type { FailoverReason, Phase } from "../types.js";
+  unclaimedPermit,
+} from "../state/queries.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
-import { setChange, whyCommitsWait } from "./durability/set-change.js";
 import { elect, plannedLimitMs } from "./election.js";
 import { giveWay, giveWayAfterAttempts, isWorseConnected } from "./give-way.js";
 import {
@@ -39,9 +36,13 @@ import {
   openTimeoutMs,
   openTimeoutStartMs,
 } from "./holder.js";
+import { setChange, whyCommitsWait } from "./quorum/set-change.js";
+import { setForPromotion } from "./quorum/sync-set.js";
 import { isInterim, returnToPreferredSite } from "./sites/preference.js";
-import { setForPromotion } from "./sites/sync-set.js";
+import { electStandbyLeader, whyNoStandbyLeader } from "./standby-leader.js";
 import { replacementOfStranded } from "./stranded.js";
+import { postponesQuorumMode, surrenderVote } from "./surrendered-vote.js";
+import { membershipChange } from "./voters.js";
 import { whyNotOpen, whyPrimaryIsAwaited } from "./waits.js";
 
 export interface FailoverRow {
@@ -384,4 +385,12 @@ function propose(command: Extract<LeaderAction, { type: "propose" }>["command"])
 
 function wait(text: string): LeaderAction {
   return { type: "wait", text };
+}
+
+export function whileStopped(input: LeaderInput, { operation, isForced }: ClusterStop): LeaderAction {
+  // No renewal is accepted after the stop was forced, so this is the wait that precedes a grant.
+  if (isForced && !hasStoppedWriting(input.state) && input.mayGrant.ok) {
+    return { type: "propose", command: { type: "leaseEnded", operation } };
+  }
+  return membershipChange(input) ?? { type: "wait", text: `operation ${operation} has stopped the cluster` };
 }

@@ -9,8 +9,10 @@
  * confirmed renewal can be more recent than that, so it waits until elected + (W - elapsed) instead.
  */
 import type { Millis, NodeId, ReadToken, Term } from "../../raft/types.js";
-import { isReleased } from "../membership/members.js";
-import type { CommandBody, ControlState, Token } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import type { CommandBody } from "../state/entries.js";
+import { isReleased } from "../state/queries.js";
+import type { Token } from "../values/token.js";
 import { formatToken, tokensEqual } from "../values/token.js";
 
 export interface LeaseTimings {

@@ -4,8 +4,13 @@
  */
 
 import type { Millis, NodeId } from "../../raft/types.js";
+import { hasSet, sameSet, wantedList } from "../durability/rules.js";
 import { isOutdated } from "../generation/rules.js";
 import { confirmsCommits } from "../membership/delay.js";
+import type { ControlState } from "../state/control-state.js";
+import type { SyncList } from "../state/durability.js";
+import type { Member } from "../state/member.js";
+import type { Promotion } from "../state/promotion.js";
 import {
   currentHolder,
   isElectable,
@@ -14,11 +19,11 @@ import {
   memberById,
   nodeName,
   promotionOf,
-} from "../membership/members.js";
-import type { ControlState, Lsn, Member, Promotion, SyncList, Token } from "../types.js";
+} from "../state/queries.js";
+import type { Lsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
 import { compareTokens, formatToken, tokensEqual } from "../values/token.js";
 import type { NodeAction, NodeInput } from "./decisions.js";
-import { hasSet, sameSet, wantedList } from "./durability/rules.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
 import { type Branch, judgeLineage, overshot, sharedTimeline, sharesPromotion } from "./lineage/lineage.js";
 import { claimLoss } from "./lineage/loss.js";

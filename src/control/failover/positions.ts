@@ -1,14 +1,18 @@
 /** The reports that count in an election, and how positions compare. */
 
 import type { Millis, NodeId } from "../../raft/types.js";
+import { hasSet } from "../durability/rules.js";
 import { predatesGeneration } from "../generation/rules.js";
-import { isReleased, promotionOf } from "../membership/members.js";
+import type { Gossip } from "../peers/gossip.js";
 import { isBehind } from "../peers/heard.js";
-import type { Gossip, Lsn, Member, Phase, Promotion, Report, Token } from "../types.js";
+import type { Member } from "../state/member.js";
+import type { Phase, Promotion, Report } from "../state/promotion.js";
+import { isReleased, promotionOf } from "../state/queries.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
 import { compareTokens, tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
-import { hasSet } from "./durability/rules.js";
 
 export type Recruit = Extract<Phase, { kind: "recruit" }>;
 export type Position = Extract<Report, { kind: "position" }>;

@@ -1,10 +1,11 @@
 /** Whether a failover could succeed if a live but unresponsive primary gave up its lease. */
 import type { Millis, NodeId } from "../../raft/types.js";
-import { isElectable, majorityOf } from "../membership/members.js";
+import { hasSet, neededPositions } from "../durability/rules.js";
+import type { Gossip } from "../peers/gossip.js";
 import type { HeardGossip } from "../peers/heard.js";
-import type { ControlState, Gossip } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import { isElectable, majorityOf } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
-import { hasSet, neededPositions } from "./durability/rules.js";
 import { judgeLag, type LagLimits, primaryEnd } from "./lag.js";
 
 export interface ReplacementInput extends LagLimits {

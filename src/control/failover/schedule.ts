@@ -1,5 +1,7 @@
 /** Scheduled switchovers. They are stored in the Raft log, so they survive the loss of any node. */
 
+import type { ControlState } from "../state/control-state.js";
+import type { CommandBody } from "../state/entries.js";
 import {
   type Applied,
   accept,
@@ -9,9 +11,8 @@ import {
   refuse,
   refuseTarget,
   refuseToken,
-} from "../consensus/outcome.js";
-import { currentHolder, isElectable, memberById, nodeName, promotionOf } from "../membership/members.js";
-import type { CommandBody, ControlState } from "../types.js";
+} from "../state/outcome.js";
+import { currentHolder, isElectable, memberById, nodeName, promotionOf } from "../state/queries.js";
 import { formatToken, tokensEqual } from "../values/token.js";
 
 /** A scheduled operation that is overdue by more than this is dropped, because its maintenance window may have ended. */

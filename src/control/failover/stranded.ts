@@ -3,16 +3,17 @@
  * moves only on evidence that the successor could commit, so it stays where it is if no node would do better.
  */
 import type { NodeId } from "../../raft/types.js";
-import { blockerOf } from "../api/findings.js";
-import { byPreference, currentHolder, isElectable, majorityOf } from "../membership/members.js";
-import type { Gossip, Member } from "../types.js";
+import { neededPositions, wantedList } from "../durability/rules.js";
+import type { Gossip } from "../peers/gossip.js";
+import type { Member } from "../state/member.js";
+import { byPreference, currentHolder, isElectable, majorityOf } from "../state/queries.js";
+import { blockerOf } from "../values/findings.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
-import { neededPositions, wantedList } from "./durability/rules.js";
 import { handicapOf, ownHandicapOf } from "./handicap.js";
 import { electors, heardWithin, isActive, onlyVotes } from "./positions.js";
-import { quorumPolicy, strongestSet } from "./sites/sync-set.js";
+import { quorumPolicy, strongestSet } from "./quorum/sync-set.js";
 
 export function replacementOfStranded(input: LeaderInput): Member | undefined {
   const { state, gossip } = input;

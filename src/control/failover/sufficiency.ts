@@ -1,17 +1,10 @@
 /** Checks whether enough nodes have reported. Each check returns a message naming the missing nodes, or null. */
 import type { Millis, NodeId } from "../../raft/types.js";
-import {
-  comparePreference,
-  isElectable,
-  lastFollowable,
-  majorityOf,
-  memberById,
-  nodeName,
-} from "../membership/members.js";
-import type { Member } from "../types.js";
+import { hasSet, neededPositions } from "../durability/rules.js";
+import type { Member } from "../state/member.js";
+import { comparePreference, isElectable, lastFollowable, majorityOf, memberById, nodeName } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
-import { hasSet, neededPositions } from "./durability/rules.js";
 import { holderWaitMs } from "./lease.js";
 import {
   type Candidate,

@@ -4,7 +4,8 @@
  */
 import type { Millis } from "../../raft/types.js";
 import type { HeardGossip } from "../peers/heard.js";
-import type { ControlState, Token } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import type { Token } from "../values/token.js";
 import { tokensEqual } from "../values/token.js";
 import { expectedSuccessor } from "./handover.js";
 import { heardWithin } from "./positions.js";

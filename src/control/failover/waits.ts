@@ -1,10 +1,9 @@
 /** Explains why the leader waits for a node to open or for the primary to return. The texts appear in the log and the status. */
 
-import { currentHolder, describeUnelectable, isReleased, promotionOf } from "../membership/members.js";
-import { unclaimedPermit } from "../server/restart-permit.js";
+import { describeSet, hasSet, neededPositions } from "../durability/rules.js";
+import { currentHolder, describeUnelectable, isReleased, promotionOf, unclaimedPermit } from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
-import { describeSet, hasSet, neededPositions } from "./durability/rules.js";
 import {
   aliveElectors,
   hasAlternative,

@@ -3,8 +3,8 @@
  * one of them is chosen. docs/internals/wal-handover.md explains why that is safe.
  */
 import type { Millis } from "../../raft/types.js";
-import { comparePreference, isElectable, memberById, nodeName } from "../membership/members.js";
-import type { WalOffer } from "../types.js";
+import type { WalOffer } from "../peers/gossip.js";
+import { comparePreference, isElectable, memberById, nodeName } from "../state/queries.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput, NodeAction, NodeInput } from "./decisions.js";

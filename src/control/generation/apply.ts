@@ -1,16 +1,18 @@
 /** The log entries that stop the cluster and commit a new generation. */
 import type { NodeId } from "../../raft/types.js";
-import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseTarget } from "../consensus/outcome.js";
-import { promotedIn } from "../failover/durability/rules.js";
-import { isElectable, memberById, nodeName, promotionsKept } from "../membership/members.js";
+import { promotedIn } from "../durability/rules.js";
 import { recordStep } from "../operations/apply.js";
 import { staleStep } from "../operations/conflict.js";
-import { definitionOf } from "../operations/kinds.js";
 import { activeOperation, currentStep, isAtStep, isPastReturn, operationName } from "../operations/progress.js";
-import type { Operation, StepId } from "../operations/record.js";
-import type { SlotRecord } from "../retention/record.js";
-import type { Command, ControlState, Durability } from "../types.js";
-import { tokenAt } from "../values/token.js";
+import type { ControlState } from "../state/control-state.js";
+import { tokenAt } from "../state/control-state.js";
+import type { Durability } from "../state/durability.js";
+import type { Command } from "../state/entries.js";
+import { definitionOf } from "../state/operations/kinds.js";
+import type { Operation, StepId } from "../state/operations/record.js";
+import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseTarget } from "../state/outcome.js";
+import { isElectable, memberById, nodeName, promotionsKept } from "../state/queries.js";
+import type { SlotRecord } from "../state/retention.js";
 import { hasStoppedWriting } from "./rules.js";
 
 /** Each of these could start a primary, or change what the staged data was prepared for. */

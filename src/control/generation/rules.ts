@@ -1,8 +1,9 @@
 /** Which data belongs to the current generation, and when a stopped cluster is certain to accept no writes. */
 import type { NodeId } from "../../raft/types.js";
-import { isReleased, promotionOf } from "../membership/members.js";
-import { unclaimedPermit } from "../server/restart-permit.js";
-import type { ControlState, Lsn, Token } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import { isReleased, promotionOf, unclaimedPermit } from "../state/queries.js";
+import type { Lsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
 import { compareTokens, formatToken, newerToken } from "../values/token.js";
 
 export interface NodeTokens {

@@ -1,7 +1,7 @@
 /** A standby with recovery_min_apply_delay counts as tagged nofailover, so that a failover leaves its delay alone. */
 import type { Millis, NodeId } from "../../raft/types.js";
-import type { ControlState } from "../types.js";
-import { currentHolder } from "./members.js";
+import type { ControlState } from "../state/control-state.js";
+import { currentHolder } from "../state/queries.js";
 
 /**
  * PostgreSQL ignores the setting on a primary, which must also be able to resume after a restart. A standby leader and the

@@ -4,14 +4,15 @@
  */
 
 import type { LogIndex, Millis, NodeId } from "../../raft/types.js";
+import { neededPositions } from "../durability/rules.js";
 import { ControlError } from "../errors.js";
-import { neededPositions, noDurability } from "../failover/durability/rules.js";
 import { stateFeatures } from "../features.js";
 import { abandonOperation } from "../operations/apply.js";
-import { withoutLogicalSlots } from "../retention/record.js";
-import type { ControlState } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import { noDurability } from "../state/durability.js";
+import { memberById } from "../state/queries.js";
+import { withoutLogicalSlots } from "../state/retention.js";
 import { withMaintenanceOf } from "./maintenance.js";
-import { memberById } from "./members.js";
 
 export interface ForcedQuorum {
   readonly selfId: NodeId;

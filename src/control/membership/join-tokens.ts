@@ -1,6 +1,10 @@
 /** Join tokens in the replicated state. Only hashes are stored, so the log and snapshots reveal no token. */
 
 import type { Millis } from "../../raft/types.js";
+import { activeOperation } from "../operations/progress.js";
+import type { ControlState } from "../state/control-state.js";
+import type { JoinToken } from "../state/member.js";
+import { definitionOf } from "../state/operations/kinds.js";
 import {
   type Applied,
   accept,
@@ -10,10 +14,7 @@ import {
   type Refusal,
   refusal,
   refuse,
-} from "../consensus/outcome.js";
-import { definitionOf } from "../operations/kinds.js";
-import { activeOperation } from "../operations/progress.js";
-import type { ControlState, JoinToken } from "../types.js";
+} from "../state/outcome.js";
 
 export const maxTokenUses = 16;
 export const maxTokenLifetimeSeconds = 30 * 86_400;

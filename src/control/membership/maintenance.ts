@@ -1,9 +1,11 @@
 /** Maintenance takes one node out of failovers, synchronous commits and load balancing. */
 
-import { whyNotPromoted } from "../api/progress.js";
-import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseUnknown } from "../consensus/outcome.js";
-import type { ControlState, Member, MemberView, NodeView } from "../types.js";
-import { currentHolder, majorityOf, memberById } from "./members.js";
+import type { ControlState } from "../state/control-state.js";
+import type { Member } from "../state/member.js";
+import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseUnknown } from "../state/outcome.js";
+import { currentHolder, majorityOf, memberById } from "../state/queries.js";
+import type { MemberView, NodeView } from "../view/node-view.js";
+import { whyNotPromoted } from "../view/progress.js";
 
 export function maintenance(state: ControlState, command: CommandOf<"maintenance">, place: Place): Applied {
   const { id, on } = command;

@@ -1,7 +1,7 @@
 /** Whether the others can do without a node's vote. */
 import type { Configuration, Millis, NodeId } from "../../raft/types.js";
 import type { HeardGossip } from "../peers/heard.js";
-import { majorityOf } from "./members.js";
+import { majorityOf } from "../state/queries.js";
 
 export interface Votes {
   readonly selfId: NodeId;

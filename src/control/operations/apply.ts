@@ -1,9 +1,10 @@
 /** How the entries of an operation change the replicated state. */
 import type { Millis } from "../../raft/types.js";
-import { type Applied, accept, type CommandOf, note, type Place, refuse } from "../consensus/outcome.js";
-import type { ControlState } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import { definitionOf } from "../state/operations/kinds.js";
+import type { Operation, StepCommand } from "../state/operations/record.js";
+import { type Applied, accept, type CommandOf, note, type Place, refuse } from "../state/outcome.js";
 import { exclusionOf, staleStep } from "./conflict.js";
-import { definitionOf } from "./kinds.js";
 import {
   activeOperation,
   afterStepCommand,
@@ -17,7 +18,6 @@ import {
   nextOperationId,
   operationName,
 } from "./progress.js";
-import type { Operation, StepCommand } from "./record.js";
 
 const operationsKept = 10;
 

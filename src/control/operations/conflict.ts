@@ -1,9 +1,10 @@
 /** The one rule that keeps planned changes out of each other's way. Automatic failover and `failover` are not subject to it. */
-import { type Refusal, refusal } from "../consensus/outcome.js";
-import type { NodeView } from "../types.js";
-import { definitionOf } from "./kinds.js";
+
+import { definitionOf } from "../state/operations/kinds.js";
+import type { StepId } from "../state/operations/record.js";
+import { type Refusal, refusal } from "../state/outcome.js";
+import type { NodeView } from "../view/node-view.js";
 import { activeOperation, describeStatus, isAtStep, operationName, type WithOperations } from "./progress.js";
-import type { StepId } from "./record.js";
 
 /**
  * While an operation is active, only its current step may stop a server or move the primary role, unless its kind tolerates that.

@@ -1,8 +1,8 @@
 /** The operations in a node's view, and what `doctor` says about them. */
 import type { Millis } from "../../raft/types.js";
-import { type Finding, warning } from "../api/findings.js";
-import type { NodeView } from "../types.js";
-import { definitionOf } from "./kinds.js";
+import { definitionOf } from "../state/operations/kinds.js";
+import { type Finding, warning } from "../values/findings.js";
+import type { NodeView } from "../view/node-view.js";
 import {
   currentStep,
   describeStatus,

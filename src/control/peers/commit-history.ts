@@ -1,8 +1,10 @@
 /** When a primary made its commits, as far as its gossip tells. All times are by the receiver's clock. */
 import type { Millis } from "../../raft/types.js";
-import type { Gossip, Lsn, Token } from "../types.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
 import { tokensEqual } from "../values/token.js";
+import type { Gossip } from "./gossip.js";
 
 /** The commits that end after the previous mark, up to `lsn`, were made between `afterMs` and `byMs`. */
 export interface CommitMark {

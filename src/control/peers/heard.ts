@@ -1,9 +1,11 @@
 /** Each member's latest gossip, and the facts retained from its earlier gossip. */
 import type { Millis, NodeId } from "../../raft/types.js";
-import type { Gossip, Lsn, Reached, Token } from "../types.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
 import { compareTokens, tokensEqual } from "../values/token.js";
 import { type CommitHistory, noteCommits } from "./commit-history.js";
+import type { Gossip, Reached } from "./gossip.js";
 import { type LagHistory, noteLag } from "./lasting-lag.js";
 
 export interface Heard {

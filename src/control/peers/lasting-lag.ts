@@ -6,8 +6,9 @@
  * written at the report before, and the smallest recent result counts.
  */
 import type { Millis } from "../../raft/types.js";
-import type { Gossip, Lsn } from "../types.js";
+import type { Lsn } from "../values/lsn.js";
 import { lsnDifference } from "../values/lsn.js";
+import type { Gossip } from "./gossip.js";
 
 /** The time that a standby has to receive a burst. */
 export const lagWindowMs = 3000;

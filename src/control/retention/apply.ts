@@ -1,6 +1,7 @@
 /** Applies the commands that record slots and archive progress. */
-import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseToken } from "../consensus/outcome.js";
-import type { ControlState } from "../types.js";
+
+import type { ControlState } from "../state/control-state.js";
+import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseToken } from "../state/outcome.js";
 import { compareTokens, tokensEqual, ZERO_TOKEN } from "../values/token.js";
 import { earlierLsn } from "./slot-rules.js";
 

@@ -1,8 +1,9 @@
 /** How much of the WAL that a standby keeps for others it gives up when its volume fills. See docs/internals/retention.md. */
-import { type WalSpace, walRoomBytes } from "../server/health.js";
-import type { Lsn } from "../types.js";
+
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn, formatLsn, parseLsn } from "../values/lsn.js";
 import { earlierLsn } from "./slot-rules.js";
+import { type WalSpace, walRoomBytes } from "./wal-space.js";
 
 export interface WalUsage {
   /** The start of each segment file in pg_wal, oldest first. Two timelines can have a file for the same position. */

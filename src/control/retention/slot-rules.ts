@@ -1,9 +1,10 @@
 /** Which slots are carried to the next primary, and in what state. */
 
-import type { Lsn, Token } from "../types.js";
+import { type LogicalState, maxSnapshotLength, type RecordedSlot, type SlotState } from "../state/retention.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
 import { compareTokens, parseToken } from "../values/token.js";
-import { type LogicalState, maxSnapshotLength, type RecordedSlot, type SlotState } from "./record.js";
 
 /** A persistent slot on the local server. */
 export interface LocalSlot extends SlotState {

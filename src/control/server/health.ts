@@ -5,19 +5,13 @@
 
 import type { Millis, NodeId } from "../../raft/types.js";
 import { needsConsent } from "../failover/handicap.js";
-import { isElectable } from "../membership/members.js";
 import type { HeardGossip } from "../peers/heard.js";
-import type { ControlState, Lsn } from "../types.js";
-import { lsnDifference } from "../values/lsn.js";
+import type { WalSpace } from "../retention/wal-space.js";
+import { walRoomBytes } from "../retention/wal-space.js";
+import type { ControlState } from "../state/control-state.js";
+import { isElectable } from "../state/queries.js";
+import type { Lsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
-
-export interface WalSpace {
-  readonly freeBytes: number;
-  /** Space that must stay free (`pg_replica.wal_space_reserve`); 0 disables the check. */
-  readonly reserveBytes: number;
-  /** The rate at which WAL consumes free space; 0 while segments are recycled. */
-  readonly fillBytesPerSecond: number;
-}
 
 export interface HealthInput {
   readonly leaseMs: Millis;
@@ -79,9 +73,6 @@ export function mustAskForCheckpoint({ unchangedMs, timeoutMs }: NonNullable<Hea
 
 /** A successor with less room than four segments would soon have to switch over itself. */
 const leastRoomBytes = 64 * 1024 * 1024;
-
-/** WAL keeps growing during a switchover; allow for this many seconds of it. */
-const horizonSeconds = 10;
 
 interface Symptom {
   readonly why: string;
@@ -162,24 +153,6 @@ function fullVolume(input: HealthInput): Health | null {
   return { kind: "warning", why: `${why}, and ${others}` };
 }
 
-/**
- * Whether to release WAL retained for absent members. This happens well before a switchover, which would cost an outage
- * and leave the same WAL on the next primary.
- */
-export function mustLetGo({ freeBytes, reserveBytes, fillBytesPerSecond }: WalSpace): boolean {
-  return reserveBytes > 0 && walRoomBytes({ freeBytes: freeBytes / 2, reserveBytes, fillBytesPerSecond }) < 0;
-}
-
-/** The reserve is at least one segment, because PostgreSQL allocates whole segments. */
-export function reserveOf(configuredBytes: number, segmentBytes: number): number {
-  return configuredBytes === 0 ? 0 : Math.max(configuredBytes, segmentBytes);
-}
-
-/** Free space beyond the reserve. If negative, this server should not be primary. */
-export function walRoomBytes({ freeBytes, reserveBytes, fillBytesPerSecond }: WalSpace): number {
-  return freeBytes - Math.max(reserveBytes, fillBytesPerSecond * horizonSeconds);
-}
-
 function hasRoom({ walRoomBytes: room }: Successor): boolean {
   return room !== null && room >= leastRoomBytes;
 }
@@ -195,23 +168,6 @@ function roomiest(successors: readonly Successor[]): Successor | null {
 
 function megabytes(bytes: number): string {
   return `${Math.round(bytes / (1024 * 1024))} MB`;
-}
-
-export interface WalSample {
-  readonly atMs: Millis;
-  readonly freeBytes: number;
-  readonly writeLsn: Lsn | null;
-}
-
-/** Excludes other files on the volume and WAL written into recycled segments. */
-export function fillBytesPerSecond(samples: readonly WalSample[]): number {
-  const first = samples[0];
-  const last = samples[samples.length - 1];
-  if (first === undefined || last === undefined || first.writeLsn === null || last.writeLsn === null) return 0;
-  const seconds = (last.atMs - first.atMs) / 1000;
-  if (seconds <= 0) return 0;
-  const grown = lsnDifference(last.writeLsn, first.writeLsn);
-  return Math.max(0, Math.min(first.freeBytes - last.freeBytes, grown)) / seconds;
 }
 
 /** Returns the electable members that were seen within a lease and stream from the current primary. */

@@ -1,5 +1,7 @@
 /** Patroni's conditions on a restart, which are evaluated when the restart is due. */
-import type { NodeView, RestartRequest } from "../types.js";
+
+import type { RestartRequest } from "../state/planned.js";
+import type { NodeView } from "../view/node-view.js";
 
 /** Returns the first condition that does not hold, or null. */
 export function unmetCondition(

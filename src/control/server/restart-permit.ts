@@ -2,17 +2,13 @@
  * The permit that lets a cleanly stopped primary start outside recovery and keep its token and timeline
  * (docs/internals/protocol.md section 4a).
  */
+
 import type { NodeId } from "../../raft/types.js";
-import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseToken } from "../consensus/outcome.js";
-import { currentHolder, isElectable, isReleased, nodeName } from "../membership/members.js";
-import type { ControlState, RestartPermit } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseToken } from "../state/outcome.js";
+import { currentHolder, isElectable, isReleased, nodeName, unclaimedPermit } from "../state/queries.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
-
-/** Returns the current token's permit if it has not been claimed, which proves that the holder's server accepts no writes. */
-export function unclaimedPermit({ restartPermit, current }: ControlState): RestartPermit | null {
-  return restartPermit?.claim === null && tokensEqual(restartPermit.token, current) ? restartPermit : null;
-}
 
 /** True if the leader would promote another node when this primary stops. */
 export function wouldFailOver(state: ControlState, primary: NodeId): boolean {

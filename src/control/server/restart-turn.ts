@@ -2,7 +2,7 @@
 import type { Millis } from "../../raft/types.js";
 import type { LeaderInput } from "../failover/decisions.js";
 import { conflictOf } from "../operations/conflict.js";
-import type { ServerState } from "../types.js";
+import type { ServerState } from "../peers/gossip.js";
 
 /**
  * Long enough to learn that another standby has stopped or also needs a restart. Standbys gossip five times per lease.

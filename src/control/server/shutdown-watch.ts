@@ -6,7 +6,7 @@
  * next start needs no recovery, and WAL that was not archived is still queued.
  */
 import type { Millis } from "../../raft/types.js";
-import type { Lsn } from "../types.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
 import { type Activity, hasAdvanced } from "./activity.js";
 

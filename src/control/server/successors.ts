@@ -4,10 +4,13 @@
  * replication for ever.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
-import { type Finding, warning } from "../api/findings.js";
 import type { KnownSwitch } from "../failover/lineage/switches.js";
-import { isElectable, majorityOf } from "../membership/members.js";
-import type { ControlState, Gossip, Lsn, Member } from "../types.js";
+import type { Gossip } from "../peers/gossip.js";
+import type { ControlState } from "../state/control-state.js";
+import type { Member } from "../state/member.js";
+import { isElectable, majorityOf } from "../state/queries.js";
+import { type Finding, warning } from "../values/findings.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 

@@ -3,6 +3,10 @@
  * (docs/internals/protocol.md section 5f). Each creates a token, so a late or repeated entry is refused.
  */
 
+import type { ControlState } from "../state/control-state.js";
+import { tokenAt } from "../state/control-state.js";
+import { noDurability } from "../state/durability.js";
+import type { Command } from "../state/entries.js";
 import {
   type Applied,
   accept,
@@ -13,11 +17,11 @@ import {
   refusePhase,
   refuseTarget,
   refuseToken,
-} from "../consensus/outcome.js";
-import { noDurability } from "../failover/durability/rules.js";
-import { currentHolder, isElectable, isReleased, memberById, nodeName, promotionOf } from "../membership/members.js";
-import type { Command, ControlState, Lsn, StandbyCluster, Upstream } from "../types.js";
-import { tokenAt, tokensEqual } from "../values/token.js";
+} from "../state/outcome.js";
+import { currentHolder, isElectable, isReleased, memberById, nodeName, promotionOf } from "../state/queries.js";
+import type { StandbyCluster, Upstream } from "../state/standby.js";
+import type { Lsn } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
 import { addsIdentity } from "./consent.js";
 
 /**

@@ -2,7 +2,9 @@
  * A standby cluster may hold the only copy of a commit. It gives that up by itself only to a failover of the cluster that it
  * has been following. `setUpstream` forgets that cluster and its timeline, which is the operator's consent to anything else.
  */
-import type { StandbyCluster, UpstreamIdentity } from "../types.js";
+
+import type { StandbyCluster } from "../state/standby.js";
+import type { UpstreamIdentity } from "../types.js";
 import { lsnDifference } from "../values/lsn.js";
 import type { WalPoint } from "./history.js";
 

@@ -3,7 +3,9 @@
  * keeps reporting it after the promotion, and a node that missed the promotion still has its marker and position.
  */
 
-import type { ControlState, HandedOver, StandbyCluster, Token } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import type { HandedOver, StandbyCluster } from "../state/standby.js";
+import type { Token } from "../values/token.js";
 import { compareTokens } from "../values/token.js";
 import { termMargin } from "./apply.js";
 

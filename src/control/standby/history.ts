@@ -3,7 +3,7 @@
  * a node of a standby cluster has diverged.
  */
 
-import type { Lsn } from "../types.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
 
 export interface WalPoint {

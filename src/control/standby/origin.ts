@@ -3,9 +3,8 @@
  * about this cluster's promotions and are treated as absent.
  */
 
-import type { Candidate, Recruit } from "../failover/positions.js";
-import type { ControlState, Token } from "../types.js";
-import { compareLsn } from "../values/lsn.js";
+import type { ControlState } from "../state/control-state.js";
+import type { Token } from "../values/token.js";
 import { compareTokens, newerToken } from "../values/token.js";
 
 interface NodeTokens {
@@ -21,22 +20,4 @@ export function ownMarker({ standby, origin }: ControlState, node: NodeTokens, m
   const branch = newerToken(node.pointedAt, node.promotedUnder);
   const isBefore = (token: Token | null) => token !== null && compareTokens(token, origin.token) < 0;
   return isBefore(marker) || isBefore(branch) ? null : marker;
-}
-
-/**
- * Narrows an election to the nodes that have the WAL on which the cluster was promoted. Positions without a marker rank by
- * LSN alone, which would favor a node that followed an abandoned timeline further. After a planned promotion the result
- * can be empty, and the election then waits.
- */
-export function withOrigin(
-  { origin }: ControlState,
-  recruit: Recruit,
-  found: readonly Candidate[],
-): readonly Candidate[] {
-  if (origin === undefined) return found;
-  const complete = found.filter(
-    ({ report: { token, timeline, lsn } }) =>
-      token !== null || (timeline >= origin.timeline && (!origin.planned || compareLsn(lsn, origin.lsn) >= 0)),
-  );
-  return complete.length > 0 || (origin.planned && !recruit.allowDataLoss) ? complete : found;
 }

@@ -1,7 +1,7 @@
 /** Predicts whether a standby cluster could be promoted now, and at what cost. */
-import { blockerOf, describeFinding } from "../api/findings.js";
-import { standbyLeaderOf, whyNotPromoted } from "../api/progress.js";
-import type { MemberView, NodeView } from "../types.js";
+import { blockerOf, describeFinding } from "../values/findings.js";
+import type { MemberView, NodeView } from "../view/node-view.js";
+import { standbyLeaderOf, whyNotPromoted } from "../view/progress.js";
 import { surveyEveryMs } from "./upstream.js";
 
 /** The public form, as `doctor` shows it. */

@@ -1,9 +1,12 @@
 /** The rules that depend on what the upstream's servers report: which one to follow, its slot, and when to promote. */
 import type { Millis } from "../../raft/types.js";
-import { isElectable } from "../membership/members.js";
 import type { HeardGossip } from "../peers/heard.js";
-import type { ControlState, Lsn, Member, Token } from "../types.js";
+import type { ControlState } from "../state/control-state.js";
+import type { Member } from "../state/member.js";
+import { isElectable } from "../state/queries.js";
+import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
 import { tokensEqual } from "../values/token.js";
 import { whyReplaced } from "./consent.js";
 import { type HandoverReport, handoversTo, type Successor } from "./handover.js";

@@ -1,14 +1,18 @@
 /** Fencing tokens: (Raft term, log index) of a committed `begin`, ordered lexicographically, shown as "term.index". */
+import type { LogIndex, Term } from "../../raft/types.js";
 import { ControlError } from "../errors.js";
-import type { ControlState, Token } from "../types.js";
+
+/**
+ * Fencing token: (Raft term, log index) of the committed `begin` entry that starts a promotion. Ordered
+ * lexicographically, shown as "term.index".
+ */
+export interface Token {
+  readonly term: Term;
+  readonly index: LogIndex;
+}
 
 /** Older than every token that the log can make; stands for "none" where a token is required. */
 export const ZERO_TOKEN: Token = { term: 0, index: 0 };
-
-/** The token that the log entry at this place creates. */
-export function tokenAt({ termOffset = 0 }: Pick<ControlState, "termOffset">, { term, index }: Token): Token {
-  return { term: term + termOffset, index };
-}
 
 /** @throws ControlError `bad-token` unless the text is exactly what {@link formatToken} writes. */
 export function parseToken(text: string): Token {

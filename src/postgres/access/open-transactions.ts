@@ -1,7 +1,15 @@
 /** The client transactions that a draining switchover waits for. */
-import type { OpenTransaction } from "../types.js";
 import { applicationName } from "./session-settings.js";
 import type { Session } from "./types.js";
+
+export type OpenTransaction = {
+  readonly pid: number;
+  readonly user: string;
+  readonly database: string;
+  readonly application: string;
+  readonly state: string;
+  readonly seconds: number;
+};
 
 /**
  * Oldest first. Transactions held by extension/fence/arrivals.c show the wait event "Promote", and have executed nothing. With

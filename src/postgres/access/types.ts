@@ -3,9 +3,9 @@
  * server has no workers, because it still runs the 0.1.0 library or max_worker_processes is too low, the agent logs in
  * (`login-access.ts`).
  */
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import type { Deadline } from "../deadline.js";
-import type { StandbyLimits } from "../server/control-file.js";
+import type { StandbyLimits } from "../formats/control-file.js";
 
 export type Row = Record<string, unknown>;
 
@@ -149,3 +149,5 @@ export interface AccessOptions {
   readonly markerKey: string;
   readonly deadlines: Deadlines;
 }
+
+export type Inspect = <T extends Record<string, unknown>>(text: string, values?: readonly unknown[]) => Promise<T[]>;

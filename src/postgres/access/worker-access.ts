@@ -1,10 +1,10 @@
 /** Server access through the extension. Apart from `sql`, nothing here depends on a login, a catalog or a transaction ID. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
-import { quoteSetting } from "../config/parser.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
+import { quoteSetting } from "../formats/config-file.js";
 import type { AccessOptions, ConfigParser, ServerAccess, ServerStatus } from "./types.js";
 import { WorkerChannel } from "./worker-channel.js";
 import { WorkerSession } from "./worker-session.js";

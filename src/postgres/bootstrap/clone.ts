@@ -8,15 +8,15 @@ import { existsSync, lstatSync, mkdirSync, readdirSync, realpathSync, renameSync
 import { join, resolve } from "node:path";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { clearPrimaryConninfo, readNodeSettings } from "../config/settings.js";
-import { emptyDirectory, isThere, moveIn, ownEntries } from "../prepare/entries.js";
+import { emptyDirectory, isThere, moveIn, ownEntries } from "../directory/entries.js";
+import { type ControlFileDetails, readControlFile } from "../formats/control-file.js";
 import { acquireToolLock, type ToolLock } from "../prepare/lock.js";
-import { stagingPlace } from "../prepare/mounts.js";
+import { type CloneCommand, RestoredCopyError, restoreCopy } from "../prepare/restored-copy.js";
 import { type Destination, NoRoomError, Room } from "../prepare/room.js";
 import { copyWalGuard } from "../prepare/wal-guard.js";
-import { type ControlFileDetails, readControlFile } from "../server/control-file.js";
 import { type Bytes, runBaseBackup } from "../server/tools.js";
+import { stagingPlace } from "../volumes/mounts.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
-import { type CloneCommand, RestoredCopyError, restoreCopy } from "./restored-copy.js";
 
 class CloneError extends Error {
   override readonly name = "CloneError";

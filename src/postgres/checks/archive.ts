@@ -2,15 +2,15 @@
 import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type Finding, warning } from "../../control/api/findings.js";
+import { type Finding, warning } from "../../control/values/findings.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { readBytes } from "../../storage/limited-read.js";
 import { upstreamArchivePrefix } from "../config/restore-command.js";
-import { isSegmentName, newestTimeline, segmentName, timelineName } from "../prepare/wal-chain.js";
-import { isInProduction, readControlFile } from "../server/control-file.js";
+import { type Installation, parseBoolean, readStartSettings } from "../config/start-settings.js";
+import { isInProduction, readControlFile } from "../formats/control-file.js";
+import { isSegmentName, newestTimeline, segmentName, timelineName } from "../formats/wal-chain.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
 import type { ArchiveRequest, ArchiveState } from "../standby/types.js";
-import { type Installation, parseBoolean, readStartSettings } from "./settings.js";
 
 /** Leaves time for the other checks of a `doctor` run. */
 const limitMs = 3000;

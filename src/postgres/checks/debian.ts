@@ -1,7 +1,7 @@
 /** Finds what would make Debian's tools mislead an operator, or delete the node. */
 
 import { join } from "node:path";
-import { type Finding, warning } from "../../control/api/findings.js";
+import { type Finding, warning } from "../../control/values/findings.js";
 import { readText } from "../../storage/limited-read.js";
 import { activeSuffix } from "../config/active-file.js";
 import {
@@ -11,8 +11,8 @@ import {
   listingDirectory,
   listingMarker,
 } from "../config/debian-listing.js";
-import { parseSettings } from "../config/parser.js";
-import type { ConfigPaths } from "./settings.js";
+import type { ConfigPaths } from "../config/start-settings.js";
+import { parseSettings } from "../formats/config-file.js";
 
 export async function checkDebianFiles(
   { pgdata, configFile }: ConfigPaths,

@@ -1,6 +1,6 @@
 /** Checks that the program of each hook exists. Hooks are never run, and their arguments are never reported. */
-import { type Finding, warning } from "../../control/api/findings.js";
-import { programProblem, runProgram } from "./system.js";
+import { type Finding, warning } from "../../control/values/findings.js";
+import { programProblem, runProgram } from "../os/system.js";
 
 export interface HookCommands {
   readonly prePromote: string;

@@ -1,23 +1,18 @@
 /** Runs the checks of one node's configuration and files, for both the agent and `config check`. */
 import { join } from "node:path";
-import { type Finding, skipped } from "../../control/api/findings.js";
+import { type Finding, skipped } from "../../control/values/findings.js";
+import type { Inspect } from "../access/types.js";
 import { checkPastRepairs } from "../config/past-repairs.js";
+import { type Installation, readStartSettings, type StartSettings } from "../config/start-settings.js";
+import { memoryLimit } from "../os/memory.js";
+import { runProgram } from "../os/system.js";
 import { checkDebianFiles } from "./debian.js";
 import { checkHooks, type HookCommands } from "./hooks.js";
-import { checkMemoryLimit, memoryLimit } from "./memory-limit.js";
+import { checkMemoryLimit } from "./memory-limit.js";
 import { checkServerTls } from "./server-tls.js";
-import { type Installation, readStartSettings, type StartSettings } from "./settings.js";
 import { checkStaleIndexes } from "./stale-indexes.js";
 import * as startup from "./startup.js";
-import {
-  checkConfigurationSyntax,
-  checkExtensionSettings,
-  checkHba,
-  checkIdent,
-  type Inspect,
-  readAuthFile,
-} from "./syntax.js";
-import { runProgram } from "./system.js";
+import { checkConfigurationSyntax, checkExtensionSettings, checkHba, checkIdent, readAuthFile } from "./syntax.js";
 
 export interface RunningServer {
   readonly inspect: Inspect;

@@ -2,9 +2,11 @@
  * Reports where pg_replica's share of the server's workers, slots and WAL senders leaves too few for the operator's. A standby
  * is judged by what it would need as the primary.
  */
-import { type Finding, warning } from "../../control/api/findings.js";
+
 import { catalogGuard, isMemberSlot, walGuard } from "../../control/retention/slot-rules.js";
+import { type Finding, warning } from "../../control/values/findings.js";
 import type { Statements } from "../access/types.js";
+import { ownWorkers } from "../config/settings.js";
 
 export interface ClusterNeeds {
   /** The number of data nodes besides this one. */
@@ -29,8 +31,6 @@ export type ResourceUse = {
   readonly slotlessSenders: number;
 };
 
-/** The supervisor, the control worker and the SQL worker. */
-export const ownWorkers = 3;
 /** A base backup takes two WAL senders, and pg_basebackup one temporary slot. */
 const cloneSenders = 2;
 

@@ -2,11 +2,11 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
-import { type Finding, restartBlocker } from "../../control/api/findings.js";
+import { type Finding, restartBlocker } from "../../control/values/findings.js";
 import { readText } from "../../storage/limited-read.js";
-import type { Installation, StartSettings } from "./settings.js";
+import type { Installation, StartSettings } from "../config/start-settings.js";
+import { pathProblem } from "../os/system.js";
 import { isOn } from "./startup.js";
-import { pathProblem } from "./system.js";
 
 const defaults = {
   ssl_cert_file: "server.crt",

@@ -1,10 +1,10 @@
 /** Reports the indexes that a major upgrade may have made wrong, until they have been rebuilt. */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import { type Finding, warning } from "../../control/api/findings.js";
+import { type Finding, warning } from "../../control/values/findings.js";
 import { isMissing } from "../../storage/durable-file.js";
 import { maxLargeFileBytes, readBytes } from "../../storage/limited-read.js";
-import { pollControlFile } from "../server/control-file.js";
+import { pollControlFile } from "../formats/control-file.js";
 
 export interface StaleIndex {
   readonly database: string;

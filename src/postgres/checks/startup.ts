@@ -2,10 +2,9 @@
 import { realpath, stat } from "node:fs/promises";
 import { createServer, isIP } from "node:net";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
-import { type Finding, restartBlocker } from "../../control/api/findings.js";
+import { type Finding, restartBlocker } from "../../control/values/findings.js";
 import { errorCode } from "../../storage/errors.js";
 import { readText } from "../../storage/limited-read.js";
-import { privateRuntime } from "../server/runtime.js";
 import {
   type Installation,
   parseBoolean,
@@ -13,9 +12,10 @@ import {
   parseInteger,
   parseList,
   type StartSettings,
-} from "./settings.js";
+} from "../config/start-settings.js";
+import { isAnyUsable, pathProblem, programProblem } from "../os/system.js";
+import { privateRuntime } from "../server/runtime.js";
 import { invalidValue } from "./syntax.js";
-import { isAnyUsable, pathProblem, programProblem } from "./system.js";
 
 type Values = StartSettings["values"];
 

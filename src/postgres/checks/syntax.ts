@@ -2,15 +2,14 @@
  * Has PostgreSQL parse its own configuration files. Findings name files, lines and parameters but never repeat a value or
  * token, because it could be part of a password.
  */
+
 import { realpath } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { type Finding, restartBlocker, warning } from "../../control/api/findings.js";
+import { type Finding, restartBlocker, warning } from "../../control/values/findings.js";
 import { readText } from "../../storage/limited-read.js";
-import type { LocalServer } from "../types.js";
-import { contentLines, type Installation, type StartSettings } from "./settings.js";
-import { pathProblem, runProgram } from "./system.js";
-
-export type Inspect = LocalServer["inspect"];
+import type { Inspect } from "../access/types.js";
+import { contentLines, type Installation, type StartSettings } from "../config/start-settings.js";
+import { pathProblem, runProgram } from "../os/system.js";
 
 const plainMessages = [
   "lc_messages=C",

@@ -2,10 +2,10 @@
 
 import type pg from "pg";
 import { describeError } from "../../control/errors.js";
-import { rewindFunctions } from "../bootstrap/replication-role.js";
 import { oneRow, withConnection } from "./connection.js";
 import { databaseOf, parseConninfo } from "./conninfo.js";
 import { LoginError, type LoginFailure } from "./login-error.js";
+import { rewindFunctions } from "./replication-role.js";
 
 export interface PeerLoginProblem {
   readonly login: "replication" | "rewind";

@@ -9,8 +9,8 @@ import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { selectsCredentials, withCurrentCredentials } from "../../control/config/credentials.js";
 import { absentIsNull, realDisk } from "../../storage/disk.js";
-import { readBytes, writeBytes } from "./files.js";
-import { asBytes, type Parameters, parameterFile, renderParameters } from "./render.js";
+import { readBytes, writeBytes } from "../config/files.js";
+import { asBytes, type Parameters, parameterFile, renderParameters } from "../config/render.js";
 
 /**
  * Kept beside postgresql.conf, because finding the state directory requires a valid configuration. The prefix keeps it out

@@ -1,12 +1,12 @@
 /** Collects the parts of the local server's configuration that should be the same on every node. */
 import { createHash } from "node:crypto";
-import type { ServerConfig } from "../../control/config/document.js";
 import { type ConfigProfile, isCompared } from "../../control/config/drift.js";
 import { hidden, isSensitive } from "../../control/config/secrets.js";
-import { contentLines, parseList } from "../checks/settings.js";
+import type { ServerConfig } from "../../control/state/config.js";
+import { readBytes, ruleFiles } from "../config/files.js";
 import { memoryFileName } from "../config/memory-sizing.js";
-import { readBytes, ruleFiles } from "./files.js";
-import { asBytes, blockOf, normalizeRule } from "./render.js";
+import { asBytes, blockOf, normalizeRule } from "../config/render.js";
+import { contentLines, parseList } from "../config/start-settings.js";
 import { currentHba } from "./rules.js";
 import type { ConfiguredServer } from "./validate.js";
 

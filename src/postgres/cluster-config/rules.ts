@@ -4,11 +4,11 @@ import { basename, dirname, join } from "node:path";
 import type { HbaRule } from "../../control/config/hba.js";
 import { toCidr } from "../../control/config/network.js";
 import { hideRuleSecrets } from "../../control/config/secrets.js";
-import type { ConfigParser, Row } from "../access/types.js";
-import { contentLines } from "../checks/settings.js";
-import { type Inspect, incompleteMappings } from "../checks/syntax.js";
+import type { ConfigParser, Inspect, Row } from "../access/types.js";
+import { incompleteMappings } from "../checks/syntax.js";
+import type { FileChange } from "../config/files.js";
+import { contentLines } from "../config/start-settings.js";
 import { ServerError } from "../errors.js";
-import type { FileChange } from "./files.js";
 
 export interface LineError {
   readonly line: number;

@@ -1,19 +1,19 @@
 /** Implements `ServerConfiguration` for a real server. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { NodeConfig } from "../../control/config/document.js";
 import { hideRuleSecrets, isSensitive } from "../../control/config/secrets.js";
+import type { NodeConfig } from "../../control/state/config.js";
 import { restrictFile } from "../../storage/durable-file.js";
 import { Queue } from "../../storage/queue.js";
 import { roleOf } from "../access/session-settings.js";
-import { type Installation, readStartSettings } from "../checks/settings.js";
+import { changesOf, planFiles, writeBytes } from "../config/files.js";
 import { restoreOwnLines } from "../config/own-lines.js";
-import { parseSettings } from "../config/parser.js";
+import { blockOf, normalizeRule } from "../config/render.js";
+import { type Installation, readStartSettings } from "../config/start-settings.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
+import { parseSettings } from "../formats/config-file.js";
 import { StartFallback } from "./fallback.js";
-import { changesOf, planFiles, writeBytes } from "./files.js";
 import { digestOf, readProfile } from "./profile.js";
-import { blockOf, normalizeRule } from "./render.js";
 import type { ServerConfiguration } from "./types.js";
 import { type ConfiguredServer, overriddenNames, validate } from "./validate.js";
 

@@ -1,7 +1,8 @@
 /** The local server's side of the cluster configuration. */
-import type { NodeConfig, ServerConfig } from "../../control/config/document.js";
+
 import type { ConfigProfile } from "../../control/config/drift.js";
-import type { Member } from "../../control/types.js";
+import type { NodeConfig, ServerConfig } from "../../control/state/config.js";
+import type { Member } from "../../control/state/member.js";
 
 /** Why a node refuses a configuration. Contains no sensitive value. */
 export interface Objection {

@@ -1,27 +1,26 @@
 /** Finds out whether the local server could reload, restart and serve the other nodes with a proposed configuration. */
 import { realpath } from "node:fs/promises";
 import { dirname } from "node:path";
-import { type Finding, restartBlocker } from "../../control/api/findings.js";
-import type { NodeConfig } from "../../control/config/document.js";
 import { adjustedByAgent } from "../../control/config/drift.js";
 import { type Client, decidingRules, type HbaRule, isLockedOut } from "../../control/config/hba.js";
 import { hideRuleSecrets, isSensitive } from "../../control/config/secrets.js";
 import { describeError } from "../../control/errors.js";
-import type { ConfigParser } from "../access/types.js";
+import type { NodeConfig } from "../../control/state/config.js";
+import { type Finding, restartBlocker } from "../../control/values/findings.js";
+import type { ConfigParser, Inspect } from "../access/types.js";
 import { checkServerTls } from "../checks/server-tls.js";
+import * as startup from "../checks/startup.js";
+import { changesOf, type FileChange, type FilePlan, planFiles } from "../config/files.js";
+import { blockOf, normalizeRule, type Parameters, writtenValue } from "../config/render.js";
 import {
   contentLines,
   type Installation,
   parseInteger,
   readStartSettings,
   type StartSettings,
-} from "../checks/settings.js";
-import * as startup from "../checks/startup.js";
-import type { Inspect } from "../checks/syntax.js";
-import { pathProblem } from "../checks/system.js";
-import { changesOf, type FileChange, type FilePlan, planFiles } from "./files.js";
+} from "../config/start-settings.js";
+import { pathProblem } from "../os/system.js";
 import { peerClients } from "./peer-clients.js";
-import { blockOf, normalizeRule, type Parameters, writtenValue } from "./render.js";
 import { currentHba, type LineError, proposedHba, proposedIdentErrors } from "./rules.js";
 import type { Membership, Objection, Validation } from "./types.js";
 

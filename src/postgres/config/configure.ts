@@ -1,9 +1,9 @@
 /** Changes the local server's configuration and reloads it. */
 
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { Queue } from "../../storage/queue.js";
 import type { FileSetting, ServerAccess, SettingChanges } from "../access/types.js";
-import { isAutoConf } from "./parser.js";
+import { isAutoConf } from "../formats/config-file.js";
 import { type DisabledLine, disableRejectedLines } from "./rejected-lines.js";
 
 export class Configurator {

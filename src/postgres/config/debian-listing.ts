@@ -15,9 +15,9 @@ import {
 } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
 import { fsyncDirectory, readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
-import { type ConfigPaths, parseList, readStartSettings } from "../checks/settings.js";
+import { changeSettings, changeSettingsFile, parseSettings } from "../formats/config-file.js";
 import { activeSuffix } from "./active-file.js";
-import { changeSettings, changeSettingsFile, parseSettings } from "./parser.js";
+import { type ConfigPaths, parseList, readStartSettings } from "./start-settings.js";
 
 export const debianConfigRoot = "/etc/postgresql";
 /** Not "main", which scripts drop in the belief that it is the empty cluster of a new installation. */

@@ -6,7 +6,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import type { FileSetting, ServerAccess } from "../access/types.js";
-import { isAutoConf } from "./parser.js";
+import { isAutoConf } from "../formats/config-file.js";
 import type { ConfigLine, ConfigTree } from "./tree.js";
 
 export interface Damage {

@@ -1,10 +1,10 @@
 /** Keeps a copy of the pg_hba.conf block that admits the other nodes, and puts the block back if the file loses it. */
 import { join } from "node:path";
 import { errorCode } from "../../storage/errors.js";
-import { contentLines } from "../checks/settings.js";
-import { readBytes, writeBytes } from "../cluster-config/files.js";
-import { appendLines, splitLines } from "./parser.js";
+import { appendLines, splitLines } from "../formats/config-file.js";
+import { readBytes, writeBytes } from "./files.js";
 import { hbaBegin, hbaEnd } from "./settings.js";
+import { contentLines } from "./start-settings.js";
 
 /** Kept beside postgresql.conf, because finding the state directory requires a valid configuration. */
 const copyName = "pg_replica.hba";

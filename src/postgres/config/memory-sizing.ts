@@ -6,9 +6,9 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
-import { memoryLimit } from "../checks/memory-limit.js";
-import { type ConfigPaths, parseInteger, readStartSettings } from "../checks/settings.js";
-import { changeSettings, editRawFile } from "./parser.js";
+import { changeSettings, editRawFile } from "../formats/config-file.js";
+import { memoryLimit } from "../os/memory.js";
+import { type ConfigPaths, parseInteger, readStartSettings } from "./start-settings.js";
 
 export const memoryFileName = "pg_replica_memory.conf";
 

@@ -6,11 +6,18 @@
  */
 import { existsSync, readdirSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { parseInteger, parseList } from "../checks/settings.js";
-import { readBytes, writeBytes } from "../cluster-config/files.js";
-import { parameterFile, withInclude } from "../cluster-config/render.js";
-import { appendLines, changeSettingsFile, isAutoConf, quoteSetting, splitLines, toRaw } from "./parser.js";
+import {
+  appendLines,
+  changeSettingsFile,
+  isAutoConf,
+  quoteSetting,
+  splitLines,
+  toRaw,
+} from "../formats/config-file.js";
+import { readBytes, writeBytes } from "./files.js";
+import { parameterFile, withInclude } from "./render.js";
 import { includeLine, namesLibrary, withOwnLibrary } from "./settings.js";
+import { parseInteger, parseList } from "./start-settings.js";
 import type { ConfigLine, ConfigTree } from "./tree.js";
 
 interface Options {

@@ -5,12 +5,12 @@
 import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { parseBoolean } from "../checks/settings.js";
-import { readBytes, ruleFiles } from "../cluster-config/files.js";
+import { parseSettings } from "../formats/config-file.js";
 import { isServerRunning } from "../server/postmaster.js";
+import { readBytes, ruleFiles } from "./files.js";
 import { keepMemberRules } from "./member-rules.js";
 import { restoreNodeInclude } from "./node-include.js";
-import { parseSettings } from "./parser.js";
+import { parseBoolean } from "./start-settings.js";
 import { readConfigTree } from "./tree.js";
 
 export interface OwnLinesOptions {

@@ -1,12 +1,12 @@
 /** Finds the repairs of rejected configuration that the operator must review, including the faulty ones of release 0.3.0. */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import { type Finding, warning } from "../../control/api/findings.js";
 import { isSensitive } from "../../control/config/secrets.js";
-import type { Installation } from "../checks/settings.js";
+import { type Finding, warning } from "../../control/values/findings.js";
+import { directiveOfLine } from "../formats/config-file.js";
 import { locationSettings, mentions } from "./lost-values.js";
-import { directiveOfLine } from "./parser.js";
 import { disabledPrefix, keptSuffix, movedPrefix } from "./rejected-lines.js";
+import type { Installation } from "./start-settings.js";
 import { type ConfigLine, readConfigTree } from "./tree.js";
 
 const check = "repair";

@@ -13,8 +13,8 @@ import { copyFileDurably, fsyncDirectory, replaceFileDurably } from "../../stora
 import { readTextSync } from "../../storage/limited-read.js";
 import type { FileSetting, ServerAccess } from "../access/types.js";
 import { ServerError } from "../errors.js";
+import { isAutoConf, quoteSetting, toRaw } from "../formats/config-file.js";
 import { type Damage, lostValues } from "./lost-values.js";
-import { isAutoConf, quoteSetting, toRaw } from "./parser.js";
 import { type ConfigLine, filesInDirectory, readConfigTree } from "./tree.js";
 
 /** Never contains the text of the line, which may hold a password. */

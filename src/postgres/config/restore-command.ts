@@ -9,8 +9,8 @@ import { dirname, join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import { readFileIfThere, replaceFileDurably, restrictFile } from "../../storage/durable-file.js";
 import type { FileSetting, SettingChanges } from "../access/types.js";
+import { changeSettingsFile, isAutoConf, parseSettings, quoteSetting } from "../formats/config-file.js";
 import { type ServerContext, valueInFiles } from "./configure.js";
-import { changeSettingsFile, isAutoConf, parseSettings, quoteSetting } from "./parser.js";
 import { type Configured, lastConfigFile, readSetting, writeIncludedSettings } from "./settings.js";
 
 /** PostgreSQL 13 reads restore_command only at server start, where the extension clears it. */

@@ -8,11 +8,6 @@
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { readFileIfThere } from "../../storage/durable-file.js";
-import { ownWorkers } from "../checks/resources.js";
-import { parseBoolean, parseList } from "../checks/settings.js";
-import { stagingPlace } from "../prepare/mounts.js";
-import { inEnglish, runTool, ToolError } from "../server/tools.js";
-import { activeConfigFile } from "./active-file.js";
 import {
   appendLines,
   changeSettingsFile,
@@ -22,7 +17,11 @@ import {
   type SettingEdits,
   splitLines,
   toRaw,
-} from "./parser.js";
+} from "../formats/config-file.js";
+import { inEnglish, runTool, ToolError } from "../server/tools.js";
+import { stagingPlace } from "../volumes/mounts.js";
+import { activeConfigFile } from "./active-file.js";
+import { parseBoolean, parseList } from "./start-settings.js";
 
 const head = "# Settings of this node, written by pg_replica. You can add your own.\n";
 export const includeLine = "include_if_exists = 'pg_replica.conf'";
@@ -253,3 +252,6 @@ export function useOwnArchive(pgdata: string): void {
     changeSettingsFile(path, { restore_command: null });
   }
 }
+
+/** The supervisor, the control worker and the SQL worker. */
+export const ownWorkers = 3;

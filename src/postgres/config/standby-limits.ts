@@ -3,7 +3,7 @@
  * A running standby that replays an increase pauses until it is restarted, or exits on PostgreSQL 13.
  */
 
-import { readControlFile, recordedLimits, type StandbyLimits } from "../server/control-file.js";
+import { readControlFile, recordedLimits, type StandbyLimits } from "../formats/control-file.js";
 import { type Configured, readSetting } from "./settings.js";
 
 export interface Limit {

@@ -9,10 +9,10 @@ import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { parseList } from "../checks/settings.js";
+import { changeSettings, quoteSetting } from "../formats/config-file.js";
 import { runTool, ToolError } from "../server/tools.js";
-import { changeSettings, quoteSetting } from "./parser.js";
 import { formatLibraries } from "./settings.js";
+import { parseList } from "./start-settings.js";
 
 export interface StartupCheck {
   readonly bindir: string;

@@ -2,7 +2,7 @@
 import { readdir } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { readText } from "../../storage/limited-read.js";
-import { type Directive, directiveOfLine } from "./parser.js";
+import { type Directive, directiveOfLine } from "../formats/config-file.js";
 
 /** A line of a file, as raw text (see `readRawFile`). */
 export interface ConfigLine {

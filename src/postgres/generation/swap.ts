@@ -18,7 +18,7 @@ import {
 import { lstat, readdir, rm, rmdir, unlink } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import * as v from "valibot";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import {
   fsyncDirectory,
   isMissing,
@@ -27,17 +27,7 @@ import {
   replaceFileDurably,
 } from "../../storage/durable-file.js";
 import { clearPrimaryConninfo } from "../config/settings.js";
-import { fixedEntry, isThere, moveIn, moveInto, moveOut, ownEntries, type Step } from "../prepare/entries.js";
-import { PrepareError } from "../prepare/errors.js";
-import { stagingPlace } from "../prepare/mounts.js";
-import { serversIn } from "../prepare/processes.js";
-import { dataDirectoriesOf } from "../prepare/spaces.js";
-import { dropRejoin, type Layout, layoutSchema, readLayout, surveyLayout } from "../prepare/state.js";
-import { isPostgresName, isStray } from "../prepare/strays.js";
-import { cleanShutdownLsn } from "../server/primary-start.js";
-import { forgetTablespaceRecords } from "../volumes/records.js";
-import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
-import { dataMajor } from "./binaries.js";
+import { fixedEntry, isThere, moveIn, moveInto, moveOut, ownEntries, type Step } from "../directory/entries.js";
 import {
   looseSpaces,
   retiredDirectory,
@@ -46,7 +36,17 @@ import {
   stagingDirectory,
   stagingNotes,
   swapFile,
-} from "./places.js";
+} from "../directory/places.js";
+import { isPostgresName, isStray } from "../directory/strays.js";
+import { serversIn } from "../os/processes.js";
+import { PrepareError } from "../prepare/errors.js";
+import { dataDirectoriesOf } from "../prepare/spaces.js";
+import { dropRejoin, type Layout, layoutSchema, readLayout, surveyLayout } from "../prepare/state.js";
+import { cleanShutdownLsn } from "../server/primary-start.js";
+import { stagingPlace } from "../volumes/mounts.js";
+import { forgetTablespaceRecords } from "../volumes/records.js";
+import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
+import { dataMajor } from "./binaries.js";
 
 const swapSchema = v.pipe(
   v.string(),

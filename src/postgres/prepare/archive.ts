@@ -8,16 +8,16 @@ import { describeError } from "../../control/errors.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { type Configured, lastConfigFile, readOwnSetting, readSetting } from "../config/settings.js";
 import { Deadline } from "../deadline.js";
-import { readControlFile } from "../server/control-file.js";
+import { readControlFile } from "../formats/control-file.js";
+import { chainSegments, isInHistory, isSegmentName, segmentOf, timelineOf } from "../formats/wal-chain.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
+import { walVolumeFreeBytes } from "../volumes/wal-volume.js";
 import { changeStatus, describeFiles, filesToArchive, noteArchived, requeueDeferred } from "../wal/archive-status.js";
 import { chosenTimeline } from "../wal/chosen-timeline.js";
 import { type LeftoverRequest, type LeftoverResult, LeftoverWal } from "../wal/leftover-wal.js";
 import { readHistory } from "../wal/timeline-history.js";
-import { walVolumeFreeBytes } from "../wal/wal-volume.js";
 import { readLayout } from "./state.js";
 import type { PrepareOptions } from "./types.js";
-import { chainSegments, isInHistory, isSegmentName, segmentOf, timelineOf } from "./wal-chain.js";
 
 type Place = Pick<PrepareOptions, "pgdata" | "log">;
 

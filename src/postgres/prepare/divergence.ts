@@ -1,5 +1,5 @@
 /** Works out where a stopped node's timeline history leaves the source's, and what to show pg_rewind so that it agrees. */
-import { historyForks } from "./wal-chain.js";
+import { historyForks } from "../formats/wal-chain.js";
 
 export interface Lineage {
   readonly timeline: number;

@@ -5,7 +5,8 @@ import { describeError } from "../../control/errors.js";
 import { describeKeptWal } from "../../control/failover/lineage/loss.js";
 import { formatLsn } from "../../control/values/lsn.js";
 import { isFullDisk } from "../../storage/errors.js";
-import type { RejoinIntent } from "../types.js";
+import { timelineOf } from "../formats/wal-chain.js";
+import type { RejoinIntent } from "../start-orders.js";
 import { DivergedWal, writtenSegments } from "../wal/diverged-wal.js";
 import { readHistory, withoutUnreached } from "../wal/timeline-history.js";
 import { releaseLeftovers } from "./archive.js";
@@ -13,7 +14,6 @@ import { findDivergence } from "./divergence.js";
 import type { Rejoin } from "./rejoin.js";
 import { readSourceWal, type Source } from "./source.js";
 import type { PrepareOptions } from "./types.js";
-import { timelineOf } from "./wal-chain.js";
 
 /** Only logs a failure. Does not read pg_control, which may be the reason for the rejoin. */
 export async function keepDivergedWal(rejoin: Rejoin, intent: RejoinIntent, source: Source): Promise<void> {

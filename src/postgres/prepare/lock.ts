@@ -13,8 +13,8 @@ import { closeSync, constants, fstatSync, ftruncateSync, openSync, writeSync } f
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { readTextSync } from "../../storage/limited-read.js";
+import { endAtOnce, holdersOf, type RunningProcess, startTimeOf } from "../os/processes.js";
 import { PrepareError } from "./errors.js";
-import { endAtOnce, holdersOf, type RunningProcess, startTimeOf } from "./processes.js";
 
 export interface ToolLock {
   /** Every tool must inherit this descriptor. */

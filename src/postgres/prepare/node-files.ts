@@ -5,9 +5,9 @@ import { dirname, join, relative, resolve } from "node:path";
 import * as v from "valibot";
 import { isMissing, replaceFileDurably } from "../../storage/durable-file.js";
 import { readBytes } from "../../storage/limited-read.js";
-import { changeSettings, isAutoConf } from "../config/parser.js";
 import { type ConfigTree, readConfigTree } from "../config/tree.js";
-import { isThere, ownEntries } from "./entries.js";
+import { isThere, ownEntries } from "../directory/entries.js";
+import { changeSettings, isAutoConf } from "../formats/config-file.js";
 
 const relativePath = v.pipe(
   v.string(),

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { readTextSync } from "../../storage/limited-read.js";
-import { endAtOnce, serversIn, titleOf } from "./processes.js";
+import { endAtOnce, serversIn, titleOf } from "../os/processes.js";
 
 /** They end by themselves as a rule, and the worker needs a moment to see it and to tell the agent. */
 const graceMs = 2000;

@@ -2,21 +2,21 @@
 import { mkdirSync, readdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
-import type { CloneStandby } from "../../control/failover/lineage/clone-source.js";
+import type { CloneStandby } from "../../control/server/clone-source.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
-import { restoreCopy } from "../bootstrap/restored-copy.js";
 import { withConnection } from "../client/connection.js";
-import { readControlFile } from "../server/control-file.js";
+import { readControlFile } from "../formats/control-file.js";
+import { isSegmentName, segmentOf, startOfBackupLabel } from "../formats/wal-chain.js";
 import { runTool } from "../server/tools.js";
-import type { RejoinIntent } from "../types.js";
+import type { RejoinIntent } from "../start-orders.js";
 import { writeHistories } from "../wal/timeline-history.js";
 import type { Rejoin } from "./rejoin.js";
+import { restoreCopy } from "./restored-copy.js";
 import { findGap } from "./rewind-wal.js";
 import { readSourceWal, readTablespaces, type Source } from "./source.js";
 import { incoming } from "./spaces.js";
 import type { Layout } from "./state.js";
-import { isSegmentName, segmentOf, startOfBackupLabel } from "./wal-chain.js";
 import { fetchWal } from "./wal-fetch.js";
 
 export type Standby = Source & CloneStandby;

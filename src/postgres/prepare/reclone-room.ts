@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
 import { Deadline } from "../deadline.js";
-import { ownEntries } from "./entries.js";
+import { ownEntries } from "../directory/entries.js";
 import { majorVersionOf } from "./rejoin.js";
 import { Room } from "./room.js";
 import { dataDirectoriesOf } from "./spaces.js";

@@ -15,13 +15,14 @@ import {
   chooseCloneSources,
   considersStandbys,
   describeCloneSource,
-} from "../../control/failover/lineage/clone-source.js";
+} from "../../control/server/clone-source.js";
 import { errorCode } from "../../storage/errors.js";
+import { deleteEntries, moveIn, ownEntries } from "../directory/entries.js";
+import { removeDataIn } from "../directory/strays.js";
 import { runBaseBackup, ToolError } from "../server/tools.js";
-import type { RejoinIntent } from "../types.js";
+import type { RejoinIntent } from "../start-orders.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { runTrialBackup, whyNotCopyable } from "./copy-check.js";
-import { deleteEntries, moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";
 import { keepDivergedWal } from "./keep-wal.js";
 import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
@@ -32,7 +33,6 @@ import { NoRoomError, Room } from "./room.js";
 import type { Source } from "./source.js";
 import { emptySpaces, incoming, settleSpaces, settleVolume, spaceMapping } from "./spaces.js";
 import { type Layout, notePostponed, readLayout, surveyLayout, wasPostponed, writeLayout } from "./state.js";
-import { removeDataIn } from "./strays.js";
 import type { PrepareOutcome } from "./types.js";
 
 const roomPollMs = 2000;

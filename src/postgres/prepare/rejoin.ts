@@ -5,14 +5,15 @@ import { basename, join } from "node:path";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { clearPrimaryConninfo } from "../config/settings.js";
-import { type ControlFileDetails, ControlFileError, readControlFile } from "../server/control-file.js";
+import { moveIn, ownEntries } from "../directory/entries.js";
+import { removeDataIn } from "../directory/strays.js";
+import { type ControlFileDetails, ControlFileError, readControlFile } from "../formats/control-file.js";
 import type { Bytes, ToolOptions } from "../server/tools.js";
-import type { RejoinIntent } from "../types.js";
+import type { RejoinIntent } from "../start-orders.js";
+import { stagingPlace } from "../volumes/mounts.js";
 import { forgetTablespaceRecords } from "../volumes/records.js";
-import { moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";
 import type { ToolLock } from "./lock.js";
-import { stagingPlace } from "./mounts.js";
 import { Shadow } from "./shadow.js";
 import { findSource, type Source, type SourceWish, seesInSpace } from "./source.js";
 import { placeSpaces, removeIncoming } from "./spaces.js";
@@ -30,7 +31,6 @@ import {
   wasPostponed,
   writePhase,
 } from "./state.js";
-import { removeDataIn } from "./strays.js";
 import type { PrepareOptions } from "./types.js";
 
 export class Rejoin {

@@ -1,7 +1,7 @@
 /** The clone source "repository", which an optional feature provides. */
 
 import { Seam } from "../../control/values/seam.js";
-import type { RejoinIntent } from "../types.js";
+import type { RejoinIntent } from "../start-orders.js";
 import type { Rejoin } from "./rejoin.js";
 import type { Source } from "./source.js";
 import type { Layout } from "./state.js";

@@ -5,14 +5,8 @@ import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
 import { readBytesSync } from "../../storage/limited-read.js";
-import { type ControlFileDetails, changeControlFile, readControlFile } from "../server/control-file.js";
-import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
-import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
-import { releaseLeftovers } from "./archive.js";
-import { isThere } from "./entries.js";
-import type { Rejoin } from "./rejoin.js";
-import { connected, readSourceWal, type Source, type SourceWal } from "./source.js";
-import { removeJournal } from "./state.js";
+import { isThere } from "../directory/entries.js";
+import { type ControlFileDetails, changeControlFile, readControlFile } from "../formats/control-file.js";
 import {
   chainSegments,
   commonSegments,
@@ -24,7 +18,13 @@ import {
   startOfBackupLabel,
   timelineOf,
   type WalChain,
-} from "./wal-chain.js";
+} from "../formats/wal-chain.js";
+import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
+import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
+import { releaseLeftovers } from "./archive.js";
+import type { Rejoin } from "./rejoin.js";
+import { connected, readSourceWal, type Source, type SourceWal } from "./source.js";
+import { removeJournal } from "./state.js";
 import { fetchSegment, fetchWal } from "./wal-fetch.js";
 import { readGuardedLsn } from "./wal-guard.js";
 

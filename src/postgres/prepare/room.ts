@@ -5,9 +5,9 @@ import type pg from "pg";
 import { describeError } from "../../control/errors.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import type { Deadline } from "../deadline.js";
+import { isStray } from "../directory/strays.js";
 import { storesFullSize } from "../volumes/file-systems.js";
 import { versionDirectorySql } from "./source-files.js";
-import { isStray } from "./strays.js";
 
 export class NoRoomError extends Error {
   override readonly name = "NoRoomError";

@@ -9,8 +9,8 @@ import { dirname, join } from "node:path";
 import * as v from "valibot";
 import { writeFileAtomically } from "../../storage/disk.js";
 import { readText, readTextSync } from "../../storage/limited-read.js";
-import { pathProblem } from "../checks/system.js";
 import { lastConfigFile } from "../config/settings.js";
+import { pathProblem } from "../os/system.js";
 import { nodeFileSchema } from "./node-files.js";
 import { layoutSchema } from "./state.js";
 

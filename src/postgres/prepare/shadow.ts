@@ -29,11 +29,11 @@ import { formatLsn } from "../../control/values/lsn.js";
 import { fsyncDirectory } from "../../storage/durable-file.js";
 import { errorCode } from "../../storage/errors.js";
 import { readBytesSync } from "../../storage/limited-read.js";
-import { changeControlFile } from "../server/control-file.js";
+import { isThere, ownEntries } from "../directory/entries.js";
+import { isOrdinary, isPostgresName, isStray, removeData, scratchPrefix } from "../directory/strays.js";
+import { changeControlFile } from "../formats/control-file.js";
+import { historyForks, isSegmentName, timelineName, timelineOf } from "../formats/wal-chain.js";
 import { aliasOf, type Lineage } from "./divergence.js";
-import { isThere, ownEntries } from "./entries.js";
-import { isOrdinary, isPostgresName, isStray, removeData, scratchPrefix } from "./strays.js";
-import { historyForks, isSegmentName, timelineName, timelineOf } from "./wal-chain.js";
 
 /** Bytes, by path relative to the data directory. */
 export type FileSizes = Readonly<Record<string, number>>;

@@ -1,10 +1,10 @@
 /** Finds out which files of the source can be read, and limits pg_rewind to those that belong to the database. */
 import type pg from "pg";
 import { errorCode } from "../../storage/errors.js";
-import { isReadByBaseBackup } from "../bootstrap/copyable.js";
 import { oneRow } from "../client/connection.js";
-import { ownEntries } from "./entries.js";
-import { isPostgresName, postgresNamePattern } from "./strays.js";
+import { ownEntries } from "../directory/entries.js";
+import { isPostgresName, postgresNamePattern } from "../directory/strays.js";
+import { isReadByBaseBackup } from "./copyable.js";
 
 /** Entries that PostgreSQL itself did not name, relative to the data directory. Readable ones may be an extension's. */
 export interface ExtraFiles {

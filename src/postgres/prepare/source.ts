@@ -4,14 +4,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
 import { describeError } from "../../control/errors.js";
 import { unfitSource } from "../../control/failover/lineage/lineage.js";
-import type { Token } from "../../control/types.js";
 import { parseLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import { compareTokens, parseToken } from "../../control/values/token.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { ConninfoError, describeConninfo, expandHosts } from "../client/conninfo.js";
-import type { RejoinIntent } from "../types.js";
+import { timelineName } from "../formats/wal-chain.js";
+import type { RejoinIntent } from "../start-orders.js";
 import { PrepareError } from "./errors.js";
-import { timelineName } from "./wal-chain.js";
 
 /** A primary of this cluster, as last queried. */
 export interface Source {

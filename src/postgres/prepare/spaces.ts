@@ -6,9 +6,9 @@
 import { existsSync, mkdirSync, readdirSync, realpathSync, rmdirSync, rmSync, statSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fsyncDirectory } from "../../storage/durable-file.js";
-import { moveInto } from "./entries.js";
+import { moveInto } from "../directory/entries.js";
+import { isPostgresName, removeData, scratchPrefix } from "../directory/strays.js";
 import type { Layout } from "./state.js";
-import { isPostgresName, removeData, scratchPrefix } from "./strays.js";
 
 type Spaces = Layout["tablespaces"];
 

@@ -4,9 +4,9 @@ import { dirname, join, resolve } from "node:path";
 import * as v from "valibot";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { maxLargeFileBytes } from "../../storage/limited-read.js";
-import { holdFile, type RejoinIntent } from "../types.js";
+import { holdFile, type RejoinIntent } from "../start-orders.js";
+import { isMountPoint } from "../volumes/mounts.js";
 import { PrepareError } from "./errors.js";
-import { isMountPoint } from "./mounts.js";
 
 const phases = ["recover", "move-out", "ready", "rewind", "apply", "rebuild", "move-in"] as const;
 export type PhaseName = (typeof phases)[number];

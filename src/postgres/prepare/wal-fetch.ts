@@ -10,8 +10,8 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { realDisk } from "../../storage/disk.js";
 import { oneRow } from "../client/connection.js";
+import { chainSegments, type WalChain } from "../formats/wal-chain.js";
 import { connected, readSourceSegment, type Source } from "./source.js";
-import { chainSegments, type WalChain } from "./wal-chain.js";
 
 const smallestSegmentBytes = 1 << 20;
 /** Limits the memory that a comparison takes on both sides, since a segment can have 1 GB. */

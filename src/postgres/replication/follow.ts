@@ -1,10 +1,38 @@
 /** Points a standby at its primary. */
+import type { Fork } from "../../control/failover/lineage/lineage.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import type { SettingChanges } from "../access/types.js";
 import { parseConninfo, withParameters } from "../client/conninfo.js";
 import type { ServerContext } from "../config/configure.js";
 import { firstWithReloadableArchive, isArchiveConfigured, leaveArchive } from "../config/restore-command.js";
 import { ServerError } from "../errors.js";
-import type { FollowTarget } from "../types.js";
+
+export interface FollowTarget {
+  readonly token: Token;
+  /** The primary's advertised connection string. */
+  readonly dsn: string;
+  /** Resolved addresses of the primary's host. If absent or empty, PostgreSQL resolves the name. */
+  readonly addresses?: readonly string[];
+  /**
+   * Includes the Raft ID, so that a wiped node cannot confirm commits under its old identity. The slot name also
+   * includes the token.
+   */
+  readonly applicationName: string;
+  readonly slotName: string;
+  /** True if the standby may read its archive, which is only while it needs WAL that the primary has removed. */
+  readonly archive?: boolean;
+  /**
+   * The switch points from this standby's timeline to the primary's, oldest first. Absent or empty if there are none or
+   * they are unknown.
+   */
+  readonly forks?: readonly Fork[];
+  /**
+   * The receive position at which a standby that still points at the old primary was evaluated. Absent if no more WAL
+   * can arrive.
+   */
+  readonly receivedLsn?: Lsn | null;
+}
 
 /** Defaults for options that the primary's connection string omits. They detect a dead host within seconds. */
 const receiverDefaults: Readonly<Record<string, string>> = {

@@ -5,10 +5,12 @@
  * Standbys need `sync_replication_slots` and `hot_standby_feedback`. The primary's `synchronized_standby_slots` names only
  * streaming standbys, because any other would block every consumer.
  */
-import type { ForeignSlot } from "../../control/types.js";
+
+import type { ForeignSlot } from "../../control/peers/gossip.js";
+import type { Member } from "../../control/state/member.js";
+import type { Token } from "../../control/values/token.js";
 import type { Row, Statements } from "../access/types.js";
 import type { ServerContext } from "../config/configure.js";
-import type { LogicalSlotWish, SlotsFound } from "../types.js";
 import { memberSlotName, slotPrefix } from "./slots.js";
 
 interface Look extends Row {
@@ -27,6 +29,25 @@ interface Look extends Row {
    */
   left_over: string[];
   foreign_slots: ForeignSlot[];
+}
+
+export interface LogicalSlotWish {
+  /** As for `MemberSlots`. */
+  readonly token: Token;
+  /** Members reported to be streaming from this server. */
+  readonly streaming: ReadonlyArray<Member["id"]>;
+  /** True if this server streams from the current primary, which is another node. */
+  readonly following: boolean;
+  /** True if this server streams from another standby. */
+  readonly isCascaded?: boolean;
+  readonly upstreamHasFailoverSlots: boolean;
+}
+
+export interface SlotsFound {
+  /** True if the standbys should synchronize logical slots. */
+  readonly hasFailoverSlots: boolean;
+  /** By name. */
+  readonly foreign: readonly ForeignSlot[];
 }
 
 /** Columns and settings that an older server lacks read as false or empty. */

@@ -1,7 +1,7 @@
 /** Privileges on functions belong to a database, so the replication role loses them when the marker's database is replaced. */
 import { identifier } from "../access/identifier.js";
 import type { Statements } from "../access/types.js";
-import { rewindFunctions } from "../bootstrap/replication-role.js";
+import { rewindFunctions } from "../client/replication-role.js";
 
 /** As granted by `replicationRoleSql`. The last exists only before PostgreSQL 15. */
 const signatures = [...rewindFunctions, "pg_switch_wal()", "pg_start_backup(text, boolean, boolean)"];

@@ -6,7 +6,7 @@
  * stands in for it.
  */
 import { describeError } from "../../control/errors.js";
-import type { Token } from "../../control/types.js";
+import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { ServerStatus, Statements } from "../access/types.js";
 import { ServerError } from "../errors.js";

@@ -3,8 +3,9 @@
  * whose WAL they hold. While its database is being replaced, it is parked in a shared catalog (extension/fence/marker_parking.c).
  */
 
-import type { Token } from "../../control/types.js";
+import type { Token } from "../../control/values/token.js";
 import { compareTokens, formatToken } from "../../control/values/token.js";
+import { createExtension, markerDeadlineMs, withExtension } from "../access/extension.js";
 import type { Session, Statements } from "../access/types.js";
 import { ServerError } from "../errors.js";
 import { grantRewindFunctions } from "./marker-grants.js";
@@ -28,9 +29,6 @@ export interface StoredMarker {
 }
 
 export const parkingPlace = "pg_shdescription WHERE objoid = 0 AND classoid = 'pg_database'::regclass";
-
-/** A marker is committed locally; a longer wait means that this promotion cannot open. */
-const markerDeadlineMs = 10_000;
 
 /**
  * A single statement needs one transaction and one round trip. Like all of the agent's commits, it waits only for the
@@ -57,19 +55,6 @@ export async function writeMarker(session: Session, marker: Marker, options: Mar
     if (marker.parent === null) await createExtension(statements);
     if (!(await withExtension(statements, () => mark(statements, marker)))) await unpark(statements, marker, options);
   });
-}
-
-/** Every primary but the first has the extension from its data, unless somebody dropped it while the library was off. */
-export async function withExtension<T>(statements: Statements, work: () => Promise<T>): Promise<T> {
-  return work().catch(async (error: unknown) => {
-    if (!isMissing(error)) throw error;
-    await createExtension(statements);
-    return work();
-  });
-}
-
-function createExtension(statements: Statements): Promise<unknown> {
-  return statements.query("CREATE EXTENSION IF NOT EXISTS pg_replica", [], markerDeadlineMs);
 }
 
 const parkedSql = `SELECT description, true AS "isParked" FROM ${parkingPlace}`;
@@ -139,9 +124,4 @@ function missingDatabase(): ServerError {
 function markerText({ token, parent, node }: Marker): string {
   const after = parent === null ? "none" : formatToken(parent);
   return `token ${formatToken(token)} after ${after}, node ${node}, ${new Date().toISOString()}`;
-}
-
-/** undefined_function, undefined_table, invalid_schema_name */
-function isMissing(error: unknown): boolean {
-  return error instanceof ServerError && ["42883", "42P01", "3F000"].includes(error.sqlState ?? "");
 }

@@ -91,3 +91,6 @@ export function describeMissing(stage: PledgeStage, look: PledgeLook | null, rul
   }
   return missing.join("; ");
 }
+
+/** The startup process has replayed all the WAL it can find, and no receiver is running or requested. */
+export const parkedWaitEvent = "RecoveryRetrieveRetryInterval";

@@ -1,25 +1,45 @@
 /** Stops streaming, proves that it cannot resume, and reports the final replay position. */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import type { ServerAccess, ServerStatus } from "../access/types.js";
 import { generationSetting, type ServerContext, valueInAutoConf } from "../config/configure.js";
 import { leaveArchive } from "../config/restore-command.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
-import { signalUnlessGone } from "../prepare/processes.js";
-import { parkedWaitEvent } from "../server/observe.js";
-import type { PledgeOptions, PledgeResult } from "../types.js";
+import { signalUnlessGone } from "../os/processes.js";
 import type { HandedWal } from "../wal/handed-wal.js";
-import type { MarkerReader } from "./marker-reader.js";
+import type { ExpectedMarker, MarkerReader } from "./marker-reader.js";
 import {
   describeMissing,
   nextPledgeStage,
   type PledgeLook,
   type PledgeRules,
   type PledgeStage,
+  parkedWaitEvent,
 } from "./pledge-proof.js";
+
+export interface PledgeResult {
+  readonly lsn: Lsn;
+  readonly timeline: number;
+  readonly markerToken: Token | null;
+  readonly lastPrimaryLsn: Lsn | null;
+  /** The end of WAL that the server has received but cannot replay. */
+  readonly damagedUpTo?: Lsn;
+}
+
+export interface PledgeOptions {
+  readonly waitLsn: Lsn | null;
+  readonly waitMs: number;
+  readonly deadlineMs: number;
+  /** Resolves when the pledge is on disk. The configuration is written meanwhile, but not reloaded. */
+  readonly recorded?: Promise<void>;
+  /** Keep recovery_min_apply_delay. A delayed standby then only stops its receiver, and its position is not final. */
+  readonly keepsDelay?: boolean;
+  readonly expectedMarker?: ExpectedMarker;
+}
 
 /** How long replay may take before the readers that could block it are terminated. */
 const readerGraceMs = 200;

@@ -1,5 +1,5 @@
 /** Ends recovery. */
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import type { ServerAccess } from "../access/types.js";
 import { Deadline } from "../deadline.js";
 import { hasSqlState, ServerError } from "../errors.js";

@@ -8,7 +8,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
 import { catalogGuard, walGuard } from "../../control/retention/slot-rules.js";
-import type { Lsn, Member, Token } from "../../control/types.js";
+import type { Member } from "../../control/state/member.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
 import type { Row, ServerAccess, Statements } from "../access/types.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";

@@ -6,7 +6,8 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Lsn, SyncList } from "../../control/types.js";
+import type { SyncList } from "../../control/state/durability.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { ServerAccess, SettingChanges, WalSender } from "../access/types.js";
 import { generationSetting, type ServerContext } from "../config/configure.js";

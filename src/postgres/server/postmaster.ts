@@ -13,14 +13,14 @@ import {
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { readText, readTextSync } from "../../storage/limited-read.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
-import { serversIn, signalUnlessGone, titleOf } from "../prepare/processes.js";
-import { segmentName } from "../prepare/wal-chain.js";
-import { ControlFileError, readControlFile } from "./control-file.js";
+import { ControlFileError, readControlFile } from "../formats/control-file.js";
+import { segmentName } from "../formats/wal-chain.js";
+import { serversIn, signalUnlessGone, titleOf } from "../os/processes.js";
 
 const signals = { fast: "SIGINT", immediate: "SIGQUIT", reload: "SIGHUP", promote: "SIGUSR1" } as const;
 

@@ -1,11 +1,11 @@
 /** The files in the state directory that lead to a start outside recovery (docs/internals/protocol.md section 4a). */
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { markDurably, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { bootId } from "../../storage/state-dir-lock.js";
-import { adoptionFile, restartNoteFile } from "../types.js";
-import { readControlFile } from "./control-file.js";
+import { readControlFile } from "../formats/control-file.js";
+import { adoptionFile, restartNoteFile } from "../start-orders.js";
 import { isServerRunning, waitForShutdownCheckpoint } from "./postmaster.js";
 import { unloggedBytes } from "./unlogged.js";
 

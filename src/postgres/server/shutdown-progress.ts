@@ -1,8 +1,7 @@
 /** Observes a server that is shutting down. It accepts no connections then, and the extension's workers have exited. */
 import type { Activity } from "../../control/server/activity.js";
 import type { ServerProcess, ShutdownProgress } from "../../control/server/shutdown-watch.js";
-import { titleOf } from "../prepare/processes.js";
-import { readControlFile } from "./control-file.js";
+import { readControlFile } from "../formats/control-file.js";
 import {
   descendantsOf,
   ownBytesOf,
@@ -10,7 +9,8 @@ import {
   processTable,
   storageWaitsOf,
   waitsOf,
-} from "./process-activity.js";
+} from "../os/process-activity.js";
+import { titleOf } from "../os/processes.js";
 
 /** @throws ControlFileError, for example after a torn read */
 export function readShutdownProgress(pgdata: string, postmasterPid: number): ShutdownProgress {

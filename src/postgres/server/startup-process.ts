@@ -1,9 +1,9 @@
 /** Observes the startup process through the operating system, which works even if the server rejects connections. */
 import type { ProcessSample } from "../../control/server/stalls/standby-sample.js";
-import type { Lsn } from "../../control/types.js";
-import { processorTicksOf, serversIn, stateOf, titleOf } from "../prepare/processes.js";
-import type { ServerObservation } from "../types.js";
-import { isConsistentAt } from "./control-file.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import { isConsistentAt } from "../formats/control-file.js";
+import type { ServerObservation } from "../observation.js";
+import { processorTicksOf, serversIn, stateOf, titleOf } from "../os/processes.js";
 import { isAsleep } from "./postmaster.js";
 
 /** The CPU ticks that an idle startup process can use between polls. It checks for more WAL twice a second. */

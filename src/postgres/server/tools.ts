@@ -12,11 +12,11 @@ import {
   secretsIn,
   withParameters,
 } from "../client/conninfo.js";
-import { emptyDirectory } from "../prepare/entries.js";
-import { endAtOnce } from "../prepare/processes.js";
+import { emptyDirectory } from "../directory/entries.js";
+import { writtenPages } from "../os/process-activity.js";
+import { endAtOnce } from "../os/processes.js";
+import { StallGuard, type StallOptions, stallLimitOf, stallVariable } from "../os/stall-guard.js";
 import { volumesForSyncfs } from "../volumes/file-systems.js";
-import { writtenPages } from "./process-activity.js";
-import { StallGuard, type StallOptions, stallLimitOf, stallVariable } from "./stall-guard.js";
 
 export class ToolError extends Error {
   override readonly name = "ToolError";

@@ -6,7 +6,7 @@ import { withParameters } from "../client/conninfo.js";
 import type { ServerContext } from "../config/configure.js";
 import { leaveArchive, upstreamArchivePrefix } from "../config/restore-command.js";
 import type { Configured } from "../config/settings.js";
-import { newestTimeline } from "../prepare/wal-chain.js";
+import { newestTimeline } from "../formats/wal-chain.js";
 import { receiverConninfo } from "../replication/follow.js";
 import { endAbandonedRecord } from "../wal/abandoned-record.js";
 import { readHistory } from "../wal/timeline-history.js";

@@ -6,8 +6,8 @@ import type { RemoteServer } from "../../control/standby/upstream.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { errorCode } from "../../storage/errors.js";
 import { oneRow, withConnection } from "../client/connection.js";
-import { chainSegments } from "../prepare/wal-chain.js";
-import { readControlFile } from "../server/control-file.js";
+import { readControlFile } from "../formats/control-file.js";
+import { chainSegments } from "../formats/wal-chain.js";
 import { pageBytes } from "../wal/switch-segment.js";
 import { remoteOptions } from "./remote.js";
 

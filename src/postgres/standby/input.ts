@@ -1,6 +1,6 @@
 /** Validates an operator's description of an upstream. */
 import { describeError } from "../../control/errors.js";
-import type { Upstream } from "../../control/types.js";
+import type { Upstream } from "../../control/state/standby.js";
 import { secretsDirectory } from "../../storage/secrets.js";
 import { expandHosts, parseConninfo, secretsIn } from "../client/conninfo.js";
 import { firstWithReloadableArchive } from "../config/restore-command.js";

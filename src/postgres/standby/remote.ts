@@ -4,13 +4,13 @@ import { bracketed } from "../../control/api/view.js";
 import { checkHandedOver, checkToken } from "../../control/consensus/codec.js";
 import type { TimelineHistory } from "../../control/standby/history.js";
 import type { ClusterRole, RemoteRole, RemoteServer } from "../../control/standby/upstream.js";
-import type { Lsn } from "../../control/types.js";
 import * as c from "../../control/values/check.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
-import { rewindFunctions } from "../bootstrap/replication-role.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { parseConninfo } from "../client/conninfo.js";
-import { historyForks, segmentOf, timelineName } from "../prepare/wal-chain.js";
+import { rewindFunctions } from "../client/replication-role.js";
+import { historyForks, segmentOf, timelineName } from "../formats/wal-chain.js";
 import { withoutUnreached } from "../wal/timeline-history.js";
 
 export const remoteOptions = {

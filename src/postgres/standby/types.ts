@@ -2,7 +2,7 @@
 import type { Fork } from "../../control/failover/lineage/lineage.js";
 import type { TimelineHistory, WalHistory, WalPoint } from "../../control/standby/history.js";
 import type { RemoteRole, RemoteServer } from "../../control/standby/upstream.js";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 
 export interface WalSource {
   /** Null to read only the archive. */

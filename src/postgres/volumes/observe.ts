@@ -9,7 +9,7 @@ import {
   type VolumeObservation,
 } from "../../control/server/volumes/condition.js";
 import { errorCode } from "../../storage/errors.js";
-import { usableBytes } from "../wal/wal-volume.js";
+import { usableBytes } from "./wal-volume.js";
 
 /** Errors that come from this process's limits, and say nothing about the volume. */
 const ownErrors: ReadonlySet<string> = new Set(["EMFILE", "ENFILE", "ENOMEM"]);

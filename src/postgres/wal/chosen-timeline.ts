@@ -5,10 +5,10 @@
 import { closeSync, existsSync, fsync, openSync, readdirSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { readFileIfThere, removeFileDurably } from "../../storage/durable-file.js";
-import { newestTimeline, timelineName } from "../prepare/wal-chain.js";
-import type { ServerObservation } from "../types.js";
+import { newestTimeline, timelineName } from "../formats/wal-chain.js";
+import type { ServerObservation } from "../observation.js";
 
 const pathIn = (pgdata: string) => join(pgdata, "pg_wal", "archive_status", "chosen_timeline");
 

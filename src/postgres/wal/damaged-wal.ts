@@ -2,12 +2,12 @@
 import { open, readdir } from "node:fs/promises";
 import { endianness } from "node:os";
 import { join } from "node:path";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, parseLsn } from "../../control/values/lsn.js";
 import type { ServerAccess, ServerStatus } from "../access/types.js";
 import { ServerError } from "../errors.js";
-import { newestTimeline, segmentName } from "../prepare/wal-chain.js";
-import { readControlFile } from "../server/control-file.js";
+import { readControlFile } from "../formats/control-file.js";
+import { newestTimeline, segmentName } from "../formats/wal-chain.js";
 import { leftTimelineAt } from "./timeline-history.js";
 
 type Positions = Pick<ServerStatus, "timeline" | "replayLsn" | "receiveLsn">;

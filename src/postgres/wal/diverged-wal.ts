@@ -3,11 +3,11 @@ import { chmod, copyFile, mkdir, open, readdir, rename, rm, stat, statfs } from 
 import { endianness } from "node:os";
 import { join } from "node:path";
 import { divergedWalDirectory, type KeptWal } from "../../control/failover/lineage/loss.js";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { absentIsNull } from "../../storage/disk.js";
-import { isSegmentName, segmentOf, timelineName, timelineOf } from "../prepare/wal-chain.js";
-import { usableBytes } from "./wal-volume.js";
+import { isSegmentName, segmentOf, timelineName, timelineOf } from "../formats/wal-chain.js";
+import { usableBytes } from "../volumes/wal-volume.js";
 
 export interface Divergence {
   /** The promotion that the node rejoins. */

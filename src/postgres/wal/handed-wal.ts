@@ -9,13 +9,13 @@
 import { constants } from "node:fs";
 import { type FileHandle, link, open, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, parseLsn } from "../../control/values/lsn.js";
 import { absentIsNull, realDisk } from "../../storage/disk.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import type { ServerContext } from "../config/configure.js";
 import { ServerError } from "../errors.js";
-import { timelineOf } from "../prepare/wal-chain.js";
+import { timelineOf } from "../formats/wal-chain.js";
 import { Pages } from "./record-scan.js";
 import { controlFile } from "./wal-end.js";
 

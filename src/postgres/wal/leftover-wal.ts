@@ -5,12 +5,12 @@
 import { existsSync, linkSync, lstatSync, mkdirSync, readdirSync, rmSync, statSync } from "node:fs";
 import { copyFile, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { fsyncDirectory, readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { errorCode } from "../../storage/errors.js";
-import { isMountPoint, stagingPlace } from "../prepare/mounts.js";
-import { isPostgresName, scratchPrefix } from "../prepare/strays.js";
-import { readControlFile } from "../server/control-file.js";
+import { isPostgresName, scratchPrefix } from "../directory/strays.js";
+import { readControlFile } from "../formats/control-file.js";
+import { isMountPoint, stagingPlace } from "../volumes/mounts.js";
 import { writtenSegment } from "./diverged-wal.js";
 
 export interface LeftoverRequest {

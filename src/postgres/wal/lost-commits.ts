@@ -1,6 +1,6 @@
 /** Counts the committed transactions in a range of this server's WAL. */
 import { join } from "node:path";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { runTool } from "../server/tools.js";
 
 export interface WalPiece {

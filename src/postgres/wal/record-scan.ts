@@ -4,8 +4,8 @@ import { endianness } from "node:os";
 import { join } from "node:path";
 import { crc32c } from "../../storage/crc32c.js";
 import { absentIsNull } from "../../storage/disk.js";
-import { segmentName } from "../prepare/wal-chain.js";
-import type { ControlFileDetails } from "../server/control-file.js";
+import type { ControlFileDetails } from "../formats/control-file.js";
+import { segmentName } from "../formats/wal-chain.js";
 
 const chunkBytes = 256 * 1024;
 const recordHeaderBytes = 24;

@@ -8,16 +8,16 @@ import { describeError } from "../../control/errors.js";
 import { originsFile, parseOrigins } from "../../control/retention/origins.js";
 import { cutFor } from "../../control/retention/room.js";
 import { earlierLsn, isMemberSlot, walGuard } from "../../control/retention/slot-rules.js";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, formatLsn } from "../../control/values/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
-import { type ControlFileDetails, readControlFile } from "../server/control-file.js";
+import { type ControlFileDetails, readControlFile } from "../formats/control-file.js";
 import { isServerRunning } from "../server/postmaster.js";
+import { walVolumeFreeBytes } from "../volumes/wal-volume.js";
 import { describeFiles } from "./archive-status.js";
 import { LeftoverWal } from "./leftover-wal.js";
 import { dropStoredSlot, storedSlots } from "./stored-slots.js";
 import { removeWal, segmentFiles } from "./wal-removal.js";
-import { walVolumeFreeBytes } from "./wal-volume.js";
 
 interface Place {
   readonly pgdata: string;

@@ -2,7 +2,7 @@
 import { readdirSync, renameSync, rmSync } from "node:fs";
 import { endianness } from "node:os";
 import { join } from "node:path";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn } from "../../control/values/lsn.js";
 import { fsyncDirectory } from "../../storage/durable-file.js";
 import { readBytesSync } from "../../storage/limited-read.js";

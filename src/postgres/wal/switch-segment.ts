@@ -9,6 +9,7 @@
 import { closeSync, fsyncSync, openSync, readdirSync, readSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { readTextSync } from "../../storage/limited-read.js";
+import { readControlFile } from "../formats/control-file.js";
 import {
   historyForks,
   isSegmentName,
@@ -16,8 +17,7 @@ import {
   segmentName,
   timelineName,
   timelineOf,
-} from "../prepare/wal-chain.js";
-import { readControlFile } from "../server/control-file.js";
+} from "../formats/wal-chain.js";
 
 /** XLOG_BLCKSZ. */
 export const pageBytes = 8192;

@@ -11,14 +11,14 @@
  */
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { ServerError } from "../errors.js";
-import { forkOf, historyForks, newestTimeline, timelineName } from "../prepare/wal-chain.js";
-import { readControlFile } from "../server/control-file.js";
-import type { ServerObservation } from "../types.js";
+import { readControlFile } from "../formats/control-file.js";
+import { forkOf, historyForks, newestTimeline, timelineName } from "../formats/wal-chain.js";
+import type { ServerObservation } from "../observation.js";
 import { filesToArchive, noteArchived } from "./archive-status.js";
 
 /**

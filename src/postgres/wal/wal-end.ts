@@ -1,9 +1,9 @@
 /** Reads the end of a former primary's WAL from its files, whether or not its server is running. */
 import { open } from "node:fs/promises";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { ServerError } from "../errors.js";
-import { type ControlFileDetails, pollControlFile } from "../server/control-file.js";
+import { type ControlFileDetails, pollControlFile } from "../formats/control-file.js";
 import { Pages, scanRecords } from "./record-scan.js";
 
 /** A standby that lacks more than this almost certainly lacks a commit. */

@@ -1,7 +1,7 @@
 /** Lists pg_wal by file name: 8 hex digits each for the timeline, the high half of the LSN, and the segment. */
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 
 const segmentName = /^[0-9A-F]{24}$/;
 

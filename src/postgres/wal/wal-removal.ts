@@ -4,9 +4,9 @@
  */
 import { open, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { Lsn } from "../../control/types.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
-import { isSegmentName, segmentOf } from "../prepare/wal-chain.js";
+import { isSegmentName, segmentOf } from "../formats/wal-chain.js";
 
 export interface SegmentFile {
   readonly name: string;

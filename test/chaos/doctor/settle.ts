@@ -2,7 +2,7 @@
 
 import { missingAfter } from "../../../src/cli/client/wait-until.js";
 import { failoverOutlook } from "../../../src/control/api/outlook.js";
-import type { NodeView } from "../../../src/control/types.js";
+import type { NodeView } from "../../../src/control/view/node-view.js";
 import type { DoctorOptions } from "../options.js";
 import type { Stall } from "./lasting.js";
 import { pollMs, type Views } from "./views.js";

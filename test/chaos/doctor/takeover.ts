@@ -6,7 +6,7 @@ import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { describeError } from "../../../src/control/errors.js";
-import type { NodeView } from "../../../src/control/types.js";
+import type { NodeView } from "../../../src/control/view/node-view.js";
 import type { Sessions } from "../sessions.js";
 import type { Ask } from "../streams/tables.js";
 import { commit, missingData } from "./data.js";

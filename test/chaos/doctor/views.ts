@@ -2,7 +2,7 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
-import type { NodeView } from "../../../src/control/types.js";
+import type { NodeView } from "../../../src/control/view/node-view.js";
 
 export const pollMs = 250;
 /** An agent that has not answered for so long counts as silent. */

@@ -17,7 +17,7 @@ import { restoreFiles } from "../../../src/features/backups/tasks/restore.js";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { withParameters } from "../../../src/postgres/client/conninfo.js";
 import { useLibpqOf } from "../../../src/postgres/client/libpq.js";
-import { readControlFile } from "../../../src/postgres/server/control-file.js";
+import { readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { account, bindir, temporaryDirectory } from "../../harness/installation.js";
 import { findPlace, Server } from "../../harness/server.js";
 import "../../support/pgbackrest.js";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, it } from "node:test";
 import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
-import { endAtOnce, runningPids } from "../../../src/postgres/prepare/processes.js";
+import { endAtOnce, runningPids } from "../../../src/postgres/os/processes.js";
 import { account, bindir, own, temporaryDirectory } from "../../harness/installation.js";
 import { trackLog } from "../../harness/logs.js";
 import { waitFor } from "../../harness/wait.js";

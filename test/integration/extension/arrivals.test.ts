@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, afterEach, before, describe, it } from "node:test";
 import pg from "pg";
 import { applicationName } from "../../../src/postgres/access/session-settings.js";
-import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
+import { serversIn, titleOf } from "../../../src/postgres/os/processes.js";
 import { waitFor } from "../../harness/wait.js";
 import { FakeAgentServer } from "./server.js";
 import { Attempt, reconfigure } from "./standby.js";

@@ -1,7 +1,7 @@
 // WAL senders after the postmaster's death, and on a new primary that lacks their slots.
 import { after, before, describe, it } from "node:test";
 import { formatToken } from "../../../src/control/values/token.js";
-import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
+import { serversIn, titleOf } from "../../../src/postgres/os/processes.js";
 import { memberName, memberSlotName } from "../../../src/postgres/replication/slots.js";
 import { processIsAlive } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";

@@ -5,7 +5,7 @@ import { closeSync, mkdirSync, openSync, rmSync, statSync, writeSync } from "nod
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { compareLsn, formatLsn, parseLsn } from "../../../src/control/values/lsn.js";
-import { segmentName } from "../../../src/postgres/prepare/wal-chain.js";
+import { segmentName } from "../../../src/postgres/formats/wal-chain.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
 import { findWalEnd, readWal } from "../../../src/postgres/wal/wal-end.js";
 import { own } from "../../harness/installation.js";

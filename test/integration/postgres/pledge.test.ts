@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { titleOf } from "../../../src/postgres/prepare/processes.js";
+import { titleOf } from "../../../src/postgres/os/processes.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
 import { childPids } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";

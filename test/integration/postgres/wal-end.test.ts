@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, it } from "node:test";
 import { compareLsn, formatLsn, parseLsn } from "../../../src/control/values/lsn.js";
-import { readControlFile } from "../../../src/postgres/server/control-file.js";
+import { readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { findWalEnd } from "../../../src/postgres/wal/wal-end.js";
 import { type ControlledServer, ServerGroup } from "./servers.js";
 

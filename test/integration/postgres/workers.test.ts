@@ -11,7 +11,7 @@ import type { ServerAccess } from "../../../src/postgres/access/types.js";
 import { createWorkerAccess } from "../../../src/postgres/access/worker-access.js";
 import { Configurator } from "../../../src/postgres/config/configure.js";
 import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
-import { titleOf } from "../../../src/postgres/prepare/processes.js";
+import { titleOf } from "../../../src/postgres/os/processes.js";
 import { waitFor } from "../../harness/wait.js";
 import { markerKeyOf, withLibrary } from "./library.js";
 import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";

@@ -16,9 +16,9 @@ import {
 import { join } from "node:path";
 import { after, before, it } from "node:test";
 import { withConnection } from "../../../src/postgres/client/connection.js";
+import { readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { runTrialBackup, whyNotCopyable } from "../../../src/postgres/prepare/copy-check.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
-import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { bindir, major, own, runTool, temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";

@@ -5,9 +5,9 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { formatLsn } from "../../../src/control/values/lsn.js";
+import { segmentOf } from "../../../src/postgres/formats/wal-chain.js";
+import { startTimeOf } from "../../../src/postgres/os/processes.js";
 import { archiveLeftovers } from "../../../src/postgres/prepare/archive.js";
-import { startTimeOf } from "../../../src/postgres/prepare/processes.js";
-import { segmentOf } from "../../../src/postgres/prepare/wal-chain.js";
 import { filesToArchive } from "../../../src/postgres/wal/archive-status.js";
 import { type LeftoverRequest, LeftoverWal } from "../../../src/postgres/wal/leftover-wal.js";
 import { bindir, major, own, temporaryDirectory } from "../../harness/installation.js";

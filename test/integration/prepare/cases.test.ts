@@ -5,11 +5,11 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, wri
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { parseLsn } from "../../../src/control/values/lsn.js";
-import { isMountPoint } from "../../../src/postgres/prepare/mounts.js";
+import { readControlFile } from "../../../src/postgres/formats/control-file.js";
+import { forkOf, segmentName, startOfBackupLabel } from "../../../src/postgres/formats/wal-chain.js";
 import { whyNoRoom } from "../../../src/postgres/prepare/reclone-room.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
-import { forkOf, segmentName, startOfBackupLabel } from "../../../src/postgres/prepare/wal-chain.js";
-import { readControlFile } from "../../../src/postgres/server/control-file.js";
+import { isMountPoint } from "../../../src/postgres/volumes/mounts.js";
 import { own, temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { branchOff, caughtUp, diverge, makeStandby, RejoinServer, type Run, startsAndStreams } from "./servers.js";

@@ -8,7 +8,7 @@ import { type TestContext, test } from "node:test";
 import { walGuard } from "../../../src/control/retention/slot-rules.js";
 import type { Session, Statements } from "../../../src/postgres/access/types.js";
 import { withConnection } from "../../../src/postgres/client/connection.js";
-import { isSegmentName } from "../../../src/postgres/prepare/wal-chain.js";
+import { isSegmentName } from "../../../src/postgres/formats/wal-chain.js";
 import { maintainSlots } from "../../../src/postgres/replication/slots.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { caughtUp, diverge, makeStandby, RejoinServer, segmentsToArchiveAgain, startsAndStreams } from "./servers.js";

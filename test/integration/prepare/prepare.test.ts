@@ -6,10 +6,10 @@ import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, writeFileSync }
 import { connect } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { serversIn } from "../../../src/postgres/prepare/processes.js";
+import { readControlFile } from "../../../src/postgres/formats/control-file.js";
+import { timelineName } from "../../../src/postgres/formats/wal-chain.js";
+import { serversIn } from "../../../src/postgres/os/processes.js";
 import { forgetRejoinNote, readRejoinNote } from "../../../src/postgres/prepare/state.js";
-import { timelineName } from "../../../src/postgres/prepare/wal-chain.js";
-import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { correctHistory, reserveTimelines } from "../../../src/postgres/wal/timeline-history.js";
 import { own, runTool, temporaryDirectory } from "../../harness/installation.js";
 import { childPids } from "../../harness/server.js";

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type pg from "pg";
-import type { RejoinIntent } from "../../../src/postgres/types.js";
+import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
 import { account, bindir, own, runTool } from "../../harness/installation.js";
 import { findPlace, type Place, Server } from "../../harness/server.js";
 import { signal } from "../../signal.js";

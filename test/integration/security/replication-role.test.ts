@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { runFailoverRounds } from "../../../src/cli/demo/demo-failover.js";
-import { replicationRoleSql } from "../../../src/postgres/bootstrap/replication-role.js";
+import { replicationRoleSql } from "../../../src/postgres/client/replication-role.js";
 import { major } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";

@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../../src/control/errors.js";
-import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
+import { serversIn, titleOf } from "../../../src/postgres/os/processes.js";
 import { isStopping } from "../../../src/postgres/server/postmaster.js";
 import { account, own, runTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";

@@ -15,8 +15,8 @@ import { prepareUpgrade } from "../../../src/features/upgrade/tasks/preparation.
 import { stageStandby } from "../../../src/features/upgrade/tasks/standby.js";
 import { Workspace } from "../../../src/features/upgrade/tasks/workspace.js";
 import { checkStaleIndexes } from "../../../src/postgres/checks/stale-indexes.js";
+import { readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { launcherVariable } from "../../../src/postgres/generation/binaries.js";
-import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { account, bindir, runTool } from "../../harness/installation.js";
 import { findPlace, Server } from "../../harness/server.js";
 import { bindirOf } from "../../support/major-upgrade.js";

@@ -5,11 +5,15 @@ import { type DriverOptions, RaftDriver } from "../../../src/agent/consensus/raf
 import { compactEvery } from "../../../src/agent/consensus/raft-settings.js";
 import { controlMachine } from "../../../src/agent/consensus/state-machine.js";
 import type { NodeContext } from "../../../src/agent/context.js";
-import type { LeaseWord, SupervisorLink } from "../../../src/agent/process/supervisor-link.js";
+import type { LeaseWord } from "../../../src/agent/link.js";
+import type { SupervisorLink } from "../../../src/agent/process/supervisor-link.js";
 import { systemClock } from "../../../src/agent/process/system-clock.js";
 import type { Clock } from "../../../src/agent/runtime/clock.js";
 import { Logger } from "../../../src/agent/runtime/logger.js";
-import type { AgentConfig, Command, CommandBody, ControlState, Outcome, Token } from "../../../src/control/types.js";
+import type { AgentConfig } from "../../../src/control/config/agent-config.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import type { Command, CommandBody, Outcome } from "../../../src/control/state/entries.js";
+import type { Token } from "../../../src/control/values/token.js";
 import { tokensEqual, ZERO_TOKEN } from "../../../src/control/values/token.js";
 import { createRaftNode } from "../../../src/raft/index.js";
 import type { Configuration, Message, NodeId, PersistentState } from "../../../src/raft/types.js";

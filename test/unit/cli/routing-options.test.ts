@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { Terminal } from "../../../src/cli/output/terminal.js";
 import { buildProgram } from "../../../src/cli/program.js";
 import { haproxyConfig } from "../../../src/cli/routing/haproxy.js";
-import type { NodeView } from "../../../src/control/types.js";
+import type { NodeView } from "../../../src/control/view/node-view.js";
 
 function parse(path: readonly string[], ...args: string[]) {
   let command = buildProgram({} as Terminal);

@@ -4,9 +4,9 @@ import { resolve } from "node:path";
 import { test } from "node:test";
 import { Command } from "commander";
 import { addNodeOptions, type NodeFlags, nodeSettings, normalizeFlags } from "../../../src/cli/node/node-options.js";
-import { withDataDirectory } from "../../../src/cli/program/options.js";
-import { normalizePaths } from "../../../src/cli/program/paths.js";
-import { bytes, isEnabledInEnvironment, milliseconds, seconds } from "../../../src/cli/program/values.js";
+import { withDataDirectory } from "../../../src/cli/options/options.js";
+import { normalizePaths } from "../../../src/cli/options/paths.js";
+import { bytes, isEnabledInEnvironment, milliseconds, seconds } from "../../../src/cli/options/values.js";
 
 function settingsFor(...args: string[]): Record<string, string> {
   const command = addNodeOptions(withDataDirectory(new Command().exitOverride().configureOutput({ writeErr() {} })));

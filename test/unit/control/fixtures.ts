@@ -1,9 +1,15 @@
 /** Small builders for the tests of the control plane: a cluster that is driven by real commands only. */
 import "../../support/features.js";
 import assert from "node:assert/strict";
-import { applyCommand, emptyControlState } from "../../../src/control/consensus/state.js";
+import { applyCommand } from "../../../src/control/consensus/state.js";
 import type { LeaderInput, NodeInput } from "../../../src/control/failover/decisions.js";
-import type { CommandBody, ControlState, Gossip, Member, Outcome, Report, Token } from "../../../src/control/types.js";
+import type { Gossip } from "../../../src/control/peers/gossip.js";
+import type { ControlState } from "../../../src/control/state/control-state.js";
+import { emptyControlState } from "../../../src/control/state/control-state.js";
+import type { CommandBody, Outcome } from "../../../src/control/state/entries.js";
+import type { Member } from "../../../src/control/state/member.js";
+import type { Report } from "../../../src/control/state/promotion.js";
+import type { Token } from "../../../src/control/values/token.js";
 
 export const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
 

@@ -1,9 +1,13 @@
 /** Builders for the inputs of the leader's decisions. The time is 100000, as in `leaderInput`. */
 import assert from "node:assert/strict";
 import { decideLeader } from "../../../src/control/failover/leader.js";
-import { memberById } from "../../../src/control/membership/members.js";
+import type { Gossip } from "../../../src/control/peers/gossip.js";
 import { type HeardGossip, hear } from "../../../src/control/peers/heard.js";
-import type { Gossip, Lsn, Report, Tags, Token } from "../../../src/control/types.js";
+import type { Tags } from "../../../src/control/state/member.js";
+import type { Report } from "../../../src/control/state/promotion.js";
+import { memberById } from "../../../src/control/state/queries.js";
+import type { Lsn } from "../../../src/control/values/lsn.js";
+import type { Token } from "../../../src/control/values/token.js";
 import { type Cluster, gossip, leaderInput } from "./fixtures.js";
 
 export type Change = NonNullable<Parameters<typeof leaderInput>[1]>;

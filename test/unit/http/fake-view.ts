@@ -1,6 +1,6 @@
 /** A view of a healthy three-node cluster a, b, c with a as the primary, as node `name` sees it; tests change it. */
 import "../../support/features.js";
-import type { MemberView, NodeView } from "../../../src/control/types.js";
+import type { MemberView, NodeView } from "../../../src/control/view/node-view.js";
 
 const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
 

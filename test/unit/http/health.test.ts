@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { NodeView } from "../../../src/control/types.js";
+import type { NodeView } from "../../../src/control/view/node-view.js";
 import { createApp } from "../../../src/http/app.js";
 import { clusterBody } from "../../../src/http/bodies.js";
 import { renderMetrics } from "../../../src/http/metrics.js";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { warning } from "../../../src/control/api/findings.js";
-import { noSlots } from "../../../src/control/retention/record.js";
-import { retentionView } from "../../../src/control/retention/view.js";
+import { noSlots } from "../../../src/control/state/retention.js";
+import { warning } from "../../../src/control/values/findings.js";
+import { retentionView } from "../../../src/control/view/retention.js";
 import type { BackupsView } from "../../../src/features/backups/state/view-types.js";
 import { type PageState, pageState } from "../../../src/http/page-model.js";
 import { activities, archiveSummary, backupSummary, poolerSummary, slotStatus } from "../../../src/page/summaries.js";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ConfigDocument } from "../../../src/control/config/document.js";
 import { publicDocument } from "../../../src/control/config/secrets.js";
+import type { ConfigDocument } from "../../../src/control/state/config.js";
 import { fromPatroni, toPatroni } from "../../../src/http/patroni-config.js";
 import { primaryView } from "./fake-view.js";
 

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { programOf } from "../../../src/postgres/checks/hooks.js";
-import { parseBytes, parseList } from "../../../src/postgres/checks/settings.js";
 import { checkIdent } from "../../../src/postgres/checks/syntax.js";
+import { parseBytes, parseList } from "../../../src/postgres/config/start-settings.js";
 
 test("a hook's program is found only when no shell expansion decides it", () => {
   assert.equal(programOf("TOKEN='a b' exec /opt/\"my hooks\"/v\\ ip --up"), "/opt/my hooks/v ip");

@@ -6,14 +6,14 @@ import { after, test } from "node:test";
 import { Random } from "../../../simulation/engine/random.js";
 import { publicSettings } from "../../../src/cli/inspect/public-config.js";
 import { StartFallback } from "../../../src/postgres/cluster-config/fallback.js";
-import { writeBytes } from "../../../src/postgres/cluster-config/files.js";
+import { writeBytes } from "../../../src/postgres/config/files.js";
 import {
   blockOf,
   parameterFile,
   renderParameters,
   withInclude,
   withRules,
-} from "../../../src/postgres/cluster-config/render.js";
+} from "../../../src/postgres/config/render.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pgr-config-"));
 after(() => rmSync(directory, { recursive: true }));

@@ -6,9 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, it } from "node:test";
 import { readOwnSetting } from "../../../src/postgres/config/settings.js";
+import { isConsistentAt, parseControlFile, readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { acquireToolLock } from "../../../src/postgres/prepare/lock.js";
-import { mountPointsOf } from "../../../src/postgres/prepare/mounts.js";
-import { isConsistentAt, parseControlFile, readControlFile } from "../../../src/postgres/server/control-file.js";
 import { StartupProcess } from "../../../src/postgres/server/startup-process.js";
 import {
   expandCommand,
@@ -17,6 +16,7 @@ import {
   runTool,
   toolConnection,
 } from "../../../src/postgres/server/tools.js";
+import { mountPointsOf } from "../../../src/postgres/volumes/mounts.js";
 import { crc32c } from "../../../src/storage/crc32c.js";
 import { waitFor } from "../../harness/wait.js";
 

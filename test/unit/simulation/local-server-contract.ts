@@ -1,9 +1,10 @@
 /** What the agent relies on in `LocalServer`. It runs against the simulator's model and against PostgreSQL. */
 import assert from "node:assert/strict";
 import { compareLsn } from "../../../src/control/values/lsn.js";
+import type { ServerObservation } from "../../../src/postgres/observation.js";
 import { receiverConninfo } from "../../../src/postgres/replication/follow.js";
 import { memberName, memberSlotName } from "../../../src/postgres/replication/slots.js";
-import type { LocalServer, ServerObservation } from "../../../src/postgres/types.js";
+import type { LocalServer } from "../../../src/postgres/types.js";
 
 export const token = { term: 1, index: 5 };
 

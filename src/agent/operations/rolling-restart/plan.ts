@@ -1,9 +1,10 @@
 /** Chooses the nodes of a rolling restart, their order and the steps. */
-import { leadingMember, whyNotPromoted } from "../../../control/api/progress.js";
-import type { RestartPlan, RestartStep } from "../../../control/operations/kinds/rolling-restart.js";
-import type { MemberView, NodeView } from "../../../control/types.js";
-import type { PendingRestart } from "../../../postgres/types.js";
-import { OperationError } from "../step.js";
+
+import type { RestartPlan, RestartStep } from "../../../control/state/operations/rolling-restart.js";
+import type { MemberView, NodeView } from "../../../control/view/node-view.js";
+import { leadingMember, whyNotPromoted } from "../../../control/view/progress.js";
+import type { PendingRestart } from "../../../postgres/observation.js";
+import { OperationError } from "../../steps/step.js";
 import { isFollowing, serversInService } from "./servers.js";
 
 export interface OrderOptions {

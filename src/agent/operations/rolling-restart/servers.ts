@@ -1,10 +1,11 @@
 /** What the steps of a rolling restart need to know about the servers. Gossip can be late, so each node is asked. */
-import { lastIndex, restartCanceled } from "../../../control/api/progress.js";
-import type { RestartBaseline, RestartPlan, RestartStep } from "../../../control/operations/kinds/rolling-restart.js";
+
 import { nextOperationId } from "../../../control/operations/progress.js";
-import type { StepReport } from "../../../control/operations/record.js";
-import type { MemberView, NodeView } from "../../../control/types.js";
-import { OperationError, poll, type StepContext } from "../step.js";
+import type { StepReport } from "../../../control/state/operations/record.js";
+import type { RestartBaseline, RestartPlan, RestartStep } from "../../../control/state/operations/rolling-restart.js";
+import type { MemberView, NodeView } from "../../../control/view/node-view.js";
+import { lastIndex, restartCanceled } from "../../../control/view/progress.js";
+import { OperationError, poll, type StepContext } from "../../steps/step.js";
 
 export async function ownView({ call }: StepContext): Promise<NodeView> {
   return (await call("view", {})) as NodeView;

@@ -1,12 +1,12 @@
 /** The steps of a rolling restart. `plan.ts` puts them in order. */
 
-import { cancellationAfter, cancellationHint, healthyPrimary } from "../../../control/api/progress.js";
 import { describeUnfinishedSwitchover, switchoverTimeline } from "../../../control/api/switchover-timeline.js";
-import type { RestartBaseline, RestartPlan, RestartStep } from "../../../control/operations/kinds/rolling-restart.js";
-import type { NodeView } from "../../../control/types.js";
+import type { RestartBaseline, RestartPlan, RestartStep } from "../../../control/state/operations/rolling-restart.js";
 import { compareLsn } from "../../../control/values/lsn.js";
-import type { PendingRestart } from "../../../postgres/types.js";
-import { codeOf, type Kind, OperationError, poll, refusalOf, type StepContext, StepRequest } from "../step.js";
+import type { NodeView } from "../../../control/view/node-view.js";
+import { cancellationAfter, cancellationHint, healthyPrimary } from "../../../control/view/progress.js";
+import type { PendingRestart } from "../../../postgres/observation.js";
+import { codeOf, type Kind, OperationError, poll, refusalOf, type StepContext, StepRequest } from "../../steps/step.js";
 import { awaitAllUp, awaitReturn, nodeView, ownView, requireAllUp, restartReport } from "./servers.js";
 
 /** The wait for replay on a standby that may be delayed on purpose. */

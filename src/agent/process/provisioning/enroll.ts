@@ -1,8 +1,8 @@
 /** Creates join tokens, and exchanges them for the cluster's credentials. */
 
 import { isAgentAlive } from "../../../control/api/outlook.js";
+import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { joinTokenId, whyNotClaimable } from "../../../control/membership/join-tokens.js";
-import type { AgentConfig } from "../../../control/types.js";
 import { readBytes, readText } from "../../../storage/limited-read.js";
 import {
   formatJoinToken,
@@ -13,10 +13,10 @@ import {
 } from "../../../transport/join-token.js";
 import { issueCertificate } from "../../../transport/pki.js";
 import { parseSecretFile } from "../../../transport/secret-text.js";
-import { accepted, type CommandContext } from "../../commands/context.js";
 import { submitWithNewerFields } from "../../commands/newer-fields.js";
-import type { Applicant, Grant, TokenRow } from "../../commands/provisioning-messages.js";
 import { CommandError } from "../../errors.js";
+import { accepted, type CommandContext } from "../../requests/context.js";
+import type { Applicant, Grant, TokenRow } from "../../requests/provisioning-messages.js";
 import { credentialFiles, readClusterFacts } from "./files.js";
 import { recordSeal, statusUnder } from "./token-status.js";
 

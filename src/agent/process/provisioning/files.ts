@@ -1,9 +1,9 @@
 /** The credentials that `pg_replica setup` creates. They are outside the data directory, so no clone or backup has them. */
 
 import * as v from "valibot";
-import type { AgentConfig } from "../../../control/types.js";
+import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { readText } from "../../../storage/limited-read.js";
-import { type ClusterFacts, clusterFactsSchema } from "../../commands/provisioning-messages.js";
+import { type ClusterFacts, clusterFactsSchema } from "../../requests/provisioning-messages.js";
 
 /** Fixed, because each node's advertised connection string names these files for all of the others. */
 export const credentialsDirectory = "/var/lib/pg_replica";

@@ -1,10 +1,10 @@
 /** The primary's configuration that a clone lacks: pg_replica.conf, and files outside the data directory, as on Debian. */
 
 import { basename, join } from "node:path";
-import { type Installation, readStartSettings } from "../../../postgres/checks/settings.js";
 import { readAuthFile } from "../../../postgres/checks/syntax.js";
-import { parameterFileName } from "../../../postgres/cluster-config/render.js";
-import type { InheritedConfig } from "../../commands/provisioning-messages.js";
+import { parameterFileName } from "../../../postgres/config/render.js";
+import { type Installation, readStartSettings } from "../../../postgres/config/start-settings.js";
+import type { InheritedConfig } from "../../requests/provisioning-messages.js";
 
 /** Settings that identify one node, its files, or its place in replication. */
 const nodeSpecific = [

@@ -3,8 +3,8 @@
  * cluster secret or the CA is replaced. Only a new value is accepted after that.
  */
 import * as v from "valibot";
-import { type Finding, warning } from "../../../control/api/findings.js";
-import { healthyPrimary } from "../../../control/api/progress.js";
+import { type Finding, warning } from "../../../control/values/findings.js";
+import { healthyPrimary } from "../../../control/view/progress.js";
 import { isMissing, removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
 import { readText } from "../../../storage/limited-read.js";
 import { type Invitation, knowsJoinSecret, signInvitation } from "../../../transport/invitation.js";

@@ -4,7 +4,8 @@
  */
 
 import { bracketed } from "../../../control/api/view.js";
-import type { AgentConfig, ControlState } from "../../../control/types.js";
+import type { AgentConfig } from "../../../control/config/agent-config.js";
+import type { ControlState } from "../../../control/state/control-state.js";
 
 /** Returns the new value of pg_replica.peers, or null. Existing addresses are kept, because the operator sets them to move nodes. */
 export function updatedPeerList(

@@ -1,16 +1,17 @@
 /** Renews a node's certificate. The key stays the same, so a single atomic rename installs the result. */
 import { X509Certificate } from "node:crypto";
 import { splitAddress } from "../../../control/api/view.js";
+import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { describeError } from "../../../control/errors.js";
-import type { AgentConfig, Member } from "../../../control/types.js";
+import type { Member } from "../../../control/state/member.js";
 import { replaceFileAsync } from "../../../storage/durable-file.js";
 import { readText } from "../../../storage/limited-read.js";
 import { certificateEndMs } from "../../../transport/credentials.js";
 import { coversHost, createRequest, issueCertificate, verifyCertificate } from "../../../transport/pki.js";
-import { type Args, type CommandContext, namedMember } from "../../commands/context.js";
 import type { Network } from "../../environment.js";
 import { CommandError } from "../../errors.js";
 import { askMember } from "../../peers/rpc.js";
+import { type Args, type CommandContext, namedMember } from "../../requests/context.js";
 import { modeOf } from "../../runtime/mode.js";
 import { credentialFiles, readClusterFacts } from "./files.js";
 

@@ -4,7 +4,7 @@
  */
 import { createHmac } from "node:crypto";
 import { joinTokenStatus } from "../../../control/membership/join-tokens.js";
-import type { JoinToken } from "../../../control/types.js";
+import type { JoinToken } from "../../../control/state/member.js";
 import type { TokenIssuer } from "../../../transport/join-token.js";
 
 /** Enough to notice a change. It guards nothing. */

@@ -1,8 +1,8 @@
 /** The readiness checks that ask the archive and walk the data directory. */
-import { type Finding, skipped, warning } from "../../../control/api/findings.js";
-import { findUncopyable } from "../../../postgres/bootstrap/copyable.js";
+import { type Finding, skipped, warning } from "../../../control/values/findings.js";
 import { checkArchive } from "../../../postgres/checks/archive.js";
-import type { Installation } from "../../../postgres/checks/settings.js";
+import type { Installation } from "../../../postgres/config/start-settings.js";
+import { findUncopyable } from "../../../postgres/prepare/copyable.js";
 
 const maxUncopyable = 5;
 

@@ -1,6 +1,6 @@
 /** What a task is, and how an optional feature adds its own. */
 import { Seam } from "../../../control/values/seam.js";
-import type { StepTasks } from "./operations/context.js";
+import type { StepTasks } from "./step-context.js";
 
 export interface TaskContext {
   /** Aborted when the caller cancels the task, or the agent exits. */

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { switchBinaries } from "../../../postgres/generation/binaries.js";
 import { removeRemains, type SwapOptions, swapData } from "../../../postgres/generation/swap.js";
 import { cleanShutdownLsn, writeStartTicket } from "../../../postgres/server/primary-start.js";
-import { holdFile } from "../../../postgres/types.js";
+import { holdFile } from "../../../postgres/start-orders.js";
 import { removeFileDurably } from "../../../storage/durable-file.js";
 
 export const generationTasks = {

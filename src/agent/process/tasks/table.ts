@@ -14,7 +14,7 @@ import { checkCopying } from "./copying.js";
 import type { Task, TaskContext } from "./features.js";
 import { loadFeatureTasks } from "./features.js";
 import { generationTasks } from "./generation.js";
-import { operationTask } from "./operations/table.js";
+import { operationTask } from "./operation.js";
 import { checkUpstream } from "./upstream.js";
 
 const tasks = {

@@ -1,12 +1,12 @@
 /** Checks that a node of a standby cluster could follow the upstream, and serve its clients after a promotion. */
-import { type Finding, warning } from "../../../control/api/findings.js";
+import { type Finding, warning } from "../../../control/values/findings.js";
 import { findUnfetchedWal } from "../../../postgres/checks/archive.js";
-import { type Installation, readStartSettings } from "../../../postgres/checks/settings.js";
 import { isOn } from "../../../postgres/checks/startup.js";
 import { readAuthFile } from "../../../postgres/checks/syntax.js";
 import { oneRow, withConnection } from "../../../postgres/client/connection.js";
 import { LoginError } from "../../../postgres/client/login-error.js";
-import { blockOf, normalizeRule } from "../../../postgres/cluster-config/render.js";
+import { blockOf, normalizeRule } from "../../../postgres/config/render.js";
+import { type Installation, readStartSettings } from "../../../postgres/config/start-settings.js";
 import { remoteOptions, serverName } from "../../../postgres/standby/remote.js";
 import type { ArchiveRequest } from "../../../postgres/standby/types.js";
 import { survey } from "../../standby/compare.js";

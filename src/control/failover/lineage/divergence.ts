@@ -1,7 +1,8 @@
 /** Decides whether a standby may hold rows that are not part of the cluster's history, and so must not be offered to readers. */
 
-import { lastFollowable } from "../../membership/members.js";
-import type { ControlState, Token } from "../../types.js";
+import type { ControlState } from "../../state/control-state.js";
+import { lastFollowable } from "../../state/queries.js";
+import type { Token } from "../../values/token.js";
 import { compareTokens, newerToken, tokensEqual } from "../../values/token.js";
 import { type Branch, judgeLineage, overshot } from "./lineage.js";
 

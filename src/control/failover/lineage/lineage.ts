@@ -8,9 +8,12 @@
  * diverges from the new primary's, the node must not have passed the switch point of either.
  */
 
-import { promotionOf } from "../../membership/members.js";
-import type { ControlState, Lsn, Promotion, Token } from "../../types.js";
+import type { ControlState } from "../../state/control-state.js";
+import type { Promotion } from "../../state/promotion.js";
+import { promotionOf } from "../../state/queries.js";
+import type { Lsn } from "../../values/lsn.js";
 import { compareLsn } from "../../values/lsn.js";
+import type { Token } from "../../values/token.js";
 import { compareTokens, formatToken, newerToken, tokensEqual } from "../../values/token.js";
 
 export interface Branch {

@@ -3,13 +3,27 @@
  * estimated from the old primary's last known position. It becomes exact when the old primary returns.
  */
 import type { NodeId } from "../../../raft/types.js";
-import { type Applied, accept, type CommandOf, noteLoss, type Place, refuse } from "../../consensus/outcome.js";
-import { nodeName, promotionOf } from "../../membership/members.js";
-import type { ControlState, Loss, Lsn, Promotion, Token } from "../../types.js";
+import type { ControlState } from "../../state/control-state.js";
+import { type Applied, accept, type CommandOf, noteLoss, type Place, refuse } from "../../state/outcome.js";
+import type { Loss, Promotion } from "../../state/promotion.js";
+import { nodeName, promotionOf } from "../../state/queries.js";
+import type { Lsn } from "../../values/lsn.js";
 import { compareLsn, lsnDifference } from "../../values/lsn.js";
+import type { Token } from "../../values/token.js";
 import { compareTokens, formatToken, tokensEqual } from "../../values/token.js";
-import type { LossClaim } from "../decisions.js";
 import { type Branch, partingOf } from "./lineage.js";
+
+/** What a replaced primary reports about the end of its WAL before it follows or rejoins. */
+export interface LossClaim {
+  /** The promotion at which the histories diverge. */
+  readonly token: Token;
+  /** The tenure that ended. */
+  readonly lost: Token;
+  readonly fromLsn: Lsn;
+  readonly endLsn: Lsn;
+  /** The timeline on which this node has the lost WAL. */
+  readonly timeline: number;
+}
 
 /** `known` is the old primary's last known position, and `lsn` is the chosen node's position. */
 export function estimateLoss(known: Lsn | null, lsn: Lsn): Loss {

@@ -2,7 +2,9 @@
  * Tells where the former primary's WAL ended at each timeline switch. A logical consumer's position past that end cannot be from
  * discarded WAL (extension/wal/resume_check.c).
  */
-import type { ControlState, Lsn, Promotion } from "../../types.js";
+import type { ControlState } from "../../state/control-state.js";
+import type { Promotion } from "../../state/promotion.js";
+import type { Lsn } from "../../values/lsn.js";
 import { formatLsn, parseLsn } from "../../values/lsn.js";
 import { tokensEqual } from "../../values/token.js";
 import { chainOf } from "./lineage.js";

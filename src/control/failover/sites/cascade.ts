@@ -3,12 +3,14 @@
  * stream only from a lower rank, so they cannot form a loop, however stale their gossip is.
  */
 import type { Millis, NodeId } from "../../../raft/types.js";
-import { currentHolder, memberById, nodeName } from "../../membership/members.js";
 import type { HeardGossip } from "../../peers/heard.js";
-import type { ControlState, Lsn, Member } from "../../types.js";
+import type { ControlState } from "../../state/control-state.js";
+import type { Member } from "../../state/member.js";
+import { inSameSite } from "../../state/policy.js";
+import { currentHolder, memberById, nodeName } from "../../state/queries.js";
+import type { Lsn } from "../../values/lsn.js";
 import { compareLsn } from "../../values/lsn.js";
 import { tokensEqual } from "../../values/token.js";
-import { inSameSite } from "./policy.js";
 
 export interface CascadeInput {
   readonly state: ControlState;

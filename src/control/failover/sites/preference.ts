@@ -5,21 +5,15 @@
  */
 
 import type { NodeId } from "../../../raft/types.js";
-import {
-  byPreference,
-  isElectable,
-  isInPreferredSite,
-  promotionOf,
-  unopenedPromotions,
-} from "../../membership/members.js";
+import { hasSet } from "../../durability/rules.js";
 import { conflictOf } from "../../operations/conflict.js";
-import type { Member } from "../../types.js";
+import type { Member } from "../../state/member.js";
+import { byPreference, isElectable, isInPreferredSite, promotionOf, unopenedPromotions } from "../../state/queries.js";
 import { tokensEqual } from "../../values/token.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
-import { hasSet } from "../durability/rules.js";
-import { hasCaughtUp } from "../durability/set-change.js";
 import { needsConsent } from "../handicap.js";
 import { positionOf, type Recruit } from "../positions.js";
+import { hasCaughtUp } from "../quorum/set-change.js";
 
 /** After this time a switchover would come as a surprise, so the interim primary stays. */
 const catchUpLimitMs = 60_000;

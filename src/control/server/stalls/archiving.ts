@@ -1,6 +1,6 @@
 /** Detects an archiver that has files to archive and completes none, and names the cause. */
 import type { Millis } from "../../../raft/types.js";
-import { type Finding, warning } from "../../api/findings.js";
+import { type Finding, warning } from "../../values/findings.js";
 import { forOver, StallTimer, stallLimitMs } from "./timer.js";
 
 /** The state of an archiver whose queue is not empty. It has no command text, which may contain a password. */

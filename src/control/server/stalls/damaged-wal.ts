@@ -5,8 +5,8 @@
  * reads the same bytes at once, and ends the receiver before that has replaced them. This repeats until a restart.
  */
 import type { Millis } from "../../../raft/types.js";
-import type { Finding } from "../../api/findings.js";
-import type { Lsn } from "../../types.js";
+import type { Finding } from "../../values/findings.js";
+import type { Lsn } from "../../values/lsn.js";
 import { localWalEnd, type StandbySample } from "./standby-sample.js";
 import { StallTimer } from "./timer.js";
 

@@ -1,7 +1,7 @@
 /** Detects a standby that receives nothing although its upstream has more WAL, and decides when to reconnect it. */
 import type { Millis } from "../../../raft/types.js";
-import { type Finding, warning } from "../../api/findings.js";
-import type { Lsn } from "../../types.js";
+import { type Finding, warning } from "../../values/findings.js";
+import type { Lsn } from "../../values/lsn.js";
 import { compareLsn } from "../../values/lsn.js";
 import { localWalEnd, type StandbySample, waitsForWal } from "./standby-sample.js";
 import { forOver, StallTimer, stallLimitMs } from "./timer.js";

@@ -6,8 +6,8 @@
  * the operator's to end.
  */
 import type { Millis } from "../../../raft/types.js";
-import { type Finding, warning } from "../../api/findings.js";
-import type { Lsn } from "../../types.js";
+import { type Finding, warning } from "../../values/findings.js";
+import type { Lsn } from "../../values/lsn.js";
 import { compareLsn } from "../../values/lsn.js";
 import { localWalEnd, type StandbySample, waitsForWal } from "./standby-sample.js";
 import { forOver, StallTimer, stallLimitMs } from "./timer.js";

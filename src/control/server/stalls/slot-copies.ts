@@ -3,10 +3,10 @@
  * the primary records its slots in the Raft log, and a standby moves its copies to the record.
  */
 import type { Millis } from "../../../raft/types.js";
-import { type Finding, warning } from "../../api/findings.js";
-import type { SlotState } from "../../retention/record.js";
 import { type LocalSlot, slotNamed } from "../../retention/slot-rules.js";
-import type { Lsn } from "../../types.js";
+import type { SlotState } from "../../state/retention.js";
+import { type Finding, warning } from "../../values/findings.js";
+import type { Lsn } from "../../values/lsn.js";
 import { compareLsn } from "../../values/lsn.js";
 import { forOver, StallTimer, stallLimitMs } from "./timer.js";
 

@@ -1,9 +1,10 @@
 /** What the checks of receiving and replay know about a standby and its upstream at one moment. */
 import type { Millis, NodeId } from "../../../raft/types.js";
-import { currentHolder } from "../../membership/members.js";
+import { walEndOf } from "../../failover/standby-leader.js";
 import type { HeardGossip } from "../../peers/heard.js";
-import { walEndOf } from "../../standby/leader.js";
-import type { ControlState, Lsn } from "../../types.js";
+import type { ControlState } from "../../state/control-state.js";
+import { currentHolder } from "../../state/queries.js";
+import type { Lsn } from "../../values/lsn.js";
 import { compareLsn } from "../../values/lsn.js";
 
 export interface ProcessSample {

@@ -1,8 +1,8 @@
 /** Compares this node's volumes with those of the other members. */
 import type { NodeId } from "../../../raft/types.js";
-import { isElectable } from "../../membership/members.js";
 import type { HeardGossip } from "../../peers/heard.js";
-import type { ControlState } from "../../types.js";
+import type { ControlState } from "../../state/control-state.js";
+import { isElectable } from "../../state/queries.js";
 import { isLost, isTablespace, type VolumeId, type VolumeRecord } from "./condition.js";
 
 export interface VolumesInput {

@@ -1,5 +1,5 @@
 /** Describes missing, outdated and nearly full volumes. */
-import { type Finding, warning } from "../../api/findings.js";
+import { type Finding, warning } from "../../values/findings.js";
 import { fixedVolumes, isTablespace, type VolumeObservation, type VolumeRecord } from "./condition.js";
 
 export const volumeCheck = "volume";

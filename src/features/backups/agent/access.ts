@@ -1,6 +1,7 @@
 /** What the agent needs of pgBackRest and the repository. The simulator has a model of it. */
-import type { Finding } from "../../../control/api/findings.js";
-import type { ConfigDocument } from "../../../control/config/document.js";
+
+import type { ConfigDocument } from "../../../control/state/config.js";
+import type { Finding } from "../../../control/values/findings.js";
 import type { Millis } from "../../../raft/types.js";
 import type { Retention } from "../state/expiry.js";
 import type { BackupKind, JobResult, Range } from "../state/record.js";

@@ -1,10 +1,10 @@
 /** The commands behind `pg_replica backup`. */
 import * as v from "valibot";
-import { command } from "../../../agent/commands/command.js";
-import { accepted, type CommandContext, namedMember, requester } from "../../../agent/commands/context.js";
-import { noArgs, nodeArg, noResult, onlyNode, operationId, outline, userArg } from "../../../agent/commands/schemas.js";
 import type { Network } from "../../../agent/environment.js";
 import { CommandError, hintOf } from "../../../agent/errors.js";
+import { command } from "../../../agent/requests/command.js";
+import { accepted, type CommandContext, namedMember, requester } from "../../../agent/requests/context.js";
+import { noArgs, nodeArg, noResult, onlyNode, operationId, outline, userArg } from "../../../agent/requests/schemas.js";
 import { withTimeout } from "../../../agent/runtime/clock.js";
 import { describeError } from "../../../control/errors.js";
 import { jobKinds } from "../state/record.js";

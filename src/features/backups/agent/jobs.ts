@@ -3,8 +3,9 @@
 import type { NodeContext } from "../../../agent/context.js";
 import { sleep } from "../../../agent/runtime/clock.js";
 import { describeError } from "../../../control/errors.js";
-import { isFormerMember, nodeName } from "../../../control/membership/members.js";
-import type { CommandBody, Token } from "../../../control/types.js";
+import type { CommandBody } from "../../../control/state/entries.js";
+import { isFormerMember, nodeName } from "../../../control/state/queries.js";
+import type { Token } from "../../../control/values/token.js";
 import { tokensEqual } from "../../../control/values/token.js";
 import type { NodeId } from "../../../raft/types.js";
 import { describeJob, type Job, type JobKind, type JobResult } from "../state/record.js";

@@ -1,9 +1,10 @@
 /** Keeps this node able to use the repository, and the repository informed about the cluster. Idle unless backups are set up. */
 
 import { hintOf } from "../../../agent/errors.js";
-import { type Finding, warning } from "../../../control/api/findings.js";
 import { describeError } from "../../../control/errors.js";
-import type { Gossip, Token } from "../../../control/types.js";
+import type { Gossip } from "../../../control/peers/gossip.js";
+import { type Finding, warning } from "../../../control/values/findings.js";
+import type { Token } from "../../../control/values/token.js";
 import { formatToken, tokensEqual } from "../../../control/values/token.js";
 import { scheduleOf } from "../state/policy.js";
 import type { BackupState, Range } from "../state/record.js";

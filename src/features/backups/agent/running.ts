@@ -28,7 +28,7 @@ const commands = {
 };
 type OwnCommands = typeof commands;
 
-declare module "../../../agent/commands/table.js" {
+declare module "../../../agent/api/table.js" {
   interface Commands extends OwnCommands {}
 }
 

@@ -3,10 +3,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../../../cli/errors.js";
 import { userName } from "../../../cli/operations/run.js";
+import { agentOf, type TargetFlags } from "../../../cli/options/options.js";
 import { formatBytes, printable } from "../../../cli/output/formats.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
-import { agentOf, type TargetFlags } from "../../../cli/program/options.js";
-import type { NodeView } from "../../../control/types.js";
+import type { NodeView } from "../../../control/view/node-view.js";
 import { describeJob, type JobKind } from "../state/record.js";
 import type { BackupsView } from "../state/view-types.js";
 

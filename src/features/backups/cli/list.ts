@@ -1,8 +1,8 @@
 /** `backup list`. With --repo it needs no cluster. */
 
+import { agentOf, type TargetFlags } from "../../../cli/options/options.js";
 import { formatBytes, formatted, parseFormat, prettyTable, printable } from "../../../cli/output/formats.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
-import { agentOf, type TargetFlags } from "../../../cli/program/options.js";
 import { becomeServerUser } from "../../../cli/setup/host.js";
 import type { Listing } from "../agent/access.js";
 import { listContents } from "../state/listing.js";

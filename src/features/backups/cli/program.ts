@@ -1,16 +1,16 @@
 /** The subcommands of `backup`, and the options that name a repository. */
 
 import type { Command } from "commander";
-import type { Terminal } from "../../../cli/output/terminal.js";
 import {
   type ChangeFlags,
   type TargetFlags,
   withChange,
   withFormat,
   withTarget,
-} from "../../../cli/program/options.js";
-import { absolutePath } from "../../../cli/program/paths.js";
-import { collect, keywordOption } from "../../../cli/program/values.js";
+} from "../../../cli/options/options.js";
+import { absolutePath } from "../../../cli/options/paths.js";
+import { collect, keywordOption } from "../../../cli/options/values.js";
+import type { Terminal } from "../../../cli/output/terminal.js";
 import type { CliPart } from "../../feature.js";
 import { nodeRepository } from "../process/config-file.js";
 import type { BackupKind } from "../state/record.js";

@@ -1,6 +1,6 @@
 /** The metrics of backups. Every node exports them, unless backups are not set up. */
 
-import type { NodeView } from "../../../control/types.js";
+import type { NodeView } from "../../../control/view/node-view.js";
 import type { BackupsView } from "../state/view-types.js";
 
 const seconds = (atMs: number | undefined) => (atMs === undefined ? null : atMs / 1000);

@@ -1,7 +1,7 @@
 /** Implements `BackupAccess`. All but the configuration file and one query is done in tasks. */
 
 import type { RunTask } from "../../../agent/process/tasks/protocol.js";
-import type { AgentConfig } from "../../../control/types.js";
+import type { AgentConfig } from "../../../control/config/agent-config.js";
 import type { LocalServer } from "../../../postgres/types.js";
 import type { BackupAccess, JobRun } from "../agent/access.js";
 import { installNodeConfig } from "./config-file.js";

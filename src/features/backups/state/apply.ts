@@ -1,4 +1,6 @@
 /** Applies the log entries of backups. */
+
+import type { ControlState } from "../../../control/state/control-state.js";
 import {
   type Applied,
   accept,
@@ -7,8 +9,7 @@ import {
   type Place,
   refuse,
   refuseToken,
-} from "../../../control/consensus/outcome.js";
-import type { ControlState } from "../../../control/types.js";
+} from "../../../control/state/outcome.js";
 import { tokensEqual } from "../../../control/values/token.js";
 import { type BackupCommand, type BackupState, describeJob, isSameSort, type Job } from "./record.js";
 import { branchOf } from "./schedule.js";

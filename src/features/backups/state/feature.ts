@@ -11,25 +11,34 @@ import { endsArchiving } from "./shell-commands.js";
 import { backupFindings, backupsView } from "./view.js";
 import type { BackupGossip, BackupsView } from "./view-types.js";
 
-declare module "../../../control/types.js" {
+declare module "../../../control/state/entries.js" {
   interface Entries {
     readonly backups: BackupCommand;
   }
+}
+
+declare module "../../../control/state/control-state.js" {
   interface ControlState {
     /** Absent until backups are first set up. */
     readonly backups?: BackupState;
   }
+}
+
+declare module "../../../control/peers/gossip.js" {
   interface Gossip {
     /** Absent unless backups are set up. */
     readonly backup?: BackupGossip;
   }
+}
+
+declare module "../../../control/view/node-view.js" {
   interface NodeView {
     /** Absent unless backups are set up. */
     readonly backups?: BackupsView;
   }
 }
 
-declare module "../../../control/config/document.js" {
+declare module "../../../control/state/config.js" {
   interface ConfigDocument {
     readonly backup?: BackupPolicy;
   }

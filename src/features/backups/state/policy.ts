@@ -1,7 +1,7 @@
 /** The section "backup" of the cluster configuration. */
 
-import type { ConfigSection } from "../../../control/config/document.js";
 import { ConfigError, fields, matching, type Path, text } from "../../../control/config/input.js";
+import type { ConfigSection } from "../../../control/state/config.js";
 import * as c from "../../../control/values/check.js";
 import { parseDurationMs } from "../../../control/values/quantity.js";
 import type { Millis } from "../../../raft/types.js";

@@ -1,7 +1,7 @@
 /** Backups in the replicated state. A job stays there until its outcome is recorded, so it outlives the node that runs it. */
 
-import type { Token } from "../../../control/types.js";
 import * as c from "../../../control/values/check.js";
+import type { Token } from "../../../control/values/token.js";
 import type { LogIndex, Millis, NodeId } from "../../../raft/types.js";
 import { checkRepositorySettings, type RepositorySettings } from "./repository.js";
 

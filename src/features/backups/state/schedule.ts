@@ -1,8 +1,8 @@
 /** Decides which backup job is due. Only the primary asks, and `startBackupJob` refuses a decision on an outdated state. */
 
-import { definitionOf } from "../../../control/operations/kinds.js";
 import { activeOperation } from "../../../control/operations/progress.js";
-import type { ControlState } from "../../../control/types.js";
+import type { ControlState } from "../../../control/state/control-state.js";
+import { definitionOf } from "../../../control/state/operations/kinds.js";
 import { tokensEqual } from "../../../control/values/token.js";
 import type { Millis } from "../../../raft/types.js";
 import { clusterTag } from "./ownership.js";

@@ -1,6 +1,7 @@
 /** The shell commands with which every node's server uses the repository. They run in its data directory. */
-import { type ConfigDocument, nodeConfig } from "../../../control/config/document.js";
+
 import { parseBoolean } from "../../../control/config/parameters.js";
+import { type ConfigDocument, nodeConfig } from "../../../control/state/config.js";
 
 /** In the data directory. A rewind or re-clone keeps it, and backups leave it out. */
 export const configFileName = "pg_replica/pgbackrest.conf";

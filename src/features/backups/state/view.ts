@@ -1,9 +1,10 @@
 /** Backups as `doctor`, the metrics and the page show them. Unauthenticated readers see this, so it has no secrets. */
 
-import { type Finding, warning } from "../../../control/api/findings.js";
-import { currentHolder, memberById } from "../../../control/membership/members.js";
 import type { HeardGossip } from "../../../control/peers/heard.js";
-import type { ControlState, NodeView } from "../../../control/types.js";
+import type { ControlState } from "../../../control/state/control-state.js";
+import { currentHolder, memberById } from "../../../control/state/queries.js";
+import { type Finding, warning } from "../../../control/values/findings.js";
+import type { NodeView } from "../../../control/view/node-view.js";
 import type { Millis } from "../../../raft/types.js";
 import { scheduleOf } from "./policy.js";
 import { describeJob } from "./record.js";

@@ -3,7 +3,7 @@
 import { readdirSync } from "node:fs";
 import { relative, resolve } from "node:path";
 import { oneRow, withConnection } from "../../../postgres/client/connection.js";
-import { scratchPrefix } from "../../../postgres/prepare/strays.js";
+import { scratchPrefix } from "../../../postgres/directory/strays.js";
 import { readHistory } from "../../../postgres/wal/timeline-history.js";
 import type { Repository } from "../process/config-file.js";
 import { type BackupSet, isOnHistory } from "../state/contents.js";

@@ -3,7 +3,7 @@
  * only that timeline's primary writes. Its name holds the period, so that one listing gives all of them.
  */
 import * as v from "valibot";
-import { timelineName } from "../../../postgres/prepare/wal-chain.js";
+import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import type { Repository } from "../process/config-file.js";
 import type { Period } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";

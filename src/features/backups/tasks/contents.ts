@@ -1,7 +1,7 @@
 /** Reads what a repository holds. Nothing here writes to it. */
 
 import { parseLsn } from "../../../control/values/lsn.js";
-import { segmentName, segmentOf, timelineName, timelineOf } from "../../../postgres/prepare/wal-chain.js";
+import { segmentName, segmentOf, timelineName, timelineOf } from "../../../postgres/formats/wal-chain.js";
 import type { Repository } from "../process/config-file.js";
 import {
   type Branch,

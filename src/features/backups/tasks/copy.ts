@@ -1,7 +1,7 @@
 /** Makes a database of its own from the repository. */
 
-import { parseList, readStartSettings } from "../../../postgres/checks/settings.js";
 import { formatLibraries, namesLibrary } from "../../../postgres/config/settings.js";
+import { parseList, readStartSettings } from "../../../postgres/config/start-settings.js";
 import type { Bytes } from "../../../postgres/server/tools.js";
 import type { Repository } from "../process/config-file.js";
 import type { RestorePlan } from "../state/plan.js";

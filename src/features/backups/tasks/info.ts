@@ -1,6 +1,6 @@
 /** The result of `pgbackrest info`. */
 import * as v from "valibot";
-import { timelineOf } from "../../../postgres/prepare/wal-chain.js";
+import { timelineOf } from "../../../postgres/formats/wal-chain.js";
 import { type Repository, readConfig } from "../process/config-file.js";
 import type { BackupSet } from "../state/contents.js";
 import { backupKinds } from "../state/record.js";

@@ -1,10 +1,10 @@
 /** The local server, as backups use it. */
 
-import type { AgentConfig } from "../../../control/types.js";
+import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { formatLsn } from "../../../control/values/lsn.js";
 import { roleOf } from "../../../postgres/access/session-settings.js";
 import { databaseOf, findPassword, withParameters } from "../../../postgres/client/conninfo.js";
-import { historyForks } from "../../../postgres/prepare/wal-chain.js";
+import { historyForks } from "../../../postgres/formats/wal-chain.js";
 import { withoutUnreached } from "../../../postgres/wal/timeline-history.js";
 import { readMeta } from "../../../storage/index.js";
 import type { History } from "../state/contents.js";

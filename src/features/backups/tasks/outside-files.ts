@@ -6,7 +6,7 @@ import { readdirSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import * as v from "valibot";
 import { type ConfigLine, isInclude, readConfigTree } from "../../../postgres/config/tree.js";
-import { timelineName } from "../../../postgres/prepare/wal-chain.js";
+import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import { replaceFileDurably } from "../../../storage/durable-file.js";
 import { readText } from "../../../storage/limited-read.js";
 import type { Repository } from "../process/config-file.js";

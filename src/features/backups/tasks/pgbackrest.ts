@@ -5,7 +5,7 @@
 import { accessSync, constants } from "node:fs";
 import { delimiter, isAbsolute, join } from "node:path";
 import { hidden } from "../../../control/config/secrets.js";
-import { stallVariable } from "../../../postgres/server/stall-guard.js";
+import { stallVariable } from "../../../postgres/os/stall-guard.js";
 import { runTool, ToolError } from "../../../postgres/server/tools.js";
 import { type Repository, readConfig } from "../process/config-file.js";
 import { BackupError } from "../state/errors.js";

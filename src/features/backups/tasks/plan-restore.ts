@@ -3,10 +3,10 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { describeError } from "../../../control/errors.js";
-import type { Lsn } from "../../../control/types.js";
+import type { Lsn } from "../../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
-import { segmentName } from "../../../postgres/prepare/wal-chain.js";
-import { readControlFile } from "../../../postgres/server/control-file.js";
+import { readControlFile } from "../../../postgres/formats/control-file.js";
+import { segmentName } from "../../../postgres/formats/wal-chain.js";
 import type { Repository } from "../process/config-file.js";
 import { backupsOn, type History, segmentAt, segmentStart, timelineOfSegment } from "../state/contents.js";
 import { choosePlan, type RestorePlan, type Stop, unreachable } from "../state/plan.js";

@@ -4,7 +4,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../../control/errors.js";
 import { withConnection } from "../../../postgres/client/connection.js";
-import { newestTimeline } from "../../../postgres/prepare/wal-chain.js";
+import { newestTimeline } from "../../../postgres/formats/wal-chain.js";
 import { BackupError } from "../state/errors.js";
 import { listContents } from "../state/listing.js";
 import type { RepositorySettings } from "../state/repository.js";

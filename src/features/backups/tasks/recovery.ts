@@ -13,8 +13,8 @@ import {
 import { join } from "node:path";
 import type pg from "pg";
 import { describeError } from "../../../control/errors.js";
-import type { Lsn } from "../../../control/types.js";
-import { newestTimeline, timelineName, timelineOf } from "../../../postgres/prepare/wal-chain.js";
+import type { Lsn } from "../../../control/values/lsn.js";
+import { newestTimeline, timelineName, timelineOf } from "../../../postgres/formats/wal-chain.js";
 import { runTool } from "../../../postgres/server/tools.js";
 import { leaveToItsSource } from "../../../postgres/wal/archive-status.js";
 import {

@@ -2,10 +2,10 @@
 import { existsSync, mkdirSync, rmSync, statfsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { changeSettingsFile } from "../../../postgres/config/parser.js";
 import { Deadline } from "../../../postgres/deadline.js";
-import { emptyDirectory } from "../../../postgres/prepare/entries.js";
-import { endAtOnce, serversIn } from "../../../postgres/prepare/processes.js";
+import { emptyDirectory } from "../../../postgres/directory/entries.js";
+import { changeSettingsFile } from "../../../postgres/formats/config-file.js";
+import { endAtOnce, serversIn } from "../../../postgres/os/processes.js";
 import type { Bytes } from "../../../postgres/server/tools.js";
 import type { Repository } from "../process/config-file.js";
 import { BackupError } from "../state/errors.js";

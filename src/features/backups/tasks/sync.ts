@@ -1,8 +1,8 @@
 /** What each node regularly does with the repository. */
 import { isDeepStrictEqual } from "node:util";
-import { type Finding, warning } from "../../../control/api/findings.js";
+import { type Finding, warning } from "../../../control/values/findings.js";
 import { oneRow, withConnection } from "../../../postgres/client/connection.js";
-import { timelineName } from "../../../postgres/prepare/wal-chain.js";
+import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import { readHistory } from "../../../postgres/wal/timeline-history.js";
 import { type Repository, readConfig } from "../process/config-file.js";
 import type { StoredDatabase } from "../state/contents.js";

@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import type { TaskContext } from "../../../agent/process/tasks/features.js";
 import { parseBoolean } from "../../../control/config/parameters.js";
-import { readStartSettings } from "../../../postgres/checks/settings.js";
+import { readStartSettings } from "../../../postgres/config/start-settings.js";
 import type { ArchiveSetting, ArchiveSettings, Listing, Probe, SyncRequest } from "../agent/access.js";
 import { listContents } from "../state/listing.js";
 import type { BackupKind } from "../state/record.js";

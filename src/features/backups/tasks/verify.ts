@@ -5,7 +5,7 @@ import { existsSync, lstatSync, mkdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { withParameters } from "../../../postgres/client/conninfo.js";
-import { readControlFile } from "../../../postgres/server/control-file.js";
+import { readControlFile } from "../../../postgres/formats/control-file.js";
 import { runTool, ToolError } from "../../../postgres/server/tools.js";
 import type { Repository } from "../process/config-file.js";
 import { BackupError } from "../state/errors.js";

@@ -2,7 +2,7 @@
 import { closeSync, openSync, readSync, writeSync } from "node:fs";
 import { endianness } from "node:os";
 import { parseLsn } from "../../../control/values/lsn.js";
-import type { ControlFileDetails } from "../../../postgres/server/control-file.js";
+import type { ControlFileDetails } from "../../../postgres/formats/control-file.js";
 import { runTool, ToolError } from "../../../postgres/server/tools.js";
 import { crc32c } from "../../../storage/crc32c.js";
 

@@ -5,7 +5,7 @@
 
 import type { NodeContext } from "../../../agent/context.js";
 import { waitUntil } from "../../../agent/runtime/clock.js";
-import { type Finding, isProblem, skipped } from "../../../control/api/findings.js";
+import { type Finding, isProblem, skipped } from "../../../control/values/findings.js";
 import { anySuccessor, type CheckAnswer, type CheckRequest } from "../state/route.js";
 
 const answerTimeoutMs = 5000;

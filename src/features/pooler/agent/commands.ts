@@ -1,13 +1,13 @@
 /** Registers and revokes poolers, and answers their polls. */
 
 import * as v from "valibot";
-import { command } from "../../../agent/commands/command.js";
-import { accepted, type CommandContext, requireCaughtUp } from "../../../agent/commands/context.js";
-import { checkedByHandler, flag, lenient, noArgs, outline } from "../../../agent/commands/schemas.js";
 import { CommandError } from "../../../agent/errors.js";
-import { nodeConfig } from "../../../control/config/document.js";
+import { command } from "../../../agent/requests/command.js";
+import { accepted, type CommandContext, requireCaughtUp } from "../../../agent/requests/context.js";
+import { checkedByHandler, flag, lenient, noArgs, outline } from "../../../agent/requests/schemas.js";
 import { describeError } from "../../../control/errors.js";
-import { currentHolder, memberById } from "../../../control/membership/members.js";
+import { nodeConfig } from "../../../control/state/config.js";
+import { currentHolder, memberById } from "../../../control/state/queries.js";
 import type { LocalServer } from "../../../postgres/types.js";
 import type { PoolerRoles } from "../process/roles.js";
 import { poolerKeyId, poolerRoleName } from "../state/keys.js";

@@ -2,8 +2,9 @@
 
 import { CommandError } from "../../../agent/errors.js";
 import { type AgentFeature, once } from "../../../agent/features.js";
-import { currentHolder, memberById } from "../../../control/membership/members.js";
-import type { ControlState, Member } from "../../../control/types.js";
+import type { ControlState } from "../../../control/state/control-state.js";
+import type { Member } from "../../../control/state/member.js";
+import { currentHolder, memberById } from "../../../control/state/queries.js";
 import type { PoolerRoles } from "../process/roles.js";
 import type { PoolerLookup } from "../state/rules.js";
 import { withLookupRules } from "../state/rules.js";

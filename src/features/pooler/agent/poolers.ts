@@ -3,12 +3,13 @@
 import type { NodeContext } from "../../../agent/context.js";
 import type { Network } from "../../../agent/environment.js";
 import { CommandError } from "../../../agent/errors.js";
-import type { LeaseKeeper } from "../../../agent/failover/lease.js";
 import { sleep } from "../../../agent/runtime/clock.js";
-import { type Finding, skipped, warning } from "../../../control/api/findings.js";
+import type { LeaseKeeper } from "../../../agent/server/lease.js";
 import { splitAddress } from "../../../control/api/view.js";
-import { currentHolder, isElectable, isReleased, memberById } from "../../../control/membership/members.js";
-import type { Member, SwitchoverProgress } from "../../../control/types.js";
+import type { SwitchoverProgress } from "../../../control/peers/gossip.js";
+import type { Member } from "../../../control/state/member.js";
+import { currentHolder, isElectable, isReleased, memberById } from "../../../control/state/queries.js";
+import { type Finding, skipped, warning } from "../../../control/values/findings.js";
 import { tokensEqual } from "../../../control/values/token.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";
 import { poolerKeyId } from "../state/keys.js";

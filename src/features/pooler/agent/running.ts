@@ -8,7 +8,7 @@ import { Poolers } from "./poolers.js";
 const commands = { pooler, admitPooler, configurePooler, revokePooler, hasPoolerLookup, poolerLookups };
 type OwnCommands = typeof commands;
 
-declare module "../../../agent/commands/table.js" {
+declare module "../../../agent/api/table.js" {
   interface Commands extends OwnCommands {}
 }
 

@@ -2,10 +2,10 @@
 
 import type { Command } from "commander";
 import type { TargetOptions } from "../../../cli/client/agent-client.js";
+import { agentOf, withTarget } from "../../../cli/options/options.js";
+import { collectList, keywordOption, seconds, wholeNumber } from "../../../cli/options/values.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
-import { agentOf, withTarget } from "../../../cli/program/options.js";
-import { collectList, keywordOption, seconds, wholeNumber } from "../../../cli/program/values.js";
-import type { ControlState } from "../../../control/types.js";
+import type { ControlState } from "../../../control/state/control-state.js";
 import type { CliPart } from "../../feature.js";
 import { poolerKeyId } from "../state/keys.js";
 import type { GenerateOptions } from "./generate.js";

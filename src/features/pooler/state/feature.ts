@@ -4,14 +4,20 @@ import type { StateFeature } from "../../../control/features.js";
 import * as c from "../../../control/values/check.js";
 import { setPoolerKey } from "./keys.js";
 
-declare module "../../../control/types.js" {
+declare module "../../../control/state/entries.js" {
   interface Entries {
     readonly pooler: { readonly type: "poolerKey"; readonly digest: string; readonly valid: boolean };
   }
+}
+
+declare module "../../../control/state/control-state.js" {
   interface ControlState {
     /** SHA-256 digests of the poolers' keys; absent if there are none. */
     readonly poolerKeys?: readonly string[];
   }
+}
+
+declare module "../../../control/view/node-view.js" {
   interface NodeView {
     /** The poolers connected to this node; absent if there are none. */
     readonly poolers?: readonly string[];

@@ -1,6 +1,7 @@
 /** The keys with which poolers take part in switchovers. The replicated state holds only their SHA-256 digests. */
-import { type Applied, accept, type CommandOf, note, type Place } from "../../../control/consensus/outcome.js";
-import type { ControlState } from "../../../control/types.js";
+
+import type { ControlState } from "../../../control/state/control-state.js";
+import { type Applied, accept, type CommandOf, note, type Place } from "../../../control/state/outcome.js";
 
 /** The name of a key in history and in `pg_replica pgbouncer revoke`. */
 export function poolerKeyId(digest: string): string {

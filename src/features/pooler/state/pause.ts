@@ -1,12 +1,12 @@
 /** The part of an operation during which poolers keep their clients waiting, even while no agent answers. */
 
-import { definitionOf } from "../../../control/operations/kinds.js";
 import {
   activeOperation,
   currentStep,
   isPastReturn,
   type WithOperations,
 } from "../../../control/operations/progress.js";
+import { definitionOf } from "../../../control/state/operations/kinds.js";
 import type { Millis } from "../../../raft/types.js";
 import { holdLimitMs } from "./route.js";
 

@@ -4,7 +4,7 @@
  * or, if an operation stops all servers, for the time that it has announced.
  */
 
-import type { Token } from "../../../control/types.js";
+import type { Token } from "../../../control/values/token.js";
 import { compareTokens } from "../../../control/values/token.js";
 import type { Millis } from "../../../raft/types.js";
 

@@ -2,7 +2,7 @@
  * A pooler logs in as its lookup role before it logs in as the client's role. So each pg_hba.conf rule of the cluster
  * configuration that names one of a pooler's roles is followed by a generated rule for the lookup role.
  */
-import type { ConfigDocument, ServerConfig } from "../../../control/config/document.js";
+import type { ConfigDocument, ServerConfig } from "../../../control/state/config.js";
 
 export interface PoolerLookup {
   readonly role: string;

@@ -1,28 +1,20 @@
 /** The commands with which a restore is planned. Each answers at once or within seconds, and the caller repeats it. */
+
 import * as v from "valibot";
-import { command } from "../../../agent/commands/command.js";
-import { nodeArg, onlyNode, outline } from "../../../agent/commands/schemas.js";
 import type { NodeContext } from "../../../agent/context.js";
 import { CommandError } from "../../../agent/errors.js";
-import { failureOf } from "../../../agent/operations/step.js";
+import { command } from "../../../agent/requests/command.js";
+import { nodeArg, onlyNode, outline } from "../../../agent/requests/schemas.js";
 import { withTimeout } from "../../../agent/runtime/clock.js";
+import { failureOf } from "../../../agent/steps/step.js";
 import { describeError } from "../../../control/errors.js";
-import type { Failure } from "../../../control/operations/record.js";
+import type { Failure } from "../../../control/state/operations/record.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";
 import type { LocalServer } from "../../../postgres/types.js";
 import type { RestorePlan } from "../../backups/state/plan.js";
-import { checkTarget, type RestoreTarget, type Wish } from "../../backups/state/target.js";
+import { checkTarget, type RestoreTarget } from "../../backups/state/target.js";
 import { poolerRoleName } from "../../pooler/state/keys.js";
-import type { OwnRole } from "../tasks/types.js";
-
-export type PlanRestore = (
-  request: Wish & {
-    readonly overwrites?: boolean | undefined;
-    readonly clusterId: string;
-    readonly presentTimeline: number | undefined;
-  },
-  signal: AbortSignal,
-) => Promise<RestorePlan>;
+import type { OwnRole, PlanRestore } from "../tasks/types.js";
 
 type Planned = { readonly plan: RestorePlan } | { readonly failure: Failure };
 

@@ -1,7 +1,7 @@
 /** The part of the feature that every agent has loaded. */
 
 import { type AgentFeature, once } from "../../../agent/features.js";
-import type { PlanRestore } from "./commands.js";
+import type { PlanRestore } from "../tasks/types.js";
 
 declare module "../../../agent/environment.js" {
   interface FeatureAccess {

@@ -8,7 +8,7 @@ import { restore } from "./steps.js";
 const commands = { planRestore, archiveWal, ownRoles };
 type OwnCommands = typeof commands;
 
-declare module "../../../agent/commands/table.js" {
+declare module "../../../agent/api/table.js" {
   interface Commands extends OwnCommands {}
 }
 

@@ -8,17 +8,17 @@ import {
   nextTimeline,
   stopCluster,
 } from "../../../agent/generation/steps.js";
-import { onNode } from "../../../agent/operations/on-node.js";
-import { type Kind, leaderOf, Obsolete, OperationError, type RunContext } from "../../../agent/operations/step.js";
+import { onNode } from "../../../agent/steps/on-node.js";
+import { type Kind, leaderOf, Obsolete, OperationError, type RunContext } from "../../../agent/steps/step.js";
 import { describeError } from "../../../control/errors.js";
 import { finalLsn } from "../../../control/generation/rules.js";
-import { currentHolder, isElectable, memberById, whyNotElectable } from "../../../control/membership/members.js";
 import { factsOf } from "../../../control/operations/progress.js";
-import type { StepReport } from "../../../control/operations/record.js";
-import type { ControlState } from "../../../control/types.js";
+import type { ControlState } from "../../../control/state/control-state.js";
+import type { StepReport } from "../../../control/state/operations/record.js";
+import { currentHolder, isElectable, memberById, whyNotElectable } from "../../../control/state/queries.js";
 import { parseLsn } from "../../../control/values/lsn.js";
 import { formatToken } from "../../../control/values/token.js";
-import type { RejoinIntent } from "../../../postgres/types.js";
+import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import type { ClusterRestorePlan } from "../state/operation.js";
 import type { OwnRole, Restored } from "../tasks/types.js";
 

@@ -8,11 +8,11 @@ import { runOperation } from "../../../cli/operations/run.js";
 import { printable } from "../../../cli/output/formats.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../../../cli/output/terminal.js";
 import { isAgentAlive } from "../../../control/api/outlook.js";
-import { healthyPrimary, whyNotPromoted } from "../../../control/api/progress.js";
 import { describeError } from "../../../control/errors.js";
 import { exclusionOf } from "../../../control/operations/conflict.js";
-import type { MemberView, NodeView } from "../../../control/types.js";
 import { compareLsn } from "../../../control/values/lsn.js";
+import type { MemberView, NodeView } from "../../../control/view/node-view.js";
+import { healthyPrimary, whyNotPromoted } from "../../../control/view/progress.js";
 import { archiveNow } from "../../backups/cli/archive-present.js";
 import type { RestorePlan } from "../../backups/state/plan.js";
 import {

@@ -2,9 +2,9 @@
 
 import { type Command, Option } from "commander";
 import { CliError } from "../../../cli/errors.js";
+import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/options/options.js";
+import { seconds, wholeNumber } from "../../../cli/options/values.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
-import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/program/options.js";
-import { seconds, wholeNumber } from "../../../cli/program/values.js";
 import { withRepository } from "../../backups/cli/program.js";
 import type { CliPart } from "../../feature.js";
 import type { IntoFlags } from "./into.js";

@@ -7,7 +7,7 @@ import {
   phrase,
   plainStep,
   planFields,
-} from "../../../control/operations/definition.js";
+} from "../../../control/state/operations/definition.js";
 import * as c from "../../../control/values/check.js";
 import { checkRestorePlan, describePlan, type RestorePlan } from "../../backups/state/plan.js";
 
@@ -28,7 +28,7 @@ export interface ClusterRestorePlan extends BasePlan<RestoreStep> {
   readonly overwrites?: boolean;
 }
 
-declare module "../../../control/operations/kinds.js" {
+declare module "../../../control/state/operations/kinds.js" {
   interface Plans {
     readonly restore: ClusterRestorePlan;
   }

@@ -1,14 +1,14 @@
 /** Turns a standby's data into the starting point of a restore, where there is no room for a second copy. */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { stagedSpace, stagingDirectory } from "../../../postgres/generation/places.js";
+import { stagedSpace, stagingDirectory } from "../../../postgres/directory/places.js";
+import { isPostgresName } from "../../../postgres/directory/strays.js";
 import { currentLayout } from "../../../postgres/generation/swap.js";
 import type { NodeDirectories } from "../../../postgres/prepare/reclone-room.js";
 import { addSizes } from "../../../postgres/prepare/room.js";
 import { dataDirectoriesOf } from "../../../postgres/prepare/spaces.js";
 import { writeIntent, writeLayout, writePhase } from "../../../postgres/prepare/state.js";
-import { isPostgresName } from "../../../postgres/prepare/strays.js";
-import type { RejoinIntent } from "../../../postgres/types.js";
+import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import { removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
 
 /** The space that `stageOwnData` gives to the restore, by device. */

@@ -3,8 +3,8 @@
 import pg from "pg";
 import { describeError } from "../../../control/errors.js";
 import { roleOf } from "../../../postgres/access/session-settings.js";
-import { replicationRoleSql } from "../../../postgres/bootstrap/replication-role.js";
 import { databaseOf, findPassword, withParameters } from "../../../postgres/client/conninfo.js";
+import { replicationRoleSql } from "../../../postgres/client/replication-role.js";
 import { scramVerifier } from "../../../postgres/client/scram.js";
 import type { RecoveredCopy } from "../../backups/tasks/recovery.js";
 import { PoolerRoles } from "../../pooler/process/roles.js";

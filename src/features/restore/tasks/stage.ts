@@ -3,12 +3,12 @@
 import { existsSync, mkdirSync, readdirSync, statfsSync, statSync } from "node:fs";
 import { cp, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { pathProblem } from "../../../postgres/checks/system.js";
-import { looseSpaces, stagedSpace, stagingDirectory } from "../../../postgres/generation/places.js";
+import { looseSpaces, stagedSpace, stagingDirectory } from "../../../postgres/directory/places.js";
 import { currentLayout, relink } from "../../../postgres/generation/swap.js";
+import { pathProblem } from "../../../postgres/os/system.js";
 import { cleanShutdownLsn } from "../../../postgres/server/primary-start.js";
 import { type Bytes, syncDataDirectory } from "../../../postgres/server/tools.js";
-import type { RejoinIntent } from "../../../postgres/types.js";
+import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import type { Repository } from "../../backups/process/config-file.js";
 import { BackupError } from "../../backups/state/errors.js";
 import type { RestorePlan } from "../../backups/state/plan.js";

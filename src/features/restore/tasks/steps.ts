@@ -2,15 +2,15 @@
 
 import { mkdirSync } from "node:fs";
 import { dirname } from "node:path";
-import type { StepTaskContext, StepTasks } from "../../../agent/process/tasks/operations/context.js";
-import type { AgentConfig } from "../../../control/types.js";
+import type { StepTaskContext, StepTasks } from "../../../agent/process/tasks/step-context.js";
+import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { readOwnSetting } from "../../../postgres/config/settings.js";
-import { stagingDirectory, stagingNotes } from "../../../postgres/generation/places.js";
+import { stagingDirectory, stagingNotes } from "../../../postgres/directory/places.js";
 import { removeStaged, requireSwappable } from "../../../postgres/generation/swap.js";
 import { archiveQueue } from "../../../postgres/prepare/archive.js";
 import { readPhase } from "../../../postgres/prepare/state.js";
 import { cleanShutdownLsn } from "../../../postgres/server/primary-start.js";
-import type { RejoinIntent } from "../../../postgres/types.js";
+import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import { describeFiles, filesToArchive } from "../../../postgres/wal/archive-status.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
 import { nodeRepository, type Repository } from "../../backups/process/config-file.js";
@@ -19,8 +19,8 @@ import type { RestorePlan } from "../../backups/state/plan.js";
 import { requireSupported } from "../../backups/tasks/pgbackrest.js";
 import { planRestore } from "../../backups/tasks/plan-restore.js";
 import { endServersIn } from "../../backups/tasks/restore.js";
-import type { PlanRestore } from "../agent/commands.js";
 import { requireRoomToStage, stageBackup } from "./stage.js";
+import type { PlanRestore } from "./types.js";
 
 export const restore: StepTasks = {
   /** Also keeps the roles, because no server may be left to ask when they are needed. */

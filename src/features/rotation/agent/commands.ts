@@ -1,9 +1,9 @@
 /** The commands with which a rotation is planned and carried out (docs/internals/rotation.md). */
 import * as v from "valibot";
-import { command } from "../../../agent/commands/command.js";
-import { accepted, namedMember, requester } from "../../../agent/commands/context.js";
-import { noArgs, nodeArg, noResult, onlyNode, operationId, stepArg, userArg } from "../../../agent/commands/schemas.js";
 import { CommandError, hintOf } from "../../../agent/errors.js";
+import { command } from "../../../agent/requests/command.js";
+import { accepted, namedMember, requester } from "../../../agent/requests/context.js";
+import { noArgs, nodeArg, noResult, onlyNode, operationId, stepArg, userArg } from "../../../agent/requests/schemas.js";
 import { describeError } from "../../../control/errors.js";
 import { formatToken } from "../../../control/values/token.js";
 import { activeRotation, awaitsConfirmation } from "../state/rotation.js";

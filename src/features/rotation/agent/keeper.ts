@@ -2,8 +2,8 @@
 
 import { Problems } from "../../../agent/runtime/logger.js";
 import { describeError } from "../../../control/errors.js";
-import type { StepId } from "../../../control/operations/record.js";
-import type { NodeView } from "../../../control/types.js";
+import type { StepId } from "../../../control/state/operations/record.js";
+import type { NodeView } from "../../../control/view/node-view.js";
 import { Queue } from "../../../storage/queue.js";
 import { activeRotation } from "../state/rotation.js";
 import { PasswordFollower, type PasswordOptions, upstreamOfAll } from "./passwords.js";

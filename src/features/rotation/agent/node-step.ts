@@ -3,14 +3,15 @@
  * waiting for, or null when it is done.
  */
 import * as v from "valibot";
-import { type CommandContext, namedMember, requireNoConflict } from "../../../agent/commands/context.js";
 import type { Network } from "../../../agent/environment.js";
 import { CommandError } from "../../../agent/errors.js";
+import { type CommandContext, namedMember, requireNoConflict } from "../../../agent/requests/context.js";
 import { modeOf } from "../../../agent/runtime/mode.js";
 import { splitAddress } from "../../../control/api/view.js";
-import { currentHolder, memberById } from "../../../control/membership/members.js";
-import type { StepId } from "../../../control/operations/record.js";
-import type { AgentConfig, Member } from "../../../control/types.js";
+import type { AgentConfig } from "../../../control/config/agent-config.js";
+import type { Member } from "../../../control/state/member.js";
+import type { StepId } from "../../../control/state/operations/record.js";
+import { currentHolder, memberById } from "../../../control/state/queries.js";
 import { tokensEqual } from "../../../control/values/token.js";
 import type { LoginRoles, RoleLogin } from "../../../postgres/access/login-roles.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";

@@ -1,10 +1,10 @@
 /** Checks that a cluster can be rotated, and chooses the steps. It changes nothing. */
 
-import { OperationError } from "../../../agent/operations/step.js";
+import { OperationError } from "../../../agent/steps/step.js";
 import { isAgentAlive } from "../../../control/api/outlook.js";
-import { majorityOf } from "../../../control/membership/members.js";
 import { exclusionOf } from "../../../control/operations/conflict.js";
-import type { MemberView, NodeView } from "../../../control/types.js";
+import { majorityOf } from "../../../control/state/queries.js";
+import type { MemberView, NodeView } from "../../../control/view/node-view.js";
 import { catchUpHint } from "../state/findings.js";
 import { type Credential, credentialNames, credentials, rotateCommand } from "../state/names.js";
 import type { RotationPlan, RotationStep } from "../state/operation.js";

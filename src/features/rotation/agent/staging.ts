@@ -1,6 +1,7 @@
 /** Makes new credentials on the node that the plan names as their source, and stages them on every node. */
 
-import type { ControlState, Member } from "../../../control/types.js";
+import type { ControlState } from "../../../control/state/control-state.js";
+import type { Member } from "../../../control/state/member.js";
 import type { Credential } from "../state/names.js";
 import type { ActiveRotation } from "../state/rotation.js";
 import type { CredentialStore, StagedCredentials } from "./store.js";

@@ -8,9 +8,9 @@ import {
   poll,
   type RunContext,
   refusalOf,
-} from "../../../agent/operations/step.js";
+} from "../../../agent/steps/step.js";
 import { describeError } from "../../../control/errors.js";
-import type { StepReport } from "../../../control/operations/record.js";
+import type { StepReport } from "../../../control/state/operations/record.js";
 import { formatToken } from "../../../control/values/token.js";
 import { credentialNames } from "../state/names.js";
 import type { RotationPlan, RotationStep } from "../state/operation.js";

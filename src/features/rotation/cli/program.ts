@@ -1,9 +1,9 @@
 /** The command `rotate`. */
 
 import { Argument, type Command, Option } from "commander";
+import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/options/options.js";
+import { seconds } from "../../../cli/options/values.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
-import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/program/options.js";
-import { seconds } from "../../../cli/program/values.js";
 import type { CliPart } from "../../feature.js";
 import { credentials, rotationTimeoutSeconds } from "../state/names.js";
 

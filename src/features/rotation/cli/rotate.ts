@@ -1,14 +1,14 @@
 /** `rotate`: plans a rotation of the credentials, and follows it to its end or to the wait for the operator. */
 
 import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
+import { propose } from "../../../cli/client/propose.js";
 import { CliError } from "../../../cli/errors.js";
-import { propose } from "../../../cli/manage/failover.js";
 import { rethrowForCli } from "../../../cli/operations/errors.js";
 import { follow } from "../../../cli/operations/follow.js";
 import { progressPrinter, requireSuccess } from "../../../cli/operations/progress.js";
 import { startOperation, userName } from "../../../cli/operations/run.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../../../cli/output/terminal.js";
-import type { Operation } from "../../../control/operations/record.js";
+import type { Operation } from "../../../control/state/operations/record.js";
 import type { RotationStatus } from "../agent/commands.js";
 import { chooseNodes, planRotation, type RotationWish } from "../agent/plan.js";
 import { describeCredentials } from "../state/names.js";

@@ -1,9 +1,11 @@
 /** How removals and rotations change the record of the credentials. */
-import { type Applied, accept, type CommandOf, note, type Place } from "../../../control/consensus/outcome.js";
-import { memberById } from "../../../control/membership/members.js";
+
 import { conflictOf, exclusionOf, staleStep } from "../../../control/operations/conflict.js";
 import { nextOperationId } from "../../../control/operations/progress.js";
-import type { ControlState, Member } from "../../../control/types.js";
+import type { ControlState } from "../../../control/state/control-state.js";
+import type { Member } from "../../../control/state/member.js";
+import { type Applied, accept, type CommandOf, note, type Place } from "../../../control/state/outcome.js";
+import { memberById } from "../../../control/state/queries.js";
 import { credentialNames, credentials } from "./names.js";
 import { type CredentialRecord, withinReach } from "./record.js";
 import { activeRotation } from "./rotation.js";

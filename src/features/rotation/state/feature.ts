@@ -1,8 +1,8 @@
 /** Joins rotations to the replicated state. */
 
-import { accept } from "../../../control/consensus/outcome.js";
 import type { StateFeature } from "../../../control/features.js";
-import { checkStepId } from "../../../control/operations/record.js";
+import { checkStepId } from "../../../control/state/operations/record.js";
+import { accept } from "../../../control/state/outcome.js";
 import * as c from "../../../control/values/check.js";
 import { afterRemoval, dismissRotation, rotationProgress, withNodeEnrolled, withRemovedNode } from "./apply.js";
 import { credentialFindings } from "./findings.js";
@@ -10,13 +10,19 @@ import { rotation } from "./operation.js";
 import type { CredentialCommand, CredentialRecord } from "./record.js";
 import { checkCredentialRecord } from "./record.js";
 
-declare module "../../../control/types.js" {
+declare module "../../../control/state/entries.js" {
   interface Entries {
     readonly rotation: CredentialCommand;
   }
+}
+
+declare module "../../../control/state/control-state.js" {
   interface ControlState {
     readonly credentials?: CredentialRecord;
   }
+}
+
+declare module "../../../control/view/node-view.js" {
   interface NodeView {
     readonly credentials?: CredentialRecord;
   }

@@ -1,6 +1,6 @@
 /** What `doctor` says about credentials that are due for a rotation. */
-import { type Finding, warning } from "../../../control/api/findings.js";
-import type { NodeView } from "../../../control/types.js";
+import { type Finding, warning } from "../../../control/values/findings.js";
+import type { NodeView } from "../../../control/view/node-view.js";
 import { credentials, describeCredentials, rotateCommand } from "./names.js";
 import { type RemovedNode, withinReach } from "./record.js";
 import { activeRotation, awaitsConfirmation } from "./rotation.js";

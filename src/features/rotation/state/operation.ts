@@ -8,7 +8,7 @@ import {
   plainStep,
   planFields,
   stepFields,
-} from "../../../control/operations/definition.js";
+} from "../../../control/state/operations/definition.js";
 import * as c from "../../../control/values/check.js";
 import { type Credential, credentials } from "./names.js";
 
@@ -41,7 +41,7 @@ const step = c.tagged<RotationStep>("action", {
   ...Object.fromEntries(credentialActions.map((action) => [action, credentialStep])),
 });
 
-declare module "../../../control/operations/kinds.js" {
+declare module "../../../control/state/operations/kinds.js" {
   interface Plans {
     readonly rotation: RotationPlan;
   }

@@ -1,7 +1,7 @@
 /** Which of the cluster's credentials are due for a rotation. Unauthenticated readers see this record. */
 
-import { phrase } from "../../../control/operations/definition.js";
-import type { StepId } from "../../../control/operations/record.js";
+import { phrase } from "../../../control/state/operations/definition.js";
+import type { StepId } from "../../../control/state/operations/record.js";
 import * as c from "../../../control/values/check.js";
 import type { NodeId } from "../../../raft/types.js";
 import { type Credential, credentials } from "./names.js";

@@ -8,8 +8,8 @@ import {
 } from "../../../agent/process/provisioning/files.js";
 import { parsePasswords } from "../../../agent/process/provisioning/password-file.js";
 import { modeOf } from "../../../agent/runtime/mode.js";
+import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { describeError } from "../../../control/errors.js";
-import type { AgentConfig } from "../../../control/types.js";
 import { findPassword, parseConninfo } from "../../../postgres/client/conninfo.js";
 import { readBytes, readText } from "../../../storage/limited-read.js";
 import {

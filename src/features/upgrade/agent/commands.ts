@@ -1,10 +1,10 @@
 /** The commands that a major upgrade needs besides its operation. */
 
 import * as v from "valibot";
-import { command } from "../../../agent/commands/command.js";
-import { requireNoOperation } from "../../../agent/commands/context.js";
-import { nodeArg, outline } from "../../../agent/commands/schemas.js";
 import { CommandError } from "../../../agent/errors.js";
+import { command } from "../../../agent/requests/command.js";
+import { requireNoOperation } from "../../../agent/requests/context.js";
+import { nodeArg, outline } from "../../../agent/requests/schemas.js";
 import { activeOperation } from "../../../control/operations/progress.js";
 import type { CheckRequest, NodeCheck } from "../tasks/types.js";
 

@@ -1,8 +1,7 @@
 /** Chooses the nodes and the steps of a major upgrade. */
-import type { UpgradePlan, UpgradeStep } from "../state/operation.js";
 
-/** From this version on, pg_upgrade carries the planner's statistics over. */
-export const statisticsCarriedSince = 18;
+import type { UpgradePlan, UpgradeStep } from "../state/operation.js";
+import { statisticsCarriedSince } from "../state/operation.js";
 
 export function upgradePlan(choices: Omit<UpgradePlan, "kind" | "steps">): UpgradePlan {
   const { primary, standbys, to } = choices;

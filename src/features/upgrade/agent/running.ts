@@ -8,7 +8,7 @@ import { majorUpgrade } from "./steps.js";
 const commands = { checkUpgrade, upgradeParcel };
 type OwnCommands = typeof commands;
 
-declare module "../../../agent/commands/table.js" {
+declare module "../../../agent/api/table.js" {
   interface Commands extends OwnCommands {}
 }
 

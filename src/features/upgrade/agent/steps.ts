@@ -1,14 +1,14 @@
 /** The steps of a major upgrade (docs/internals/major-upgrade.md). The work on the nodes' files is done by tasks. */
 
 import { awaitHeld, awaitOpen, commitGeneration, nextTimeline, stopCluster } from "../../../agent/generation/steps.js";
-import { onNode } from "../../../agent/operations/on-node.js";
-import { type Kind, leaderOf, Obsolete, OperationError, type RunContext } from "../../../agent/operations/step.js";
 import { sleep } from "../../../agent/runtime/clock.js";
+import { onNode } from "../../../agent/steps/on-node.js";
+import { type Kind, leaderOf, Obsolete, OperationError, type RunContext } from "../../../agent/steps/step.js";
 import { describeError } from "../../../control/errors.js";
-import { currentHolder, memberById, nodeName, whyNotElectable } from "../../../control/membership/members.js";
 import { factsOf } from "../../../control/operations/progress.js";
-import type { StepReport } from "../../../control/operations/record.js";
-import type { ControlState } from "../../../control/types.js";
+import type { ControlState } from "../../../control/state/control-state.js";
+import type { StepReport } from "../../../control/state/operations/record.js";
+import { currentHolder, memberById, nodeName, whyNotElectable } from "../../../control/state/queries.js";
 import type { UpgradePlan } from "../state/operation.js";
 import type { Chores, Converted } from "../tasks/types.js";
 

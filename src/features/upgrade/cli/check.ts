@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import type { AgentClient } from "../../../cli/client/agent-client.js";
 import { CliError, describeError, hintOf } from "../../../cli/errors.js";
-import type { MemberView, NodeView } from "../../../control/types.js";
+import type { MemberView, NodeView } from "../../../control/view/node-view.js";
 import type { Holdings, LostSlot, NodeCheck, Problem } from "../tasks/types.js";
 
 export interface CheckOptions {

@@ -1,10 +1,10 @@
 /** The declaration of `upgrade`. */
 import type { Command } from "commander";
+import { type DrainFlags, drainOf, withDrain } from "../../../cli/options/drain.js";
+import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/options/options.js";
+import { absolutePath } from "../../../cli/options/paths.js";
+import { keywordOption, seconds, wholeNumber } from "../../../cli/options/values.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
-import { type DrainFlags, drainOf, withDrain } from "../../../cli/program/drain.js";
-import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/program/options.js";
-import { absolutePath } from "../../../cli/program/paths.js";
-import { keywordOption, seconds, wholeNumber } from "../../../cli/program/values.js";
 import type { CliPart } from "../../feature.js";
 
 export const cli: CliPart = {

@@ -7,7 +7,8 @@ import { printable } from "../../../cli/output/formats.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../../../cli/output/terminal.js";
 import { exclusionOf } from "../../../control/operations/conflict.js";
 import { isActive, isPastReturn } from "../../../control/operations/progress.js";
-import type { DrainOptions, NodeView } from "../../../control/types.js";
+import type { DrainOptions } from "../../../control/state/planned.js";
+import type { NodeView } from "../../../control/view/node-view.js";
 import { upgradePlan } from "../agent/plan.js";
 import { type CheckOptions, checkCluster, type UpgradeReport } from "./check.js";
 

@@ -1,13 +1,13 @@
 /** The agent's side of the commands in src/features/upgrade/agent/commands.ts. */
 import { join } from "node:path";
-import { agentVersion } from "../../../agent/api/view.js";
 import type { AgentHandle } from "../../../agent/environment.js";
 import { CommandError } from "../../../agent/errors.js";
 import { systemClock } from "../../../agent/process/system-clock.js";
 import type { RunTask } from "../../../agent/process/tasks/protocol.js";
 import { withTimeout } from "../../../agent/runtime/clock.js";
+import { agentVersion } from "../../../agent/view.js";
 import { describeError } from "../../../control/errors.js";
-import { stagingPlace } from "../../../postgres/prepare/mounts.js";
+import { stagingPlace } from "../../../postgres/volumes/mounts.js";
 import { readBytes } from "../../../storage/limited-read.js";
 import type { UpgradeAccess } from "../agent/commands.js";
 import type { NodeCheck } from "../tasks/types.js";

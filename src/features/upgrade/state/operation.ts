@@ -9,7 +9,7 @@ import {
   phrase,
   plainStep,
   planFields,
-} from "../../../control/operations/definition.js";
+} from "../../../control/state/operations/definition.js";
 import * as c from "../../../control/values/check.js";
 import type { Millis } from "../../../raft/types.js";
 
@@ -38,7 +38,7 @@ export interface UpgradePlan extends BasePlan<UpgradeStep> {
   readonly drain?: PlannedDrain;
 }
 
-declare module "../../../control/operations/kinds.js" {
+declare module "../../../control/state/operations/kinds.js" {
   interface Plans {
     readonly majorUpgrade: UpgradePlan;
   }
@@ -73,3 +73,6 @@ export const majorUpgrade: Definition<UpgradePlan> = {
   }),
   binaries: ({ to, bindir }) => ({ major: to, bindir }),
 };
+
+/** From this version on, pg_upgrade carries the planner's statistics over. */
+export const statisticsCarriedSince = 18;

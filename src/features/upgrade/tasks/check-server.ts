@@ -1,6 +1,6 @@
 /** Starts the new version on an empty cluster, with this node's configuration and libraries. */
 import pg from "pg";
-import { parseList, readStartSettings } from "../../../postgres/checks/settings.js";
+import { parseList, readStartSettings } from "../../../postgres/config/start-settings.js";
 import { type Differences, filesInUse } from "./installation.js";
 import type { LiveServer } from "./live-server.js";
 import { type Cluster, withScratchServer } from "./scratch-cluster.js";

@@ -1,15 +1,15 @@
 /** Upgrades the stopped primary's data into a new directory. The old one stays usable until the commit. */
 import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import type { Lsn } from "../../../control/types.js";
+import type { Lsn } from "../../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../../control/values/lsn.js";
 import { staleIndexesFile } from "../../../postgres/checks/stale-indexes.js";
 import { askForStandby } from "../../../postgres/config/standby-signal.js";
+import { readControlFile } from "../../../postgres/formats/control-file.js";
+import { newestTimeline, timelineName } from "../../../postgres/formats/wal-chain.js";
 import { archiveQueue } from "../../../postgres/prepare/archive.js";
-import { stagingPlace } from "../../../postgres/prepare/mounts.js";
-import { newestTimeline, timelineName } from "../../../postgres/prepare/wal-chain.js";
-import { readControlFile } from "../../../postgres/server/control-file.js";
 import { waitForShutdownCheckpoint } from "../../../postgres/server/postmaster.js";
+import { stagingPlace } from "../../../postgres/volumes/mounts.js";
 import { describeFiles, filesToArchive } from "../../../postgres/wal/archive-status.js";
 import { readHistory } from "../../../postgres/wal/timeline-history.js";
 import { removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";

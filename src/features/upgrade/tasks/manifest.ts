@@ -5,7 +5,7 @@
 import { lstatSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
-import { ownEntries } from "../../../postgres/prepare/entries.js";
+import { ownEntries } from "../../../postgres/directory/entries.js";
 import { listTree, type Tree, unhurried } from "./files.js";
 import { versionDirectories } from "./workspace.js";
 

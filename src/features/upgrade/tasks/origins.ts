@@ -1,8 +1,8 @@
 /** Up to PostgreSQL 17, max_replication_slots also limits the replication origins, of which each subscription has one. */
 import { statSync } from "node:fs";
 import { join } from "node:path";
-import { type ConfigPaths, parseInteger, readStartSettings } from "../../../postgres/checks/settings.js";
 import { writeIncludedSettings } from "../../../postgres/config/settings.js";
+import { type ConfigPaths, parseInteger, readStartSettings } from "../../../postgres/config/start-settings.js";
 import { dataMajor } from "../../../postgres/generation/binaries.js";
 
 const setting = "max_active_replication_origins";

@@ -1,13 +1,13 @@
 /** The work of a major upgrade on each node. src/features/upgrade/agent orders it. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { loadCredentials } from "../../../agent/process/credentials.js";
-import type { StepTaskContext, StepTasks } from "../../../agent/process/tasks/operations/context.js";
+import type { StepTaskContext, StepTasks } from "../../../agent/process/tasks/step-context.js";
 import { splitAddress } from "../../../control/api/view.js";
 import { describeError } from "../../../control/errors.js";
-import { stagingDirectory } from "../../../postgres/generation/places.js";
+import { stagingDirectory } from "../../../postgres/directory/places.js";
 import { guestRequest } from "../../../transport/guest-client.js";
-import { statisticsCarriedSince } from "../agent/plan.js";
 import type { UpgradePlan } from "../state/operation.js";
+import { statisticsCarriedSince } from "../state/operation.js";
 import { analyzeFully, analyzeRoughly, updateExtensions } from "./chores.js";
 import { convertPrimary } from "./convert.js";
 import { undoUpgrade } from "./journal.js";

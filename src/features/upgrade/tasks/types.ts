@@ -1,5 +1,5 @@
 /** What the parts of a major upgrade tell each other. The agent may import this file, because it has no code. */
-import type { Lsn } from "../../../control/types.js";
+import type { Lsn } from "../../../control/values/lsn.js";
 
 export interface NodeFiles {
   readonly pgdata: string;

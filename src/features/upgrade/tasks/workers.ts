@@ -3,7 +3,7 @@
  * outlive it, so every program carries a mark in its environment.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { runningPids, signalUnlessGone, titleOf } from "../../../postgres/prepare/processes.js";
+import { runningPids, signalUnlessGone, titleOf } from "../../../postgres/os/processes.js";
 import { runTool } from "../../../postgres/server/tools.js";
 import { readTextSync } from "../../../storage/limited-read.js";
 

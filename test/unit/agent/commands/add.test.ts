@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Args, CommandContext } from "../../../../src/agent/commands/context.js";
-import type { CandidateAccess } from "../../../../src/agent/commands/host.js";
 import type { CommandError } from "../../../../src/agent/errors.js";
 import { Invitation, type Invited } from "../../../../src/agent/membership/invitation.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
-import { emptyControlState } from "../../../../src/control/consensus/state.js";
-import type { ControlState, Member, MemberView } from "../../../../src/control/types.js";
+import type { Args, CommandContext } from "../../../../src/agent/requests/context.js";
+import type { CandidateAccess } from "../../../../src/agent/requests/host.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import { emptyControlState } from "../../../../src/control/state/control-state.js";
+import type { Member } from "../../../../src/control/state/member.js";
+import type { MemberView } from "../../../../src/control/view/node-view.js";
 import type { Candidate } from "../../../../src/postgres/client/remote-server.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { runCommand } from "./fake-context.js";

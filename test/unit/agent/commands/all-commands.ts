@@ -1,6 +1,6 @@
 import { agentFeatures } from "../../../../src/agent/features.js";
 import "../../../support/features.js";
-import { type Commands, commands as core } from "../../../../src/agent/commands/table.js";
+import { type Commands, commands as core } from "../../../../src/agent/api/table.js";
 
 const loaded = await Promise.all(agentFeatures.parts.map((feature) => feature.load()));
 

@@ -1,11 +1,12 @@
 /** A command context for one node of a cluster that applies every submitted command at once. */
 
-import { type AnyCommand, execute } from "../../../../src/agent/commands/command.js";
-import type { Args, CommandContext } from "../../../../src/agent/commands/context.js";
-import type { CommandName, ResultOf } from "../../../../src/agent/commands/table.js";
+import type { CommandName, ResultOf } from "../../../../src/agent/api/table.js";
+import { type AnyCommand, execute } from "../../../../src/agent/requests/command.js";
+import type { Args, CommandContext } from "../../../../src/agent/requests/context.js";
 import { standbyClusterView } from "../../../../src/agent/standby/view.js";
-import { currentHolder, nodeName } from "../../../../src/control/membership/members.js";
-import type { CommandBody, MemberView } from "../../../../src/control/types.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import { currentHolder, nodeName } from "../../../../src/control/state/queries.js";
+import type { MemberView } from "../../../../src/control/view/node-view.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, upstream } from "../../control/standby/builders.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";

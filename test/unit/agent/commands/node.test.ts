@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { Args } from "../../../../src/agent/commands/context.js";
 import { requireServer } from "../../../../src/agent/commands/node.js";
-import { restartBlocker } from "../../../../src/control/api/findings.js";
-import type { Member } from "../../../../src/control/types.js";
+import type { Args } from "../../../../src/agent/requests/context.js";
+import type { Member } from "../../../../src/control/state/member.js";
+import { restartBlocker } from "../../../../src/control/values/findings.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, standbyCluster, upstream } from "../../control/standby/builders.js";
 import { type ContextFacts, demotedCluster, fakeContext, runCommand, switchingOver } from "./fake-context.js";

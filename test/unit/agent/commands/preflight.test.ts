@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { Args } from "../../../../src/agent/commands/context.js";
+import type { CommandName } from "../../../../src/agent/api/table.js";
 import { ScheduledSwitchovers } from "../../../../src/agent/commands/schedule.js";
-import type { CommandName } from "../../../../src/agent/commands/table.js";
 import { CommandError } from "../../../../src/agent/errors.js";
-import { type Finding, type Operation, restartBlocker, warning } from "../../../../src/control/api/findings.js";
+import type { Args } from "../../../../src/agent/requests/context.js";
+import { type Finding, type Operation, restartBlocker, warning } from "../../../../src/control/values/findings.js";
 import type { Status } from "../../../../src/raft/types.js";
 import { type Cluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { standbyCluster, tagNofailover } from "../../control/standby/builders.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { CommandContext } from "../../../../src/agent/commands/context.js";
+import type { CommandContext } from "../../../../src/agent/requests/context.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { hang } from "../failover/scripted-node.js";
 import { fakeContext, runCommand } from "./fake-context.js";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { CommandContext } from "../../../../src/agent/commands/context.js";
+import type { CommandContext } from "../../../../src/agent/requests/context.js";
 import { beginSet, type Cluster, quorumCluster, settleSet, steadyCluster } from "../../control/fixtures.js";
 import { runCommand } from "./fake-context.js";
 

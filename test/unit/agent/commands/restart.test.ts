@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Args, CommandContext } from "../../../../src/agent/commands/context.js";
-import type { CommandName } from "../../../../src/agent/commands/table.js";
+import type { CommandName } from "../../../../src/agent/api/table.js";
+import type { Args, CommandContext } from "../../../../src/agent/requests/context.js";
 import { RestartSchedule } from "../../../../src/agent/server/restart-schedule.js";
-import type { PendingRestart } from "../../../../src/postgres/types.js";
+import type { PendingRestart } from "../../../../src/postgres/observation.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { nodeContext } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";

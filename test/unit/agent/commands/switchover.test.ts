@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { Args } from "../../../../src/agent/commands/context.js";
 import { drainOptions, startSwitchover } from "../../../../src/agent/commands/switchover.js";
+import type { Args } from "../../../../src/agent/requests/context.js";
 import { notUnderstood } from "../../../../src/control/consensus/command-versions.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, standbyCluster } from "../../control/standby/builders.js";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { ConfigApplier } from "../../../../src/agent/config/applier.js";
-import { type ConfigDocument, type NodeConfig, nodeConfig } from "../../../../src/control/config/document.js";
+import { type ConfigDocument, type NodeConfig, nodeConfig } from "../../../../src/control/state/config.js";
 import type { Effect, Membership, ServerConfiguration } from "../../../../src/postgres/cluster-config/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { LogLines, nodeContext } from "../fakes.js";

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import type { CommandContext } from "../../../../src/agent/commands/context.js";
-import { dispatch, type Receiver } from "../../../../src/agent/commands/dispatch.js";
+import { dispatch, type Receiver } from "../../../../src/agent/api/dispatch.js";
 import { ConfigApplier, type ConfigContext } from "../../../../src/agent/config/applier.js";
 import { answerGuest, type GuestContext } from "../../../../src/agent/peers/guests.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import type { CommandContext } from "../../../../src/agent/requests/context.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
-import { emptyControlState } from "../../../../src/control/consensus/state.js";
+import { emptyControlState } from "../../../../src/control/state/control-state.js";
 import { commands } from "../commands/all-commands.js";
 import { runCommand } from "../commands/fake-context.js";
 

@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Args } from "../../../../src/agent/commands/context.js";
 import { type ChangeContext, changeConfig } from "../../../../src/agent/config/change.js";
 import type { ChangeRequest, ChangeResult } from "../../../../src/agent/config/messages.js";
 import { CommandError } from "../../../../src/agent/errors.js";
-import { type ConfigDocument, type NodeConfig, nodeConfig } from "../../../../src/control/config/document.js";
-import { nodeName } from "../../../../src/control/membership/members.js";
-import type { CommandBody, ControlState, Member, Outcome } from "../../../../src/control/types.js";
+import type { Args } from "../../../../src/agent/requests/context.js";
+import { type ConfigDocument, type NodeConfig, nodeConfig } from "../../../../src/control/state/config.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
+import type { Member } from "../../../../src/control/state/member.js";
+import { nodeName } from "../../../../src/control/state/queries.js";
 import type { Objection, Validation } from "../../../../src/postgres/cluster-config/types.js";
 import { newMember, steadyCluster } from "../../control/fixtures.js";
 import { SteppedClock } from "../stepped-clock.js";

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DatabaseKeeper } from "../../../../src/agent/config/database-keeper.js";
-import type { AgentConfig, Token } from "../../../../src/control/types.js";
+import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import type { DatabaseState } from "../../../../src/postgres/replication/marker-database.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { nodeContext } from "../fakes.js";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Proposer } from "../../../../src/agent/consensus/proposer.js";
 import type { RaftDriver } from "../../../../src/agent/consensus/raft-driver.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
-import type { Command, CommandBody, Outcome } from "../../../../src/control/types.js";
+import type { Command, CommandBody, Outcome } from "../../../../src/control/state/entries.js";
 import type { AppMessage } from "../../../../src/transport/types.js";
 import { accepted, settle, waitForAgent } from "../fakes.js";
 

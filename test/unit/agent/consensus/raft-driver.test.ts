@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
-import type { Command, Outcome } from "../../../../src/control/types.js";
+import type { Command, Outcome } from "../../../../src/control/state/entries.js";
 import type { Message } from "../../../../src/raft/types.js";
 import { settle, type TestDriver, testDriver, votersOf, waitForAgent } from "../fakes.js";
 

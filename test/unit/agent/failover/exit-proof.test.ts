@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { provenEnd } from "../../../../src/agent/failover/server-exit.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { provenEnd } from "../../../../src/agent/server-exit.js";
 
 /** `told` gives its word at the third look after the clock was moved to `atMs`. */
 async function ask(word: boolean | null, leaseRemainingMs: number, atMs: number): Promise<boolean> {

@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Upstream } from "../../../../src/agent/failover/follow.js";
-import type { Lsn, Token } from "../../../../src/control/types.js";
+import type { Lsn } from "../../../../src/control/values/lsn.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { formatToken } from "../../../../src/control/values/token.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
+import { unreachable } from "../../../../src/postgres/observe/observe.js";
+import type { FollowTarget } from "../../../../src/postgres/replication/follow.js";
 import { receiverConninfo } from "../../../../src/postgres/replication/follow.js";
-import { unreachable } from "../../../../src/postgres/server/observe.js";
-import type { FollowTarget, ServerObservation } from "../../../../src/postgres/types.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, standbyCluster } from "../../control/standby/builders.js";
 import { failWith, ScriptedNode, systemError } from "./scripted-node.js";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LastCommit } from "../../../../src/agent/failover/last-commit.js";
 import type { Heard } from "../../../../src/control/peers/heard.js";
-import type { Token } from "../../../../src/control/types.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { gossip, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { live, settle } from "../fakes.js";
 import { failWith, hang, ScriptedNode, systemError } from "./scripted-node.js";

@@ -3,7 +3,10 @@ import { type TestContext, test } from "node:test";
 import type { RaftDriver } from "../../../../src/agent/consensus/raft-driver.js";
 import { LeaderLoop } from "../../../../src/agent/failover/leader-loop.js";
 import { notUnderstood } from "../../../../src/control/consensus/command-versions.js";
-import type { Command, ControlState, Gossip, Outcome, Token } from "../../../../src/control/types.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import type { Command, Outcome } from "../../../../src/control/state/entries.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import type { NodeId, ReadState, Status } from "../../../../src/raft/types.js";
 import {
   beginSet,

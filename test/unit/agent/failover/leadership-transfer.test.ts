@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { passLeadership } from "../../../../src/agent/failover/leadership.js";
-import { stayOn } from "../../../../src/agent/failover/server-exit.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
-import { successorOf } from "../../../../src/control/membership/members.js";
+import { stayOn } from "../../../../src/agent/server-exit.js";
+import { successorOf } from "../../../../src/control/state/queries.js";
 import type { Status } from "../../../../src/raft/types.js";
 
 const config = { voters: [1, 2, 3, 4], votersOutgoing: [], learners: [5], learnersNext: [], autoLeave: false };

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LeaseKeeper } from "../../../../src/agent/failover/lease.js";
 import { Promoter } from "../../../../src/agent/failover/promote.js";
 import { Hooks } from "../../../../src/agent/server/hooks.js";
+import { LeaseKeeper } from "../../../../src/agent/server/lease.js";
 import { SyncStandbys } from "../../../../src/agent/server/sync-standbys.js";
-import type { SyncList, Token } from "../../../../src/control/types.js";
+import type { SyncList } from "../../../../src/control/state/durability.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { rejectingState, ServerError } from "../../../../src/postgres/errors.js";
-import { unreachable } from "../../../../src/postgres/server/observe.js";
+import { unreachable } from "../../../../src/postgres/observe/observe.js";
 import { type Cluster, newCluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { FakeSupervisor } from "../fakes.js";
 import { failWith, hang, ScriptedNode } from "./scripted-node.js";

@@ -1,12 +1,19 @@
 /** A real reconciler and lease keeper, with a fake server, supervisor and disk. */
-import { LeaseKeeper } from "../../../../src/agent/failover/lease.js";
+
 import { Reconciler, type ReconcilerOptions } from "../../../../src/agent/failover/reconciler.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { Clock } from "../../../../src/agent/runtime/clock.js";
 import type { Hooks } from "../../../../src/agent/server/hooks.js";
-import type { CommandBody, ControlState, Gossip, Outcome, Report, Token } from "../../../../src/control/types.js";
+import { LeaseKeeper } from "../../../../src/agent/server/lease.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
+import type { Report } from "../../../../src/control/state/promotion.js";
+import type { Token } from "../../../../src/control/values/token.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import { formatSyncList } from "../../../../src/postgres/replication/sync-standbys.js";
-import type { LocalServer, RejoinIntent, ServerObservation } from "../../../../src/postgres/types.js";
+import type { RejoinIntent } from "../../../../src/postgres/start-orders.js";
+import type { LocalServer } from "../../../../src/postgres/types.js";
 import { emptyNodeState } from "../../../../src/storage/node-state.js";
 import type { NodeState } from "../../../../src/storage/types.js";
 import { type Cluster, gossip } from "../../control/fixtures.js";

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { heedRejoinNote } from "../../../../src/agent/failover/rejoin-note.js";
-import type { Report, Token } from "../../../../src/control/types.js";
+import type { Report } from "../../../../src/control/state/promotion.js";
 import { formatLsn } from "../../../../src/control/values/lsn.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { formatToken, parseToken } from "../../../../src/control/values/token.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import { receiverConninfo } from "../../../../src/postgres/replication/follow.js";
-import type { ServerObservation } from "../../../../src/postgres/types.js";
 import { emptyNodeState } from "../../../../src/storage/node-state.js";
 import { beginSet, type Cluster, newCluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { bodyOfType, settle, waitForAgent } from "../fakes.js";

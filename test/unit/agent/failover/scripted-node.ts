@@ -1,10 +1,11 @@
 /** A node on a manual clock, for testing one step of a failover without the reconciler. */
 import type { NodeContext } from "../../../../src/agent/context.js";
-import { NodeRecord } from "../../../../src/agent/failover/node-record.js";
 import { ServerMonitor } from "../../../../src/agent/server/monitor.js";
-import type { AgentConfig, CommandBody, Outcome } from "../../../../src/control/types.js";
-import { unreachable } from "../../../../src/postgres/server/observe.js";
-import type { ServerObservation } from "../../../../src/postgres/types.js";
+import { NodeRecord } from "../../../../src/agent/server/node-record.js";
+import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
+import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
+import { unreachable } from "../../../../src/postgres/observe/observe.js";
 import { emptyNodeState } from "../../../../src/storage/node-state.js";
 import type { NodeState } from "../../../../src/storage/types.js";
 import type { Cluster } from "../../control/fixtures.js";

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WalTaker } from "../../../../src/agent/failover/wal-handover.js";
 import { Cancellation } from "../../../../src/agent/runtime/cancellation.js";
+import type { WalOffer } from "../../../../src/control/peers/gossip.js";
 import type { Heard } from "../../../../src/control/peers/heard.js";
-import type { WalOffer } from "../../../../src/control/types.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { failWith, ScriptedNode, systemError } from "./scripted-node.js";
 

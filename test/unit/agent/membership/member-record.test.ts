@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ChangedSettings } from "../../../../src/agent/config/changed-settings.js";
 import { MemberKeeper } from "../../../../src/agent/membership/member-record.js";
-import type { AgentConfig, CommandBody, ControlState, Outcome } from "../../../../src/control/types.js";
+import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
 import { quorumCluster, steadyCluster, tags } from "../../control/fixtures.js";
 import { LogLines, live, nodeContext, settle } from "../fakes.js";
 

@@ -7,7 +7,7 @@ import {
   SplitBrainDetector,
 } from "../../../../src/agent/membership/split-brain.js";
 import { forceQuorum } from "../../../../src/control/membership/force-quorum.js";
-import type { ControlState } from "../../../../src/control/types.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
 import { newMember, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { settle } from "../fakes.js";
 

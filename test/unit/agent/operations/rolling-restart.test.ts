@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CommandError } from "../../../../src/agent/errors.js";
 import { advance } from "../../../../src/agent/operations/advance.js";
-import type { RestartStep } from "../../../../src/control/operations/kinds/rolling-restart.js";
 import { newOperation } from "../../../../src/control/operations/progress.js";
+import type { RestartStep } from "../../../../src/control/state/operations/rolling-restart.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { SteppedClock } from "../stepped-clock.js";
 

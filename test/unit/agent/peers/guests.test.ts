@@ -1,11 +1,12 @@
 import "../../../support/features.js";
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { dispatch, type Receiver } from "../../../../src/agent/commands/dispatch.js";
+import { dispatch, type Receiver } from "../../../../src/agent/api/dispatch.js";
 import { answerGuest, type GuestContext } from "../../../../src/agent/peers/guests.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
-import { emptyControlState } from "../../../../src/control/consensus/state.js";
-import type { CommandBody, Member } from "../../../../src/control/types.js";
+import { emptyControlState } from "../../../../src/control/state/control-state.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import type { Member } from "../../../../src/control/state/member.js";
 
 const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
 const record = (incarnation: string): Omit<Member, "id"> => ({

@@ -5,7 +5,8 @@ import { test } from "node:test";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { Reachability } from "../../../../src/agent/peers/reachability.js";
 import { whyNoConnection } from "../../../../src/agent/process/port-probe.js";
-import type { AgentConfig, Gossip } from "../../../../src/control/types.js";
+import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { SteppedClock } from "../stepped-clock.js";
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { loadHttpToken, requirePrivate } from "../../../../src/agent/process/credentials.js";
-import type { AgentConfig } from "../../../../src/control/types.js";
+import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 
 let directory = "";
 before(async () => {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { garbageCollector, lookAtHeapEveryMs, v8Heap } from "../../../../src/agent/process/gc.js";
-import type { ControlState } from "../../../../src/control/types.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
 
 for (const shrink of [false, true]) {
   test(`a collection ${shrink ? "with" : "without"} shrinking frees unreferenced objects`, async () => {

@@ -7,7 +7,7 @@ import { after, test } from "node:test";
 import { loadCredentials, loadHttpTls } from "../../../../src/agent/process/credentials.js";
 import { SecretFiles } from "../../../../src/agent/process/secret-files.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
-import type { AgentConfig } from "../../../../src/control/types.js";
+import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import { Authority } from "../../../certificates.js";
 
 const directory = await mkdtemp(join(tmpdir(), "pg_replica-credentials-"));

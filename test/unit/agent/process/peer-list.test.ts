@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { updatedPeerList } from "../../../../src/agent/process/provisioning/peer-list.js";
 import { parsePeers } from "../../../../src/cli/node/peers.js";
-import type { Member } from "../../../../src/control/types.js";
+import type { Member } from "../../../../src/control/state/member.js";
 
 function update(peers: string, names: readonly string[], superseded: readonly string[] = []): string | null {
   const members = names.map((name) => ({ name, address: `${name}:1` }) as Member);

@@ -15,12 +15,12 @@ import {
   reloadCredentials,
   reloadHttpTls,
 } from "../../../../src/agent/process/credentials.js";
+import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import { rolledBack } from "../../../../src/control/config/credentials.js";
-import type { AgentConfig } from "../../../../src/control/types.js";
 import { createApp } from "../../../../src/http/app.js";
 import { createHttpServer } from "../../../../src/http/server.js";
 import { StartFallback } from "../../../../src/postgres/cluster-config/fallback.js";
-import { parameterFile } from "../../../../src/postgres/cluster-config/render.js";
+import { parameterFile } from "../../../../src/postgres/config/render.js";
 import { encodeFrame } from "../../../../src/transport/frames.js";
 import { Dialer } from "../../../../src/transport/handshake.js";
 import { guestRequest, type PeerCredentials } from "../../../../src/transport/index.js";

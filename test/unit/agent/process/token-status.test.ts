@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { recordSeal, statusUnder } from "../../../../src/agent/process/provisioning/token-status.js";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
-import type { JoinToken } from "../../../../src/control/types.js";
+import type { JoinToken } from "../../../../src/control/state/member.js";
 import { generateTokenSecret, predatesCredentials, sha256 } from "../../../../src/transport/join-token.js";
 import { steadyCluster } from "../../control/fixtures.js";
 

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { readVoteOnlyConfig, saveVoteOnlyConfig } from "../../../../src/agent/process/vote-only-config.js";
 import { witnessConfig } from "../../../../src/cli/service/witness.js";
-import type { AgentConfig } from "../../../../src/control/types.js";
+import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import { temporaryDir } from "../../storage/helpers.js";
 
 function configOf(stateDir: string): AgentConfig {

@@ -2,13 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ArchiveKeeper } from "../../../../src/agent/retention/archive-keeper.js";
 import { LocalSlots } from "../../../../src/agent/retention/local-slots.js";
-import type { ArchiveRecord } from "../../../../src/control/retention/record.js";
-import type { CommandBody, Lsn, Token } from "../../../../src/control/types.js";
-import type {
-  ArchiveProgress,
-  SlotAccess,
-  SlotListing,
-} from "../../../../src/postgres/replication/slot-access-types.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import type { ArchiveRecord } from "../../../../src/control/state/retention.js";
+import type { Lsn } from "../../../../src/control/values/lsn.js";
+import type { Token } from "../../../../src/control/values/token.js";
+import type { ArchiveProgress, SlotAccess, SlotListing } from "../../../../src/postgres/retention/slot-access-types.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { LogLines, nodeContext } from "../fakes.js";
 

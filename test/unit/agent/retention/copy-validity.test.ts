@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { CommandBody } from "../../../../src/control/types.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
 import { parseLsn } from "../../../../src/control/values/lsn.js";
 import {
   beforeUpgrade,

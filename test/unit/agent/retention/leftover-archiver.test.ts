@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeftoverArchiver } from "../../../../src/agent/retention/leftover-archiver.js";
-import type { WalSpace } from "../../../../src/control/server/health.js";
-import type { Token } from "../../../../src/control/types.js";
+import type { WalSpace } from "../../../../src/control/retention/wal-space.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import type { ArchiveLeftovers, LeftoverRequest, LeftoverResult } from "../../../../src/postgres/wal/leftover-wal.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { LogLines, nodeContext } from "../fakes.js";

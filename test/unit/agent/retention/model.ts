@@ -3,10 +3,8 @@
 import { logicalSlot } from "../../../../simulation/world/postgres/slots.js";
 import { fromLsn, toLsn as lsn } from "../../../../simulation/world/postgres/wal.js";
 import { Retention, type RetentionOptions } from "../../../../src/agent/retention/retention.js";
-import { blockerOf } from "../../../../src/control/api/findings.js";
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
-import { refusal } from "../../../../src/control/consensus/outcome.js";
-import type { LogicalState, SlotState } from "../../../../src/control/retention/record.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import {
   isUserSlot,
   type LocalSlot,
@@ -14,11 +12,16 @@ import {
   oldestXmin,
   type Removal,
 } from "../../../../src/control/retention/slot-rules.js";
-import type { WalSpace } from "../../../../src/control/server/health.js";
-import type { CommandBody, Gossip, Outcome, Token } from "../../../../src/control/types.js";
+import type { WalSpace } from "../../../../src/control/retention/wal-space.js";
+import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
+import { refusal } from "../../../../src/control/state/outcome.js";
+import type { LogicalState, SlotState } from "../../../../src/control/state/retention.js";
+import { blockerOf } from "../../../../src/control/values/findings.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
-import type { SlotAccess, SlotListing, StandbyWal } from "../../../../src/postgres/replication/slot-access-types.js";
-import type { ServerObservation, SlotsFound } from "../../../../src/postgres/types.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
+import type { SlotsFound } from "../../../../src/postgres/replication/logical-slots.js";
+import type { SlotAccess, SlotListing, StandbyWal } from "../../../../src/postgres/retention/slot-access-types.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { LogLines, live, nodeContext } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";

@@ -1,8 +1,8 @@
 // What a standby gives up when its WAL volume fills. A segment has 16 bytes here, and the reserve is 100.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { blockerOf } from "../../../../src/control/api/findings.js";
 import { walGuard } from "../../../../src/control/retention/slot-rules.js";
+import { blockerOf } from "../../../../src/control/values/findings.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import { gossip } from "../../control/fixtures.js";
 import { blocker, history, logicalSlot, lsn, Model, type Node, physicalSlot, recorded } from "./model.js";

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { displacedName } from "../../../../src/agent/retention/namesakes.js";
-import { refusal } from "../../../../src/control/consensus/outcome.js";
-import { noSlots, type SlotState } from "../../../../src/control/retention/record.js";
 import { catalogGuard, type LocalSlot } from "../../../../src/control/retention/slot-rules.js";
+import { refusal } from "../../../../src/control/state/outcome.js";
+import { noSlots, type SlotState } from "../../../../src/control/state/retention.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import {
   beforeUpgrade,

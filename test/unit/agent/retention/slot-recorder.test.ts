@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { refusal } from "../../../../src/control/consensus/outcome.js";
-import type { SlotState } from "../../../../src/control/retention/record.js";
 import { catalogGuard, slotNamed, staleLimitMs } from "../../../../src/control/retention/slot-rules.js";
+import { refusal } from "../../../../src/control/state/outcome.js";
+import type { SlotState } from "../../../../src/control/state/retention.js";
 import { formatToken } from "../../../../src/control/values/token.js";
 import {
   beforeUpgrade,

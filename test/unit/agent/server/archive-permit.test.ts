@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ArchivePermit } from "../../../../src/agent/server/archive-permit.js";
-import type { Token } from "../../../../src/control/types.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { LogLines, nodeContext } from "../fakes.js";
 

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HealthMonitor } from "../../../../src/agent/server/health.js";
-import type { CommandBody, Gossip, Outcome, Token } from "../../../../src/control/types.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
-import type { ServerObservation } from "../../../../src/postgres/types.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { grantTo } from "../../control/leader-fixtures.js";
 import { configOf, LogLines, live, nodeContext, settle } from "../fakes.js";

@@ -7,7 +7,7 @@ import { after, before, test } from "node:test";
 import { runHook } from "../../../../src/agent/process/run-hook.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
 import { Hooks, type ServerCondition } from "../../../../src/agent/server/hooks.js";
-import { startTimeOf } from "../../../../src/postgres/prepare/processes.js";
+import { startTimeOf } from "../../../../src/postgres/os/processes.js";
 import { waitFor } from "../../../harness/wait.js";
 import { configOf, nodeContext } from "../fakes.js";
 

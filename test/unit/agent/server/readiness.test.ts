@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
+import { checkDefaultPriority, checkLatency } from "../../../../src/agent/readiness-inputs.js";
 import { ReadinessMonitor } from "../../../../src/agent/server/readiness.js";
-import { checkDefaultPriority, checkLatency } from "../../../../src/agent/server/readiness-inputs.js";
-import { type Finding, restartBlocker } from "../../../../src/control/api/findings.js";
+import { type Finding, restartBlocker } from "../../../../src/control/values/findings.js";
 import { newMember, steadyCluster, tags } from "../../control/fixtures.js";
 
 const typo = restartBlocker("configuration", "work_men", "a typo", "Fix it.");

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RestartInPlace, type RestartInPlaceOptions } from "../../../../src/agent/server/restart-in-place.js";
-import type { AgentConfig, CommandBody, Outcome, Token } from "../../../../src/control/types.js";
-import type { ServerObservation } from "../../../../src/postgres/types.js";
+import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
+import type { CommandBody, Outcome } from "../../../../src/control/state/entries.js";
+import type { Token } from "../../../../src/control/values/token.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { configOf, LogLines, nodeContext, votersOf } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Shutdown } from "../../../../src/agent/server/shutdown.js";
-import type { Member } from "../../../../src/control/types.js";
+import type { Member } from "../../../../src/control/state/member.js";
 import { formatToken } from "../../../../src/control/values/token.js";
-import type { RejoinIntent } from "../../../../src/postgres/types.js";
+import type { RejoinIntent } from "../../../../src/postgres/start-orders.js";
 import { newMember, steadyCluster, tags } from "../../control/fixtures.js";
 import { configOf, FakeSupervisor, LogLines, nodeContext } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";

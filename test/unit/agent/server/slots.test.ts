@@ -1,10 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlotKeeper } from "../../../../src/agent/server/slots.js";
-import type { WalSpace } from "../../../../src/control/server/health.js";
-import type { Gossip, Lsn, Token } from "../../../../src/control/types.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import type { WalSpace } from "../../../../src/control/retention/wal-space.js";
+import type { Lsn } from "../../../../src/control/values/lsn.js";
+import type { Token } from "../../../../src/control/values/token.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
+import type { LogicalSlotWish } from "../../../../src/postgres/replication/logical-slots.js";
 import type { MemberSlots } from "../../../../src/postgres/replication/slots.js";
-import type { LogicalSlotWish, ServerObservation } from "../../../../src/postgres/types.js";
 import {
   type Cluster,
   gossip,

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StallMonitor } from "../../../../src/agent/server/stall-monitor.js";
-import { type Finding, warning } from "../../../../src/control/api/findings.js";
-import { noSlots } from "../../../../src/control/retention/record.js";
 import type { ArchiverSample } from "../../../../src/control/server/stalls/archiving.js";
 import type { RecoveryConflict } from "../../../../src/control/server/stalls/replay.js";
-import type { SlotListing } from "../../../../src/postgres/replication/slot-access-types.js";
+import { noSlots } from "../../../../src/control/state/retention.js";
+import { type Finding, warning } from "../../../../src/control/values/findings.js";
+import type { SlotListing } from "../../../../src/postgres/retention/slot-access-types.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { receiver, standby } from "../../control/server/stalls/samples.js";
 import { LogLines } from "../fakes.js";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { SuccessorKeeper } from "../../../../src/agent/server/successors.js";
 import type { Successors } from "../../../../src/control/server/successors.js";
-import type { ServerObservation } from "../../../../src/postgres/types.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import type { Status } from "../../../../src/raft/types.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { retag } from "../../control/leader-fixtures.js";

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { SyncStandbys } from "../../../../src/agent/server/sync-standbys.js";
-import type { SyncList } from "../../../../src/control/types.js";
+import type { SyncList } from "../../../../src/control/state/durability.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import { formatSyncList } from "../../../../src/postgres/replication/sync-standbys.js";
-import type { ServerObservation } from "../../../../src/postgres/types.js";
 import { quorumCluster } from "../../control/fixtures.js";
 
 test("a delayed proof causes one WAL switch, which is repeated only if it failed", async () => {

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VolumeMonitor } from "../../../../src/agent/server/volumes.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import type { VolumeObservation, VolumeRecord } from "../../../../src/control/server/volumes/condition.js";
-import type { Gossip } from "../../../../src/control/types.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { retag } from "../../control/leader-fixtures.js";
 import { configOf, live, nodeContext } from "../fakes.js";

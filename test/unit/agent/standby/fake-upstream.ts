@@ -1,7 +1,8 @@
 /** The servers with which a node of a standby cluster compares its WAL. */
 import type { TimelineHistory, WalHistory, WalPoint } from "../../../../src/control/standby/history.js";
 import type { RemoteServer } from "../../../../src/control/standby/upstream.js";
-import type { Lsn, Upstream } from "../../../../src/control/types.js";
+import type { Upstream } from "../../../../src/control/state/standby.js";
+import type { Lsn } from "../../../../src/control/values/lsn.js";
 import { serverName } from "../../../../src/postgres/standby/remote.js";
 import type { UpstreamAccess, WalSource } from "../../../../src/postgres/standby/types.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";

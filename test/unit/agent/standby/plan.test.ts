@@ -7,7 +7,8 @@ import {
   planFromUpstream,
   type Situation,
 } from "../../../../src/agent/standby/plan.js";
-import type { Member, Upstream } from "../../../../src/control/types.js";
+import type { Member } from "../../../../src/control/state/member.js";
+import type { Upstream } from "../../../../src/control/state/standby.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, history } from "../../control/standby/builders.js";
 import {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { reportRole } from "../../../../src/agent/standby/role-report.js";
-import type { Token } from "../../../../src/control/types.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
 import { current, foreign, upstream } from "../../control/standby/builders.js";
 import { demotedCluster, fakeContext, released } from "../commands/fake-context.js";

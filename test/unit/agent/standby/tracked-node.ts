@@ -1,10 +1,12 @@
 /** A tracker with a scripted server. Its proposals are applied to the cluster at once. */
 import type { Rejoiner } from "../../../../src/agent/failover/rejoin.js";
-import { Tracker } from "../../../../src/agent/standby/tracker.js";
+import { Tracker } from "../../../../src/agent/failover/tracker.js";
 import type { NodeAction } from "../../../../src/control/failover/decisions.js";
-import { currentHolder, memberById } from "../../../../src/control/membership/members.js";
-import type { CommandBody, Lsn, Token } from "../../../../src/control/types.js";
-import type { ServerObservation } from "../../../../src/postgres/types.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import { currentHolder, memberById } from "../../../../src/control/state/queries.js";
+import type { Lsn } from "../../../../src/control/values/lsn.js";
+import type { Token } from "../../../../src/control/values/token.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import type { Cluster } from "../../control/fixtures.js";
 import { current, heard } from "../../control/standby/builders.js";
 import { ScriptedNode } from "../failover/scripted-node.js";

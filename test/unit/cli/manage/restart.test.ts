@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CliError } from "../../../../src/cli/errors.js";
 import { planRestart, type RestartOptions } from "../../../../src/cli/manage/restart-plan.js";
-import type { NodeView } from "../../../../src/control/types.js";
+import type { NodeView } from "../../../../src/control/view/node-view.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 
 const options: RestartOptions = {

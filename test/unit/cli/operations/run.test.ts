@@ -4,7 +4,7 @@ import { findAgent } from "../../../../src/cli/client/agent-client.js";
 import { CliError } from "../../../../src/cli/errors.js";
 import { runOperation } from "../../../../src/cli/operations/run.js";
 import { newOperation } from "../../../../src/control/operations/progress.js";
-import type { Operation, Plan } from "../../../../src/control/operations/record.js";
+import type { Operation, Plan } from "../../../../src/control/state/operations/record.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { fakeTerminal, startFakeAgent } from "../fake-agent.js";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import colors from "picocolors";
-import { showCluster, showHistory } from "../../../../src/cli/output/cluster-output.js";
+import { showCluster, showHistory } from "../../../../src/cli/cluster-output.js";
 import { formatBytes, parseFormat, printable } from "../../../../src/cli/output/formats.js";
 import { yaml } from "../../../../src/cli/output/yaml.js";
 import { clientUri } from "../../../../src/cli/routing/uri.js";

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { diagnose } from "../../../../src/control/api/diagnosis.js";
-import { restartBlocker } from "../../../../src/control/api/findings.js";
 import { failoverOutlook } from "../../../../src/control/api/outlook.js";
 import { mayHaveDiverged } from "../../../../src/control/failover/lineage/divergence.js";
-import type { MemberView, NodeView } from "../../../../src/control/types.js";
+import { restartBlocker } from "../../../../src/control/values/findings.js";
+import type { MemberView, NodeView } from "../../../../src/control/view/node-view.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { steadyCluster } from "../fixtures.js";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { switchoverTimeline } from "../../../../src/control/api/switchover-timeline.js";
-import type { HistoryEntry } from "../../../../src/control/types.js";
+import type { HistoryEntry } from "../../../../src/control/state/control-state.js";
 
 function timeline(...steps: Array<[kind: string, node: string, more?: Partial<HistoryEntry>]>): string[] {
   const history = steps.map(([kind, node, more], at) => ({

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { diagnose } from "../../../../src/control/api/diagnosis.js";
-import type { MemberView, NodeView } from "../../../../src/control/types.js";
+import type { MemberView, NodeView } from "../../../../src/control/view/node-view.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 import { beginSet, position, quorumCluster, settleSet } from "../fixtures.js";
 import { decide, elect, grantTo, now, responding } from "../leader-fixtures.js";

@@ -5,15 +5,16 @@ import { test } from "node:test";
 import { Random } from "../../../../simulation/engine/random.js";
 import { withAdmission } from "../../../../src/control/config/allow.js";
 import { diffDocuments } from "../../../../src/control/config/diff.js";
-import { type ConfigDocument, nodeConfig, sameDocument } from "../../../../src/control/config/document.js";
 import { type ConfigProfile, findDrift } from "../../../../src/control/config/drift.js";
 import { type Client, type HbaRule, isLockedOut } from "../../../../src/control/config/hba.js";
 import { parseDocument, patchDocument } from "../../../../src/control/config/input.js";
 import { networkContains } from "../../../../src/control/config/network.js";
 import { publicDocument } from "../../../../src/control/config/secrets.js";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
-import { applyCommand, emptyControlState } from "../../../../src/control/consensus/state.js";
-import type { ControlState } from "../../../../src/control/types.js";
+import { applyCommand } from "../../../../src/control/consensus/state.js";
+import { type ConfigDocument, nodeConfig, sameDocument } from "../../../../src/control/state/config.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import { emptyControlState } from "../../../../src/control/state/control-state.js";
 
 const withParameters = (parameters: object) => ({ postgresql: { parameters } });
 

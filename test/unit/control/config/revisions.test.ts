@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ClusterConfig, ConfigDocument } from "../../../../src/control/config/document.js";
 import { managesFiles, revisionsOf } from "../../../../src/control/config/revisions.js";
+import type { ClusterConfig, ConfigDocument } from "../../../../src/control/state/config.js";
 import { steadyCluster } from "../fixtures.js";
 
 const parameters = { work_mem: "64MB" };

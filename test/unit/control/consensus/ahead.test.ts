@@ -2,7 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { stateAhead } from "../../../../src/control/consensus/ahead.js";
 import { promoteAhead } from "../../../../src/control/failover/leader.js";
-import type { Command, CommandBody, ControlState, Gossip, Token } from "../../../../src/control/types.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import type { Command, CommandBody } from "../../../../src/control/state/entries.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { type Cluster, gossip, leaderInput, newMember, quorumCluster, steadyCluster, tags } from "../fixtures.js";
 
 const term = 1;

@@ -6,7 +6,8 @@ import {
   notUnderstood,
   versionNeeded,
 } from "../../../../src/control/consensus/command-versions.js";
-import type { CommandBody, Member } from "../../../../src/control/types.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import type { Member } from "../../../../src/control/state/member.js";
 import { spokenProtocol } from "../../../../src/transport/handshake.js";
 import { newMember } from "../fixtures.js";
 

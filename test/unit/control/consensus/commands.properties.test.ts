@@ -3,10 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { decodeCommand, decodeState, encodeCommand, encodeState } from "../../../../src/control/consensus/codec.js";
-import { applyCommand, emptyControlState } from "../../../../src/control/consensus/state.js";
+import { applyCommand } from "../../../../src/control/consensus/state.js";
 import { ControlError } from "../../../../src/control/errors.js";
-import { currentHolder } from "../../../../src/control/membership/members.js";
-import type { Command, CommandBody, ControlState, Durability, Token } from "../../../../src/control/types.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import { emptyControlState } from "../../../../src/control/state/control-state.js";
+import type { Durability } from "../../../../src/control/state/durability.js";
+import type { Command, CommandBody } from "../../../../src/control/state/entries.js";
+import { currentHolder } from "../../../../src/control/state/queries.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { newCluster, newMember } from "../fixtures.js";
 
 const anyToken = fc.record({ term: fc.integer({ min: 0, max: 3 }), index: fc.integer({ min: 0, max: 60 }) });

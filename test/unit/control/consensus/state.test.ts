@@ -2,9 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
 import { decodeCommand, decodeState, encodeCommand, encodeState } from "../../../../src/control/consensus/codec.js";
-import { applyCommand, emptyControlState } from "../../../../src/control/consensus/state.js";
-import type { Command, CommandBody, ControlState, Token } from "../../../../src/control/types.js";
+import { applyCommand } from "../../../../src/control/consensus/state.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import { emptyControlState } from "../../../../src/control/state/control-state.js";
+import type { Command, CommandBody } from "../../../../src/control/state/entries.js";
 import { formatLsn, lsnDifference, parseLsn } from "../../../../src/control/values/lsn.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { compareTokens, formatToken, parseToken } from "../../../../src/control/values/token.js";
 import { Cluster, newCluster, newMember, steadyCluster, tags } from "../fixtures.js";
 

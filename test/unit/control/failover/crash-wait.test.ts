@@ -3,7 +3,9 @@ import { test } from "node:test";
 import { checkCrashWait, OutageClock, unreplicatedFrom } from "../../../../src/control/failover/crash-wait.js";
 import type { LeaderInput } from "../../../../src/control/failover/decisions.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
-import type { Gossip, Member, Report } from "../../../../src/control/types.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import type { Member } from "../../../../src/control/state/member.js";
+import type { Report } from "../../../../src/control/state/promotion.js";
 import { gossip, leaderInput, newCluster, position, quorumCluster, steadyCluster, tags } from "../fixtures.js";
 import { elect, heard, release, retag } from "../leader-fixtures.js";
 

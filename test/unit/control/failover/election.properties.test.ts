@@ -5,12 +5,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { acksFor, neededPositions } from "../../../../src/control/durability/rules.js";
 import type { NodeAction } from "../../../../src/control/failover/decisions.js";
-import { acksFor, neededPositions } from "../../../../src/control/failover/durability/rules.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
 import { decideNode } from "../../../../src/control/failover/node.js";
-import type { Report, SyncList, Token } from "../../../../src/control/types.js";
+import type { SyncList } from "../../../../src/control/state/durability.js";
+import type { Report } from "../../../../src/control/state/promotion.js";
 import { formatLsn } from "../../../../src/control/values/lsn.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { formatToken, ZERO_TOKEN } from "../../../../src/control/values/token.js";
 import { leaderInput, nodeInput, position, steadyCluster } from "../fixtures.js";
 

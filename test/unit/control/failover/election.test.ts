@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hear } from "../../../../src/control/peers/heard.js";
-import type { Token } from "../../../../src/control/types.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { formatToken } from "../../../../src/control/values/token.js";
 import { beginSet, gossip, newCluster, position, quorumCluster, steadyCluster } from "../fixtures.js";
 import {

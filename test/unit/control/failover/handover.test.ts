@@ -8,7 +8,8 @@ import {
   notReadyFor,
   reportedProgress,
 } from "../../../../src/control/failover/handover.js";
-import type { Gossip, Token } from "../../../../src/control/types.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { type Cluster, gossip, newMember, quorumCluster, steadyCluster, tags } from "../fixtures.js";
 import { retag } from "../leader-fixtures.js";
 

@@ -5,8 +5,9 @@ import { elect } from "../../../../src/control/failover/election.js";
 import { checkLagLimit, lagLimits } from "../../../../src/control/failover/lag.js";
 import type { Recruit } from "../../../../src/control/failover/positions.js";
 import { ageOfMissing } from "../../../../src/control/peers/commit-history.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { type Heard, hear } from "../../../../src/control/peers/heard.js";
-import type { Gossip, Token } from "../../../../src/control/types.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { gossip, leaderInput, position, quorumCluster, steadyCluster } from "../fixtures.js";
 
 const megabyte = 1024 * 1024;

@@ -3,7 +3,9 @@ import { test } from "node:test";
 import type { LeaderAction, LeaderInput } from "../../../../src/control/failover/decisions.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
 import { type Heard, hear } from "../../../../src/control/peers/heard.js";
-import type { CommandBody, Report, Token } from "../../../../src/control/types.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import type { Report } from "../../../../src/control/state/promotion.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import {
   type Cluster,
   gossip,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
 import { LeaseGrantor, LeaseHolder, leaseTimings } from "../../../../src/control/failover/lease.js";
-import type { Token } from "../../../../src/control/types.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { newCluster, steadyCluster } from "../fixtures.js";
 
 const leaseMs = 1000;

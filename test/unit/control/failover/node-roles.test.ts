@@ -1,10 +1,10 @@
 // What a node does as the founder, the holder, a standby, or a member of a standby cluster.
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { emptyControlState } from "../../../../src/control/consensus/state.js";
 import type { NodeAction } from "../../../../src/control/failover/decisions.js";
 import { CurrentClock, decideNode, isUrgent } from "../../../../src/control/failover/node.js";
-import type { Member } from "../../../../src/control/types.js";
+import { emptyControlState } from "../../../../src/control/state/control-state.js";
+import type { Member } from "../../../../src/control/state/member.js";
 import { type Cluster, newCluster, newMember, nodeInput, quorumCluster, steadyCluster, tags } from "../fixtures.js";
 import { current, promoted, standbyCluster } from "../standby/builders.js";
 

@@ -5,8 +5,10 @@ import type { NodeAction, NodeInput } from "../../../../src/control/failover/dec
 import { leaseTimings } from "../../../../src/control/failover/lease.js";
 import { markerOf, strayed } from "../../../../src/control/failover/lineage/lineage.js";
 import { decideNode } from "../../../../src/control/failover/node.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import type { HeardGossip } from "../../../../src/control/peers/heard.js";
-import type { Gossip, Member, Token } from "../../../../src/control/types.js";
+import type { Member } from "../../../../src/control/state/member.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { type Cluster, gossip, newCluster, nodeInput, quorumCluster, steadyCluster } from "../fixtures.js";
 
 function rejoins(action: NodeAction): string {

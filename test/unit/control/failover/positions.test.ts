@@ -10,7 +10,9 @@ import {
   positionsOf,
   provenReport,
 } from "../../../../src/control/failover/positions.js";
-import type { Gossip, Report, Token } from "../../../../src/control/types.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import type { Report } from "../../../../src/control/state/promotion.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { beginSet, type Cluster, leaderInput, position, quorumCluster, settleSet, steadyCluster } from "../fixtures.js";
 import { type Change, grantTo, heard, release, reports } from "../leader-fixtures.js";
 

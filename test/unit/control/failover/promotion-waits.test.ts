@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { canSync } from "../../../../src/control/failover/durability/rules.js";
+import { canSync } from "../../../../src/control/durability/rules.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
-import { effectiveTags, isElectable } from "../../../../src/control/membership/members.js";
 import { type Heard, hear } from "../../../../src/control/peers/heard.js";
-import type { Token } from "../../../../src/control/types.js";
+import { effectiveTags, isElectable } from "../../../../src/control/state/queries.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import {
   type Cluster,
   gossip,

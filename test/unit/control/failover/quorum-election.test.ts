@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
 import { hear } from "../../../../src/control/peers/heard.js";
-import type { CommandBody, Report, Token } from "../../../../src/control/types.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import type { Report } from "../../../../src/control/state/promotion.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { beginSet, type Cluster, gossip, leaderInput, position, quorumCluster, tags } from "../fixtures.js";
 
 type Change = Parameters<typeof leaderInput>[1];

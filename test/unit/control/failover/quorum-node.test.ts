@@ -3,7 +3,8 @@ import { test } from "node:test";
 import { memberViews } from "../../../../src/control/api/view.js";
 import type { NodeAction, NodeInput } from "../../../../src/control/failover/decisions.js";
 import { decideNode } from "../../../../src/control/failover/node.js";
-import type { ControlState, Token } from "../../../../src/control/types.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { beginSet, type Cluster, gossip, nodeInput, quorumCluster, settleSet, steadyCluster } from "../fixtures.js";
 
 function is<K extends NodeAction["type"]>(action: NodeAction, type: K): Extract<NodeAction, { type: K }> {

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ReplacementInput, whyNoReplacement } from "../../../../src/control/failover/replacement.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { type Heard, hear } from "../../../../src/control/peers/heard.js";
-import type { Gossip } from "../../../../src/control/types.js";
 import { gossip, quorumCluster, steadyCluster } from "../fixtures.js";
 import { retag } from "../leader-fixtures.js";
 

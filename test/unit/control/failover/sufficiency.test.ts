@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Token } from "../../../../src/control/types.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { newMember, position, quorumCluster, steadyCluster } from "../fixtures.js";
 import { down, elect, heard, release, retag } from "../leader-fixtures.js";
 

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { isOutdated, predatesGeneration, stagedMarker } from "../../../../src/control/generation/rules.js";
-import { currentHolder } from "../../../../src/control/membership/members.js";
-import type { CommandBody } from "../../../../src/control/types.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import { currentHolder } from "../../../../src/control/state/queries.js";
 import { planClusterRestore } from "../../../../src/features/restore/state/operation.js";
 import { steadyCluster } from "../fixtures.js";
 

@@ -3,8 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { decodeCommand, decodeState, encodeCommand, encodeState } from "../../../../src/control/consensus/codec.js";
-import { applyCommand, emptyControlState } from "../../../../src/control/consensus/state.js";
-import type { CommandBody, ControlState } from "../../../../src/control/types.js";
+import { applyCommand } from "../../../../src/control/consensus/state.js";
+import type { ControlState } from "../../../../src/control/state/control-state.js";
+import { emptyControlState } from "../../../../src/control/state/control-state.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
 
 /** Passes every command and state through its encoding, as the log and snapshots do. Returns "ok" or the error code. */
 function cluster(): (body: CommandBody, atMs?: number) => string {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isMissed } from "../../../../src/control/membership/missed.js";
-import type { ServerState } from "../../../../src/control/types.js";
+import type { ServerState } from "../../../../src/control/peers/gossip.js";
 import { gossip } from "../fixtures.js";
 
 const [a, b, c, d, e] = [1, 2, 3, 4, 5];

@@ -4,9 +4,9 @@ import { decodeState, encodeState } from "../../../../src/control/consensus/code
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import { forceQuorum } from "../../../../src/control/membership/force-quorum.js";
 import { conflictOf } from "../../../../src/control/operations/conflict.js";
-import { checkPlan, type Plan } from "../../../../src/control/operations/record.js";
 import { operationFindings, operationsView } from "../../../../src/control/operations/view.js";
-import type { CommandBody } from "../../../../src/control/types.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import { checkPlan, type Plan } from "../../../../src/control/state/operations/record.js";
 import { operationBody } from "../../../../src/http/operation-body.js";
 import { type Cluster, steadyCluster } from "../fixtures.js";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { type Heard, hear, isBehind } from "../../../../src/control/peers/heard.js";
-import type { Gossip } from "../../../../src/control/types.js";
 import { gossip } from "../fixtures.js";
 
 const older = { term: 1, index: 5 };

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { noSlots } from "../../../../src/control/retention/record.js";
+import { noSlots } from "../../../../src/control/state/retention.js";
 import { steadyCluster } from "../fixtures.js";
 
 test("a slot record is added to the history only if it has a text", () => {

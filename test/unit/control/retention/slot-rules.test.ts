@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { LogicalState, SlotState } from "../../../../src/control/retention/record.js";
 import {
   catalogGuard,
   isAhead,
@@ -12,6 +11,7 @@ import {
   stateOf,
   withRemoval,
 } from "../../../../src/control/retention/slot-rules.js";
+import type { LogicalState, SlotState } from "../../../../src/control/state/retention.js";
 
 function slot(change: Partial<LocalSlot> = {}, logicalChange: Partial<LogicalState> = {}): LocalSlot {
   const logical = { database: 5, plugin: "pgoutput", confirmedLsn: "0/60", snapshot: "", ...logicalChange };

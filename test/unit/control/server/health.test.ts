@@ -1,14 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  decideHealth,
-  fillBytesPerSecond,
-  type HealthInput,
-  mustLetGo,
-  reserveOf,
-  successorsOf,
-} from "../../../../src/control/server/health.js";
-import type { Gossip } from "../../../../src/control/types.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import { fillBytesPerSecond, mustLetGo, reserveOf } from "../../../../src/control/retention/wal-space.js";
+import { decideHealth, type HealthInput, successorsOf } from "../../../../src/control/server/health.js";
 import { gossip, steadyCluster } from "../fixtures.js";
 import { heard as heardFrom, now, retag } from "../leader-fixtures.js";
 

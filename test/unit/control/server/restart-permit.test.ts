@@ -3,9 +3,11 @@ import { test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
 import { forceQuorum } from "../../../../src/control/membership/force-quorum.js";
-import { isReleased } from "../../../../src/control/membership/members.js";
-import { unclaimedPermit, wouldFailOver } from "../../../../src/control/server/restart-permit.js";
-import type { CommandBody, Gossip, Token } from "../../../../src/control/types.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import { wouldFailOver } from "../../../../src/control/server/restart-permit.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import { isReleased, unclaimedPermit } from "../../../../src/control/state/queries.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { type Cluster, gossip, leaderInput, steadyCluster } from "../fixtures.js";
 import { grantTo, release } from "../leader-fixtures.js";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { isTurnToRestart } from "../../../../src/control/server/restart-turn.js";
-import type { Gossip } from "../../../../src/control/types.js";
 import { gossip, steadyCluster } from "../fixtures.js";
 
 const { state } = steadyCluster(["a", "b", "c", "d"]);

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import {
   checkStreams,
   type Pursuit,
@@ -7,7 +8,7 @@ import {
   type SuccessorInput,
   successorsOf,
 } from "../../../../src/control/server/successors.js";
-import type { Gossip, Member } from "../../../../src/control/types.js";
+import type { Member } from "../../../../src/control/state/member.js";
 import { gossip, quorumCluster, steadyCluster, tags } from "../fixtures.js";
 
 type Said = Record<number, Partial<Gossip> | "silent">;

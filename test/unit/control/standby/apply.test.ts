@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { CommandBody, Token } from "../../../../src/control/types.js";
+import type { CommandBody } from "../../../../src/control/state/entries.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { type Cluster, quorumCluster, steadyCluster } from "../fixtures.js";
 import { current, standbyCluster, tagNofailover, upstream } from "./builders.js";
 

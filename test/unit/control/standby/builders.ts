@@ -1,8 +1,11 @@
 /** Builders for the tests of standby clusters. */
+
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import type { Heard } from "../../../../src/control/peers/heard.js";
 import type { WalHistory } from "../../../../src/control/standby/history.js";
 import type { RemoteServer } from "../../../../src/control/standby/upstream.js";
-import type { Gossip, Member, Token } from "../../../../src/control/types.js";
+import type { Member } from "../../../../src/control/state/member.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { type Cluster, gossip, steadyCluster } from "../fixtures.js";
 
 export const upstream = { dsn: "host=up", slot: "standby", restoreCommand: null };

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import type { HandoverReport } from "../../../../src/control/standby/handover.js";
 import { judgePromotion, whyNoSource } from "../../../../src/control/standby/upstream.js";
-import type { Token } from "../../../../src/control/types.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { type Cluster, steadyCluster } from "../fixtures.js";
 import { current, foreign, history, promoted, server, standbyCluster, upstream } from "./builders.js";
 

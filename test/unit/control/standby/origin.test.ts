@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { withOrigin } from "../../../../src/control/failover/election.js";
 import type { Position } from "../../../../src/control/failover/positions.js";
-import { ownMarker, withOrigin } from "../../../../src/control/standby/origin.js";
+import { ownMarker } from "../../../../src/control/standby/origin.js";
 import { type Cluster, position } from "../fixtures.js";
 import { current, promoted } from "./builders.js";
 

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { memberViews } from "../../../../src/control/api/view.js";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { promotionOutlook, whyNoSwap } from "../../../../src/control/standby/outlook.js";
-import type { Gossip, NodeView } from "../../../../src/control/types.js";
+import type { NodeView } from "../../../../src/control/view/node-view.js";
 import { fakeContext } from "../../agent/commands/fake-context.js";
 import { heard, standbyCluster } from "./builders.js";
 

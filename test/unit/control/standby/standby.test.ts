@@ -3,13 +3,14 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
+import { withOrigin } from "../../../../src/control/failover/election.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
 import { decideNode } from "../../../../src/control/failover/node.js";
 import type { Candidate, Position, Recruit } from "../../../../src/control/failover/positions.js";
+import { defaultCandidate } from "../../../../src/control/failover/standby-leader.js";
 import type { Heard } from "../../../../src/control/peers/heard.js";
 import { commonPoints, type WalHistory } from "../../../../src/control/standby/history.js";
-import { defaultCandidate } from "../../../../src/control/standby/leader.js";
-import { ownMarker, withOrigin } from "../../../../src/control/standby/origin.js";
+import { ownMarker } from "../../../../src/control/standby/origin.js";
 import {
   chooseSource,
   judgePromotion,
@@ -18,7 +19,8 @@ import {
   whyNoSource,
 } from "../../../../src/control/standby/upstream.js";
 import { judgeHistory } from "../../../../src/control/standby/verdict.js";
-import type { HandedOver, Token } from "../../../../src/control/types.js";
+import type { HandedOver } from "../../../../src/control/state/standby.js";
+import type { Token } from "../../../../src/control/values/token.js";
 import { compareTokens } from "../../../../src/control/values/token.js";
 import { sampleBefore } from "../../../../src/postgres/standby/compare-wal.js";
 import { upstreamProblem } from "../../../../src/postgres/standby/input.js";

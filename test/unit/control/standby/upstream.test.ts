@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import {
   type ClusterRole,
   chooseSource,
@@ -9,7 +10,7 @@ import {
   slotPosition,
   whyNoSource,
 } from "../../../../src/control/standby/upstream.js";
-import type { Gossip, HandedOver } from "../../../../src/control/types.js";
+import type { HandedOver } from "../../../../src/control/state/standby.js";
 import type { Cluster } from "../fixtures.js";
 import { current, foreign, heard, history, promoted, server, standbyCluster, upstream } from "./builders.js";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { CommandContext } from "../../../../src/agent/commands/context.js";
+import type { CommandContext } from "../../../../src/agent/requests/context.js";
 import { sleep } from "../../../../src/agent/runtime/clock.js";
 import type { BackupAccess } from "../../../../src/features/backups/agent/access.js";
 import { patiently, probeRepository } from "../../../../src/features/backups/agent/commands.js";

@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { chooseCloneSources } from "../../../../src/control/failover/lineage/clone-source.js";
+import { chooseCloneSources } from "../../../../src/control/server/clone-source.js";
 import { type RepositoryFlags, readSettings } from "../../../../src/features/backups/cli/settings.js";
 import {
   archiveCommand,

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Gossip, SwitchoverProgress } from "../../../../src/control/peers/gossip.js";
 import type { Heard } from "../../../../src/control/peers/heard.js";
-import type { Gossip, SwitchoverProgress } from "../../../../src/control/types.js";
 import { Poolers, type PoolersOptions } from "../../../../src/features/pooler/agent/poolers.js";
 import { PoolerSweep, type PoolerSweepOptions } from "../../../../src/features/pooler/agent/sweep.js";
 import { poolerRoleName } from "../../../../src/features/pooler/state/keys.js";

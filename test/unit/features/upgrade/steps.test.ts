@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { RunContext } from "../../../../src/agent/operations/step.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import type { RunContext } from "../../../../src/agent/steps/step.js";
 import { upgradePlan } from "../../../../src/features/upgrade/agent/plan.js";
 import { majorUpgrade } from "../../../../src/features/upgrade/agent/steps.js";
 

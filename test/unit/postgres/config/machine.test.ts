@@ -6,8 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { checkDebianFiles } from "../../../../src/postgres/checks/debian.js";
-import { checkMemoryLimit, memoryLimit } from "../../../../src/postgres/checks/memory-limit.js";
-import { readStartSettings } from "../../../../src/postgres/checks/settings.js";
+import { checkMemoryLimit } from "../../../../src/postgres/checks/memory-limit.js";
 import { activeConfigFile } from "../../../../src/postgres/config/active-file.js";
 import {
   listingMarker,
@@ -22,7 +21,9 @@ import {
   startSizing,
   stopSizing,
 } from "../../../../src/postgres/config/memory-sizing.js";
-import { parseSettings } from "../../../../src/postgres/config/parser.js";
+import { readStartSettings } from "../../../../src/postgres/config/start-settings.js";
+import { parseSettings } from "../../../../src/postgres/formats/config-file.js";
+import { memoryLimit } from "../../../../src/postgres/os/memory.js";
 
 const gigabyte = 2 ** 30;
 

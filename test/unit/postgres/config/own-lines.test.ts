@@ -3,9 +3,9 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, beforeEach, describe, it } from "node:test";
-import { readStartSettings } from "../../../../src/postgres/checks/settings.js";
 import { type OwnLinesOptions, restoreOwnLines } from "../../../../src/postgres/config/own-lines.js";
 import { includeLine, reserveWorkers, withHbaLines } from "../../../../src/postgres/config/settings.js";
+import { readStartSettings } from "../../../../src/postgres/config/start-settings.js";
 
 const pgdata = mkdtempSync(join(tmpdir(), "pg_replica-own-lines-"));
 const configFile = join(pgdata, "postgresql.conf");

@@ -14,7 +14,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, beforeEach, describe, it } from "node:test";
 import fc from "fast-check";
-import { changeSettings, parseSettings, quoteSetting } from "../../../../src/postgres/config/parser.js";
 import {
   checkServerSettings,
   clearPrimaryConninfo,
@@ -22,6 +21,7 @@ import {
   useOwnArchive,
   writeNodeConfiguration,
 } from "../../../../src/postgres/config/settings.js";
+import { changeSettings, parseSettings, quoteSetting } from "../../../../src/postgres/formats/config-file.js";
 import { replaceFileDurably } from "../../../../src/storage/durable-file.js";
 
 const pgdata = mkdtempSync(join(tmpdir(), "pg_replica-configuration-"));

@@ -8,7 +8,7 @@ import {
   stagedSpace,
   stagingDirectory,
   swapFile,
-} from "../../../../src/postgres/generation/places.js";
+} from "../../../../src/postgres/directory/places.js";
 import { currentLayout, removeRemains, swapData } from "../../../../src/postgres/generation/swap.js";
 
 const root = mkdtempSync(join(tmpdir(), "swap-"));

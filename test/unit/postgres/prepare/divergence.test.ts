@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { endOfLastRecord } from "../../../../src/postgres/formats/wal-chain.js";
 import { findDivergence } from "../../../../src/postgres/prepare/divergence.js";
-import { endOfLastRecord } from "../../../../src/postgres/prepare/wal-chain.js";
 
 const on = (timeline: number, ...forks: string[]) => ({ timeline, history: forks.join("\n") });
 

@@ -19,7 +19,7 @@ import {
 } from "../../../../src/postgres/prepare/saved-node.js";
 import { placeSpaces } from "../../../../src/postgres/prepare/spaces.js";
 import { readIntent, readPhase, writePhase } from "../../../../src/postgres/prepare/state.js";
-import type { RejoinIntent } from "../../../../src/postgres/types.js";
+import type { RejoinIntent } from "../../../../src/postgres/start-orders.js";
 import {
   emptyNodeState,
   formatStateDir,

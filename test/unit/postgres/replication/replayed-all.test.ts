@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { replayedAll, unreachable } from "../../../../src/postgres/server/observe.js";
-import type { ServerObservation } from "../../../../src/postgres/types.js";
+import type { ServerObservation } from "../../../../src/postgres/observation.js";
+import { replayedAll, unreachable } from "../../../../src/postgres/observe/observe.js";
 
 /** A standby whose receiver is gone. */
 function standby(seen: Partial<ServerObservation>): ServerObservation {

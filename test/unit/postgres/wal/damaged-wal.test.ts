@@ -4,7 +4,7 @@ import { endianness, tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { formatLsn } from "../../../../src/control/values/lsn.js";
-import { segmentName } from "../../../../src/postgres/prepare/wal-chain.js";
+import { segmentName } from "../../../../src/postgres/formats/wal-chain.js";
 import { endsInsideRecord, WalDamage } from "../../../../src/postgres/wal/damaged-wal.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pg_replica_damage_"));

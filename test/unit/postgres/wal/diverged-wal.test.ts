@@ -4,8 +4,8 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, utim
 import { endianness, tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { segmentName } from "../../../../src/postgres/formats/wal-chain.js";
 import { prepare } from "../../../../src/postgres/prepare/prepare.js";
-import { segmentName } from "../../../../src/postgres/prepare/wal-chain.js";
 import { DivergedWal, type DivergedWalLimits } from "../../../../src/postgres/wal/diverged-wal.js";
 
 const size = 1 << 20;

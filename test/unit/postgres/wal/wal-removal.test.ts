@@ -6,9 +6,9 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { formatLsn } from "../../../../src/control/values/lsn.js";
 import type { ServerAccess } from "../../../../src/postgres/access/types.js";
-import { segmentName } from "../../../../src/postgres/prepare/wal-chain.js";
+import { segmentName } from "../../../../src/postgres/formats/wal-chain.js";
+import { createStandbyWal } from "../../../../src/postgres/retention/standby-wal.js";
 import { makeRoomToStart } from "../../../../src/postgres/wal/room-to-start.js";
-import { createStandbyWal } from "../../../../src/postgres/wal/standby-wal.js";
 import { removeWal, segmentFiles } from "../../../../src/postgres/wal/wal-removal.js";
 import { crc32c } from "../../../../src/storage/crc32c.js";
 

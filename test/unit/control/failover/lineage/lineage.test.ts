@@ -9,7 +9,7 @@ import {
   partingOf,
   unfitSource,
 } from "../../../../../src/control/failover/lineage/lineage.js";
-import type { Token } from "../../../../../src/control/types.js";
+import type { Token } from "../../../../../src/control/values/token.js";
 import { type Cluster, newCluster, steadyCluster } from "../../fixtures.js";
 
 function verdict({ state }: Cluster, branch: Partial<Branch>) {

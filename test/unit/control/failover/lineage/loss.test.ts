@@ -4,8 +4,10 @@ import { test } from "node:test";
 import { decideLeader } from "../../../../../src/control/failover/leader.js";
 import { describeKeptWal, type KeptWal } from "../../../../../src/control/failover/lineage/loss.js";
 import { decideNode } from "../../../../../src/control/failover/node.js";
-import { promotionOf } from "../../../../../src/control/membership/members.js";
-import type { CommandBody, Loss, Report, Token } from "../../../../../src/control/types.js";
+import type { CommandBody } from "../../../../../src/control/state/entries.js";
+import type { Loss, Report } from "../../../../../src/control/state/promotion.js";
+import { promotionOf } from "../../../../../src/control/state/queries.js";
+import type { Token } from "../../../../../src/control/values/token.js";
 import { formatToken } from "../../../../../src/control/values/token.js";
 import {
   type Cluster,

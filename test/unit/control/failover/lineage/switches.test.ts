@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { estimateLoss, nothingLost } from "../../../../../src/control/failover/lineage/loss.js";
 import { knownSwitches } from "../../../../../src/control/failover/lineage/switches.js";
-import type { Loss, Lsn, Token } from "../../../../../src/control/types.js";
+import type { Loss } from "../../../../../src/control/state/promotion.js";
+import type { Lsn } from "../../../../../src/control/values/lsn.js";
+import type { Token } from "../../../../../src/control/values/token.js";
 import { type Cluster, steadyCluster } from "../../fixtures.js";
 
 function choose(cluster: Cluster, node: number, parent: Token, loss: Loss): Token {

@@ -1,19 +1,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import type { ConfigDocument } from "../../../../../src/control/config/document.js";
 import { parseDocument } from "../../../../../src/control/config/input.js";
+import { policyProblems } from "../../../../../src/control/config/policy-problems.js";
 import { versionNeeded } from "../../../../../src/control/consensus/command-versions.js";
-import { neededPositions } from "../../../../../src/control/failover/durability/rules.js";
-import { noneUnsynced, setChange, trackUnsynced } from "../../../../../src/control/failover/durability/set-change.js";
+import { neededPositions } from "../../../../../src/control/durability/rules.js";
 import { decideLeader } from "../../../../../src/control/failover/leader.js";
-import { chooseCloneSources } from "../../../../../src/control/failover/lineage/clone-source.js";
+import { noneUnsynced, setChange, trackUnsynced } from "../../../../../src/control/failover/quorum/set-change.js";
+import { strongestSet } from "../../../../../src/control/failover/quorum/sync-set.js";
 import { cascadeUpstream } from "../../../../../src/control/failover/sites/cascade.js";
 import { returnToPreferredSite } from "../../../../../src/control/failover/sites/preference.js";
-import { policyProblems } from "../../../../../src/control/failover/sites/refusal.js";
-import { strongestSet } from "../../../../../src/control/failover/sites/sync-set.js";
 import { forceQuorum } from "../../../../../src/control/membership/force-quorum.js";
-import type { Gossip, Member, Tags } from "../../../../../src/control/types.js";
+import type { Gossip } from "../../../../../src/control/peers/gossip.js";
+import { chooseCloneSources } from "../../../../../src/control/server/clone-source.js";
+import type { ConfigDocument } from "../../../../../src/control/state/config.js";
+import type { Member, Tags } from "../../../../../src/control/state/member.js";
 import {
   type Cluster,
   gossip,

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Gossip } from "../../../../../src/control/peers/gossip.js";
 import { ReceivingWatch } from "../../../../../src/control/server/stalls/receiving.js";
 import { offeredPosition, type StandbySample } from "../../../../../src/control/server/stalls/standby-sample.js";
-import type { ControlState, Gossip } from "../../../../../src/control/types.js";
+import type { ControlState } from "../../../../../src/control/state/control-state.js";
 import { gossip, steadyCluster } from "../../fixtures.js";
 import { everySecond, firstAt, lsnAt, receiver, standby } from "./samples.js";
 

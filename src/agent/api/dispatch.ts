@@ -1,0 +1,59 @@
+/** The only way to a command's handler: looks the command up, authorizes the caller, and executes it. */
+
+import type { AgentConfig } from "../../control/config/agent-config.js";
+import type { Invitable } from "../commands/join.js";
+import type { Components } from "../components.js";
+import { CommandError } from "../errors.js";
+import { featureWithCommand } from "../features.js";
+import { waitForStartup } from "../peers/startup-wait.js";
+import { type Caller, requirePermission } from "../requests/access.js";
+import { type AnyCommand, type ArgsSchema, type EarlyCommand, execute, parseArgs } from "../requests/command.js";
+import type { Args } from "../requests/context.js";
+import { contextOf } from "./member-context.js";
+import { commands } from "./table.js";
+
+export interface Receiver extends Invitable {
+  readonly hasServer: boolean;
+  readonly config: () => Pick<AgentConfig, "nodeId" | "httpConfigTokenFile">;
+  /** Null until the node has joined its cluster. */
+  readonly components: Components | null;
+}
+
+type Entry = AnyCommand<Components> | EarlyCommand<ArgsSchema, unknown, Invitable>;
+
+const entries: ReadonlyMap<string, Entry> = new Map(Object.entries<Entry>(commands));
+
+/** @throws CommandError with an SQLSTATE and a hint */
+export async function dispatch(agent: Receiver, caller: Caller, name: string, input: Args): Promise<unknown> {
+  const feature = featureWithCommand(name);
+  const entry: Entry | undefined = feature === undefined ? entries.get(name) : (await feature.load()).commands[name];
+  if (entry === undefined) {
+    requireJoined(agent);
+    throw new CommandError("unknown-command", `unknown command "${name.slice(0, 60)}"`, "", "22023");
+  }
+  entry.restrict?.(caller, input);
+  const permission = entry.needsAdmin?.(input) ? "admin" : entry.permission;
+  requirePermission(caller, name, permission);
+  if (permission === "admin") requireSuperuserCheck(agent);
+  if (entry.runsOn === "anyAgent") return entry.run(agent, parseArgs(entry, input));
+  const components = requireJoined(agent);
+  if (entry.permission === "operate" || entry.permission === "admin") await waitForStartup(components);
+  if (feature !== undefined) return components.features.execute(name, input, contextOf(components));
+  return execute(name, entry, input, contextOf(components), components);
+}
+
+function requireJoined({ components }: Receiver): Components {
+  if (components !== null) return components;
+  const hint = "The server log shows what the node is waiting for.";
+  throw new CommandError("starting", "this node has not joined its cluster yet", hint);
+}
+
+/**
+ * The 0.1.0 library passes on any command from a role that may execute pg_replica._call(), and the agent cannot tell that role
+ * from a superuser. The library is recognized by a setting that it lacks. @throws CommandError
+ */
+function requireSuperuserCheck({ hasServer, config }: Receiver): void {
+  if (!hasServer || config().httpConfigTokenFile !== undefined) return;
+  const message = `node "${config().nodeId}" is still running the 0.1.0 library`;
+  throw new CommandError("old-member", message, 'Finish the upgrade with "pg_replica restart --rolling".');
+}

@@ -1,0 +1,131 @@
+/** Every command of the agent's core, under its name on the wire. See docs/contributing/commands.md. */
+
+import type * as v from "valibot";
+import { add } from "../commands/add.js";
+import { cancelOperation } from "../commands/cancel-operation.js";
+import { dryRunOf } from "../commands/dry-run.js";
+import { failover } from "../commands/failover.js";
+import { join } from "../commands/join.js";
+import { maintenance } from "../commands/maintenance.js";
+import { reinit } from "../commands/node.js";
+import { pause, resume } from "../commands/pause.js";
+import { check, preflight } from "../commands/preflight.js";
+import {
+  createToken,
+  enroll,
+  inheritedConfig,
+  listTokens,
+  renewCertificate,
+  revokeToken,
+  signCertificate,
+} from "../commands/provisioning.js";
+import { reload } from "../commands/reload.js";
+import { remove } from "../commands/remove.js";
+import { pendingRestart, previewRestart, restart, scheduleRestart, unscheduleRestart } from "../commands/restart.js";
+import { runTask } from "../commands/run-task.js";
+import { schedule, unschedule } from "../commands/schedule.js";
+import { demoteCluster, promoteCluster, setUpstream } from "../commands/standby.js";
+import { startOperation } from "../commands/start-operation.js";
+import { history, members, nodeView, readiness, status, view } from "../commands/status.js";
+import { awaitSwitchover, cancelSwitchover } from "../commands/switchover.js";
+import { checkSpace, lookAtSpace } from "../commands/tablespace.js";
+import { unloggedBytes, unloggedWarning } from "../commands/unlogged.js";
+import type { Components } from "../components.js";
+import {
+  awaitConfig,
+  configChange,
+  configGet,
+  configInherited,
+  configValidate,
+  profile,
+  publicConfig,
+  revisions,
+} from "../config/commands.js";
+import { featureWithCommand } from "../features.js";
+import { clusterRole } from "../standby/role-report.js";
+
+const clusterCommands = {
+  // Status
+  status,
+  members,
+  view,
+  nodeView,
+  history,
+  readiness,
+  check,
+  preflight,
+
+  // Changes of the primary
+  failover,
+  cancelSwitchover,
+  awaitSwitchover,
+  schedule,
+  unschedule,
+  pause,
+  resume,
+  unloggedBytes,
+  unloggedWarning,
+
+  // Membership
+  add,
+  remove,
+  maintenance,
+
+  // One node's server
+  reload,
+  reinit,
+  restart,
+  previewRestart,
+  pendingRestart,
+  scheduleRestart,
+  unscheduleRestart,
+  checkSpace,
+  lookAtSpace,
+
+  // Operations
+  startOperation,
+  cancelOperation,
+  runTask,
+
+  // The cluster configuration
+  configGet,
+  configChange,
+  configValidate,
+  configInherited,
+  awaitConfig,
+  publicConfig,
+  revisions,
+  profile,
+
+  // Standby clusters
+  clusterRole,
+  demoteCluster,
+  promoteCluster,
+  setUpstream,
+
+  // Nodes that `setup` created
+  createToken,
+  listTokens,
+  revokeToken,
+  enroll,
+  signCertificate,
+  renewCertificate,
+  inheritedConfig,
+};
+
+export const commands = { ...clusterCommands, dryRun: dryRunOf<Components>(clusterCommands), join };
+
+type CoreCommands = typeof commands;
+
+/** Each feature adds its own. */
+export interface Commands extends CoreCommands {}
+
+export type CommandName = keyof Commands;
+export type ArgsOf<N extends CommandName> = v.InferInput<Commands[N]["args"]>;
+export type ResultOf<N extends CommandName> = v.InferOutput<Commands[N]["result"]>;
+
+/** Loads the command's feature, if it belongs to one. */
+export async function commandNamed(name: CommandName): Promise<Commands[CommandName]> {
+  const table: object = (await featureWithCommand(name)?.load())?.commands ?? commands;
+  return (table as Commands)[name];
+}

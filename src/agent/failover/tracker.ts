@@ -1,0 +1,389 @@
+/**
+ * Keeps a standby on the history of a server whose promotions the Raft log does not record (the action `track`). Whenever WAL
+ * stops arriving, the node disconnects, compares its WAL with that server's, and then follows it, waits or rejoins. Other
+ * servers are asked in the background, so that a slow link never blocks the reconciler.
+ */
+
+import { describeError } from "../../control/errors.js";
+import type { NodeAction } from "../../control/failover/decisions.js";
+import { addsIdentity, whyReplaced } from "../../control/standby/consent.js";
+import type { WalPoint } from "../../control/standby/history.js";
+import {
+  isAsCompared,
+  type RemoteServer,
+  slotPosition,
+  surveyEveryMs,
+  whyNoSource,
+} from "../../control/standby/upstream.js";
+import { isElectable, memberById } from "../../control/state/queries.js";
+import type { StandbyCluster } from "../../control/state/standby.js";
+import { type Finding, warning } from "../../control/values/findings.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
+import { tokensEqual, ZERO_TOKEN } from "../../control/values/token.js";
+import type { ServerObservation } from "../../postgres/observation.js";
+import { memberName, memberSlotName } from "../../postgres/replication/slots.js";
+import type { UpstreamAccess } from "../../postgres/standby/types.js";
+import type { LocalServer } from "../../postgres/types.js";
+import type { NodeContext } from "../context.js";
+import type { Network } from "../environment.js";
+import { Problems } from "../runtime/logger.js";
+import type { ServerMonitor } from "../server/monitor.js";
+import type { NodeRecord } from "../server/node-record.js";
+import { forksAfter } from "../standby/compare.js";
+import {
+  findSource,
+  notCompared,
+  type Plan,
+  planFromLeader,
+  planFromPrimary,
+  planFromUpstream,
+  waiting,
+} from "../standby/plan.js";
+import type { Upstream as Follower } from "./follow.js";
+import type { Rejoiner } from "./rejoin.js";
+
+export interface TrackerOptions extends NodeContext {
+  readonly server: Pick<LocalServer, "pledge" | "followUnasked" | "upstreamAccess">;
+  readonly network: Pick<Network, "isAuthenticated">;
+}
+
+interface TrackerParts {
+  readonly record: NodeRecord;
+  readonly watch: ServerMonitor;
+  readonly follower: Pick<Follower, "follow">;
+  readonly rejoiner: Rejoiner;
+  readonly reconciler: { kick(): void };
+}
+
+type Track = Extract<NodeAction, { type: "track" }>;
+
+/** The stages repeat in this order. Each belongs to one token. */
+type Stage =
+  | { readonly kind: "detached"; readonly end: WalPoint | null; plan: Plan | null; askAtMs: number }
+  /** `source` is null if the server only reads the archive. */
+  | {
+      readonly kind: "attached";
+      source: RemoteServer | null;
+      isOutdated: boolean;
+      askAtMs: number;
+      activeAtMs: number;
+    };
+type Current<K extends Stage["kind"] = Stage["kind"]> = Extract<Stage, { kind: K }> & { readonly token: Token };
+
+const afterDemotion =
+  'Run "pg_replica promote-cluster" on the other cluster. To take the demotion back instead, run "pg_replica promote-cluster --allow-data-loss" here.';
+const withoutSource =
+  'Check the upstream. If it is lost, "pg_replica promote-cluster --allow-data-loss" keeps what this cluster has. "pg_replica set-upstream" accepts a changed upstream, and discards the commits that it lacks.';
+
+const retryMs = 1000;
+/** Without a receiver or any replay for this long, the source is checked again. */
+const stalledMs = 2000;
+/** After this long, a pause, a delay or a reader no longer holds up the replay that a comparison needs. */
+const blockedMs = 3000;
+
+export class Tracker {
+  readonly #options: TrackerOptions;
+  readonly #parts: TrackerParts;
+  readonly #problems: Problems;
+  readonly #startedAtMs: number;
+  #stage: Current | null = null;
+  #isAsking = false;
+  #problem: string | null = null;
+  #hasDiverged = false;
+  /** `Situation.isStranded`. */
+  #isStranded = false;
+  /** The token that was current when this agent first found the data of a rejoin consistent. */
+  #rejoinedUnder: Token | null = null;
+  #announced = "";
+  #upstreamLsn: Lsn | undefined;
+  #hasAnswered = false;
+
+  constructor(options: TrackerOptions, parts: TrackerParts) {
+    this.#options = options;
+    this.#parts = parts;
+    this.#problems = new Problems(options.log, options.clock.now);
+    this.#startedAtMs = options.clock.now();
+  }
+
+  /** For gossip and health checks. Null outside a standby cluster. */
+  get status(): {
+    readonly source: string | null;
+    readonly upstreamLsn: Lsn | undefined;
+    readonly upstreamLost?: true;
+    readonly diverged: boolean;
+  } | null {
+    const { standby } = this.#options.state();
+    if (standby === undefined) return null;
+    const source = this.#stage?.kind === "attached" ? (this.#stage.source?.name ?? null) : null;
+    const upstreamLsn = standby.leader === this.#options.selfId ? this.#upstreamLsn : undefined;
+    const upstreamLost = upstreamLsn !== undefined && (source === null || !this.#hasAnswered);
+    return { source, upstreamLsn, ...(upstreamLost && { upstreamLost }), diverged: this.#hasDiverged };
+  }
+
+  get findings(): readonly Finding[] {
+    const { standby } = this.#options.state();
+    const fix = standby?.handedOver && standby.timeline === undefined ? afterDemotion : withoutSource;
+    if (this.#problem === null || !tokensEqual(this.#stage?.token ?? null, this.#options.state().current)) return [];
+    return [warning("upstream", "upstream", this.#problem, fix)];
+  }
+
+  /** Call this when another action takes over the server. */
+  reset(): void {
+    this.#stage = null;
+  }
+
+  async step(action: Track): Promise<void> {
+    const { record, watch, rejoiner } = this.#parts;
+    const access = this.#options.server.upstreamAccess;
+    const seen = watch.last;
+    if (access === undefined || seen === null || !(seen.reachable || seen.rejecting)) return;
+    const stage = this.#stage;
+    if (stage === null || !tokensEqual(stage.token, action.token)) return this.#detach(action, seen);
+    if (stage.kind === "detached") return this.#advance(access, action, stage);
+    if (watch.isStreaming || seen.waitsForArchive) stage.activeAtMs = this.#options.clock.now();
+    const { standby } = this.#options.state();
+    // A copy that needed WAL from its source to become consistent can finish its rejoin only now.
+    const hasRejoined = standby !== undefined && seen.reachable && record.rejoinUnder(null) !== null;
+    const isStalled = this.#isStalled(stage, seen);
+    this.#isStranded = isStalled && watch.receiverWaitsForMs >= stalledMs / 2;
+    if (stage.isOutdated || rejoiner.rebuildAsked || hasRejoined || isStalled) return this.#detach(action, seen);
+    if (action.source !== null || !standby?.upstream.dsn) return;
+    // The receiver reconnects by itself, even if its source has been rewound and promoted again meanwhile.
+    if (stage.source !== null && !watch.isStreaming)
+      stage.askAtMs = Math.min(stage.askAtMs, this.#options.clock.now() + retryMs);
+    this.#ask(stage, () => this.#survey(access, stage, standby));
+  }
+
+  /** Handles `reinit` while the server is down. */
+  async rebuildStopped(action: Track): Promise<void> {
+    const { rejoiner } = this.#parts;
+    const access = this.#options.server.upstreamAccess;
+    const plan = access && (await this.#plan(access, action, null).catch(() => null));
+    if (plan?.kind === "rejoin") await rejoiner.rejoin(plan.action);
+    else rejoiner.cancelRebuild(plan?.kind === "wait" ? plan.why : undefined);
+  }
+
+  #isStalled({ source, activeAtMs }: Current<"attached">, seen: ServerObservation): boolean {
+    if (source === null || this.#options.clock.now() - activeAtMs < stalledMs) return false;
+    if (!seen.reachable) return seen.replayDone;
+    // Replay that is paused or delayed starts no receiver, and is no sign of a bad source.
+    return this.#parts.watch.standsStillForMs >= stalledMs && (seen.replayDone || seen.receiver !== null);
+  }
+
+  /** Stops all sources of WAL, so that the position that is compared cannot change. */
+  async #detach({ token, keepsDelay }: Track, seen: ServerObservation): Promise<void> {
+    const { server } = this.#options;
+    const { watch, reconciler } = this.#parts;
+    const isAttached = Boolean(seen.primaryConninfo) || seen.readsArchive;
+    this.#stage = null;
+    let end: WalPoint | null = null;
+    if (seen.reachable) {
+      if (!isAttached && !seen.replayDone && watch.standsStillForMs < blockedMs) return;
+      const { timeline, lsn } = await server.pledge({
+        waitLsn: null,
+        waitMs: 0,
+        deadlineMs: 5000,
+        keepsDelay,
+        expectedMarker: watch.expectedMarker,
+      });
+      end = { timeline, lsn };
+      if (!(await this.#finishRejoin(token))) return;
+    } else if (isAttached) return server.followUnasked(null);
+    else if (!seen.replayDone) return;
+    else if (seen.timeline !== null && seen.replayLsn !== null) end = { timeline: seen.timeline, lsn: seen.replayLsn };
+    this.#stage = { kind: "detached", token, end, plan: null, askAtMs: 0 };
+    reconciler.kick();
+  }
+
+  /**
+   * In a standby cluster, a rejoin is complete once the data is consistent. The leader first takes a new token, which renames
+   * its slots, so that no node can reconnect to its new history without comparing it. Returns false until then.
+   */
+  async #finishRejoin(token: Token): Promise<boolean> {
+    const { state, selfId: node, selfName, submit } = this.#options;
+    const { record } = this.#parts;
+    const { standby } = state();
+    if (standby === undefined || record.rejoinUnder(null) === null) return true;
+    // A token that is newer than the rejoin may still be older than its end, for example that of a `setUpstream`.
+    this.#rejoinedUnder ??= token;
+    if (standby.leader === node && tokensEqual(this.#rejoinedUnder, token)) {
+      await submit({
+        type: "standbyLeader",
+        from: token,
+        node,
+        text: `Node ${selfName} has rejoined and remains the standby leader.`,
+      });
+      return false;
+    }
+    await record.saveRejoin(ZERO_TOKEN);
+    this.#rejoinedUnder = null;
+    return true;
+  }
+
+  async #advance(access: UpstreamAccess, action: Track, stage: Current<"detached">): Promise<void> {
+    const { plan } = stage;
+    stage.plan = null;
+    if (plan === null) {
+      return this.#ask(stage, async () => {
+        const { rejoiner } = this.#parts;
+        const wantsCopy = rejoiner.rebuildAsked;
+        stage.plan = await this.#plan(access, action, stage.end).catch((error: unknown) =>
+          notCompared(action.source, error),
+        );
+        if (wantsCopy && stage.plan.kind === "wait") rejoiner.cancelRebuild(stage.plan.why);
+        stage.askAtMs = this.#options.clock.now() + retryMs;
+      });
+    }
+    if (plan.kind === "follow") return this.#attach(access, action, plan.source, stage.end);
+    if (plan.kind === "lead") return this.#takeOver(action, plan.why);
+    this.#hasDiverged =
+      plan.kind === "rejoin" ? plan.action.unpromotedOn === undefined : (plan.hasDiverged ?? this.#hasDiverged);
+    if (plan.kind === "rejoin") {
+      this.#announce(plan.action.text);
+      return this.#parts.rejoiner.rejoin(plan.action);
+    }
+    this.#report(action.source === null && !this.#options.state().standby?.upstream.dsn ? null : plan.why);
+    if (this.#restoreCommand(action) !== null) await this.#attach(access, action, null, stage.end);
+  }
+
+  async #takeOver({ token: from }: Track, why: string): Promise<void> {
+    const { state, selfId: node, selfName, submit } = this.#options;
+    this.#hasDiverged = false;
+    this.#report(why);
+    if (state().paused || !isElectable(memberById(state(), node))) return;
+    await submit({ type: "standbyLeader", from, node, text: `Node ${selfName} is the standby leader because ${why}.` });
+  }
+
+  #plan(access: UpstreamAccess, { token, source }: Track, end: WalPoint | null): Promise<Plan> {
+    const state = this.#options.state();
+    const { record, rejoiner } = this.#parts;
+    const own = { end, pointedAt: record.pointedAt, wantsCopy: rejoiner.rebuildAsked, isStranded: this.#isStranded };
+    const situation = { access, state, token, ...own };
+    const upstream = state.standby?.upstream;
+    if (source === null) return upstream ? planFromUpstream(situation, upstream) : Promise.resolve(waiting(""));
+    return upstream ? planFromLeader(situation, source, upstream) : planFromPrimary(situation, source);
+  }
+
+  /** Only the standby leader reads the archive. Like the cluster configuration, a command needs authenticated peers. */
+  #restoreCommand({ source }: Track): string | null {
+    const { state, network } = this.#options;
+    return source === null && network.isAuthenticated() ? (state().standby?.upstream.restoreCommand ?? null) : null;
+  }
+
+  async #attach(
+    access: UpstreamAccess,
+    action: Track,
+    source: RemoteServer | null,
+    end: WalPoint | null,
+  ): Promise<void> {
+    const { selfId, state, clock } = this.#options;
+    const { record, follower } = this.#parts;
+    const { token } = action;
+    const { standby } = state();
+    if (source !== null) {
+      this.#report(null);
+      this.#hasDiverged = false;
+    }
+    this.#announce(source === null ? "following the upstream's archive" : `following ${source.name}`);
+    this.#stage = null;
+    if (standby === undefined) return source === null ? undefined : follower.follow(token, source.dsn);
+    // Recorded before any WAL arrives, so that the upstream's markers are never taken for this cluster's.
+    await record.savePointedAt(token);
+    const isLeader = action.source === null;
+    // The upstream can hand over as soon as this node streams, and its timeline tells a new handover from a used one.
+    if (isLeader && source?.isWritable && standby.timeline === undefined)
+      await this.#recordFollowed(standby.since, source);
+    if (isLeader && source !== null) {
+      this.#upstreamLsn = source.history.lsn;
+      this.#hasAnswered = true;
+    }
+    await access.attach({
+      dsn: source?.dsn ?? null,
+      // No list of synchronous standbys that pg_replica writes can match this name.
+      applicationName: isLeader ? standby.upstream.slot : memberName(selfId),
+      slotName: isLeader ? "" : memberSlotName(selfId, token),
+      // The receiver reconnects by itself, and must not accept a former primary that has been rewound meanwhile.
+      needsPrimary: source?.isWritable === true && isLeader,
+      restoreCommand: this.#restoreCommand(action),
+      forks: source === null || end === null ? [] : forksAfter(end.timeline, source.history),
+    });
+    const askAtMs = source === null ? clock.now() + surveyEveryMs : 0;
+    this.#stage = { kind: "attached", token, source, isOutdated: false, askAtMs, activeAtMs: clock.now() };
+  }
+
+  /** Checks that the leader's source is still the right one, and advances the slot on it. */
+  async #survey(
+    access: UpstreamAccess,
+    stage: Current<"attached">,
+    { upstream, since }: StandbyCluster,
+  ): Promise<void> {
+    const { dsn, slot } = upstream;
+    const { state, gossip, clock } = this.#options;
+    const present = stage.source && (await access.inspect(stage.source.dsn).catch(() => null));
+    // Do not wait for a new primary. It may be out of reach, and the next one may be this source again.
+    if (stage.source !== null && !this.#parts.watch.isStreaming && !isAsCompared(stage.source, present)) {
+      stage.isOutdated = true;
+      return;
+    }
+    const isStillRight = present?.isWritable === true && whyNoSource(state(), present) === null;
+    const { timeline, replayLsn: lsn } = this.#parts.watch.last ?? {};
+    const end = timeline && lsn ? { timeline, lsn } : null;
+    const best = isStillRight ? present : await findSource(access, state(), dsn, end);
+    this.#hasAnswered = typeof best !== "string";
+    stage.askAtMs = clock.now() + (isStillRight || stage.source === null ? surveyEveryMs : retryMs);
+    if (typeof best === "string") {
+      stage.isOutdated =
+        present !== null && (present.waitsForAnyStandby || whyReplaced(state().standby, present.cluster) !== null);
+      return this.#report(best);
+    }
+    this.#upstreamLsn = best.history.lsn;
+    stage.isOutdated = best.dsn !== stage.source?.dsn;
+    if (!best.isWritable) return;
+    // A server that is not being followed yet must neither be trusted nor use up the operator's consent.
+    if (!stage.isOutdated && this.#parts.watch.isStreaming) void this.#recordFollowed(since, best);
+    else if (state().standby?.timeline !== undefined) void this.#recordFollowed(since, { ...best, cluster: null });
+    const position = slotPosition(
+      { state: state(), gossip, now: clock.now() },
+      best.history,
+      clock.now() - this.#startedAtMs,
+    );
+    await access.keepSlot(best.dsn, slot, position).then(
+      () => stage.isOutdated || this.#report(null),
+      (error: unknown) =>
+        this.#report(`could not maintain replication slot "${slot}" on ${best.name}: ${describeError(error)}`),
+    );
+  }
+
+  async #recordFollowed(since: Token, { history: { timeline }, cluster }: RemoteServer): Promise<void> {
+    const { state, submit } = this.#options;
+    const known = state().standby;
+    const command = { type: "upstreamTimeline", since, timeline } as const;
+    if (cluster !== null && addsIdentity(known?.followed, cluster)) {
+      const { clusterId, generation } = cluster;
+      // This is refused while a member is too old.
+      if ((await submit({ ...command, followed: { clusterId, ...(generation && { generation }) } })).ok) return;
+    }
+    if (timeline > (known?.timeline ?? 0)) await submit(command);
+  }
+
+  /** Runs one remote task at a time, and then another pass of the reconciler. `task` must not reject. */
+  #ask(stage: Current, task: () => Promise<void>): void {
+    if (this.#isAsking || this.#options.clock.now() < stage.askAtMs) return;
+    this.#isAsking = true;
+    void task().finally(() => {
+      this.#isAsking = false;
+      this.#parts.reconciler.kick();
+    });
+  }
+
+  #report(problem: string | null): void {
+    this.#problem = problem;
+    if (problem !== null) this.#problems.tell(problem);
+  }
+
+  #announce(text: string): void {
+    if (text !== this.#announced) this.#options.log.info(text);
+    this.#announced = text;
+  }
+}

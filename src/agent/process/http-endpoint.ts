@@ -1,0 +1,80 @@
+/** This node's HTTP endpoint, and the token that authorizes changes through it. */
+
+import type { AgentConfig } from "../../control/config/agent-config.js";
+import { describeError } from "../../control/errors.js";
+import type { NodeView } from "../../control/view/node-view.js";
+import type { Dispatch } from "../../http/commands.js";
+import type { ReadPageFile } from "../../http/page.js";
+import { createHttpServer, type HttpServer, type HttpTls } from "../../http/server.js";
+import type { Logger } from "../runtime/logger.js";
+import { loadHttpConfigToken, loadHttpToken } from "./credentials.js";
+
+export interface HttpEndpointOptions {
+  readonly config: () => AgentConfig;
+  readonly tls: () => HttpTls | null;
+  readonly page: ReadPageFile | undefined;
+  readonly view: () => NodeView;
+  readonly command: Dispatch;
+  readonly log: Logger;
+}
+
+export class HttpEndpoint {
+  readonly #options: HttpEndpointOptions;
+  #server: HttpServer | null = null;
+  #tokenProblem = "";
+
+  constructor(options: HttpEndpointOptions) {
+    this.#options = options;
+  }
+
+  async open(): Promise<void> {
+    this.#server = this.#create();
+    await this.#server?.start();
+    // Report a bad token file now. It disables changes over HTTP but does not stop the agent.
+    await this.#token().catch(() => null);
+  }
+
+  renewTls(tls: HttpTls): void {
+    this.#server?.renewTls(tls);
+  }
+
+  /** Returns null if the endpoint is disabled. */
+  #create(): HttpServer | null {
+    const { config, tls, page, view, command, log } = this.#options;
+    const { httpPort, listenAddresses } = config();
+    if (httpPort === 0) return null;
+    return createHttpServer({
+      host: listenAddresses,
+      port: httpPort,
+      view,
+      page,
+      tls: tls(),
+      protectReads: () => config().httpProtectReads,
+      onRequestError: (text) => log.warning(text),
+      writes: {
+        isConfigured: () => config().httpTokenFile !== "" || config().httpTlsCaFile !== "",
+        token: () => this.#token(),
+        // The readiness checks report an unusable file.
+        configToken: () => loadHttpConfigToken(config()),
+        command,
+      },
+    });
+  }
+
+  /** The token is read for each request, so that it can be replaced at any time. */
+  async #token(): Promise<string | null> {
+    try {
+      const token = await loadHttpToken(this.#options.config());
+      this.#tokenProblem = "";
+      return token;
+    } catch (error) {
+      const problem = describeError(error);
+      // Log once, because any client could otherwise flood the log.
+      if (problem !== this.#tokenProblem) {
+        this.#options.log.warning(`HTTP requests that change the cluster are refused: ${problem}`);
+      }
+      this.#tokenProblem = problem;
+      throw error;
+    }
+  }
+}

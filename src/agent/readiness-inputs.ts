@@ -1,0 +1,126 @@
+/** Derives the readiness monitor's inputs from what the agent already knows. No I/O. */
+
+import type { AgentConfig } from "../control/config/agent-config.js";
+import { checkCrashWait } from "../control/failover/crash-wait.js";
+import { checkLagLimit, lagLimits } from "../control/failover/lag.js";
+import { maxRoundTripMs } from "../control/failover/lease.js";
+import type { ControlState } from "../control/state/control-state.js";
+import { isElectable, isReleased, memberById } from "../control/state/queries.js";
+import { type Finding, warning } from "../control/values/findings.js";
+import type { NodeId } from "../raft/types.js";
+import type { RaftDriver } from "./consensus/raft-driver.js";
+import type { Reconciler } from "./failover/reconciler.js";
+import type { GossipTable } from "./peers/gossip.js";
+import type { Reachability } from "./peers/reachability.js";
+import type { ReadinessOptions } from "./server/readiness.js";
+import { archiveRequest } from "./standby/archive.js";
+
+type RoundTrip = (id: NodeId) => number | null;
+type Reporter = { readonly findings: readonly Finding[] };
+
+const loginFallback = warning(
+  "workers",
+  "max_worker_processes",
+  "the agent has no background workers, so a failover depends on a local login and a free connection",
+  "Restart the server if pg_replica was upgraded. Otherwise raise max_worker_processes by 2 on every node and restart.",
+);
+
+export function readinessInputs(
+  {
+    selfId,
+    config,
+    driver,
+    network,
+    peerStatus,
+    reconciler,
+    retention,
+    features,
+    reachability,
+    storageWatch,
+    attached,
+    volumes,
+  }: {
+    selfId: NodeId;
+    config: () => AgentConfig;
+    driver: RaftDriver;
+    network: { isAuthenticated(): boolean };
+    peerStatus: GossipTable;
+    reconciler: Reconciler;
+    retention: Reporter;
+    features: Reporter;
+    reachability: Pick<Reachability, "findings" | "servers" | "isClosed">;
+    storageWatch: Reporter;
+    attached: Reporter | null;
+    volumes: Reporter;
+  },
+  roundTripMs: RoundTrip,
+): Pick<ReadinessOptions, "observed" | "peers" | "upstream" | "transition" | "serverStopped"> {
+  return {
+    observed: (hasPriorityTag) => [
+      ...(attached?.findings ?? []),
+      ...volumes.findings,
+      ...retention.findings,
+      ...features.findings,
+      ...reachability.findings,
+      ...storageWatch.findings,
+      ...reconciler.tracker.findings,
+      ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs, network.isAuthenticated()),
+      ...checkLagLimit({ state: driver.state, selfId, gossip: peerStatus.gossip }, lagLimits(config(), driver.state)),
+      ...checkLatency(driver.state, roundTripMs),
+      ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
+      ...(reconciler.observation?.usesLogin ? [loginFallback] : []),
+    ],
+    // A login to a closed port would only repeat that finding, after a long wait.
+    peers: () =>
+      reachability.servers
+        .filter(({ id }) => !reachability.isClosed(id))
+        .map((member) => ({
+          member,
+          hbaRevision: peerStatus.gossip.get(member.id)?.gossip.readiness?.hbaRevision ?? 0,
+        })),
+    upstream: () => {
+      const { standby } = driver.state;
+      if (standby === undefined) return null;
+      const archive = network.isAuthenticated() ? archiveRequest(standby, selfId, reconciler.observation) : null;
+      return { dsn: standby.upstream.dsn, archive };
+    },
+    transition: () => {
+      const { state } = driver;
+      return state.phase.kind !== "steady" || state.handover !== null || isReleased(state);
+    },
+    serverStopped: () => reconciler.leaving || reconciler.serverGone,
+  };
+}
+
+/** The text omits the measured time, because every change in it would be gossiped as news. */
+export function checkLatency({ members, leaseMs }: ControlState, roundTripMs: RoundTrip): Finding[] {
+  const limitMs = maxRoundTripMs(leaseMs);
+  const fix = "Raise pg_replica.failover_timeout_ms to at least four times the round-trip time.";
+  return members
+    .filter(({ id }) => (roundTripMs(id) ?? 0) > limitMs)
+    .map(({ name }) =>
+      warning(
+        "latency",
+        name,
+        `the round trip to ${name} exceeds ${Math.round(limitMs)} ms, a quarter of the lease`,
+        fix,
+      ),
+    );
+}
+
+/** For an untagged node. Patroni's default is 1, so a migrated tag such as 2 was meant to prefer its node. */
+export function checkDefaultPriority(state: ControlState, selfId: NodeId): Finding[] {
+  const self = memberById(state, selfId);
+  if (!isElectable(self)) return [];
+  const priority = self.tags.failoverPriority;
+  const outranked = state.members
+    .filter(
+      (member) => isElectable(member) && member.tags.failoverPriority > 0 && member.tags.failoverPriority < priority,
+    )
+    .map(({ name, tags }) => `${name} (${tags.failoverPriority})`);
+  if (outranked.length === 0) return [];
+  const problem = `failover_priority is not set, and its default of ${priority} outranks ${outranked.join(", ")}`;
+  return [
+    warning("priority", "pg_replica.tags", problem, "Set failover_priority in pg_replica.tags on every data node."),
+  ];
+}

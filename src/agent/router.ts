@@ -1,0 +1,126 @@
+/** Routes non-Raft peer messages: gossip, lease renewals, position reports, and forwarded proposals and commands. */
+
+import { describeError } from "../control/errors.js";
+import type { Gossip } from "../control/peers/gossip.js";
+import { isFormerMember } from "../control/state/queries.js";
+import type { NodeId } from "../raft/types.js";
+import type { AppMessage, Transport } from "../transport/types.js";
+import type { Proposer } from "./consensus/proposer.js";
+import type { RaftDriver } from "./consensus/raft-driver.js";
+import type { NodeContext } from "./context.js";
+import type { ExitNotice } from "./failover/exit-notice.js";
+import type { LastCommit } from "./failover/last-commit.js";
+import type { LeaderLoop } from "./failover/leader-loop.js";
+import type { Reconciler } from "./failover/reconciler.js";
+import type { GossipTable } from "./peers/gossip.js";
+import type { ReturnCalls } from "./peers/return-calls.js";
+import type { ConnectionHold } from "./server/connection-hold.js";
+import type { LeaseKeeper } from "./server/lease.js";
+
+export interface RouterOptions extends NodeContext {
+  readonly transport: Pick<Transport, "connected" | "sendApp">;
+  readonly driver: RaftDriver;
+  readonly peerStatus: GossipTable;
+  readonly connectionHold: ConnectionHold;
+  readonly leader: LeaderLoop;
+  readonly lease: LeaseKeeper;
+  readonly proposer: Proposer;
+  readonly exitNotice: ExitNotice;
+  readonly lastCommit: Pick<LastCommit, "serve">;
+  readonly reconciler: Pick<Reconciler, "walOffered" | "walTaker">;
+  readonly returnCalls: Pick<ReturnCalls, "serve" | "answered">;
+}
+
+export class Router {
+  readonly #options: RouterOptions;
+  /** Members that have received gossip on their current connection. */
+  readonly #greeted = new Set<NodeId>();
+
+  constructor(options: RouterOptions) {
+    this.#options = options;
+  }
+
+  receive(from: NodeId, message: AppMessage): void {
+    const { peerStatus, connectionHold, leader, lease, proposer, log } = this.#options;
+    switch (message.kind) {
+      case "gossip":
+        // A removed node stays connected until it is stopped, and must not count as a live member.
+        if (isFormerMember(this.#options.state(), from)) return;
+        peerStatus.note(from, message.gossip);
+        connectionHold.heard(from, message.gossip);
+        if (message.gossip.walOffer) this.#options.reconciler.walOffered();
+        if (message.gossip.endOf) this.#heardEnd(from, message.gossip);
+        return;
+      case "renew":
+        leader.renewal(from, message.token, message.stampNs);
+        return;
+      case "renewed":
+        lease.confirmed(message.token, message.stampNs);
+        return;
+      case "renewRefused":
+        lease.refused(message.token, message.why);
+        return;
+      case "report":
+        leader.report(from, message.token, message.report);
+        return;
+      case "walRequest":
+        void this.#options.lastCommit.serve(from, message);
+        return;
+      case "wal":
+        this.#options.reconciler.walTaker.received(from, message);
+        return;
+      case "propose":
+        proposer
+          .forward(from, message.requestId, message.command)
+          .catch((error: unknown) => log.warning(`a forwarded command failed: ${describeError(error)}`));
+        if (message.command.type === "release") leader.releaseProposed(message.command);
+        return;
+      case "proposed":
+        proposer.answered(message.requestId, message.outcome);
+        return;
+      case "request":
+        void this.#options.returnCalls.serve(from, message.requestId, message.request);
+        return;
+      case "response":
+        this.#options.returnCalls.answered(from, message.requestId, message.response);
+        return;
+    }
+  }
+
+  /** Returns false if no Raft leader is known. */
+  sendToLeader(message: AppMessage): boolean {
+    const { leader } = this.#options.driver.status();
+    if (leader !== 0) this.send(leader, message);
+    return leader !== 0;
+  }
+
+  /** A message to this node itself is delivered at once. */
+  send(to: NodeId, message: AppMessage): void {
+    if (to === this.#options.selfId) this.receive(to, message);
+    else this.#options.transport.sendApp(to, message);
+  }
+
+  connected(id: NodeId): void {
+    this.#greeted.delete(id);
+  }
+
+  /** The first message on a connection also tells the member its last known position, so that it can detect a rollback. */
+  sendGossip(gossip: Gossip): void {
+    const { peerStatus, selfId, transport } = this.#options;
+    peerStatus.note(selfId, gossip);
+    for (const id of transport.connected()) {
+      const youReached = this.#greeted.has(id) ? undefined : peerStatus.gossip.get(id)?.reached;
+      this.#greeted.add(id);
+      transport.sendApp(id, { kind: "gossip", gossip: youReached === undefined ? gossip : { ...gossip, youReached } });
+    }
+  }
+
+  #heardEnd(from: NodeId, gossip: Gossip): void {
+    const { leader, exitNotice, log } = this.#options;
+    if (gossip.role === "standby") leader.positionHeard();
+    else leader.evaluate();
+    exitNotice
+      .heard(from, gossip)
+      .catch((error: unknown) => log.warning(`could not wait for the end of replay: ${describeError(error)}`));
+  }
+}

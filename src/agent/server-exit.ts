@@ -1,0 +1,151 @@
+/** After the server has exited, the agent releases the lease and keeps voting until the next agent takes over. */
+
+import { leaseTimings } from "../control/failover/lease.js";
+import { currentHolder } from "../control/state/queries.js";
+import type { Token } from "../control/values/token.js";
+import { tokensEqual } from "../control/values/token.js";
+import type { Components } from "./components.js";
+import { passLeadership } from "./failover/leadership.js";
+import { type Clock, waitUntil, withTimeout } from "./runtime/clock.js";
+
+export interface ServerExitOptions {
+  readonly components: Components;
+  readonly lock: { readonly wanted: boolean } | null;
+  /** True if the server was asked to stop, as opposed to crashing. */
+  readonly wasStopping: () => boolean;
+  /** Whether the supervisor found that no backend can run again, or null if it has not reported yet. */
+  readonly backendsGone: () => boolean | null;
+  /** Called when the only remaining task is to vote until the next agent starts. */
+  readonly onOnlyVotes: () => void;
+}
+
+/** The longest time that the agent keeps running after its server's exit in order to hand over. */
+const lingerMs = 3000;
+/** The limit before a rejoin, or while this node's vote is needed. The agent exits earlier if a successor wants the lock. */
+const voteOnMs = 10_000;
+/** The limit after a crash. It exceeds a service manager's delay between restarts of a server that keeps failing. */
+const voteAfterCrashMs = 60_000;
+/** A little more than the supervisor takes to report the exit of all backends when there is no lease to wait for. */
+const shortestProofWaitMs = 1000;
+const proofPollMs = 2;
+/** The standbys should hear of the WAL on offer before the election begins, unless reading it is slow. */
+const readPatienceMs = 100;
+/** Enough for a release and a transfer of leadership, if the other nodes answer. */
+const withoutDataMs = 250;
+const dataPollMs = 100;
+
+/** Resolves when this agent may exit. If the data directory was removed, no wait keeps the ports from another node. */
+export async function handleServerExit(options: ServerExitOptions): Promise<void> {
+  const { clock, postmaster, reconciler } = options.components;
+  let isOver = false;
+  const work = handOver(options).finally(() => {
+    isOver = true;
+  });
+  const isRemoved = () => !reconciler.rejoining && !postmaster.hasDataDirectory();
+  await Promise.race([work, waitUntil(clock, () => isOver || isRemoved(), Number.POSITIVE_INFINITY, dataPollMs)]);
+  await withTimeout(clock, withoutDataMs, work);
+}
+
+async function handOver(options: ServerExitOptions): Promise<void> {
+  const { components, lock, onOnlyVotes } = options;
+  const { clock, postmaster, reconciler, driver, lease, lastCommit, selfId } = components;
+  const endedAtMs = clock.now();
+  if (lease.token !== null) await giveBack(options, lease.token);
+  const isFinished = () => isReplaced(components) || !postmaster.hasDataDirectory();
+  // During a rejoin, keep voting until the vote-only agent takes over.
+  await stayOn(
+    clock,
+    lock,
+    reconciler.rejoining
+      ? { isDone: () => false, patienceMs: voteOnMs }
+      : { isDone: isFinished, patienceMs: endedAtMs + lingerMs - clock.now() },
+  );
+  // A fault that keeps one standby from starting may affect all of them, and the primary would lose its majority.
+  const crashed = postmaster.hasCrashed();
+  const isNeeded = () =>
+    (crashed || lastCommit.mayBeAwaited || components.isMissed(endedAtMs)) && postmaster.hasDataDirectory();
+  if (!reconciler.rejoining && isNeeded()) {
+    onOnlyVotes();
+    const voteUntilMs = clock.now() + (crashed ? voteAfterCrashMs : voteOnMs);
+    // An election waits for this server only while an agent on its host answers. It may not have begun yet.
+    const isDone = () => !isNeeded() || (clock.now() >= voteUntilMs && !lastCommit.mayBeAwaited);
+    await stayOn(clock, lock, { isDone, patienceMs: Math.max(voteUntilMs - clock.now(), lastCommit.waitMs) });
+  }
+  // Without a transfer, a failover in progress would stall until the other nodes elect a leader.
+  await passLeadership(clock, driver, {
+    selfId,
+    primary: currentHolder(driver.state),
+    patienceMs: leaseTimings(components.leaseMs()).electionTimeoutMs,
+  });
+}
+
+async function giveBack(options: ServerExitOptions, token: Token): Promise<void> {
+  const { components } = options;
+  const { log } = components;
+  const proof = await nobodyWrites(options, components.lease.remainingMs());
+  // Forget the token before sending the release, so that a confirmation in flight cannot extend the lease.
+  components.lease.forget();
+  if (proof?.shutdownLsn && (await components.inPlace.keepToken(token, proof.shutdownLsn))) return;
+  components.inPlace.cancel();
+  if (!tokensEqual(components.exitNotice.token, token)) components.exitNotice.ended(token, null);
+  if (proof === null) {
+    log.warning("could not confirm that all backends of the crashed server have exited; the lease must expire first");
+    return;
+  }
+  components.lease.endedForGood();
+  await withTimeout(components.clock, readPatienceMs, components.lastCommit.lookAgain());
+  await components.reconciler.record.renounce(token);
+  await components.exitNotice.answered();
+  const outcome = await components.submit({ type: "release", token, ...proof });
+  if (!outcome.ok)
+    log.warning(`could not release the lease: ${outcome.message}; the other nodes will wait for it to expire`);
+}
+
+/** Returns proof that no backend of the exited server can acknowledge a commit, or null if there is none. */
+async function nobodyWrites(
+  { components, wasStopping, backendsGone }: ServerExitOptions,
+  leaseRemainingMs: number,
+): Promise<{ readonly shutdownLsn: string | null; readonly text: string } | null> {
+  const { clock, postmaster, selfName: nodeName } = components;
+  if (wasStopping()) {
+    const shutdownLsn = await postmaster.waitForShutdownCheckpoint(200).catch(() => null);
+    if (shutdownLsn !== null) {
+      return { shutdownLsn, text: `${nodeName} was shut down cleanly at ${shutdownLsn}.` };
+    }
+  }
+  // After a backend crash the postmaster also kills the supervisor, so no report arrives.
+  const haveEnded = () => backendsGone() ?? (postmaster.hasEndedWhole() || null);
+  if (!(await provenEnd(clock, haveEnded, leaseRemainingMs))) return null;
+  return {
+    shutdownLsn: null,
+    text: `The server of ${nodeName} died, and all of its backends have stopped.`,
+  };
+}
+
+/**
+ * Returns true if the exit is confirmed. A backend that is writing to a slow disk exits late. Giving up before the
+ * lease expires would save no time, because without a release the other nodes wait for the expiry anyway.
+ */
+export async function provenEnd(clock: Clock, told: () => boolean | null, leaseRemainingMs: number): Promise<boolean> {
+  await waitUntil(clock, () => told() !== null, Math.max(shortestProofWaitMs, leaseRemainingMs), proofPollMs);
+  return told() === true;
+}
+
+/**
+ * Resolves when `isDone` holds, when this node's next agent is waiting for the lock, or after `patienceMs`. The next
+ * agent can do everything that this one can.
+ */
+export async function stayOn(
+  clock: Clock,
+  lock: { readonly wanted: boolean } | null,
+  { isDone, patienceMs }: { isDone: () => boolean; patienceMs: number },
+): Promise<void> {
+  await waitUntil(clock, () => lock?.wanted !== false || isDone(), patienceMs);
+}
+
+/** True once another node is the primary and this node is not the Raft leader. */
+function isReplaced({ driver, selfId }: Components): boolean {
+  const { phase, lastGranted } = driver.state;
+  const isOther = lastGranted !== null && lastGranted.holder !== selfId && phase.kind === "steady";
+  return driver.status().role !== "leader" && isOther;
+}

@@ -1,0 +1,246 @@
+/**
+ * The holder's side of the primary lease (docs/internals/protocol.md section 4). Gets a timestamp from the supervisor,
+ * sends it to the Raft leader in a renewal, and returns the confirmed timestamp to the supervisor. Only the supervisor
+ * moves the deadline in shared memory (`LeaseWord`).
+ *
+ *   stamp (C, BOOTTIME) -> renew -> leader: quorum round -> renewed -> supervisor: deadline = stamp + D
+ *
+ * A late or duplicate reply is harmless, because the deadline counts from the timestamp and never from the reply.
+ */
+
+import { describeError } from "../../control/errors.js";
+import { LeaseHolder, leaseTimings, longestLeaseMs, whyNotRenewed } from "../../control/failover/lease.js";
+import type { ControlState } from "../../control/state/control-state.js";
+import type { CommandBody } from "../../control/state/entries.js";
+import type { Token } from "../../control/values/token.js";
+import { formatToken, tokensEqual } from "../../control/values/token.js";
+import type { AppMessageOf } from "../../transport/types.js";
+import type { NodeContext } from "../context.js";
+import type { LeaseWord, Link } from "../link.js";
+import { type ClockReadings, fastestElapsedMs, readClocks, withTimeout } from "../runtime/clock.js";
+import { Problems } from "../runtime/logger.js";
+
+export interface LeaseKeeperOptions extends NodeContext {
+  readonly link: Pick<Link, "stamp" | "token" | "renew" | "open" | "expire">;
+  readonly router: { sendToLeader(message: AppMessageOf<"renew">): boolean };
+  readonly reconciler: { unfit(): string | null };
+}
+
+/** How often `awaitLive` checks its deadline. A change of the lease wakes it immediately. */
+const watchMs = 50;
+
+export class LeaseKeeper {
+  readonly #options: LeaseKeeperOptions;
+  readonly #holder = new LeaseHolder();
+  #token: Token | null = null;
+  /** Counts the calls of `forget`, each of which cancels a `hold` that is under way. */
+  #forgotten = 0;
+  #renewing = false;
+  #sentAtMs = Number.NEGATIVE_INFINITY;
+  #confirmedAtMs: number | null = null;
+  /** When the lease may last have been extended, and by how much. Null once the server's exit has ended it. */
+  #extended: { readonly atMs: number; readonly byMs: number } | null;
+  /** The last reported shared-memory lease. `#askedAt` predates the request, so its age is never underestimated. */
+  #word: LeaseWord | null = null;
+  #askedAt: ClockReadings;
+  readonly #problems: Problems;
+  /** Callbacks waiting for a change of the lease or the token. */
+  #watchers: Array<() => void> = [];
+
+  constructor(options: LeaseKeeperOptions) {
+    this.#options = options;
+    this.#problems = new Problems(options.log, options.clock.now);
+    this.#askedAt = readClocks(this.#options.clock);
+    // The previous agent may have renewed just before this one started.
+    this.#extended = { atMs: options.clock.now(), byMs: 0 };
+  }
+
+  get token(): Token | null {
+    return this.#token;
+  }
+
+  /**
+   * The time left on the lease: the last reported value, minus the time since that request on the fastest clock. After
+   * an agent freeze or a machine suspend, the node must not claim to be primary because of a stale reply.
+   */
+  remainingMs(): number {
+    if (this.#word === null || this.#token === null) return 0;
+    return Math.max(0, this.#word.remainingMs - fastestElapsedMs(this.#askedAt, readClocks(this.#options.clock)));
+  }
+
+  /** The latest time at which the shared-memory lease can end, unless it is renewed again. It outlives `forget`. */
+  get endsByMs(): number {
+    if (this.#extended === null) return Number.NEGATIVE_INFINITY;
+    return this.#extended.atMs + Math.max(this.#extended.byMs, longestLeaseMs(this.#options.state())) + 1;
+  }
+
+  /** Call after `forget`, with proof that no backend can run again. */
+  endedForGood(): void {
+    this.#extended = null;
+  }
+
+  get live(): boolean {
+    return this.remainingMs() > 0;
+  }
+
+  get open(): boolean {
+    if (this.#token === null || this.#word === null) return false;
+    return this.#word.open && tokensEqual(this.#word.token, this.#token);
+  }
+
+  /** Installs `token` in shared memory, where it may already be after an agent restart, and starts renewing. */
+  async hold(token: Token): Promise<void> {
+    if (tokensEqual(this.#token, token)) return;
+    this.forget();
+    const forgotten = this.#forgotten;
+    const askedAt = readClocks(this.#options.clock);
+    const { link } = this.#options;
+    // Send both requests together, because each round trip lengthens the outage.
+    const [word, stampNs] = await Promise.all([link.token(token), link.stamp()]);
+    if (forgotten !== this.#forgotten) return;
+    if (!tokensEqual(word.token, token)) {
+      this.#options.log.error(
+        `not holding the lease: this server's shared-memory lease has a newer token than ${token.term}.${token.index}`,
+      );
+      return;
+    }
+    this.#token = token;
+    this.#holder.hold(token);
+    this.#note(word, askedAt);
+    if (this.#options.reconciler.unfit() === null) this.#send(token, stampNs);
+    else this.renew();
+  }
+
+  #send(token: Token, stampNs: string): void {
+    this.#sentAtMs = this.#options.clock.now();
+    if (this.#holder.accepts(token) && !this.#options.router.sendToLeader({ kind: "renew", token, stampNs })) {
+      this.#problems.tell("could not renew the lease: no Raft leader is known");
+    }
+  }
+
+  /**
+   * Stops renewing and ignores late replies. The shared-memory lease stays valid until its deadline unless it is
+   * expired explicitly.
+   */
+  forget(): void {
+    this.#forgotten += 1;
+    this.#token = null;
+    this.#word = null;
+    this.#confirmedAtMs = null;
+    this.#holder.forget();
+    this.#wakeWatchers();
+  }
+
+  /** Stops renewing as soon as this node is no longer the lease's committed holder. */
+  stateChanged(): void {
+    const { selfId, state, log } = this.#options;
+    const token = this.#token;
+    if (token === null || whyNotRenewed(state(), { from: selfId, token }) === null) return;
+    log.info(`this node no longer holds the lease of token ${formatToken(token)}`);
+    this.forget();
+  }
+
+  /** The time since the last confirmed renewal on this agent's clock, or infinity if there was none. */
+  get confirmedAgoMs(): number {
+    return this.#confirmedAtMs === null ? Number.POSITIVE_INFINITY : this.#options.clock.now() - this.#confirmedAtMs;
+  }
+
+  /** Call every `renewEveryMs`. Returns true if it started a renewal by requesting a timestamp. */
+  renew(): boolean {
+    const token = this.#token;
+    if (token === null || this.#renewing) return false;
+    const unfit = this.#options.reconciler.unfit();
+    if (unfit !== null) {
+      this.#problems.tell(`not renewing the lease: ${unfit}`);
+      return false;
+    }
+    this.#renewing = true;
+    this.#options.link
+      .stamp()
+      .then((stampNs) => this.#send(token, stampNs))
+      .catch((error: unknown) => this.#problems.tell(`could not renew the lease: ${describeError(error)}`))
+      .finally(() => {
+        this.#renewing = false;
+      });
+    return true;
+  }
+
+  /**
+   * Call on every tick. With less than half of the lease left, renews once per heartbeat interval. A change of Raft leader
+   * loses three round trips' worth of renewals, which on a slow network leaves no time to wait for the next regular one.
+   */
+  renewIfLow(): void {
+    const leaseMs = this.#options.leaseMs();
+    const remainingMs = this.remainingMs();
+    if (remainingMs === 0 || remainingMs >= leaseMs / 2) return;
+    if (this.#options.clock.now() - this.#sentAtMs >= leaseTimings(leaseMs).heartbeatIntervalMs) this.renew();
+  }
+
+  /** The leader confirmed a round that was started after the renewal was received. */
+  confirmed(token: Token, stampNs: string): void {
+    if (!this.#holder.accepts(token)) return;
+    this.#confirmedAtMs = this.#options.clock.now();
+    const askedAt = readClocks(this.#options.clock);
+    const leaseMs = this.#options.leaseMs();
+    this.#holder.extends(stampNs, leaseMs);
+    this.#extended = { atMs: this.#confirmedAtMs, byMs: longestLeaseMs(this.#options.state()) };
+    this.#options.link
+      .renew(token, stampNs, leaseMs)
+      .then((word) => {
+        if (BigInt(word.deadlineNs) <= BigInt(stampNs) + BigInt(leaseMs) * 1_000_000n)
+          this.#holder.lastsOnlyFrom(stampNs);
+        if (this.#holder.accepts(token)) this.#note(word, askedAt);
+        if (word.remainingMs >= leaseMs / 2) this.#problems.forget();
+      })
+      .catch((error: unknown) =>
+        this.#problems.tell(`the confirmed lease did not reach the server: ${describeError(error)}`),
+      );
+  }
+
+  /** Returns the command that finalizes a shortened lease duration, or null if none is due. */
+  settlement(state: ControlState): CommandBody | null {
+    return this.#holder.settlement(state);
+  }
+
+  refused(token: Token, why: string): void {
+    if (this.#holder.accepts(token)) this.#problems.tell(`the Raft leader refused to renew the lease: ${why}`);
+  }
+
+  /** Enables writes for ordinary sessions. @throws if the supervisor refuses or has exited */
+  async openWord(token: Token): Promise<boolean> {
+    const askedAt = readClocks(this.#options.clock);
+    const word = await this.#options.link.open(token);
+    if (this.#holder.accepts(token)) this.#note(word, askedAt);
+    return word.open && tokensEqual(word.token, token);
+  }
+
+  /** Expires the shared-memory lease but keeps the token, so that a later renewal restores the lease. */
+  async expire(): Promise<void> {
+    const askedAt = readClocks(this.#options.clock);
+    const token = this.#token;
+    const word = await this.#options.link.expire();
+    if (token !== null && this.#holder.accepts(token)) this.#note(word, askedAt);
+  }
+
+  /** Waits until the lease is live. Returns false if `deadlineMs` passes or the token is forgotten first. */
+  async awaitLive(token: Token, deadlineMs: number): Promise<boolean> {
+    const until = this.#options.clock.now() + deadlineMs;
+    while (this.#holder.accepts(token) && this.#options.clock.now() < until) {
+      if (this.live) return true;
+      await withTimeout(this.#options.clock, watchMs, new Promise<void>((resolve) => this.#watchers.push(resolve)));
+    }
+    return this.#holder.accepts(token) && this.live;
+  }
+
+  #note(word: LeaseWord, askedAt: ClockReadings): void {
+    this.#word = word;
+    this.#askedAt = askedAt;
+    this.#wakeWatchers();
+  }
+
+  #wakeWatchers(): void {
+    const watchers = this.#watchers;
+    this.#watchers = [];
+    for (const wake of watchers) wake();
+  }
+}

@@ -1,0 +1,80 @@
+/** A node's own settings, as opposed to the cluster configuration. */
+
+import type { Millis } from "../../raft/types.js";
+import type { Member, Tags } from "../state/member.js";
+
+/** Settings of one node, as the supervisor hands them over (names follow the GUCs). */
+export interface AgentConfig {
+  /** Defaults to a data node. A witness has no server, so its `server` fields are empty. */
+  readonly kind?: Member["kind"];
+  /** Set for a vote-only agent, which runs while the server is being rewound or copied, fails to start, or is held. */
+  readonly standsInFor?: "rejoin" | "start" | "hold";
+  readonly nodeId: string;
+  readonly peers: ReadonlyArray<{ readonly name: string; readonly host: string; readonly port: number }>;
+  readonly raftPort: number;
+  readonly listenAddresses: string;
+  readonly httpPort: number;
+  readonly bootstrap: boolean;
+  readonly synchronous: "async" | "quorum";
+  readonly failoverTimeoutMs: Millis;
+  readonly advertiseDsn: string;
+  /** The role that other nodes use on this server. If absent or empty, they use the user of `advertiseDsn`. */
+  readonly replicationUser?: string;
+  /** `pg_replica.connection_wait`; absent if the server does not have that setting. */
+  readonly connectionWaitMs?: Millis;
+  /** True if the library understands the `successors` message, as it does from 0.4.0 on. */
+  readonly takesSuccessors?: boolean;
+  /** `pg_replica.pre_promote_timeout`; undefined if the server still runs the 0.1.0 library. */
+  readonly prePromoteTimeoutMs?: Millis;
+  /** `pg_replica.pre_switchover` and `pg_replica.drain_timeout`; likewise. */
+  readonly preSwitchover?: string;
+  readonly drainTimeoutMs?: Millis;
+  /** `pg_replica.unresponsive_timeout`; undefined if the server still runs the 0.1.0 library. */
+  readonly unresponsiveTimeoutMs?: Millis;
+  /** `pg_replica.crash_recovery_timeout`; undefined if the server still runs a library before 0.4.0. */
+  readonly crashRecoveryTimeoutMs?: Millis;
+  readonly stateDir: string;
+  readonly tags: Tags;
+  readonly secretFile: string;
+  readonly tlsCertFile: string;
+  readonly tlsKeyFile: string;
+  readonly tlsCaFile: string;
+  /** If empty, HTTP is read-only for clients without certificates. */
+  readonly httpTokenFile: string;
+  /** `pg_replica.http_config_token_file`; undefined on a witness and with the 0.1.0 library. */
+  readonly httpConfigTokenFile?: string;
+  /** If empty, HTTP does not use TLS. */
+  readonly httpTlsCertFile: string;
+  readonly httpTlsKeyFile: string;
+  /** The CA for HTTP client certificates. If empty, none are accepted. */
+  readonly httpTlsCaFile: string;
+  /** If true, reads also need the token or a certificate, and health checks reveal only their status. */
+  readonly httpProtectReads: boolean;
+  readonly logLevel: "debug" | "info" | "warning" | "error";
+  /** In bytes, or -1 for no limit. Use `lagLimits`, which tells whether it applies. */
+  readonly maximumLagOnFailover: number;
+  /** True if nobody has set `maximumLagOnFailover`; undefined if the server still runs a library before 0.5.0. */
+  readonly hasDefaultLagSize?: boolean;
+  /** `pg_replica.maximum_lag_time_on_failover`; absent unless it is set. */
+  readonly maximumLagTimeMs?: Millis;
+  /** Bytes to keep free on the WAL volume; 0 disables the check. */
+  readonly walSpaceReserve: number;
+  readonly onRoleChange: string;
+  readonly prePromote: string;
+  /** Facts about the server the supervisor runs in. */
+  readonly server: {
+    readonly pgdata: string;
+    readonly bindir: string;
+    readonly port: number;
+    readonly socketDirectory: string;
+    readonly versionNum: number;
+    readonly systemIdentifier: string;
+    readonly postmasterPid: number;
+    readonly dataChecksums: boolean;
+    readonly configFile: string;
+    /** The socket names of the background workers; absent if the server has none. */
+    readonly workers?: { readonly control: string; readonly sql: string };
+  };
+  /** Lets the marker session bypass the fence. It must never be logged. */
+  readonly markerKey: string;
+}

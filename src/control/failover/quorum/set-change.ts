@@ -1,0 +1,309 @@
+/** Chooses the members of the durability set and proposes the change. */
+
+import type { Millis, NodeId } from "../../../raft/types.js";
+import { acksFor, canSync, describeSet, hasSet, neededPositions, sameSet, wantedList } from "../../durability/rules.js";
+import type { Heard } from "../../peers/heard.js";
+import type { ControlState } from "../../state/control-state.js";
+import type { SyncSet } from "../../state/durability.js";
+import type { CommandBody } from "../../state/entries.js";
+import type { Member } from "../../state/member.js";
+import type { QuorumPolicy } from "../../state/policy.js";
+import {
+  currentHolder,
+  isElectable,
+  isReleased,
+  majorityOf,
+  memberById,
+  nodeName,
+  promotionOf,
+} from "../../state/queries.js";
+import { lsnDifference } from "../../values/lsn.js";
+import type { Token } from "../../values/token.js";
+import { formatToken, tokensEqual } from "../../values/token.js";
+import type { LeaderAction, LeaderInput } from "../decisions.js";
+import { leaseTimings, longestLeaseMs } from "../lease.js";
+import { heardWithin, isActive, onlyVotes } from "../positions.js";
+import { keepsPolicy, quorumPolicy, setDespiteTags, strongestSet } from "./sync-set.js";
+
+/** A standby within one WAL segment of the primary's write position has caught up. */
+const walSlackBytes = 16 * 1024 * 1024;
+
+/** Proposes step 1 of a change if the set differs from the desired one. The primary does the remaining steps. */
+export function setChange(input: LeaderInput): LeaderAction | null {
+  const { state } = input;
+  const { durability, current } = state;
+  const holder = currentHolder(state);
+  if (durability.mode !== "quorum" || current === null || holder === null) return null;
+  // A departing primary cannot prove a set, and the voters of a joint configuration are not final.
+  if (state.handover !== null || isReleased(state) || input.raft.votersOutgoing.length > 0) return null;
+  // A failed primary cannot prove one either, and a smaller k would only block the election of complete standbys.
+  if (!renews(input)) return null;
+  if (input.gossip.get(holder)?.gossip.unresponsive === true) return null;
+  const policy = quorumPolicy(state);
+  const wanted = policy === undefined ? wantedSet(input, holder) : wantedUnder(policy, input, holder, current);
+  if (wanted === null) return null;
+  const aim = durability.target ?? (durability.inForce === null ? null : durability);
+  if (aim !== null && sameSet(aim, wanted)) return null;
+  return { type: "propose", command: changeTo(state, current, wanted) };
+}
+
+function changeTo(state: ControlState, token: Token, set: SyncSet): CommandBody {
+  const { members, acks } = set;
+  const despiteTags = members.some((id) => id !== currentHolder(state) && !canSync(memberById(state, id)));
+  const why = despiteTags ? " The quorum rules override the tags, because no other standby can satisfy them." : "";
+  const text = `Commits will wait for ${describeSet(state, set)}.${why}`;
+  const { version } = state.durability;
+  return { type: "beginSetChange", token, version, members, acks, ...(despiteTags && { despiteTags }), text };
+}
+
+function renews({ now, lastAcceptedMs, state }: LeaderInput): boolean {
+  return lastAcceptedMs !== null && now - lastAcceptedMs < leaseTimings(longestLeaseMs(state)).suspectAfterMs;
+}
+
+/**
+ * Returns the desired set. A failed standby stays while others can acknowledge, since it costs nothing. Failed standbys
+ * leave only when too few live ones remain, because writes would otherwise block forever. A standby joins when it
+ * streams and has caught up.
+ */
+function wantedSet(input: LeaderInput, holder: NodeId): SyncSet {
+  const { state, raft } = input;
+  const present = (state.durability.target ?? state.durability).members;
+  const able = state.members
+    .filter((member) => member.id !== holder && canSync(member) && raft.voters.includes(member.id))
+    .map(({ id }) => id);
+  const standbys = able.filter((id) => present.includes(id) || hasCaughtUp(input, id));
+  const staying = standbys.filter((id) => !state.leaving.includes(id));
+  const without = setOf(input, holder, staying);
+  // A node that is being removed leaves only when the others can acknowledge without it.
+  if (livingOf(input, staying, true).length >= without.acks) {
+    return withoutCopied(input, holder, staying, without);
+  }
+  const withAll = setOf(input, holder, standbys);
+  const living = livingOf(input, standbys, withAll.acks === able.length);
+  if (living.length >= withAll.acks) return withoutCopied(input, holder, standbys, withAll);
+  const smaller = setOf(input, holder, living);
+  return hasWorkingMajority(input) && isProvable(input, holder, smaller) ? smaller : withAll;
+}
+
+/**
+ * Whether enough standbys of the set stream now. A lower k that the primary cannot prove would only add to the positions that
+ * an election needs. Standbys that fail together become late one by one, so it is not enough that some are not late yet.
+ */
+function isProvable({ unsyncedSinceMs }: LeaderInput, holder: NodeId, { members, acks }: SyncSet): boolean {
+  return members.filter((id) => id !== holder && !unsyncedSinceMs.has(id)).length >= acks;
+}
+
+/**
+ * Under a policy k does not grow with the set, so an absent standby leaves at once: the next election would need its position.
+ * Standbys may enter as learners and before the primary opens, because a strict primary cannot open without them.
+ * Returns null to keep the present set.
+ */
+function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId, token: Token): SyncSet | null {
+  const { state, raft, gossip, now } = input;
+  const primary = memberById(state, holder);
+  if (primary === undefined) return null;
+  const present = state.durability.target ?? state.durability;
+  const able = withoutLeaving(policy, input, primary);
+  const mayEnter = (id: NodeId) =>
+    state.phase.kind === "steady" ? hasCaughtUp(input, id) : isStreaming(state, gossip.get(id), now);
+  const standbys = able.map(({ id }) => id).filter((id) => present.members.includes(id) || mayEnter(id));
+  const streaming = standbys.filter((id) => !isLate(input, id));
+  // If no standby streams although several are alive, the fault is likely the primary's, which must not continue alone.
+  const living = streaming.length > 0 ? streaming : livingOf(input, standbys, able.length === 1);
+  const available = able.filter(({ id }) => living.includes(id));
+  const set = strongestSet(policy, primary, available, raft.voters);
+  const isInVain = set !== null && set.acks < state.durability.acks && !isProvable(input, holder, set);
+  if (set !== null && !isInVain && (set.acks > 0 || hasWorkingMajority(input))) return set;
+  if (keepsPolicy(state, primary, present)) return null;
+  const awaited = strongestSet(policy, primary, able, raft.voters) ?? setDespiteTags(state, policy, primary);
+  if (awaited !== null && input.isUnderstood?.(changeTo(state, token, awaited)) !== false) return awaited;
+  // After force-quorum there may be no member in another site. A local standby is then better than none.
+  return strongestSet({ ...policy, second_site: "preferred", strict: true }, primary, available, raft.voters);
+}
+
+/** The standbys that may be in the set. One that is being removed stays until the others can confirm without it. */
+function withoutLeaving(policy: QuorumPolicy, input: LeaderInput, primary: Member): readonly Member[] {
+  const { state, raft } = input;
+  const { members } = state.durability.target ?? state.durability;
+  const all = state.members.filter((one) => one !== primary && canSync(one));
+  const staying = all.filter(({ id }) => !state.leaving.includes(id));
+  const ready = staying.filter(({ id }) => (members.includes(id) ? !isLate(input, id) : hasCaughtUp(input, id)));
+  const acksOf = (standbys: readonly Member[]) => strongestSet(policy, primary, standbys, raft.voters)?.acks ?? 0;
+  if (acksOf(ready) >= acksOf(staying)) return staying;
+  return all.filter((one) => staying.includes(one) || members.includes(one.id));
+}
+
+/** Measured in leases. A rewind finishes within this time, whereas a copy may take hours. */
+const longCopy = 20;
+
+/**
+ * Drops nodes that are being copied, which have no position to report. In the set they would block the election of a
+ * complete standby, and dropping them does not reduce the number of acknowledgements.
+ */
+function withoutCopied(input: LeaderInput, holder: NodeId, standbys: readonly NodeId[], set: SyncSet): SyncSet {
+  const isCopied = (id: NodeId) => isLate(input, id, longCopy) && onlyVotes(input, id);
+  const smaller = setOf(
+    input,
+    holder,
+    standbys.filter((id) => !isCopied(id)),
+  );
+  return smaller.acks === set.acks && hasWorkingMajority(input) ? smaller : set;
+}
+
+/**
+ * Whether a majority remains if rejoining nodes count as failed. Their votes keep the primary's lease, but must not let
+ * it reduce the number of copies of a commit. Without that majority, commits wait until one of them streams or an
+ * operator ends quorum mode.
+ */
+function hasWorkingMajority(input: LeaderInput): boolean {
+  const { voters } = input.raft;
+  return voters.filter((id) => isActive(input, id) && !onlyVotes(input, id)).length >= majorityOf(voters.length);
+}
+
+/**
+ * Returns the standbys that count as alive. If every standby must acknowledge, one that does not stream counts as
+ * failed. The same applies while no guarantee is in force, so that a node promoted with data loss does not wait for a
+ * hung server, and after a while if the cluster has a majority without such nodes. Otherwise the whole node must be silent.
+ */
+function livingOf(input: LeaderInput, standbys: readonly NodeId[], needsAll: boolean): readonly NodeId[] {
+  const isStrict = needsAll || input.state.durability.inForce === null;
+  // A primary that has not opened would be replaced before the longer time is over.
+  const leases = input.state.phase.kind === "steady" ? longStall : 2;
+  const isDispensable = (id: NodeId) => isLate(input, id, leases) && hasStreamingMajority(input, standbys);
+  return standbys.filter((id) => !(isLate(input, id) && (isStrict || isSilent(input, id) || isDispensable(id))));
+}
+
+/** Measured in leases. A live standby that has not reconnected by then is unlikely to. */
+export const longStall = 5;
+
+/** Whether some of these standbys stream, and the others could be down without the loss of the majority. */
+function hasStreamingMajority(input: LeaderInput, standbys: readonly NodeId[]): boolean {
+  const { voters } = input.raft;
+  const isOut = (id: NodeId) => standbys.includes(id) && isLate(input, id);
+  const working = voters.filter((id) => isActive(input, id) && !onlyVotes(input, id) && !isOut(id));
+  return standbys.some((id) => !isLate(input, id)) && working.length >= majorityOf(voters.length);
+}
+
+function setOf(input: LeaderInput, holder: NodeId, standbys: readonly NodeId[]): SyncSet {
+  const members = [holder, ...standbys].sort((a, b) => a - b);
+  return { members, acks: acksFor(input.raft.voters, members) };
+}
+
+/** Returns why commits block on an otherwise healthy primary, or null if they do not or only briefly. */
+export function whyCommitsWait(input: LeaderInput): string | null {
+  const { durability } = input.state;
+  const holder = currentHolder(input.state);
+  if (holder === null || !hasSet(durability)) return null;
+  const { members, acks } = wantedList(durability, holder);
+  const late = members.filter((id) => isLate(input, id));
+  if (members.length - late.length >= acks) return null;
+  const names = late.map((id) => nodeName(input.state, id)).join(", ");
+  return `commits wait for ${describeSet(input.state, durability.target ?? durability)}; no WAL is reaching ${names}`;
+}
+
+/**
+ * Whether commits block because too few standbys can stream from the primary, for example through a firewall, while the
+ * standbys have every acknowledged commit. A switchover is impossible, so a successor must do without the primary's
+ * final WAL. Only the standbys' gossip is used, so that any node can decide.
+ */
+export function isStranded({ state, gossip, now }: Pick<LeaderInput, "state" | "gossip" | "now">): boolean {
+  const { durability, phase } = state;
+  const holder = currentHolder(state);
+  if (phase.kind !== "steady" || holder === null || !hasSet(durability)) return false;
+  const { members, acks } = wantedList(durability, holder);
+  const streaming = members.filter((id) => isStreaming(state, gossip.get(id), now));
+  if (streaming.length >= acks) return false;
+  const ready = durability.members.filter((id) => {
+    const heard = gossip.get(id);
+    const isHeard = heard !== undefined && now - heard.receivedAtMs <= longestLeaseMs(state);
+    return id !== holder && isHeard && heard.gossip.role === "standby" && isElectable(memberById(state, id));
+  });
+  return ready.length >= neededPositions(durability);
+}
+
+/** Whether the node has not streamed from an available primary for more than `leases` leases. */
+function isLate(input: LeaderInput, id: NodeId, leases = 1): boolean {
+  const sinceMs = input.unsyncedSinceMs.get(id);
+  return sinceMs !== undefined && input.now - sinceMs > leases * longestLeaseMs(input.state);
+}
+
+function isSilent(input: LeaderInput, id: NodeId): boolean {
+  // A vote-only node will stream again, but commits should not wait that long.
+  if (onlyVotes(input, id)) return true;
+  const heard = input.gossip.get(id);
+  return !isActive(input, id) && (heard === undefined || input.now - heard.receivedAtMs > longestLeaseMs(input.state));
+}
+
+/** Whether the node streams from the writable primary and is within a segment of its last reported position. */
+export function hasCaughtUp(input: Pick<LeaderInput, "state" | "gossip" | "now">, id: NodeId): boolean {
+  const { state, gossip, now } = input;
+  const holder = currentHolder(state);
+  if (state.phase.kind !== "steady" || holder === null || memberById(state, id) === undefined) return false;
+  const own = gossip.get(id);
+  const primary = gossip.get(holder);
+  if (own === undefined || primary === undefined || now - primary.receivedAtMs > longestLeaseMs(state)) return false;
+  if (!isStreaming(state, own, now)) return false;
+  const received = own.gossip.receiveLsn ?? own.gossip.replayLsn;
+  const written = primary.gossip.writeLsn;
+  return received !== null && written !== null && lsnDifference(written, received) <= walSlackBytes;
+}
+
+/** When each data node stopped streaming from the current primary, by the leader's clock. */
+export interface Unsynced {
+  /** Identifies the primary. The timers restart when it changes. */
+  readonly key: string;
+  readonly sinceMs: ReadonlyMap<NodeId, Millis>;
+}
+
+export const noneUnsynced: Unsynced = { key: "", sinceMs: new Map() };
+
+/** Call this before each leader decision. No node is late until there is a primary to stream from. */
+export function trackUnsynced(
+  before: Unsynced,
+  { state, gossip, now }: Pick<LeaderInput, "state" | "gossip" | "now">,
+): Unsynced {
+  const promotion = promotionOf(state, state.current);
+  const holder = currentHolder(state);
+  if (promotion === undefined || holder === null || promotion.forkLsn === null) return noneUnsynced;
+  // No standby can stream while the primary restarts in place, so that time must not count against them.
+  const hasRestarted = tokensEqual(state.restartPermit?.token ?? null, state.current);
+  if (hasRestarted && !gossip.get(holder)?.gossip.lease) return noneUnsynced;
+  const key = formatToken(promotion.token);
+  const earlier: ReadonlyMap<NodeId, Millis> = before.key === key ? before.sinceMs : new Map();
+  const sinceMs = new Map<NodeId, Millis>();
+  const leaseMs = longestLeaseMs(state);
+  const isReplaceable = hasLiveStandbys({ state, gossip, now });
+  for (const { id, kind } of state.members) {
+    if (kind !== "data" || id === holder || isStreaming(state, gossip.get(id), now)) continue;
+    // A node that has fallen silent counted as streaming for a lease, and commits have been waiting since.
+    const isLost = isReplaceable && gossip.has(id) && !heardWithin({ gossip, now }, id, leaseMs);
+    sinceMs.set(id, Math.min(earlier.get(id) ?? now, isLost ? now - leaseMs - 1 : now));
+  }
+  return { key, sinceMs };
+}
+
+/** True if some standbys could confirm commits, and none of them is about to turn out silent too. */
+function hasLiveStandbys(input: Pick<LeaderInput, "state" | "gossip" | "now">): boolean {
+  const { state, gossip, now } = input;
+  const streaming = state.members.filter((one) => canSync(one) && isStreaming(state, gossip.get(one.id), now));
+  const areHeard = streaming.every(({ id }) => heardWithin(input, id, state.leaseMs / 2));
+  return state.phase.kind === "steady" && streaming.length > 0 && areHeard;
+}
+
+/** Whether the node was seen within a lease, has replayed the current marker and is receiving WAL. */
+function isStreaming(state: ControlState, heard: Heard | undefined, now: Millis): boolean {
+  if (heard === undefined || now - heard.receivedAtMs > longestLeaseMs(state)) return false;
+  const isConnected = heard.gossip.state === "streaming" && tokensEqual(heard.gossip.token, state.current);
+  return isConnected && !getsNothing(state, heard, now);
+}
+
+/** A reconnected WAL receiver first fetches its last segment again, which takes time on a slow network. */
+const resentMs = 30_000;
+
+/**
+ * Whether the WAL receiver is connected but has long received no new WAL. For example, a network that drops only large
+ * packets still passes connections and agent traffic.
+ */
+export function getsNothing(state: ControlState, { getsNothingSinceMs }: Heard, now: Millis): boolean {
+  return getsNothingSinceMs !== undefined && now - getsNothingSinceMs > Math.max(resentMs, 2 * longestLeaseMs(state));
+}

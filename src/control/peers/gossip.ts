@@ -1,0 +1,182 @@
+/** What each node tells the others about itself, outside the Raft log. */
+
+import type { LogIndex, Millis, NodeId } from "../../raft/types.js";
+import type { Durability } from "../state/durability.js";
+import type { ScheduledRestart } from "../state/planned.js";
+import type { Readiness } from "../values/findings.js";
+import type { Lsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
+
+/** What a primary is doing to prepare a switchover. */
+export interface SwitchoverProgress {
+  readonly text: string;
+  /** True once poolers should pause. */
+  readonly draining: boolean;
+}
+
+/**
+ * Maps each collation library in use ("libc", "ICU") to its version on this node. Empty if unknown or only C is used.
+ */
+export type CollationVersions = Readonly<Record<string, string>>;
+
+/** A replication slot that pg_replica does not manage, and that stays on its server when the primary changes. */
+export interface ForeignSlot {
+  readonly name: string;
+  readonly kind: "physical" | "logical";
+  /** True if the slot is inactive and retains WAL. */
+  readonly isIdle: boolean;
+}
+
+/** A position that a standby has reported. */
+export interface Reached {
+  /** The token of the last marker that the standby had replayed. */
+  readonly token: Token;
+  readonly timeline: number;
+  readonly lsn: Lsn;
+}
+
+/** Why the holder of `token` cannot open yet, when promoting another node would not help. */
+export interface PromotionWait {
+  readonly token: Token;
+  /** The cause and, if an operator has to act, the remedy. */
+  readonly reason: string;
+}
+
+/** WAL that the agent of the last primary hands to standbys. */
+export interface WalOffer {
+  readonly token: Token;
+  readonly timeline: number;
+  /** The end of the last complete record. */
+  readonly endLsn: Lsn;
+  /** True if it was read when no backend could run again. */
+  readonly isFinal?: true;
+}
+
+/** A data node's progress with the cluster configuration. */
+export interface ConfigStatus {
+  /** The last version that its agent has applied. */
+  readonly version: number;
+  /** Present if the server did not start with the configuration and fell back to earlier settings. */
+  readonly failed?: boolean;
+}
+
+/** The status that each node sends to its peers several times per lease. */
+export interface Gossip {
+  readonly id: NodeId;
+  readonly name: string;
+  /** The sender's wall-clock time, for display only. */
+  readonly atMs: Millis;
+  readonly agentVersion: string;
+  readonly role: "primary" | "standby" | "promoting" | "stopped";
+  readonly state: ServerState;
+  readonly timeline: number | null;
+  readonly receiveLsn: Lsn | null;
+  readonly replayLsn: Lsn | null;
+  /** Primary: current write position. */
+  readonly writeLsn: Lsn | null;
+  /** From a primary: where its last commit ends, which may be past `writeLsn`. Absent before 0.5.0. */
+  readonly commitLsn?: Lsn;
+  /** The start of the oldest WAL that this server retains. */
+  readonly oldestLsn?: Lsn | null;
+  /** Token of the last marker replayed or written. */
+  readonly token: Token | null;
+  readonly upstream: string | null;
+  /** From a standby leader: the last known position of the upstream. */
+  readonly upstreamLsn?: Lsn;
+  /** Present if the upstream has not confirmed that position at the last attempt. */
+  readonly upstreamLost?: true;
+  /** Present while this standby's restore_command is in effect. Absent before 0.4.0. */
+  readonly readsArchive?: true;
+  /** In a standby cluster: this node's WAL conflicts with the standby leader's. */
+  readonly diverged?: true;
+  readonly pendingRestart: boolean;
+  /** The names of the settings that need a restart. */
+  readonly pendingSettings?: readonly string[];
+  /** True if replay is paused until a restart, because the primary has a higher max_connections or similar limit. */
+  readonly mustRestart?: boolean;
+  /** True once the server, or a witness, has been told to stop. */
+  readonly stopping?: boolean;
+  /** From a primary that is restarting in place: how much longer the leader should wait for it. */
+  readonly restartWaitMs?: Millis;
+  readonly scheduledRestart?: ScheduledRestart;
+  readonly applied: LogIndex;
+  readonly lease: { readonly token: Token; readonly remainingMs: Millis } | null;
+  /**
+   * From this promotion's primary, it means that the server has exited, at `writeLsn` if known. From a standby, it
+   * means that all WAL from that server is replayed and no more will arrive.
+   */
+  readonly endOf?: Token | null;
+  /** How long an election waits for this node's server if only it may have some commits. Absent before 0.4.0. */
+  readonly crashWaitMs?: Millis;
+  /** From the last primary while it has no lease: no commit that it acknowledged under `token` ends after `lsn`. */
+  readonly lastCommit?: { readonly token: Token; readonly lsn: Lsn };
+  /** Sent with `lastCommit` if the peers are authenticated. Absent before 0.5.0. */
+  readonly walOffer?: WalOffer;
+  /** From the last primary: the standbys that alone may have a change that it has streamed. Absent if unknown. */
+  readonly reliedOn?: readonly NodeId[];
+  /** True if this primary has logical slots that its standbys should synchronize (PostgreSQL 17). */
+  readonly failoverSlots?: boolean;
+  readonly foreignSlots?: readonly ForeignSlot[];
+  /** This node's `pg_replica.synchronous`; absent if not reported. */
+  readonly synchronous?: Durability["mode"];
+  /** The Raft leader's description of what the cluster is waiting for, or an empty string. */
+  readonly waitingFor?: string;
+  /** Sent by a lease holder that is running `pre_promote` or needs a repair. Version 0.1.0 ignores it. */
+  readonly promotionWait?: PromotionWait;
+  readonly switchover?: SwitchoverProgress;
+  /** `Generation.token`, as applied on this node. */
+  readonly generation?: Token;
+  /** From a held agent: why the server is kept down. */
+  readonly held?: string;
+  /** From a held agent: the operation for which this node may have staged data. */
+  readonly stagedFor?: number;
+  /** What a task of an operation is doing on this node. */
+  readonly task?: string;
+  /** Absent if not reported. */
+  readonly collations?: CollationVersions;
+  /** Absent before the first check, and from 0.1.0 agents. */
+  readonly readiness?: Readiness;
+  /** `digest` changes with the node's parameters and rules. Absent without a server, and from 0.1.0 agents. */
+  readonly config?: ConfigStatus & { readonly digest: string };
+  /** Free space on the WAL volume beyond this node's reserve; absent or null if not reported. */
+  readonly walRoomBytes?: number | null;
+  /** Set by a primary whose server does not answer its probes. The other nodes then test their storage. */
+  readonly unresponsive?: boolean;
+  /** True if that test has just succeeded. Undefined without a running server, and from 0.1.0 agents. */
+  readonly storageVerified?: boolean;
+  /** The volumes that are absent or outdated on this node: tablespace OIDs, "data" and "pg_wal". */
+  readonly missingVolumes?: readonly string[];
+  /** Whether automatic failover is paused as of `applied`. Undefined from 0.1.0 agents. */
+  readonly paused?: boolean;
+  /** The members whose gossip has not arrived for a lease. Absent before 0.4.0. */
+  readonly unheard?: readonly NodeId[];
+  /**
+   * From a standby that has had no WAL from the primary of `token` for `pg_replica.unresponsive_timeout`: the members
+   * whose servers it has connected to since.
+   */
+  readonly stalled?: { readonly token: Token; readonly reaches: readonly NodeId[] };
+  /** The progress of a rewind or copy; absent if there is none or it is unknown. */
+  readonly rejoinPercent?: number;
+  /** The recipient's last position as known to the sender. It is sent to a member that has just connected. */
+  readonly youReached?: Reached;
+}
+
+export type ServerState =
+  | "starting"
+  | "running"
+  | "streaming"
+  | "catching up"
+  | "in recovery"
+  | "promoting"
+  | "stopping"
+  | "stopped"
+  | "rejoining"
+  | "cloning"
+  /** This node is no longer a member. Its server remains a standby without an upstream. */
+  | "removed"
+  | "unreachable";
+
+/** Returns the libraries that both nodes have, in different versions. */
+export function differingLibraries(own: CollationVersions, other: CollationVersions): string[] {
+  return Object.keys(own).filter((library) => library in other && own[library] !== other[library]);
+}

@@ -1,0 +1,38 @@
+/** Decides from another member's view whether a node whose data directory was emptied may copy the cluster. */
+
+import type { Token } from "../values/token.js";
+import type { MemberView, NodeView } from "../view/node-view.js";
+import { leadingMember } from "../view/progress.js";
+import { describeIncompleteSource, lacksVolume } from "./volumes/findings.js";
+
+export type RecloneVerdict =
+  | {
+      readonly kind: "copy";
+      readonly view: NodeView;
+      readonly source: MemberView;
+      readonly token: Token;
+      readonly systemIdentifier: string;
+    }
+  | { readonly kind: "removed" }
+  | { readonly kind: "wait"; readonly why: string };
+
+export function judgeReclone(
+  view: NodeView,
+  node: { readonly name: string; readonly clusterId: string },
+): RecloneVerdict {
+  const wait = (why: string): RecloneVerdict => ({ kind: "wait", why });
+  const { clusterId, systemIdentifier } = view;
+  if (clusterId !== node.clusterId || systemIdentifier === null) return wait("it belongs to another cluster");
+  if (!view.quorum) return wait("it cannot reach a majority of the members");
+  const source = leadingMember(view);
+  // The cluster names a lost primary until it has chosen another.
+  if (source === undefined || source.name === node.name || view.phase !== "steady" || view.token === null) {
+    return wait("the cluster has no primary to copy");
+  }
+  if (!view.members.some(({ name }) => name === node.name)) return { kind: "removed" };
+  // The copy would replace this node's tablespaces, which may be the last to have that data.
+  if (lacksVolume(source.findings)) {
+    return wait(describeIncompleteSource(source.name));
+  }
+  return { kind: "copy", view, source, token: view.token, systemIdentifier };
+}

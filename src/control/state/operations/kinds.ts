@@ -1,0 +1,29 @@
+/** Every kind of operation, under its name in the log. */
+import * as c from "../../values/check.js";
+import { Seam } from "../../values/seam.js";
+import type { Definition } from "./definition.js";
+import { type RestartPlan, rollingRestart } from "./rolling-restart.js";
+
+/** Each feature adds its own. */
+export interface Plans {
+  readonly rollingRestart: RestartPlan;
+}
+
+export type Plan = Plans[keyof Plans];
+
+export const featureOperations = new Seam<Readonly<Record<string, Definition>>>();
+
+const definitions = featureOperations.derive(
+  () => ({ rollingRestart, ...featureOperations.merge((kinds) => kinds) }) as Record<string, Definition>,
+);
+
+export function definitionOf({ kind }: Pick<Plan, "kind">): Definition {
+  return definitions()[kind] as Definition;
+}
+
+export const checkPlan = c.lazy(
+  featureOperations.derive(() => {
+    const checks = Object.entries(definitions()).map(([kind, { checkPlan }]) => [kind, checkPlan]);
+    return c.tagged<Plan>("kind", Object.fromEntries(checks));
+  }),
+);

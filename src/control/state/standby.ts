@@ -1,0 +1,58 @@
+/** The record of a cluster that follows another, or once did. */
+
+import type { NodeId } from "../../raft/types.js";
+import type { UpstreamIdentity } from "../types.js";
+import type { Lsn } from "../values/lsn.js";
+import type { Token } from "../values/token.js";
+
+/** What a standby cluster follows. It has a connection string, a restore command, or both. */
+export interface Upstream {
+  /** May list several hosts. Never contains a password. */
+  readonly dsn: string | null;
+  /** The physical slot that retains WAL for this cluster on the upstream. */
+  readonly slot: string;
+  /** May contain secrets, so it is never shown. */
+  readonly restoreCommand: string | null;
+}
+
+/** Where the last primary of a demoted cluster shut down, and the one cluster that may continue from there. */
+export interface HandedOver {
+  readonly to: string;
+  /** The slot that the successor creates before its promotion, to retain WAL for this cluster. */
+  readonly slot: string;
+  readonly token: Token;
+  readonly timeline: number;
+  readonly lsn: Lsn;
+  /** The successor's token when the demotion was requested. The successor's next promotion spends the handover. */
+  readonly successorToken?: Token;
+}
+
+/** The role goes to the cluster with the ID `successor`, and this one then follows `upstream`. */
+export interface Demotion extends Pick<HandedOver, "successorToken"> {
+  readonly upstream: Upstream;
+  readonly successor: string;
+}
+
+export interface StandbyCluster {
+  readonly upstream: Upstream;
+  /** The token of the entry that set `upstream`. */
+  readonly since: Token;
+  /** The token with which this became a standby cluster, if that is older than `since`. */
+  readonly began?: Token;
+  /** The node that follows the upstream. The others follow it. */
+  readonly leader: NodeId | null;
+  /** The highest timeline on which this upstream has been followed. */
+  readonly timeline?: number;
+  /** The cluster that has been followed at this upstream. */
+  readonly followed?: UpstreamIdentity;
+  readonly handedOver?: HandedOver;
+}
+
+/** The promotion that ended the cluster's time as a standby cluster, and the chosen node's position. */
+export interface Origin {
+  readonly token: Token;
+  readonly timeline: number;
+  readonly lsn: Lsn;
+  /** True if that position is the end of the upstream's WAL, none of which may be lost. */
+  readonly planned: boolean;
+}

@@ -1,0 +1,78 @@
+/** Determines the progress of a requested failover or switchover by comparing views. */
+
+import type { HistoryEntry } from "../state/control-state.js";
+import type { Member } from "../state/member.js";
+import { whyNotElectable } from "../state/queries.js";
+import { tokensEqual } from "../values/token.js";
+import type { MemberView, NodeView } from "./node-view.js";
+
+export function lastIndex(view: NodeView): number {
+  return view.history.reduce((newest, entry) => Math.max(newest, entry.index), 0);
+}
+
+export function healthyPrimary(view: NodeView): MemberView | undefined {
+  return view.members.find((member) => member.role === "primary" && member.name === view.primary);
+}
+
+/** Returns the leader of a standby cluster if its server is running. */
+export function standbyLeaderOf(view: NodeView): MemberView | undefined {
+  return view.members.findLast((member) => member.role === "standby" && member.name === view.standbyCluster?.leader);
+}
+
+/** Names what a standby cluster follows. */
+export function describeUpstream({ standbyCluster }: NodeView): string {
+  const { hosts = [], readsArchive = false } = standbyCluster ?? {};
+  return [hosts.join(", "), readsArchive ? "a WAL archive" : ""].filter((text) => text !== "").join(" and ");
+}
+
+/** The node that the others follow: the primary, or the leader of a standby cluster. */
+export function leadingMember(view: NodeView): MemberView | undefined {
+  return healthyPrimary(view) ?? standbyLeaderOf(view);
+}
+
+/** Whether a different promotion has become writable since `before`. */
+export function hasNewPrimary(before: NodeView, view: NodeView): boolean {
+  const changed = view.token !== null && (before.token === null || !tokensEqual(view.token, before.token));
+  return changed && view.phase === "steady" && healthyPrimary(view) !== undefined;
+}
+
+/** Returns the history entry of a switchover canceled since `before`. */
+export function cancellation(before: NodeView, view: NodeView): HistoryEntry | undefined {
+  return cancellationAfter(view, lastIndex(before));
+}
+
+export function cancellationAfter(view: NodeView, index: number): HistoryEntry | undefined {
+  return view.history.find((entry) => entry.index > index && /cancel/i.test(entry.kind));
+}
+
+export function cancellationHint({ text }: HistoryEntry): string {
+  return text.includes("drain timed out")
+    ? "End those sessions, or run pg_replica switchover with a longer --drain-timeout or with --force."
+    : "";
+}
+
+/** Formats the history entries after `index`, timed from the first. */
+export function timelineAfter(view: NodeView, index: number): string[] {
+  const entries = view.history.filter((entry) => entry.index > index);
+  const [first] = entries;
+  return entries.map((entry) => `${String(entry.atMs - (first?.atMs ?? 0)).padStart(7)} ms  ${entry.text}`);
+}
+
+/** The beginning of the history entry for a restart whose drain failed. */
+export function restartCanceled(node: string): string {
+  return `The restart of node "${node}" was canceled`;
+}
+
+/** Returns why this member is never promoted regardless of its position, or null if it is eligible. */
+export function whyNotPromoted(member: MemberView | Member): string | null {
+  const isWitness = ("kind" in member ? member.kind : member.role) === "witness";
+  const why = whyNotElectable({ ...member, kind: isWitness ? "witness" : "data" });
+  return why === null ? null : `it ${why}`;
+}
+
+export function candidateHint({ name, tags, maintenance }: MemberView | Member): string {
+  if (tags.delayed) return `Name another node, or first set recovery_min_apply_delay to 0 on ${name} and reload.`;
+  return maintenance === undefined
+    ? "Name another node."
+    : `Name another node, or end that first: pg_replica maintenance off ${name}.`;
+}

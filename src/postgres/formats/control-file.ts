@@ -1,0 +1,207 @@
+/** Reads global/pg_control of PostgreSQL 13 to 18 while the server is down. Source: src/include/catalog/pg_control.h. */
+
+import { endianness } from "node:os";
+import { join } from "node:path";
+import { describeError } from "../../control/errors.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import { compareLsn, formatLsn } from "../../control/values/lsn.js";
+import { crc32c } from "../../storage/crc32c.js";
+import { readBytes, readBytesSync } from "../../storage/limited-read.js";
+
+export class ControlFileError extends Error {
+  override readonly name = "ControlFileError";
+  constructor(
+    readonly code: "CONTROL_FILE_UNREADABLE" | "CONTROL_FILE_VERSION" | "CONTROL_FILE_DAMAGED",
+    message: string,
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
+
+/** The settings that must be at least as high on a standby as on the server whose WAL it replays. */
+export interface StandbyLimits {
+  readonly max_connections: number;
+  readonly max_worker_processes: number;
+  readonly max_wal_senders: number;
+  readonly max_prepared_transactions: number;
+  readonly max_locks_per_transaction: number;
+}
+
+/** What the rejoin needs beyond `ControlFile`. */
+export interface ControlFileDetails extends ControlFile {
+  /** Bytes in one WAL segment. */
+  readonly walSegmentBytes: number;
+  readonly walPageBytes: number;
+  readonly walLogHints: boolean;
+  /** How far a standby must replay to be consistent; "0/0" on a primary. */
+  readonly minRecoveryPoint: string;
+  readonly minRecoveryPointTimeline: number;
+  /** True for a base backup whose end has not been replayed yet. */
+  readonly isUnfinishedCopy: boolean;
+  /** The minimum values that this server can start with. */
+  readonly limits: StandbyLimits;
+}
+
+/** enum DBState. */
+const states = [
+  "starting up",
+  "shut down",
+  "shut down in recovery",
+  "shutting down",
+  "in crash recovery",
+  "in archive recovery",
+  "in production",
+] as const;
+
+/**
+ * The byte offset of the CRC in each pg_control version. The fields read below have the same offsets in all versions.
+ */
+const crcOffset: Readonly<Record<number, number>> = {
+  1300: 288, // 13 to 16
+  1700: 288, // 17
+  1800: 292, // 18 added default_char_signedness before the nonce
+};
+
+/** floatFormat is a constant that reveals a different layout or byte order. */
+const floatProbe = 1234567.0;
+
+/**
+ * @param pgdata the data directory, or a directory that holds a copy of its `global/`
+ * @throws ControlFileError when the file cannot be read, is of another version, or its CRC is wrong. A running server
+ *   writes the file without locking, so callers should retry a torn read.
+ */
+export function readControlFile(pgdata: string): ControlFileDetails {
+  const path = join(pgdata, "global", "pg_control");
+  let bytes: Buffer;
+  try {
+    bytes = readBytesSync(path);
+  } catch (error) {
+    const why = describeError(error);
+    throw new ControlFileError("CONTROL_FILE_UNREADABLE", `cannot read ${path}: ${why}`, { cause: error });
+  }
+  return parseControlFile(bytes, path);
+}
+
+/** As `readControlFile`, for content that is already in memory; `path` is for messages only. */
+export function parseControlFile(bytes: Buffer, path: string): ControlFileDetails {
+  const little = endianness() === "LE";
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const int32 = (offset: number) => view.getUint32(offset, little);
+  const int64 = (offset: number) => view.getBigUint64(offset, little);
+  if (bytes.length < 296) {
+    throw new ControlFileError("CONTROL_FILE_DAMAGED", `${path} has only ${bytes.length} bytes`);
+  }
+  const version = int32(8);
+  const crcAt = crcOffset[version];
+  if (crcAt === undefined) {
+    const message = `${path} has pg_control version ${version}; supported versions are 1300, 1700 and 1800 (PostgreSQL 13 to 18)`;
+    throw new ControlFileError("CONTROL_FILE_VERSION", message);
+  }
+  const computed = crc32c(bytes.subarray(0, crcAt));
+  if (computed !== int32(crcAt) || view.getFloat64(208, little) !== floatProbe) {
+    throw new ControlFileError("CONTROL_FILE_DAMAGED", `${path} is damaged: its checksum does not match its content`);
+  }
+  const state = states[int32(16)];
+  if (state === undefined) {
+    throw new ControlFileError("CONTROL_FILE_DAMAGED", `${path} holds an unknown state ${int32(16)}`);
+  }
+  return {
+    systemIdentifier: int64(0).toString(),
+    state,
+    checkpointLsn: formatLsn(int64(32)),
+    redoLsn: formatLsn(int64(40)),
+    timeline: int32(48),
+    minRecoveryPoint: formatLsn(int64(136)),
+    minRecoveryPointTimeline: int32(144),
+    isUnfinishedCopy: int64(152) !== 0n || bytes[168] === 1,
+    walLogHints: bytes[176] === 1,
+    limits: {
+      max_connections: int32(180),
+      max_worker_processes: int32(184),
+      max_wal_senders: int32(188),
+      max_prepared_transactions: int32(192),
+      max_locks_per_transaction: int32(196),
+    },
+    walPageBytes: int32(224),
+    walSegmentBytes: int32(228),
+    dataChecksums: int32(252) !== 0,
+  };
+}
+
+/** Reads a running server's file without blocking the event loop. Resolves to null if the read overlapped a write. */
+export async function pollControlFile(pgdata: string): Promise<ControlFileDetails | null> {
+  const path = join(pgdata, "global", "pg_control");
+  try {
+    return parseControlFile(await readBytes(path), path);
+  } catch (error) {
+    if (error instanceof ControlFileError && error.code === "CONTROL_FILE_DAMAGED") return null;
+    throw error;
+  }
+}
+
+/** Returns a copy of a valid control file with another checkpoint timeline or minimum recovery point. */
+export function changeControlFile(original: Buffer, change: { timeline?: number; minRecoveryPoint?: bigint }): Buffer {
+  // Never give a damaged file a valid checksum.
+  parseControlFile(original, "pg_control");
+  const little = endianness() === "LE";
+  const bytes = Buffer.from(original);
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  if (change.timeline !== undefined) view.setUint32(48, change.timeline, little);
+  if (change.minRecoveryPoint !== undefined) view.setBigUint64(136, change.minRecoveryPoint, little);
+  const crcAt = crcOffset[view.getUint32(8, little)] as number;
+  view.setUint32(crcAt, crc32c(bytes.subarray(0, crcAt)), little);
+  return bytes;
+}
+
+/** True if a server that accepts connections is a primary. Also returns false while the file is being written. */
+export function isInProduction(pgdata: string): boolean {
+  return readWhileRunning(pgdata)?.state === "in production";
+}
+
+/** Returns a running server's recorded limits, or null while the file is being written. */
+export function recordedLimits(pgdata: string): StandbyLimits | null {
+  return readWhileRunning(pgdata)?.limits ?? null;
+}
+
+/** Whether a running standby is consistent after replaying to `lsn`. Returns null while the file is being written. */
+export function isConsistentAt(pgdata: string, lsn: Lsn): boolean | null {
+  const control = readWhileRunning(pgdata);
+  return control && !control.isUnfinishedCopy && compareLsn(lsn, control.minRecoveryPoint) >= 0;
+}
+
+/** True if the server last exited without a clean shutdown. False if its directory is missing or damaged. */
+export function hasCrashed(pgdata: string): boolean {
+  try {
+    return !readControlFile(pgdata).state.startsWith("shut down");
+  } catch (error) {
+    if (error instanceof ControlFileError) return false;
+    throw error;
+  }
+}
+
+function readWhileRunning(pgdata: string): ControlFileDetails | null {
+  try {
+    return readControlFile(pgdata);
+  } catch (error) {
+    if (error instanceof ControlFileError && error.code === "CONTROL_FILE_DAMAGED") return null;
+    throw error;
+  }
+}
+
+/** Read straight from global/pg_control; works while the server is down. */
+export interface ControlFile {
+  readonly systemIdentifier: string;
+  readonly state:
+    | "starting up"
+    | "shut down"
+    | "shut down in recovery"
+    | "shutting down"
+    | "in crash recovery"
+    | "in archive recovery"
+    | "in production";
+  readonly checkpointLsn: Lsn;
+  readonly timeline: number;
+  readonly redoLsn: Lsn;
+  readonly dataChecksums: boolean;
+}

@@ -1,0 +1,187 @@
+/** Observes the local server, whether it is a standby or a primary. */
+
+import { describeError } from "../../control/errors.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import { compareLsn } from "../../control/values/lsn.js";
+import type { Token } from "../../control/values/token.js";
+import type { ServerAccess, ServerStatus } from "../access/types.js";
+import { firstWithReloadableArchive } from "../config/restore-command.js";
+import { writtenSetting } from "../config/settings.js";
+import { lowerThanRecorded } from "../config/standby-limits.js";
+import { rejectingState, ServerError } from "../errors.js";
+import { isInProduction } from "../formats/control-file.js";
+import type { ServerObservation } from "../observation.js";
+import type { ExpectedMarker, MarkerReader } from "../replication/marker-reader.js";
+import { archiveWaitEvent, parkedWaitEvent } from "../replication/pledge-proof.js";
+import { isReady } from "../server/postmaster.js";
+import { ReceivedTimelines } from "../wal/chosen-timeline.js";
+import type { HandedWal } from "../wal/handed-wal.js";
+import { keepReservedFromArchive } from "../wal/timeline-history.js";
+import { ServerDetails } from "./details.js";
+import { pendingOnStandby } from "./pending-restart.js";
+
+export interface ObserverOptions {
+  readonly access: ServerAccess;
+  readonly marker: MarkerReader;
+  readonly handedWal: Pick<HandedWal, "isPending">;
+  readonly pgdata: string;
+  /** Where the WAL of a server that rejects connections ends; null while more may come. */
+  readonly replayEnd: () => Promise<Partial<ServerObservation> | null>;
+}
+
+export class Observer {
+  readonly #options: ObserverOptions;
+  readonly #details: ServerDetails;
+  readonly #receivedTimelines: ReceivedTimelines;
+  /** The slot through which the server last streamed. It differs for each primary. */
+  #streamedBy: string | null = null;
+  #caughtUpAtMs = 0;
+
+  constructor(options: ObserverOptions) {
+    this.#options = options;
+    this.#details = new ServerDetails(options.access.sql);
+    this.#receivedTimelines = new ReceivedTimelines(options.pgdata);
+  }
+
+  async observe(isRoutine: boolean, expectedMarker?: ExpectedMarker): Promise<ServerObservation> {
+    const { pgdata, replayEnd } = this.#options;
+    const seen = await this.#read(isRoutine, expectedMarker).catch((error: unknown) =>
+      unreachable(describeError(error), error instanceof ServerError ? error.sqlState : null),
+    );
+    if (seen.receiver?.status === "streaming" && seen.primarySlotName !== this.#streamedBy) {
+      // A primary sends its timeline history files before its WAL.
+      keepReservedFromArchive(pgdata);
+      this.#streamedBy = seen.primarySlotName;
+    }
+    void this.#receivedTimelines.observe(seen);
+    if (seen.rejecting) {
+      const primaryConninfo = writtenSetting(pgdata, "primary_conninfo");
+      return { ...seen, primaryConninfo, ...(await replayEnd().catch(() => null)) };
+    }
+    // A replaced primary must be stopped even if it cannot be asked, or its clients would never learn of the failover.
+    return !seen.reachable && isRunningAsPrimary(pgdata) ? { ...seen, inRecovery: false } : seen;
+  }
+
+  async #read(isRoutine: boolean, expectedMarker?: ExpectedMarker): Promise<ServerObservation> {
+    const { access, marker } = this.#options;
+    const status = await access.status();
+    if (!status.acceptsConnections) return unreachable("the database system is starting up", rejectingState);
+    const markerToken = await marker.find(status, expectedMarker);
+    await this.#details.refresh(status.reloadedAtUs, isRoutine);
+    return this.#observationOf(status, markerToken);
+  }
+
+  #observationOf(status: ServerStatus, markerToken: Token | null): ServerObservation {
+    const { inRecovery, receiver, settings, startupWaitEvent, replayPaused = false } = status;
+    const lowerThanPrimary = replayPaused ? lowerThanRecorded(status.limits, this.#options.pgdata) : [];
+    const { pending } = this.#details;
+    const pendingSettings = inRecovery ? pendingOnStandby(pending, this.#options.pgdata) : pending.settings;
+    return {
+      reachable: true,
+      why: null,
+      rejecting: false,
+      refusing: false,
+      inRecovery,
+      timeline: status.timeline,
+      replayLsn: status.replayLsn ?? null,
+      receiveLsn: status.receiveLsn ?? null,
+      writeLsn: status.writeLsn ?? null,
+      flushLsn: status.flushLsn ?? null,
+      ...(status.commitLsn && { commitLsn: status.commitLsn }),
+      replayPaused,
+      replayDelayMs: settings.applyDelayMs,
+      lowerThanPrimary,
+      lagSeconds: inRecovery ? this.#lagSeconds(status) : null,
+      ...(inRecovery && status.lastCommitAtUs ? { replayedCommitAtMs: status.lastCommitAtUs / 1000 } : {}),
+      receiver: receiver ? { status: receiver.status, latestEndLsn: receiver.latestEndLsn ?? null } : null,
+      replayDone: inRecovery && receiver === undefined && startupWaitEvent === parkedWaitEvent,
+      ...(this.#options.handedWal.isPending(status.timeline, status.replayLsn) && { hasHandedWal: true }),
+      primaryConninfo: settings.primaryConninfo,
+      synchronousStandbyNames: settings.synchronousStandbyNames,
+      requiredStandbys: settings.requiredStandbys,
+      primarySlotName: settings.primarySlotName,
+      readsArchive: settings.hasRestoreCommand && status.versionNum >= firstWithReloadableArchive,
+      waitsForArchive: startupWaitEvent === archiveWaitEvent,
+      markerToken,
+      pendingSettings: [...new Set([...pendingSettings, ...lowerThanPrimary])],
+      collations: this.#details.collations,
+      postmasterStartTime: formatTimestamp(status.startedAtUs),
+      checkpointTimeoutMs: settings.checkpointTimeoutMs,
+      standbys: status.senders,
+    };
+  }
+
+  /** On an idle cluster the last commit can be hours old, so the lag counts from when the standby was last caught up. */
+  #lagSeconds({ receiver, replayLsn, receiveLsn, lastCommitAtUs = 0 }: ServerStatus): number | null {
+    const nowMs = Date.now();
+    if (receiver?.status === "streaming" && replayLsn === receiveLsn) this.#caughtUpAtMs = nowMs;
+    const currentAtMs = Math.max(this.#caughtUpAtMs, lastCommitAtUs / 1000);
+    return currentAtMs === 0 ? null : Math.max(0, nowMs - currentAtMs) / 1000;
+  }
+}
+
+function isRunningAsPrimary(pgdata: string): boolean {
+  try {
+    return isReady(pgdata) && isInProduction(pgdata);
+  } catch {
+    // The health check reports an unreadable data directory.
+    return false;
+  }
+}
+
+/** As PostgreSQL prints a timestamptz in UTC. */
+function formatTimestamp(microseconds: number): string {
+  const seconds = new Date(Math.floor(microseconds / 1000)).toISOString().slice(0, 19).replace("T", " ");
+  const fraction = `.${String(microseconds % 1_000_000).padStart(6, "0")}`.replace(/\.?0+$/, "");
+  return `${seconds}${fraction}+00`;
+}
+
+/**
+ * Whether a standby whose primary has stopped has replayed all WAL received, up to `waitLsn` or to the end. Returns
+ * "later" while the receiver is active, and "never" if the WAL ends inside a record. The poll reads the receiver, the
+ * replay position and the receive position in that order, so no WAL can arrive unnoticed. A server receives nothing
+ * until it has replayed all older WAL; one that has received nothing must be idle at the end of WAL.
+ */
+export function replayedAll(seen: ServerObservation, waitLsn: Lsn | null): "yes" | "later" | "never" {
+  const { inRecovery, replayLsn, receiveLsn, receiver, replayDone } = seen;
+  if (inRecovery !== true || replayLsn === null || seen.isRefetching) return "never";
+  if (waitLsn !== null) return compareLsn(replayLsn, waitLsn) >= 0 ? "yes" : "later";
+  if (receiver?.status === "streaming" || seen.hasHandedWal === true) return "later";
+  if (receiveLsn === null) return replayDone ? "yes" : "later";
+  if (compareLsn(replayLsn, receiveLsn) >= 0) return "yes";
+  return replayDone ? "never" : "later";
+}
+
+/** Builds the observation of a server that cannot be queried. */
+export function unreachable(why: string, sqlState: string | null = null): ServerObservation {
+  return {
+    reachable: false,
+    why,
+    rejecting: sqlState === rejectingState,
+    // 57P means a shutdown or crash, which affects every client.
+    refusing: sqlState !== null && !sqlState.startsWith("57P"),
+    inRecovery: null,
+    timeline: null,
+    replayLsn: null,
+    receiveLsn: null,
+    writeLsn: null,
+    flushLsn: null,
+    replayPaused: false,
+    lowerThanPrimary: [],
+    lagSeconds: null,
+    receiver: null,
+    replayDone: false,
+    primaryConninfo: null,
+    synchronousStandbyNames: null,
+    requiredStandbys: null,
+    primarySlotName: null,
+    readsArchive: false,
+    waitsForArchive: false,
+    markerToken: null,
+    pendingSettings: [],
+    collations: {},
+    postmasterStartTime: null,
+    checkpointTimeoutMs: null,
+    standbys: [],
+  };
+}

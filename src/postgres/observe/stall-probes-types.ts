@@ -1,0 +1,18 @@
+/** What the agent needs of its server to tell whether receiving, replay and archiving advance. */
+import type { ArchiverSample } from "../../control/server/stalls/archiving.js";
+import type { RecoveryConflict } from "../../control/server/stalls/replay.js";
+import type { StandbySample } from "../../control/server/stalls/standby-sample.js";
+import type { Lsn } from "../../control/values/lsn.js";
+
+export interface StallProbes {
+  /** See `WalDamage`. */
+  readonly damage: { damagedUpTo(): Promise<Lsn | null>; refetch(damagedUpTo: Lsn | null): Promise<void> };
+  /** Resolves with null if the server is not in recovery. */
+  standby(): Promise<StandbySample | null>;
+  /** Runs a query, so it fails while replay holds a lock on a catalog. */
+  recoveryConflict(): Promise<RecoveryConflict>;
+  /** Tells the WAL receiver to exit. PostgreSQL starts another when replay needs more WAL. */
+  endReceiver(pid: number): void;
+  /** Resolves with null, and runs no query, if no file is waiting to be archived. */
+  archiver(inRecovery: boolean): Promise<ArchiverSample | null>;
+}

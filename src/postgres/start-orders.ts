@@ -1,0 +1,46 @@
+/** The files that tell `prepare` what to do before the server's next start. */
+
+/** Written (fsynced) by the agent before it stops the server; read by `pg_replica prepare`. `rejoin.json`. */
+export interface RejoinIntent {
+  readonly format: 1;
+  readonly token: string;
+  readonly source: { readonly node: string; readonly dsn: string };
+  /** Other members to try if the cluster has failed over and `source` is no longer the primary. */
+  readonly candidates?: ReadonlyArray<{ readonly node: string; readonly dsn: string }>;
+  readonly method: "rewind" | "rebuild";
+  /** True if the source's markers are another cluster's. A standby can then be the source of a full copy. */
+  readonly inStandbyCluster?: boolean;
+  /** The argument of `reinit --source`. */
+  readonly cloneSource?: string;
+  /** The other data nodes in this node's site, which a full copy prefers. */
+  readonly nearby?: readonly string[];
+  /** This field and the next are passed to the clone command. Version 0.1.0 wrote neither. */
+  readonly node?: string;
+  readonly clusterId?: string;
+  readonly why: string;
+  /** The token of an earlier rejoin that was still incomplete when this one was requested, if any. */
+  readonly unfinished?: string;
+  /** The timeline that the source's checkpoint must be on before a rewind is trusted. */
+  readonly timeline: number;
+  /**
+   * If set, the node has not diverged unless its server started a timeline above this one, which can be checked only
+   * after it stops. Absent if the node has diverged.
+   */
+  readonly unpromotedOn?: number;
+  /** The newest timeline that is known to be in the history of both this node and the source. */
+  readonly sharedTimeline?: number;
+  readonly systemIdentifier: string;
+  /** The source's major version, if it may differ from that of the node's data. */
+  readonly major?: number;
+  /** The content of the hold file that this rejoin answers. */
+  readonly hold?: string;
+}
+
+/** In the state directory. While it exists, the server refuses to start and `prepare` runs a held agent. */
+export const holdFile = "rejoin.hold";
+
+/** In the state directory. `init` creates it empty; `prepare` adds the shutdown LSN if the first start skips recovery. */
+export const adoptionFile = "adopted";
+
+/** In the state directory. Not empty while the primary restarts in place. */
+export const restartNoteFile = "restart.json";

@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type IdleInput, idleOf, isChangingPrimary } from "../../../../src/agent/consensus/idle.js";
+import { GossipTable } from "../../../../src/agent/peers/gossip.js";
+import { gossip, steadyCluster } from "../../control/fixtures.js";
+
+const leader: IdleInput = {
+  state: { phase: { kind: "steady" }, handover: null },
+  leaseMs: 3000,
+  role: "leader",
+  quietForMs: 1125,
+  isBusy: false,
+  lease: { holds: true, begun: true, confirmedAgoMs: 300 },
+};
+const follower: IdleInput = {
+  ...leader,
+  role: "follower",
+  lease: { holds: false, begun: false, confirmedAgoMs: Number.POSITIVE_INFINITY },
+};
+
+test("the leader that holds the lease sleeps from renewal to renewal, a follower until an election could begin", () => {
+  assert.deepEqual(idleOf(leader), { leadingMs: 600, followingMs: 1125, isRoundNear: true });
+  assert.deepEqual(idleOf(follower), { leadingMs: 600, followingMs: 1125, isRoundNear: false });
+});
+
+test("no node is idle while a deadline may be near", () => {
+  const cases: ReadonlyArray<readonly [string, IdleInput]> = [
+    ["a failover", { ...follower, state: { phase: { kind: "empty" }, handover: null } }],
+    [
+      "a switchover",
+      {
+        ...follower,
+        state: { phase: { kind: "steady" }, handover: { from: { term: 1, index: 2 }, target: null, atIndex: 3 } },
+      },
+    ],
+    ["something has just happened", { ...leader, quietForMs: 1124 }],
+    ["the end, or a start", { ...leader, isBusy: true }],
+    ["an election", { ...follower, role: "preCandidate" }],
+    ["a leader that does not hold the lease", { ...leader, lease: follower.lease }],
+    ["a holder that does not lead", { ...leader, role: "follower" }],
+    ["no quorum has answered lately", { ...leader, lease: { ...leader.lease, confirmedAgoMs: 751 } }],
+  ];
+  for (const [what, input] of cases) assert.equal(idleOf(input), null, what);
+});
+
+test("a change of primary begins when the primary stops or its lease ends, but not when a standby stops", () => {
+  const cluster = steadyCluster();
+  const table = new GossipTable(
+    3,
+    () => 3000,
+    () => 0,
+  );
+  table.note(1, gossip(1, { state: "running" }));
+  table.note(2, gossip(2, { state: "stopped" }));
+  assert.equal(isChangingPrimary(cluster.state, table.gossip), false);
+  const recruit = {
+    kind: "recruit",
+    from: cluster.first,
+    reason: "lease-expired",
+    target: null,
+    waitLsn: null,
+    allowDataLoss: false,
+  } as const;
+  assert.equal(isChangingPrimary({ ...cluster.state, phase: recruit }, table.gossip), true);
+  for (const state of ["stopping", "stopped"] as const) {
+    table.note(1, gossip(1, { state }));
+    assert.equal(isChangingPrimary(cluster.state, table.gossip), true);
+  }
+});

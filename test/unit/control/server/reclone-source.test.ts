@@ -1,0 +1,31 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { judgeReclone } from "../../../../src/control/server/reclone-source.js";
+import { lossFinding } from "../../../../src/control/server/volumes/findings.js";
+import type { NodeView } from "../../../../src/control/view/node-view.js";
+import { primaryView } from "../../http/fake-view.js";
+
+const view = primaryView();
+const clusterId = view.clusterId ?? "";
+const kind = (change: Partial<NodeView>, name = "b") => judgeReclone({ ...view, ...change }, { name, clusterId }).kind;
+
+test("an emptied node copies only an open primary of its own cluster, and never its former self", () => {
+  assert.equal(kind({}), "copy");
+  assert.equal(kind({ clusterId: "another" }), "wait");
+  assert.equal(kind({ quorum: false }), "wait");
+  assert.equal(kind({ phase: "granted" }), "wait");
+  assert.equal(kind({}, "a"), "wait");
+});
+
+test("an emptied node that was removed does not join again", () => {
+  assert.equal(kind({}, "gone"), "removed");
+});
+
+test("an emptied node does not copy a primary that lacks a tablespace, even if every node does", () => {
+  const record = { id: "7", path: "/cold", directory: null, holdsData: true, condition: "missing" } as const;
+  const lacking = (isDisqualifying: boolean) => ({
+    members: view.members.map((member) => ({ ...member, findings: [lossFinding(record, "a", isDisqualifying)] })),
+  });
+  assert.equal(kind(lacking(true)), "wait");
+  assert.equal(kind(lacking(false)), "wait");
+});
