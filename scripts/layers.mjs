@@ -1,4 +1,4 @@
-// Checks which folders of src/ and simulation/ import which, and that there are no import cycles. Run by `npm run lint`.
+// Checks which folders of src/ and simulation/ import which, and that no files or folders form a cycle. Run by `npm run lint`.
 import { dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { importCycles, readTree } from "./layers/imports.mjs";

@@ -20,18 +20,53 @@ export function readTree(root) {
   return tree;
 }
 
-/** Describes the import cycles of a tree whose root is the folder `name`. */
+/** Groups the imports by the two neighbors that they join: the entries of the innermost folder that has both files. */
+function dependenciesOf(tree) {
+  const dependencies = new Map();
+  for (const [file, { imports }] of tree) {
+    for (const path of new Set(imports.map((one) => one.path))) {
+      if (path === file || !tree.has(path)) continue;
+      const ends = [file.split("/"), path.split("/")];
+      const depth = ends[0].findIndex((part, index) => part !== ends[1][index]);
+      const [from, to] = ends.map((parts) => parts.slice(0, depth + 1).join("/"));
+      const key = `${from} ${to}`;
+      if (!dependencies.has(key)) dependencies.set(key, { from, to, imports: [] });
+      dependencies.get(key).imports.push({ file, path });
+    }
+  }
+  return [...dependencies.values()];
+}
+
+function shortestRoute(graph, from, to) {
+  const routes = new Map([[from, [from]]]);
+  for (const [node, route] of routes) {
+    for (const next of graph.get(node) ?? []) if (!routes.has(next)) routes.set(next, [...route, next]);
+  }
+  return routes.get(to);
+}
+
+/**
+ * Describes the cycles among the entries of each folder, in a tree whose root is the folder `name`. A subfolder counts as
+ * a whole, and each file beside it by itself. A cycle is shown with the imports of its thinnest links, which are the
+ * likely mistake.
+ */
 export function importCycles(name, tree) {
   const cycles = [];
-  const visited = new Set();
-  function visit(file, trail) {
-    if (trail.includes(file)) {
-      cycles.push(`import cycle in ${name}/: ${[...trail.slice(trail.indexOf(file)), file].join(" -> ")}`);
+  const graph = new Map();
+  const dependencies = dependenciesOf(tree).sort((a, b) => b.imports.length - a.imports.length);
+  for (const dependency of dependencies) {
+    const { from, to } = dependency;
+    const back = shortestRoute(graph, to, from);
+    if (back === undefined) {
+      graph.set(from, [...(graph.get(from) ?? []), to]);
+      continue;
     }
-    if (visited.has(file)) return;
-    visited.add(file);
-    for (const { path } of tree.get(file)?.imports ?? []) if (path !== null) visit(path, [...trail, file]);
+    const cycle = [from, ...back];
+    const lines = back
+      .map((node, index) => dependencies.find((link) => link.from === cycle[index] && link.to === node).imports)
+      .filter((imports) => imports.length === dependency.imports.length)
+      .flatMap((imports) => imports.map(({ file, path }) => `  ${name}/${file} imports ${name}/${path}`));
+    cycles.push([`import cycle in ${name}/: ${cycle.join(" -> ")}`, ...lines].join("\n"));
   }
-  for (const file of tree.keys()) visit(file, []);
   return cycles;
 }

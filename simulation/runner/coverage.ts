@@ -10,8 +10,8 @@ const targetPercent = 85;
 /** Folders or files of src/agent. */
 const areas = {
   consensus: ["consensus/"],
-  failover: ["failover/"],
-  lease: ["failover/lease.js"],
+  failover: ["failover/", "server/node-record.js", "server-exit.js"],
+  lease: ["server/lease.js"],
   membership: ["membership/", "commands/add.js", "commands/remove.js"],
 };
 
