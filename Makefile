@@ -99,6 +99,9 @@ uninstall:
 	rm -f "$(DESTDIR)$(AGENT_DIR)/launcher.cjs" "$(DESTDIR)$(AGENT_DIR)/launcher.cache"
 	rm -rf "$(DESTDIR)$(AGENT_DIR)/agent" "$(DESTDIR)$(RUNTIME_DIR)" "$(DESTDIR)$(BINDIR)/pg_replica_node"
 	-rmdir "$(DESTDIR)$(AGENT_DIR)"
+# The link that scripts/install.sh made.
+	for directory in "$${PG_REPLICA_LINK_DIR:-/usr/local/bin}" ~/.local/bin; do link="$(DESTDIR)$$directory/pg_replica"; \
+	  [ "$$(readlink "$$link")" != "$(BINDIR)/pg_replica" ] || rm "$$link"; done
 
 build-id:
 	@$(BUILD_ID)

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds pg_replica and installs it into this machine's PostgreSQL, or the one that PG_CONFIG names.
 # On Debian, it first installs any missing prerequisites, using sudo if necessary.
+# It links the command into /usr/local/bin, ~/.local/bin or the directory that PG_REPLICA_LINK_DIR names.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
@@ -10,4 +11,4 @@ case ${1:-} in
   *) die "unrecognized argument \"$1\"" "Try scripts/install.sh --help." ;;
 esac
 prepare_everything
-say "installed $("$PG_CONFIG" --bindir)/pg_replica; add its directory to your PATH"
+link_command "$("$PG_CONFIG" --bindir)/pg_replica"

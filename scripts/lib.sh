@@ -112,6 +112,27 @@ install_all() {
   hash -r
 }
 
+# link_command PROGRAM: lets the shell find the installed command, or says how. It never replaces or hides another pg_replica.
+link_command() {
+  local program=$1 directory=${PG_REPLICA_LINK_DIR:-} found run=env
+  if [ -z "$directory" ]; then
+    # A program that an ordinary user can change does not belong in root's PATH.
+    if [ "$(stat -Lc %u "$program")" = 0 ] && can_be_root; then directory=/usr/local/bin run=as_root
+    else directory=~/.local/bin
+    fi
+  fi
+  found=$(type -P pg_replica) || found=$program
+  if [ "$found" -ef "$program" ] && [ ! -e "$directory/pg_replica" ]; then
+    { "$run" mkdir -p "$directory" && "$run" ln -sT "$program" "$directory/pg_replica"; } || true
+  fi
+  say "installed $program"
+  found=$(type -P pg_replica) || true
+  if [ "$found" -ef "$program" ]; then return; fi
+  [ -z "$found" ] || echo "warning: your shell finds $found, which is another installation" >&2
+  # shellcheck disable=SC2016
+  printf 'hint: Run this, and add it to ~/.profile: export PATH=%q:"$PATH"\n' "${program%/*}" >&2
+}
+
 # Installs the prerequisites and builds, without installing pg_replica.
 prepare_build() {
   [ "$(uname -s)" = Linux ] || die "pg_replica runs only on Linux"

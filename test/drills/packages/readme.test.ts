@@ -23,6 +23,7 @@ for (const release of [debian12, debian13]) {
     }
 
     assert.match(await inSource(machine, `${install}\n${demo}`), /ok: \w was rewound/);
+    assert.match(await machine.run("su - user -c 'pg_replica --version'"), /^\d+\.\d+/);
     assert.equal(await machine.run("ls /usr/lib/postgresql"), String(release.major));
     assert.equal(await machine.run("pg_lsclusters --no-header"), "");
     // Only Debian 13's own Node.js is new enough.

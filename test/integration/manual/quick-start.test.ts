@@ -116,7 +116,8 @@ test("the quick start's ten commands create a cluster that survives a crash of t
   const [install = "", environment = "", init = "", joinB = "", joinC = "", list = "", ...rest] = commands;
   const [create = "", kill = "", insert = "", listAgain = ""] = rest;
   // The other commands run as an ordinary user, who may be unable to write to the repository.
-  execFileSync("bash", ["-c", install], { stdio: ["ignore", "ignore", "inherit"] });
+  const env = { ...process.env, PG_REPLICA_LINK_DIR: `${directory}/bin` };
+  execFileSync("bash", ["-c", install], { env, stdio: ["ignore", "ignore", "inherit"] });
   const shell = new Shell();
   for (const command of [environment, init, joinB, joinC]) {
     const answer = await shell.run(command);

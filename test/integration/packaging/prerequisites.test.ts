@@ -121,3 +121,49 @@ test("installing keeps npm's command if npm and PostgreSQL share a directory", (
   assert.equal(run("make", ["install-agent", `DESTDIR=${directory}`, "bindir=/shared"]).status, 0);
   assert.equal(readFileSync(command, "utf8"), "npm's copy");
 });
+
+/** Runs the last step of install.sh with a PATH of its own, and then shell commands. */
+function afterLinking(name: string, commands: string, linkDirectory = "local") {
+  const root = join(directory, name);
+  const program = script(`${name}/server/pg_replica`, "echo ours");
+  mkdirSync(join(root, "tools"));
+  run("bash", ["-c", 'ln -s $(type -P env mkdir ln) "$0"', join(root, "tools")]);
+  const link = 'source scripts/lib.sh; PATH=$1/local:$1/package:$1/tools; link_command "$0"';
+  return run("bash", ["-euc", `${link}; ${commands}`, program, root], {
+    PG_REPLICA_LINK_DIR: join(root, linkDirectory),
+  });
+}
+
+test("the shell finds the command after an installation, which can be repeated", () => {
+  const { stdout, stderr } = afterLinking("fresh", 'link_command "$0"; pg_replica');
+  assert.equal(stdout, "ours\n");
+  assert.doesNotMatch(stderr, /hint:|ln:/);
+});
+
+test("an installation neither replaces nor hides another pg_replica", () => {
+  for (const place of ["local", "package"]) {
+    script(`taken-${place}/${place}/pg_replica`, "echo theirs");
+    const { stdout, stderr } = afterLinking(`taken-${place}`, "hash -r; pg_replica");
+    assert.equal(stdout, "theirs\n");
+    assert.match(stderr, /another installation\nhint: /);
+  }
+});
+
+test("an installation prints a working PATH if its link is elsewhere or cannot be made", () => {
+  for (const [name, place] of Object.entries({ elsewhere: "other", impossible: "server/pg_replica/bin" })) {
+    const [advice] = /export PATH=.*/.exec(afterLinking(name, "true", place).stderr) ?? ["exit"];
+    assert.equal(run("bash", ["-c", `${advice}; pg_replica`]).stdout, "ours\n");
+  }
+});
+
+test("make uninstall removes the link to its own command, and no other", () => {
+  const local = join(directory, "staged/usr/local/bin");
+  mkdirSync(local, { recursive: true });
+  const uninstall = (target: string) => {
+    symlinkSync(target, join(local, "pg_replica"));
+    assert.equal(run("make", ["uninstall", `DESTDIR=${directory}/staged`, "bindir=/server"]).status, 0);
+    return readdirSync(local);
+  };
+  assert.deepEqual(uninstall("/server/pg_replica"), []);
+  assert.deepEqual(uninstall("/other/pg_replica"), ["pg_replica"]);
+});
