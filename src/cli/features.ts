@@ -17,8 +17,12 @@ interface Section {
   readonly lines: readonly string[];
 }
 
+/** By the full name of the command. The section is a path below docs/. */
+export type Examples = Readonly<Record<string, readonly [section: string, example: string, ...more: string[]]>>;
+
 export interface CliFeature {
   readonly commands: { readonly [P in CommandPlace]?: (program: Command, terminal: Terminal) => void };
+  readonly examples: Examples;
   setupOptions?(setup: Command): void;
   list?(view: NodeView): Section | undefined;
   doctor?(view: NodeView): Section | undefined;

@@ -7,6 +7,7 @@ import { cliFeatures } from "./features.js";
 import { normalizePaths } from "./options/paths.js";
 import type { Terminal } from "./output/terminal.js";
 import { addConfigCommands } from "./program/config.js";
+import { addExamples } from "./program/examples.js";
 import { addFailoverCommands } from "./program/failover.js";
 import { addInspectCommands } from "./program/inspect.js";
 import { addInstallCommands } from "./program/install.js";
@@ -61,6 +62,7 @@ export function buildProgram(terminal: Terminal): Command {
   addInstallCommands(program, terminal);
 
   addInternalCommands(program);
+  addExamples(program);
   addUsageHints(program);
   return program;
 }

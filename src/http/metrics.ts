@@ -341,6 +341,11 @@ function versionNumber(version: string): number | null {
   return match === null ? null : Number(match[1]) * 10_000 + Number(match[2]) * 100 + Number(match[3]);
 }
 
+/** The `pg_replica_*` metrics that have at most one sample. */
+export function nodeMetrics(): Metric[] {
+  return [...ownMetrics, ...httpFeatures.parts.flatMap(({ metrics = [] }) => metrics)];
+}
+
 export const metricsContentType = Registry.PROMETHEUS_CONTENT_TYPE;
 
 /**
@@ -352,8 +357,7 @@ export function renderMetrics(view: NodeView, nowMs: number = Date.now()): Promi
   const own = { cluster: view.clusterId ?? "", node: view.self.name };
   const patroni = { scope: view.clusterName ?? view.clusterId ?? "", name: view.self.name };
   addInfo(registry, view, own);
-  const added = httpFeatures.parts.flatMap(({ metrics = [] }) => metrics);
-  for (const metric of [...ownMetrics, ...added]) addSample(registry, "pg_replica_", metric, view, own);
+  for (const metric of nodeMetrics()) addSample(registry, "pg_replica_", metric, view, own);
   for (const metric of memberMetrics) addMemberSamples(registry, metric, view, own, nowMs);
   addFindings(registry, view, own);
   for (const metric of patroniMetrics) addSample(registry, "patroni_", metric, view, patroni);

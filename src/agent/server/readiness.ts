@@ -3,6 +3,7 @@
 import type { Member } from "../../control/state/member.js";
 import {
   bySeverity,
+  type CheckName,
   describeFinding,
   type Finding,
   isProblem,
@@ -61,7 +62,7 @@ class Task {
   #next: Promise<void> | null = null;
 
   constructor(
-    readonly name: string,
+    readonly name: CheckName,
     readonly everyMs: Millis,
     readonly now: () => Millis,
     readonly check: () => Promise<readonly Finding[]>,

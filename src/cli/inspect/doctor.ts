@@ -14,6 +14,7 @@ import { CliError, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
+import { sectionOf } from "./checks.js";
 
 export interface DoctorFlags extends TargetOptions {
   readonly format?: string;
@@ -97,5 +98,10 @@ function prettyFinding({ node, check, level, blocks, problem, fix }: Diagnosis, 
   const paint = { error: colors.red, warning: colors.yellow, unknown: colors.dim }[level];
   const effect = blocks.length === 0 || node === null ? "" : `, blocks ${blocks.join(", ")}`;
   const title = `${node === null ? "cluster" : `node ${node}`} (${check}${effect})`;
-  return `${paint(level.toUpperCase())} ${printable(title)}\n  Cause: ${printable(problem)}\n  Fix:   ${printable(fix)}`;
+  return [
+    `${paint(level.toUpperCase())} ${printable(title)}`,
+    `  Cause: ${printable(problem)}`,
+    `  Fix:   ${printable(fix)}`,
+    `  See:   ${sectionOf(check)}`,
+  ].join("\n");
 }

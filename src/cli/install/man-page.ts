@@ -45,14 +45,18 @@ function subcommandSections(parent: Command): string[] {
   ]);
 }
 
-/** The text added with addHelpText(), such as examples. Commander exposes it only by printing the help. */
 function notes(command: Command): string[] {
+  const text = helpNotes(command);
+  return text === "" ? [] : [".PP", ...text.split("\n").flatMap((line) => [roff(line), ".br"])];
+}
+
+/** The text added with addHelpText(), such as examples. Commander exposes it only by printing the help. */
+export function helpNotes(command: Command): string {
   const output = { ...command.configureOutput() };
   const printed: string[] = [];
   command.configureOutput({ writeOut: (text) => printed.push(text) }).outputHelp();
   command.configureOutput(output);
-  const text = printed.join("").replace(command.helpInformation(), "").replace(exitCodesHelp, "").trim();
-  return text === "" ? [] : [".PP", ...text.split("\n").flatMap((line) => [roff(line), ".br"])];
+  return printed.join("").replace(command.helpInformation(), "").replace(exitCodesHelp, "").trim();
 }
 
 function item(term: string, description: string): string[] {

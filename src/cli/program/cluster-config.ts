@@ -31,7 +31,6 @@ export function addClusterConfigCommands(config: Command, terminal: Terminal): v
     );
   changing("set <name=value...>", "set parameters on every node")
     .option("--node <name>", "override them for this node only")
-    .addHelpText("after", "\nExample: pg_replica config set work_mem=64MB name=orders")
     .action(async (assignments: string[], flags: NodeFlags) =>
       change({ patch: (await import("../config/assignments.js")).setPatch(assignments, flags.node) }, flags),
     );
@@ -45,7 +44,6 @@ export function addClusterConfigCommands(config: Command, terminal: Terminal): v
     .option("-d, --database <names>", "databases to admit them to", "all")
     .option("--method <method>", "authentication method", "scram-sha-256")
     .option("--ssl", "admit only TLS connections")
-    .addHelpText("after", "\nExample: pg_replica config allow 10.0.1.0/24 --user app --database orders")
     .action((network: string, flags: ConfigChangeFlags & Omit<Admission, "network">) => {
       const { user, database, method, ssl } = flags;
       return change({ allow: { network, user, database, method, ...(ssl && { ssl }) } }, flags);

@@ -16,9 +16,5 @@ export function addConfigCommands(program: Command, terminal: Terminal): void {
     .command("import-patroni")
     .description("convert Patroni's configuration for config apply, and list what cannot be converted")
     .argument("<file...>", 'each node\'s patroni.yml, the output of "patronictl show-config", or - for standard input')
-    .addHelpText(
-      "after",
-      "\nExample: patronictl show-config | pg_replica config import-patroni - patroni.yml > cluster.yml",
-    )
     .action(async (files: string[]) => (await import("../patroni/import.js")).runImportPatroni(files, terminal));
 }

@@ -71,16 +71,12 @@ function addExplainCommands(program: Command, terminal: Terminal): void {
   ).action(async (flags: TargetFlags) => (await import("../inspect/explain.js")).runExplain(flags, terminal));
   withTarget(withFormat(program.command("doctor").description("check on every node whether a failover would work")))
     .option("--strict", "also fail on warnings and on checks that could not run")
-    .addHelpText("after", "\nExits with status 2 if it finds an error.\nExample: pg_replica doctor -D $PGDATA -f json")
+    .addHelpText("after", "\nExits with status 2 if it finds an error.")
     .action(async (flags: DoctorFlags) => (await import("../inspect/doctor.js")).runDoctor(flags, terminal));
   withTarget(program.command("events").description("print the cluster's events, one per line"))
     .option("-f, --format <format>", "output format: pretty or json", keyword, "pretty")
     .option("--follow", "wait for new events; without --since, skip past events")
     .option("--since <index>", "show only events after this index", wholeNumber(0, Number.MAX_SAFE_INTEGER))
-    .addHelpText(
-      "after",
-      "\nExample: pg_replica events -D $PGDATA --follow -f json | while read -r event; do ...; done",
-    )
     .action(async (flags: TargetOptions & EventFlags) => {
       const options = { format: flags.format, follow: flags.follow === true, since: flags.since ?? null };
       await (await import("../inspect/events.js")).runEvents(flags, options, terminal);

@@ -38,20 +38,22 @@ function addSetup(program: Command, terminal: Terminal): void {
   const setup = program
     .command("setup")
     .description("make this machine a node, with TLS, passwords and a running service")
+    .optionsGroup("Usual options:")
     .option("--join <token>", 'join an existing cluster; "-" reads the token from standard input')
     .addOption(new Option("--join-file <file>", "join with the token in this file").conflicts("join"))
     .addOption(
       new Option("--witness", "join as a voter without data").conflicts(["adopt", "pgdata", "port", "set", "maxRate"]),
     )
-    .option("--adopt [cluster]", "take over a Debian cluster such as 15/main, or the stopped server in -D")
-    .option("--replace-certificate", "with --adopt: replace the server's own TLS certificate and client CA")
     .addOption(
       new Option("--name <name>", "name of the new cluster").argParser(clusterName).conflicts(["join", "joinFile"]),
     )
     .option("--node-id <name>", "permanent name of this node (default: the host name)", nodeId)
-    .option("--site <name>", "data center or zone that this node runs in", siteName)
     .option("--address <host>", "IP address or host name that nodes and clients connect to (default: detected)")
     .option("-D, --pgdata <directory>", "data directory (default: ~postgres/pg_replica)", directory)
+    .helpOption("-h, --help", "display help for command");
+  withChange(setup)
+    .optionsGroup("Options for this node:")
+    .option("--site <name>", "data center or zone that this node runs in", siteName)
     .addOption(
       new Option("--waldir <directory>", "separate directory for this node's WAL")
         .argParser(directory)
@@ -64,17 +66,21 @@ function addSetup(program: Command, terminal: Terminal): void {
     .option("--set <name=value>", "set a server parameter (can be repeated)", setting)
     .option("--no-memory-sizing", "keep PostgreSQL's memory settings instead of sizing them for this machine")
     .option("--max-rate <rate>", "maximum rate of the clone per second, such as 50MB (default: no limit)", copyRate)
+    .option("--timeout <seconds>", "how long to wait for the started node", seconds(1, 86_400), 120)
+    .optionsGroup("Options for an existing database:")
+    .option("--adopt [cluster]", "take over a Debian cluster such as 15/main, or the stopped server in -D")
+    .option("--replace-certificate", "with --adopt: replace the server's own TLS certificate and client CA")
+    .optionsGroup("Options for your own certificates:")
     .option("--tls-ca-file <file>", "your CA's certificate and its chain up to the root (default: create a CA)")
     .option("--tls-ca-key-file <file>", "your CA's private key, to issue and renew node certificates with")
     .option("--tls-cert-file <file>", "this node's certificate, if you issue and renew them yourself")
     .option("--tls-key-file <file>", "private key for --tls-cert-file")
-    .option("--timeout <seconds>", "how long to wait for the started node", seconds(1, 86_400), 120)
     .addHelpText(
       "after",
       '\nRun "pg_replica setup" as root on the first machine. It prints the command for the others.',
     );
   for (const feature of cliFeatures.parts) feature.setupOptions?.(setup);
-  withInitdbOptions(withChange(setup)).action(async (flags: SetupFlags) =>
+  withInitdbOptions(setup).action(async (flags: SetupFlags) =>
     (await import("../setup/setup.js")).runSetup(flags, terminal),
   );
   program

@@ -76,7 +76,7 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
     await (await import("../manage/node-change.js")).runReload(await agentOf(flags), node ?? null, terminal);
   });
   withChange(withTarget(program.command("reinit <node>").description("replace a standby's data with a new copy")))
-    .option("--source <source>", "primary, standby, command (pg_replica.clone_command) or a node's name")
+    .option("--source <source>", "primary, standby, repository, command (pg_replica.clone_command) or a node's name")
     .option("--wait", "wait until the standby is streaming again")
     .option("--timeout <seconds>", "with --wait: how long to wait", seconds(1, 604_800), 86_400)
     .action(async (node: string, flags: ReinitFlags) => {

@@ -12,7 +12,6 @@ export function addRoutingCommands(program: Command, terminal: Terminal): void {
     .option("--port <port>", "port for connections to the primary", wholeNumber(1, 65535), 5000)
     .option("--replica-port <port>", "port for connections to the standbys", wholeNumber(1, 65535), 5001)
     .option("--cacert <file>", "CA certificate for HTTPS health checks, as a path on the HAProxy host")
-    .addHelpText("after", "\nExample: pg_replica haproxy > /etc/haproxy/haproxy.cfg && systemctl reload haproxy")
     .action(async (flags: TargetOptions & HaproxyOptions) =>
       (await import("../routing/haproxy.js")).runHaproxy(flags, flags, terminal),
     );

@@ -20,12 +20,10 @@ export function addToolCommands(program: Command, terminal: Terminal): void {
     .addOption(configFileOption)
     .option("--output <file>", "output file (default: ./pg_replica-report-TIME.tar.gz)")
     .option("--log <file>", "server log to include besides the logging collector's (can be repeated)", collect, [])
-    .addHelpText("after", "\nExample: pg_replica report -D $PGDATA --log /var/log/postgresql/postgresql-15-main.log")
     .action(async (flags: ReportFlags) => (await import("../inspect/report.js")).runReport(flags, terminal));
   program
     .command("completion <shell>")
     .description("print a completion script for bash, zsh or fish")
-    .addHelpText("after", "\nExample: source <(pg_replica completion bash)")
     .action(async (shell: string) => {
       const { completionScript } = await import("./completion.js");
       terminal.print(completionScript(program, shell));

@@ -3,8 +3,59 @@
 import type { NodeId } from "../../raft/types.js";
 import { describeError } from "../errors.js";
 
+/** src/cli/inspect/checks.ts describes each. */
+export type CheckName =
+  | "address"
+  | "archive"
+  | "archiver"
+  | "backup"
+  | "clients"
+  | "clock"
+  | "collation"
+  | "config"
+  | "configuration"
+  | "copy"
+  | "crash"
+  | "credentials"
+  | "database"
+  | "debian"
+  | "drift"
+  | "failover"
+  | "fallback"
+  | "generation"
+  | "hba"
+  | "hooks"
+  | "ident"
+  | "indexes"
+  | "lag"
+  | "latency"
+  | "link"
+  | "login"
+  | "memory"
+  | "node"
+  | "operation"
+  | "pooler"
+  | "priority"
+  | "repair"
+  | "replay"
+  | "resources"
+  | "restart"
+  | "shutdown"
+  | "slots"
+  | "slotsync"
+  | "space"
+  | "storage"
+  | "streaming"
+  | "streams"
+  | "topology"
+  | "unresponsive"
+  | "upstream"
+  | "volume"
+  | "waiting"
+  | "workers";
+
 export interface Finding {
-  /** Name of the check, such as "hba" or "login". */
+  /** A newer node may send values beyond `CheckName`. */
   readonly check: string;
   /** "unknown" means that the check could not run, which is not a failure. */
   readonly level: "error" | "warning" | "unknown";
@@ -36,15 +87,15 @@ export interface Readiness {
   readonly hbaRevision: number;
 }
 
-export function restartBlocker(check: string, subject: string, problem: string, fix: string): Finding {
+export function restartBlocker(check: CheckName, subject: string, problem: string, fix: string): Finding {
   return { check, level: "error", subject, blocks: ["restart"], problem, fix };
 }
 
-export function warning(check: string, subject: string, problem: string, fix: string): Finding {
+export function warning(check: CheckName, subject: string, problem: string, fix: string): Finding {
   return { check, level: "warning", subject, blocks: [], problem, fix };
 }
 
-export function skipped(check: string, cause: unknown, fix = "Try again later."): Finding {
+export function skipped(check: CheckName, cause: unknown, fix = "Try again later."): Finding {
   const problem = `not checked: ${describeError(cause)}`;
   return { check, level: "unknown", subject: check, blocks: [], problem, fix };
 }

@@ -1,6 +1,6 @@
 /** Runs the checks of one node's configuration and files, for both the agent and `config check`. */
 import { join } from "node:path";
-import { type Finding, skipped } from "../../control/values/findings.js";
+import { type CheckName, type Finding, skipped } from "../../control/values/findings.js";
 import type { Inspect } from "../access/types.js";
 import { checkPastRepairs } from "../config/past-repairs.js";
 import { type Installation, readStartSettings, type StartSettings } from "../config/start-settings.js";
@@ -58,7 +58,7 @@ export class LocalChecks {
       onRoleChange: values.get("pg_replica.on_role_change") ?? "",
     };
     const parse = (key: string, input: string | null, check: Check) => () => this.#parse(key, input, reparse, check);
-    const checks: ReadonlyArray<readonly [string, Check]> = [
+    const checks: ReadonlyArray<readonly [CheckName, Check]> = [
       ["configuration", parse("core", fingerprint, () => checkConfigurationSyntax(installation, settings))],
       ["restart", async () => [...startup.checkMembership(settings), ...startup.checkCombinations(values)]],
       ["restart", async () => startup.checkLibraries(installation, values, await this.#findLibdir())],

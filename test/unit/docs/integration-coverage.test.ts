@@ -3,11 +3,9 @@ import "../../support/features.js";
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { test } from "node:test";
-import type { Command } from "commander";
-import { realTerminal } from "../../../src/cli/output/terminal.js";
-import { buildProgram } from "../../../src/cli/program.js";
 import { knownPaths } from "../../../src/http/reads.js";
 import { writeMethods } from "../../../src/http/writes.js";
+import { leafCommands } from "./commands.js";
 
 const read = (path: string) => readFileSync(path, "utf8");
 const captures = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map(([, found = ""]) => found);
@@ -29,17 +27,9 @@ function expectUsed(entries: readonly string[], patternsOf: (entry: string) => r
   assert.deepEqual(unused, [], `add to a test in test/integration: ${unused.join(", ")}`);
 }
 
-function commandsOf(parent: Command): string[] {
-  const visible = parent.createHelp().visibleCommands(parent);
-  return visible
-    .filter((command) => command.name() !== "help")
-    .flatMap((command) =>
-      command.commands.length === 0 ? command.name() : commandsOf(command).map((name) => `${command.name()} ${name}`),
-    );
-}
-
 test("an integration test runs every command", () => {
-  expectUsed(commandsOf(buildProgram(realTerminal())), (command) => {
+  const names = leafCommands().map(([name]) => name);
+  expectUsed(names, (command) => {
     const asArguments = `[[(,]\\s*"${command.replaceAll(" ", '",\\s*"')}"\\s*[,)\\]]`;
     const inShell = `(["\`]|\\n +)(\\S+ )*?pg_replica ${command}[ "\`]`;
     return [`${asArguments}|${inShell}`];

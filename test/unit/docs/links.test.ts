@@ -38,3 +38,14 @@ for (const page of pages) {
     }
   });
 }
+
+test("the pages and sections that the product names exist", () => {
+  for (const name of readdirSync(join(root, "src"), { recursive: true, encoding: "utf8" })) {
+    const text = name.endsWith(".ts") ? readFileSync(join(root, "src", name), "utf8") : "";
+    for (const [, heading, page = ""] of text.matchAll(/(?:"([A-Z][\w -]+)" in )?\b(docs\/[\w/-]+\.md)/g)) {
+      assert(pages.includes(page), `src/${name}: there is no ${page}`);
+      if (heading !== undefined)
+        assert(prose(page).includes(`# ${heading}\n`), `src/${name}: no "${heading}" in ${page}`);
+    }
+  }
+});

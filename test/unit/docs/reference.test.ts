@@ -2,45 +2,16 @@
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { test } from "node:test";
-import type { Command } from "commander";
-import { realTerminal } from "../../../src/cli/output/terminal.js";
-import { buildProgram } from "../../../src/cli/program.js";
-import { renderMetrics } from "../../../src/http/metrics.js";
 import { knownPaths } from "../../../src/http/reads.js";
 import { writeMethods } from "../../../src/http/writes.js";
-import { primaryView, standbyView } from "../http/fake-view.js";
+import { leafCommands } from "./commands.js";
 
 const read = (path: string) => readFileSync(path, "utf8");
 const captures = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map(([, found = ""]) => found);
 const flagsIn = (text: string) => captures(text, /[` ](--[a-z-]+)/g);
 const sorted = (names: Iterable<string>) => [...new Set(names)].sort();
 
-function leaves(parent: Command, prefix = ""): Array<[string, string[]]> {
-  const visible = parent.createHelp().visibleCommands(parent);
-  return visible
-    .filter((command) => command.name() !== "help")
-    .flatMap((command): Array<[string, string[]]> => {
-      const name = prefix + command.name();
-      return command.commands.length > 0
-        ? leaves(command, `${name} `)
-        : [[name, command.options.map(({ long }) => long ?? "")]];
-    });
-}
-const commands = new Map(leaves(buildProgram(realTerminal())));
-
-test("the CLI reference lists exactly the commands and their options", () => {
-  const page = read("docs/reference/cli.md");
-  const common = flagsIn(page.slice(0, page.indexOf("## Commands")));
-  const rows = new Map([...page.matchAll(/^\| `([a-z -]*[a-z]).*$/gm)].map(([row, name = ""]) => [name, row]));
-  for (const [name, flags] of commands) {
-    assert.deepEqual(
-      sorted(flagsIn(rows.get(name) ?? "")),
-      sorted(flags.filter((flag) => !common.includes(flag))),
-      name,
-    );
-  }
-  assert.deepEqual(sorted(rows.keys()), sorted(commands.keys()));
-});
+const commands = new Map(leafCommands().map(([name, { options }]) => [name, options.map(({ long }) => long)]));
 
 test("examples use only options that their command accepts", () => {
   const pages = readdirSync("docs", { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".md"));
@@ -51,7 +22,7 @@ test("examples use only options that their command accepts", () => {
   for (const [name, flags] of commands) {
     for (const rest of captures(text, new RegExp(`pg_replica ${name}( [^\`\n]*)`, "g"))) {
       for (const flag of flagsIn(rest.replaceAll(/'[^']*'/g, "")))
-        assert(flags.includes(flag), `${name} has no ${flag}`);
+        assert(flag === "--help" || flags.includes(flag), `${name} has no ${flag}`);
     }
   }
 });
@@ -79,12 +50,6 @@ test("the HTTP reference lists exactly the routes", () => {
   );
   const listed = captures(read("docs/reference/http.md"), /`((?:[A-Z]+ )?\/[\w/-]*)`/g);
   assert.deepEqual(sorted(listed), sorted([...knownPaths, "/ui", "/events", ...writes]));
-});
-
-test("the metrics reference covers what a primary and a standby export", async () => {
-  const text = (await renderMetrics(primaryView())) + (await renderMetrics(standbyView()));
-  const page = read("docs/reference/metrics.md");
-  for (const name of captures(text, /^# TYPE pg_replica_(\w+)/gm)) assert(page.includes(`\`${name}\``), name);
 });
 
 test("the code tour names files that exist", () => {

@@ -28,8 +28,8 @@ function heardOfB(findings: readonly Finding[], writeLsn = "0/200") {
 }
 
 const b = heardOfB([
-  warning("novel", "x", "first problem", "Fix it."),
-  warning("novel", "y", "second problem", "Fix it."),
+  { ...warning("node", "x", "first problem", "Fix it."), check: "novel" },
+  { ...warning("node", "y", "second problem", "Fix it."), check: "novel" },
 ]);
 const c = fakeMember(3, "c", { tags: { ...b.tags, replicatefrom: "gone" } });
 const view = primaryView({ members: [fakeMember(1, "a"), { ...b, raftRole: "voter" }, c] });

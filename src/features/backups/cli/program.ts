@@ -20,6 +20,14 @@ import type { BackupSetupFlags } from "./setup.js";
 
 export const cli: CliPart = {
   commands: { data: addBackupCommands },
+  examples: {
+    "backup setup": ["operating/backups.md#setting-up", "pg_replica backup setup --repo /mnt/backups"],
+    "backup now": ["operating/backups.md#taking-and-listing-backups", "pg_replica backup now --type incr"],
+    "backup list": ["operating/backups.md#taking-and-listing-backups", "pg_replica backup list"],
+    "backup verify": ["operating/backups.md#verifying", "pg_replica backup verify --node db2"],
+    "backup cancel": ["operating/backups.md#taking-and-listing-backups", "pg_replica backup cancel"],
+    "backup disable": ["operating/backups.md#setting-up", "pg_replica backup disable"],
+  },
   doctor: ({ backups }) => backups && { data: { backups: backupReport(backups) }, lines: describeBackups(backups) },
   repositoryFiller: async (...args) => (await import("./join.js")).repositoryFiller(...args),
   cloneRepository: { isSetUp: (pgdata) => nodeRepository(pgdata) !== null, open: () => import("./from-repository.js") },
@@ -46,7 +54,6 @@ function addBackupCommands(program: Command, terminal: Terminal): void {
     .option("--replace-archive-command", "end the archiving that is configured now")
     .option("--no-restart", "leave the restart for archive_mode to the operator")
     .option("--no-wait", "do not wait for the first backup")
-    .addHelpText("after", "\nExample: pg_replica backup setup --repo /mnt/backups")
     .action(async (flags: BackupSetupFlags) => (await import("./setup.js")).runBackupSetup(flags, terminal));
   command("now", "take a backup")
     .addOption(keywordOption("--type <type>", "kind of backup", ["full", "diff", "incr"]))

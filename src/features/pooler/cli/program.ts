@@ -12,6 +12,17 @@ import type { GenerateOptions } from "./generate.js";
 
 export const cli: CliPart = {
   commands: { routing: addPgbouncerCommands },
+  examples: {
+    "pgbouncer generate": [
+      "setup/pgbouncer.md#setting-up-a-pooler",
+      "pg_replica pgbouncer --directory /var/lib/postgresql/pooler --user app",
+    ],
+    "pgbouncer follow": [
+      "setup/pgbouncer.md#setting-up-a-pooler",
+      "pg_replica pgbouncer follow --directory /var/lib/postgresql/pooler",
+    ],
+    "pgbouncer revoke": ["setup/pgbouncer.md#security", "pg_replica pgbouncer revoke ID"],
+  },
   list: ({ poolers }) => poolers && { data: { poolers }, lines: [`Poolers: ${poolers.join(", ")}`] },
   describeForceQuorum: describePoolerKeys,
 };
@@ -49,11 +60,7 @@ function addPgbouncerCommands(program: Command, terminal: Terminal): void {
   ).action(async (id: string, flags: TargetOptions) =>
     terminal.print(await (await agentOf(flags)).call("revokePooler", { id })),
   );
-  pgbouncer.addHelpText(
-    "after",
-    '\nFor the options, run "pg_replica pgbouncer generate --help".' +
-      "\nExample: pg_replica pgbouncer --directory /var/lib/postgresql/pooler --user app",
-  );
+  pgbouncer.addHelpText("after", '\nFor the options, run "pg_replica pgbouncer generate --help".');
 }
 
 export function describePoolerKeys({ poolerKeys = [] }: ControlState, areRevoked: boolean): string[] {

@@ -11,6 +11,13 @@ import type { IntoFlags } from "./into.js";
 
 export const cli: CliPart = {
   commands: { data: addRestoreCommand },
+  examples: {
+    restore: [
+      "operating/restore.md",
+      "pg_replica restore --into /var/tmp/copy --to '2030-01-31 03:00:00+01'",
+      "pg_replica restore --to '2030-01-31 03:00:00+01' --dry-run",
+    ],
+  },
   setupOptions: addSetupOptions,
   setupRestore: () => import("./setup.js"),
 };
@@ -42,6 +49,7 @@ function addRestoreCommand(program: Command, terminal: Terminal): void {
 
 function addSetupOptions(setup: Command): void {
   setup
+    .optionsGroup("Options for starting from a backup:")
     .addOption(
       new Option("--from-repository", "with --join: copy the newest backup instead of the primary").conflicts([
         "adopt",

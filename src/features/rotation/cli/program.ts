@@ -9,6 +9,9 @@ import { credentials, rotationTimeoutSeconds } from "../state/names.js";
 
 export const cli: CliPart = {
   commands: { operations: addRotateCommand },
+  examples: {
+    rotate: ["operating/credentials.md", "pg_replica rotate all"],
+  },
   hasStaleCredentials: ({ credentials }, node) => credentials?.leftOut.includes(node) === true,
   afterRemoval: async (...args) => (await import("./offer.js")).offerRotation(...args),
 };

@@ -9,6 +9,9 @@ import type { CliPart } from "../../feature.js";
 
 export const cli: CliPart = {
   commands: { operations: addUpgradeCommand },
+  examples: {
+    upgrade: ["operating/upgrades.md#postgresql-major-releases", "pg_replica upgrade --to 18 --check"],
+  },
   beforeHold: async (pgdata) => (await import("../tasks/journal.js")).endInterruptedUpgrade(pgdata),
   beforeStart: async (...args) => (await import("./prepare.js")).finishUpgrade(...args),
 };

@@ -97,7 +97,7 @@ test("an interim primary stays if the preferred node has another collation versi
 });
 
 test("an interim primary stays if it could not replicate from the preferred node", () => {
-  const closed = (peer: number) => [{ ...warning("port", "", "", ""), blocks: ["replication"], peer }];
+  const closed = (peer: number) => [{ ...warning("login", "", "", ""), blocks: ["replication"], peer }];
   assert.equal(returnsTo(withInterim(steadyCluster()), "2.36", closed(3)), null);
   assert.equal(returnsTo(withInterim(steadyCluster()), "2.36", closed(1)), 3);
 });

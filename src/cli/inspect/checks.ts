@@ -1,0 +1,127 @@
+/** Describes the readiness checks, for `doctor` and docs/reference/checks.md. The agent knows only their names. */
+
+import type { CheckName } from "../../control/values/findings.js";
+
+/** The section is a path below docs/. */
+type Description = readonly [section: string, verifies: string];
+
+const descriptions: Readonly<Record<CheckName, Description>> = {
+  address: ["operating/nodes.md#addresses-and-identity", "Each node has an address of its own."],
+  archive: ["operating/archiving.md#gaps-in-the-archive", "A change of primary would keep all unarchived WAL."],
+  archiver: ["reference/checks.md#stalls", "Archiving advances."],
+  backup: [
+    "operating/backups.md#monitoring",
+    "Backups succeed on schedule and reach the present, and the node can use the repository.",
+  ],
+  clients: [
+    "operating/standby-clusters.md#checking-that-it-is-ready",
+    "A node of a standby cluster has the upstream's access rules, and TLS if they need it.",
+  ],
+  clock: ["reference/failure-modes.md#clocks", "The nodes' clocks agree."],
+  collation: ["operating/upgrades.md#operating-system-upgrades", "The node has the primary's collation versions."],
+  config: ["operating/parameters.md", "The node runs with the cluster configuration."],
+  configuration: [
+    "reference/server-configuration.md#invalid-configuration",
+    "PostgreSQL accepts the configuration files on disk.",
+  ],
+  copy: ["reference/rejoin.md#re-cloning", "A base backup could read the data directory."],
+  crash: [
+    "reference/failure-modes.md#a-crash-on-a-healthy-host",
+    "In asynchronous mode, the node could hand over its WAL after a crash, and `crash_recovery_timeout` is 0 or at least 5 s.",
+  ],
+  credentials: ["operating/credentials.md", "Secrets and certificates load, and no rotation is due or unfinished."],
+  database: [
+    "operating/troubleshooting.md#the-agents-database-is-missing",
+    "The agents' database exists on the primary.",
+  ],
+  debian: [
+    "setup/debian.md",
+    "Debian's tools list the node under its own version, and their entry has no settings that the server would ignore.",
+  ],
+  drift: ["operating/parameters.md#drift", "Parameters and access rules match the primary's."],
+  failover: [
+    "operating/monitoring.md#readiness-checks",
+    "A majority and a candidate would remain without the primary.",
+  ],
+  fallback: [
+    "operating/parameters.md#if-a-server-does-not-start",
+    "The node has not returned to an earlier configuration after failed starts.",
+  ],
+  generation: ["operating/restore.md#what-happens", "No node keeps its server down for a restore or a major upgrade."],
+  hba: ["operating/parameters.md", "PostgreSQL accepts `pg_hba.conf`."],
+  hooks: ["reference/hooks.md", "Hook programs are executable."],
+  ident: ["operating/parameters.md", "PostgreSQL accepts `pg_ident.conf`."],
+  indexes: ["operating/upgrades.md#afterwards", "No index still has to be rebuilt after a major upgrade."],
+  lag: [
+    "concepts/guarantees.md#data-loss-in-asynchronous-mode",
+    "In asynchronous mode, the primary seldom commits more WAL in a second than a size limit allows.",
+  ],
+  latency: ["operating/sites.md", "Round trips take at most a quarter of the lease."],
+  link: [
+    "reference/failure-modes.md#the-network-and-the-whole-cluster",
+    "The node can connect to every running agent.",
+  ],
+  login: [
+    "setup/security.md#the-replication-role",
+    "The other servers' ports are open, and replication and rewind logins work.",
+  ],
+  memory: ["reference/server-configuration.md#memory", "`shared_buffers` fits into the node's memory."],
+  node: ["operating/troubleshooting.md#a-node-does-not-start", "The node is up, and streams if it is a standby."],
+  operation: ["operating/operations.md#failures", "The newest operation has not failed or stopped advancing."],
+  pooler: [
+    "reference/poolers.md#checks",
+    "Each pooler can make new connections to the agents and servers, and none uses copies of the passwords.",
+  ],
+  priority: ["operating/nodes.md#tags", "No untagged node outranks a tagged one."],
+  repair: [
+    "reference/server-configuration.md#invalid-configuration",
+    "No repair has left an include disabled or a secret in a readable file.",
+  ],
+  replay: ["reference/checks.md#stalls", "Replay advances."],
+  resources: [
+    "reference/server-configuration.md#what-pg_replica-uses",
+    "Enough workers, slots and WAL senders remain beside those of pg_replica.",
+  ],
+  restart: ["operating/restarts.md", "Libraries, programs, directories, TLS files and memory settings allow a start."],
+  shutdown: ["reference/time-limits.md#shutdowns", "No smart shutdown is waiting for clients."],
+  slots: ["operating/slots.md", "A change of primary would keep every replication slot."],
+  slotsync: ["reference/checks.md#stalls", "The copies of slots advance."],
+  space: [
+    "reference/slots.md#when-a-standby-runs-short-of-space",
+    "A standby has `pg_replica.wal_space_reserve` free for WAL, and has not given up WAL that another node needs.",
+  ],
+  storage: ["reference/failure-modes.md", "A test write to the state directory and to `pg_wal` completes."],
+  streaming: ["reference/checks.md#stalls", "The standby keeps receiving WAL."],
+  streams: [
+    "operating/subscriptions.md",
+    "Logical replication has a standby to wait for, and no consumer is being refused.",
+  ],
+  topology: [
+    "operating/sites.md",
+    "The members can keep the site and quorum rules, and each `replicatefrom` names a data node.",
+  ],
+  unresponsive: [
+    "reference/failure-modes.md#an-unresponsive-primary",
+    "The primary has not hung for longer than its timeout.",
+  ],
+  upstream: [
+    "operating/standby-clusters.md#checking-that-it-is-ready",
+    "In a standby cluster, the node can follow its source, log in to the upstream and read its archive, and the upstream retains its WAL.",
+  ],
+  volume: [
+    "reference/failure-modes.md#missing-volumes",
+    "The data directory, `pg_wal` and every tablespace are present and have free space.",
+  ],
+  waiting: [
+    "operating/troubleshooting.md#no-node-accepts-writes",
+    "The cluster is not blocked, as when commits wait for standbys.",
+  ],
+  workers: ["reference/server-configuration.md#what-pg_replica-uses", "The agent has its background workers."],
+};
+
+export const checks: ReadonlyMap<string, Description> = new Map(Object.entries(descriptions));
+
+/** A newer node may report a check that this release does not know. */
+export function sectionOf(check: string): string {
+  return `docs/${checks.get(check)?.[0] ?? "reference/checks.md"}`;
+}

@@ -1,0 +1,115 @@
+// Compares the reference for commands, metrics and checks with their declarations. "npm run reference" rewrites it.
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { relative } from "node:path";
+import { test } from "node:test";
+import { Command, Help, type Option } from "commander";
+import { writeBetween } from "../../../bench/report/document.js";
+import { checks, sectionOf } from "../../../src/cli/inspect/checks.js";
+import { withTarget } from "../../../src/cli/options/options.js";
+import { nodeMetrics, renderMetrics } from "../../../src/http/metrics.js";
+import { primaryView } from "../http/fake-view.js";
+import { leafCommands, notesOf } from "./commands.js";
+
+type Row = readonly [term: string, meaning: string];
+
+const help = new Help();
+const connectionOptions = withTarget(new Command()).options;
+
+function expectCurrent(name: string, part: string, text: string): void {
+  const path = `docs/reference/${name}.md`;
+  const page = readFileSync(path, "utf8");
+  const fresh = writeBetween(
+    page,
+    `<!-- ${part}: written by \`npm run reference\` -->`,
+    `<!-- end of ${part} -->`,
+    text,
+  );
+  if (process.env.PG_REPLICA_WRITE_DOCS === "1") writeFileSync(path, fresh);
+  else assert.equal(page, fresh, `${path} is stale: run npm run reference`);
+}
+
+function table(head: Row, rows: readonly Row[]): string {
+  const line = (row: Row) => `| ${row.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`;
+  return rows.length === 0 ? "" : [line(head), "|---|---|", ...rows.map(line)].join("\n");
+}
+
+const code = (text: string) => `\`${text}\``;
+const link = (text: string, section: string) => `[${text}](${relative("reference", section)})`;
+
+function optionRow(option: Option): Row {
+  const isRequired = option.mandatory && option.long !== "--pgdata";
+  return [code(option.flags), help.optionDescription(option) + (isRequired ? " (required)" : "")];
+}
+
+function optionTables(options: readonly Option[]): string[] {
+  const headingOf = (option: Option) => option.helpGroupHeading?.replace(/:$/, "") ?? "Option";
+  return [...new Set(options.map(headingOf))].map((heading) =>
+    table([heading, "Meaning"], options.filter((option) => headingOf(option) === heading).map(optionRow)),
+  );
+}
+
+function commandSection([name, command]: [string, Command]): string {
+  const { text, examples, section } = notesOf(command);
+  const own = command.options.filter(({ flags }) => !connectionOptions.some((option) => option.flags === flags));
+  const connects = own.length + connectionOptions.length === command.options.length;
+  const args = help.visibleArguments(command).map((one): Row => [code(one.name()), help.argumentDescription(one)]);
+  return [
+    `### ${name}`,
+    `${code(help.commandUsage(command))}: ${command.description()}.\n` +
+      `See ${link("the manual", section)}${connects ? " and the [connection options](#connection-options)" : ""}.`,
+    text,
+    ["```sh", ...examples, "```"].join("\n"),
+    table(
+      ["Argument", "Meaning"],
+      args.filter(([, meaning]) => meaning !== ""),
+    ),
+    ...optionTables(connects ? own : command.options),
+  ]
+    .filter((part) => part !== "")
+    .join("\n\n");
+}
+
+test("the CLI reference matches the commands' help", () => {
+  const commands = leafCommands();
+  const index = commands.map(
+    ([name, command]): Row => [`[${code(name)}](#${name.replaceAll(" ", "-")})`, command.description()],
+  );
+  expectCurrent("cli", "connection options", optionTables(connectionOptions).join("\n\n"));
+  expectCurrent(
+    "cli",
+    "commands",
+    ["## Commands", table(["Command", "Purpose"], index), ...commands.map(commandSection)].join("\n\n"),
+  );
+});
+
+test("the metrics reference matches the declared metrics", async () => {
+  const meanings = new Map(nodeMetrics().map((metric) => [metric.name, metric.help]));
+  // Every scrape announces the metrics that have further labels, even without a sample.
+  const scraped = await renderMetrics(primaryView());
+  for (const [, name = "", text = ""] of scraped.matchAll(/^# HELP pg_replica_(\w+) (.*)/gm)) meanings.set(name, text);
+  const rows = [...meanings].sort().map(([name, text]): Row => [code(name), text]);
+  expectCurrent("metrics", "metrics", table(["Name", "Meaning"], rows));
+});
+
+test("the checks reference matches the declared checks", () => {
+  const rows = [...checks].map(([name, [section, verifies]]): Row => [link(code(name), section), verifies]);
+  expectCurrent("checks", "checks", table(["Check", "Verifies that"], rows));
+});
+
+// The compiler covers the findings that warning() and the like make.
+test("a finding that is written as an object names a declared check", () => {
+  const names = readdirSync("src", { recursive: true, encoding: "utf8" })
+    .filter((name) => name.endsWith(".ts"))
+    .flatMap((name) => readFileSync(`src/${name}`, "utf8").match(/(?<=\bcheck: ")[\w-]+/g) ?? []);
+  assert(names.includes("failover"));
+  assert.deepEqual(
+    names.filter((name) => !checks.has(name)),
+    [],
+  );
+});
+
+test("a finding names its check's section, or the list of checks if it comes from a newer release", () => {
+  assert.equal(sectionOf("drift"), "docs/operating/parameters.md#drift");
+  assert.equal(sectionOf("novel"), "docs/reference/checks.md");
+});
