@@ -70,7 +70,7 @@ export const restarts: readonly Mutant[] = [
     "restart-claimed-permit-counts-as-release",
     "4a",
     "A failover does not wait for the lease of a primary that has restarted.",
-    permit,
+    "src/control/state/queries.js",
     { "restartPermit?.claim === null": "restartPermit !== undefined" },
     restartSchedules.restarts,
   ),

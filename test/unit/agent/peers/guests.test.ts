@@ -56,7 +56,13 @@ test("an agent does not reassign a member's name until it has listened for a lea
 
 test("a certificate is renewed only for the node that holds it", async () => {
   const provisioner = () => ({ signCertificate: async () => "certificate" });
-  const components = { clock: systemClock, network: {}, peerStatus: { isNew: false }, host: { provisioner } };
+  const components = {
+    clock: systemClock,
+    network: {},
+    access: {},
+    peerStatus: { isNew: false },
+    host: { provisioner },
+  };
   const agent = { hasServer: false, components } as unknown as Receiver;
   const context: GuestContext = {
     selfId: 1,

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { RunningFeatures } from "../../../../src/agent/running-features.js";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { conflictOf, exclusionOf } from "../../../../src/control/operations/conflict.js";
 import { nextOperationId } from "../../../../src/control/operations/progress.js";
@@ -67,7 +68,8 @@ test("the removal of a member of unknown version is recorded once it is gone", a
     submit: async (command) =>
       isHeldBack(command) ? { ok: false, code: "old-member", message: "" } : cluster.try(command),
   });
-  await runCommand(context, "remove", { node: "c" }, { host: { credentials: () => ({}) } });
+  const features = new RunningFeatures({ access: { credentials: { areOwn: () => true } } } as never, assert.fail);
+  await runCommand(context, "remove", { node: "c" }, { features });
   assert.match(warningsOf(cluster).join(), /removed node "c" still has/);
 });
 
@@ -141,7 +143,7 @@ test("a plan is refused for nodes that are not ready, and for credentials that a
 
 test("a node that setup has not created refuses to take part", async () => {
   const { context } = fakeContext(steadyCluster());
-  const node = { selfName: "a", host: { credentials: () => null } };
+  const node = { selfName: "a", credentials: () => null };
   await assert.rejects(runCommand(context, "rotationStatus", { node: "a" }, node), { code: "not-provisioned" });
 });
 
