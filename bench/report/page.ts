@@ -136,8 +136,6 @@ Private memory and CPU time of each resident process, from the same run. "Polled
 scrape of the metrics every 5 s, each on a new connection. pg_replica uses TLS throughout${result.patroni ? "; Patroni has its default timeouts and no TLS" : ""}.
 
 ${table(rows)}
-
-The first change over HTTP, pooler request or event stream adds about 3 MB to that agent until it restarts.
 `;
 }
 

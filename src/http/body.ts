@@ -2,6 +2,7 @@
 import * as v from "valibot";
 import { decodeText } from "../control/values/text.js";
 import { BodyError } from "./errors.js";
+import type { HttpRequest } from "./responses.js";
 
 const defaultMaxBytes = 8 * 1024;
 const bodyTimeoutMs = 5_000;
@@ -25,7 +26,7 @@ export const textField = v.pipe(
  * @throws BodyError
  */
 export async function readBody<T extends v.GenericSchema>(
-  request: Request,
+  request: HttpRequest,
   schema: T,
   maxBodyBytes = defaultMaxBytes,
 ): Promise<v.InferOutput<T>> {
@@ -83,31 +84,35 @@ function describeIssue(issue: Issue, schema: v.GenericSchema): string {
   return issue.message === "" ? `invalid value for ${field}` : `${field} must be ${issue.message}`;
 }
 
-async function readText(request: Request, maxBodyBytes: number): Promise<string> {
-  if (Number(request.headers.get("content-length") ?? 0) > maxBodyBytes) throw tooLarge(maxBodyBytes);
-  const reader = request.body?.getReader();
-  if (reader === undefined) return "";
-  const chunks: Uint8Array[] = [];
+async function readText({ headers, body }: HttpRequest, maxBodyBytes: number): Promise<string> {
+  if (Number(headers.get("content-length") ?? 0) > maxBodyBytes) throw tooLarge(maxBodyBytes);
+  const chunks: Buffer[] = [];
   let size = 0;
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(
-      () => reject(new BodyError(408, `the request body did not arrive within ${bodyTimeoutMs} ms`)),
+  await new Promise<void>((resolve, reject) => {
+    const end = (error?: BodyError) => {
+      clearTimeout(timer);
+      body.off("readable", take).off("close", take).resume();
+      if (error === undefined) resolve();
+      else reject(error);
+    };
+    // A complete request counts even if its client has not waited for the reply.
+    const take = () => {
+      for (let chunk: Buffer | null = body.read(); chunk !== null; chunk = body.read()) {
+        size += chunk.length;
+        if (size > maxBodyBytes) return end(tooLarge(maxBodyBytes));
+        chunks.push(chunk);
+      }
+      if (body.complete) end();
+      else if (body.destroyed) end(new BodyError(400, "the request body is incomplete"));
+    };
+    const timer = setTimeout(
+      () => end(new BodyError(408, `the request body did not arrive within ${bodyTimeoutMs} ms`)),
       bodyTimeoutMs,
     );
+    body.on("readable", take).on("close", take);
+    take();
   });
-  try {
-    for (;;) {
-      const { done, value } = await Promise.race([reader.read(), late]);
-      if (done) return decode(Buffer.concat(chunks));
-      size += value.byteLength;
-      if (size > maxBodyBytes) throw tooLarge(maxBodyBytes);
-      chunks.push(value);
-    }
-  } finally {
-    clearTimeout(timer);
-    reader.releaseLock();
-  }
+  return decode(Buffer.concat(chunks));
 }
 
 function decode(bytes: Uint8Array): string {

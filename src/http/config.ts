@@ -13,7 +13,7 @@ import { readBody } from "./body.js";
 import type { RunCommand } from "./commands.js";
 import { BodyError } from "./errors.js";
 import { fromPatroni, toPatroni } from "./patroni-config.js";
-import { json, type Reply, type RequestHead } from "./responses.js";
+import { type HttpRequest, json, type Reply, type RequestHead } from "./responses.js";
 
 export interface ConfigOptions {
   readonly view: () => NodeView;
@@ -45,7 +45,7 @@ export async function getConfig(options: ConfigOptions, withSecrets: boolean): P
 }
 
 /** Handles PATCH and PUT. Unless the body has `pause`, automatic failover stays as it is. */
-export async function writeConfig(request: Request, options: ConfigOptions): Promise<Reply> {
+export async function writeConfig(request: HttpRequest, options: ConfigOptions): Promise<Reply> {
   const { pause, ...body } = await readBody(request, v.record(v.string(), v.unknown()), maxBodyBytes);
   const paused = pause === undefined ? undefined : parseBoolean(String(pause ?? false));
   if (paused === null) throw new BodyError(400, 'field "pause" must be true or false');
@@ -76,7 +76,7 @@ export async function writeConfig(request: Request, options: ConfigOptions): Pro
 }
 
 /** Without If-Match, the request is evaluated again if another change commits first. */
-async function change(request: Request, body: Record<string, unknown>, options: ConfigOptions): Promise<Versioned> {
+async function change(request: HttpRequest, body: Record<string, unknown>, options: ConfigOptions): Promise<Versioned> {
   const expected = expectedVersion(request.headers.get("if-match") ?? "*");
   for (let attempt = 1; ; attempt++) {
     const current = await read(options, true);

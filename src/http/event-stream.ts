@@ -5,23 +5,26 @@
  */
 import type { NodeView } from "../control/view/node-view.js";
 import { pageEvents, pageState } from "./page-model.js";
-import { always, json, toResponse } from "./responses.js";
+import type { Writable } from "node:stream";
 
 const tickMs = 250;
 /** Checking access reads the token file. */
 const ticksPerAccessCheck = 4;
-const maxReaders = 32;
+export const maxReaders = 32;
 /** The maximum number of chunks queued for a slow reader. */
 const maxWaiting = 8;
 
-type Reader = ReadableStreamDefaultController<Uint8Array>;
-type AccessCheck = () => Promise<boolean>;
+interface Reader {
+  readonly output: Writable;
+  readonly isAllowed: () => Promise<boolean>;
+  /** The number of chunks that the operating system has not accepted yet. */
+  waiting: number;
+}
 
 export class EventStream {
   readonly #view: () => NodeView;
   readonly #takesChanges: () => boolean;
-  readonly #readers = new Map<Reader, AccessCheck>();
-  readonly #encoder = new TextEncoder();
+  readonly #readers = new Set<Reader>();
   #timer: NodeJS.Timeout | null = null;
   #ticks = 0;
   #isChecking = false;
@@ -36,44 +39,16 @@ export class EventStream {
     return this.#readers.size;
   }
 
-  /** @param headers additional response headers @param isAllowed whether the request would still be accepted */
-  open(headers: Readonly<Record<string, string>>, isAllowed: AccessCheck): Response {
-    if (this.#readers.size >= maxReaders) {
-      return toResponse(
-        json(503, {
-          error: "too-many",
-          message: `too many event stream clients on this node (limit ${maxReaders})`,
-        }),
-      );
-    }
-    let reader: Reader | null = null;
-    const stream = new ReadableStream<Uint8Array>(
-      {
-        start: (controller) => {
-          reader = controller;
-          const view = this.#view();
-          this.#history ??= view.history;
-          controller.enqueue(this.#encode("history", pageEvents(view.history)));
-          controller.enqueue(this.#encode("state", pageState(view, this.#takesChanges())));
-          this.#add(controller, isAllowed);
-        },
-        cancel: () => {
-          if (reader !== null) this.#remove(reader);
-        },
-      },
-      new CountQueuingStrategy({ highWaterMark: maxWaiting }),
-    );
-    return new Response(stream, {
-      headers: {
-        "Content-Type": "text/event-stream; charset=utf-8",
-        ...always,
-        ...headers,
-      },
-    });
-  }
-
-  #add(reader: Reader, isAllowed: AccessCheck): void {
-    this.#readers.set(reader, isAllowed);
+  /** @param isAllowed whether the request would still be accepted */
+  add(output: Writable, isAllowed: Reader["isAllowed"]): void {
+    if (output.destroyed) return;
+    const reader = { output, isAllowed, waiting: 0 };
+    const view = this.#view();
+    this.#send("history", pageEvents(view.history), [reader]);
+    this.#send("state", pageState(view, this.#takesChanges()), [reader]);
+    this.#history ??= view.history;
+    this.#readers.add(reader);
+    output.once("close", () => this.#remove(reader));
     this.#timer ??= setInterval(() => this.#tick(), tickMs);
   }
 
@@ -87,10 +62,10 @@ export class EventStream {
 
   async #dropRevoked(): Promise<void> {
     this.#isChecking = true;
-    for (const [reader, isAllowed] of [...this.#readers]) {
-      if ((await isAllowed().catch(() => false)) || !this.#readers.has(reader)) continue;
+    for (const reader of [...this.#readers]) {
+      if ((await reader.isAllowed().catch(() => false)) || !this.#readers.has(reader)) continue;
       this.#remove(reader);
-      reader.close();
+      reader.output.end();
     }
     this.#isChecking = false;
   }
@@ -104,18 +79,14 @@ export class EventStream {
     this.#send("state", pageState(view, this.#takesChanges()));
   }
 
-  #send(event: string, data: unknown): void {
-    const chunk = this.#encode(event, data);
-    for (const reader of [...this.#readers.keys()]) {
-      if ((reader.desiredSize ?? 0) > 0) reader.enqueue(chunk);
+  #send(event: string, data: unknown, readers: Iterable<Reader> = this.#readers): void {
+    const chunk = Buffer.from(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
+    for (const reader of readers) {
+      if (reader.waiting++ < maxWaiting) reader.output.write(chunk, () => reader.waiting--);
       else {
         this.#remove(reader);
-        reader.error(new Error("the client is reading too slowly"));
+        reader.output.destroy();
       }
     }
-  }
-
-  #encode(event: string, data: unknown): Uint8Array {
-    return this.#encoder.encode(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`);
   }
 }

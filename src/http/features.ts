@@ -3,7 +3,7 @@
 import { Seam } from "../control/values/seam.js";
 import type { NodeView } from "../control/view/node-view.js";
 import type { HttpCallerKind, RunCommand } from "./commands.js";
-import type { Reply } from "./responses.js";
+import type { HttpRequest, Reply } from "./responses.js";
 
 export interface Metric {
   readonly name: string;
@@ -19,7 +19,7 @@ export interface KeyedRoute {
   readonly caller: HttpCallerKind;
   /** The error codes that mean a wrong key. */
   readonly unauthorized: readonly string[];
-  answer(request: Request, options: { readonly command: RunCommand }): Promise<Reply>;
+  answer(request: HttpRequest, options: { readonly command: RunCommand }): Promise<Reply>;
 }
 
 /** What the status page needs for its optional cards. */

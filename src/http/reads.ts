@@ -1,6 +1,5 @@
 /** The routes that only read. They are answered from the node's view without touching PostgreSQL. */
 
-import { describeError } from "../control/errors.js";
 import type { NodeView } from "../control/view/node-view.js";
 import { authorize, type Denial } from "./auth.js";
 import { clusterBody, configBody, historyBody, nodeBody, withoutVersions } from "./bodies.js";
@@ -27,7 +26,7 @@ export interface AppOptions {
   readonly writes?: (Omit<WriteOptions, "view"> & { readonly isConfigured: () => boolean }) | undefined;
 }
 
-export const readMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "OPTIONS"]);
+const readMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "OPTIONS"]);
 const allow = "GET, HEAD, OPTIONS";
 
 type Page = (view: NodeView, query: URLSearchParams) => Promise<Reply> | Reply;
@@ -71,16 +70,6 @@ export async function answerRead(
   );
   // HAProxy's httpchk sends OPTIONS and needs only the status. A reply to HEAD must not have a body.
   return method === "GET" || reply.status === 405 ? reply : { ...reply, body: null };
-}
-
-/** Reports an error that no route expected. */
-export function internalError(options: AppOptions, method: string, path: string, error: unknown): Reply {
-  options.onRequestError(`HTTP ${method} ${path.slice(0, 100)}: ${describeError(error)}`);
-  return json(500, { error: "internal", message: "the request failed; see the server log" });
-}
-
-export function hasCertificate(socket: object | undefined): boolean {
-  return socket !== undefined && "authorized" in socket && socket.authorized === true;
 }
 
 /**

@@ -1,4 +1,5 @@
-/** Responses that disable caching and content sniffing. */
+/** Requests, and responses that disable caching and content sniffing. */
+import type { IncomingMessage } from "node:http";
 
 export const always = {
   "Cache-Control": "no-store",
@@ -13,7 +14,11 @@ export interface RequestHead {
   readonly headers: { get(name: string): string | null };
 }
 
-/** Unlike a Response, this does not make Node.js load fetch(); see listener.ts. */
+export interface HttpRequest extends RequestHead {
+  /** For `readBody`. */
+  readonly body: IncomingMessage;
+}
+
 export interface Reply {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
@@ -30,8 +35,4 @@ export function text(status: number, line: string): Reply {
 
 export function content(type: string, body: string, headers: Reply["headers"] = {}): Reply {
   return { status: 200, headers: { "Content-Type": type, ...always, ...headers }, body };
-}
-
-export function toResponse({ status, headers, body }: Reply): Response {
-  return new Response(body, { status, headers });
 }

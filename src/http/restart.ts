@@ -5,7 +5,7 @@ import type { RestartRequest } from "../control/state/planned.js";
 import { parseDurationMs } from "../control/values/quantity.js";
 import { flagField, readBody } from "./body.js";
 import type { NodeWrite } from "./node-writes.js";
-import { type Reply, text } from "./responses.js";
+import { type HttpRequest, type Reply, text } from "./responses.js";
 
 const restartSchema = v.strictObject({
   restart_pending: flagField,
@@ -22,7 +22,7 @@ const restartSchema = v.strictObject({
 });
 
 /** Answers 202 instead of waiting, because this agent exits with its server. */
-export async function restart(request: Request, { view, command }: NodeWrite): Promise<Reply> {
+export async function restart(request: HttpRequest, { view, command }: NodeWrite): Promise<Reply> {
   const { restart_pending, role, postgres_version, schedule, timeout } = await readBody(request, restartSchema);
   const args: RestartRequest & { node: string } = {
     node: view().self.name,
@@ -46,7 +46,7 @@ export async function restart(request: Request, { view, command }: NodeWrite): P
   }
 }
 
-export async function cancelRestart(_request: Request, { view, command }: NodeWrite): Promise<Reply> {
+export async function cancelRestart(_request: HttpRequest, { view, command }: NodeWrite): Promise<Reply> {
   await command("unscheduleRestart", { node: view().self.name });
   return text(200, "scheduled restart deleted");
 }

@@ -14,7 +14,7 @@ import { hasConfigToken, writeConfig } from "./config.js";
 import { BodyError } from "./errors.js";
 import { httpFeatures } from "./features.js";
 import { reinitialize, reload } from "./node-writes.js";
-import { json, type Reply, type RequestHead, text } from "./responses.js";
+import { type HttpRequest, json, type Reply, type RequestHead, text } from "./responses.js";
 import { cancelRestart, restart } from "./restart.js";
 
 export interface WriteOptions {
@@ -30,7 +30,7 @@ const defaultResultTimeoutMs = 60_000;
 const pollMs = 50;
 
 type RouteOptions = Omit<WriteOptions, "command"> & { readonly command: RunCommand };
-type Handler = (request: Request, options: RouteOptions) => Promise<Reply>;
+type Handler = (request: HttpRequest, options: RouteOptions) => Promise<Reply>;
 
 const nameField = v.pipe(
   textField,
@@ -95,7 +95,7 @@ export function isWrite(method: string, path: string): boolean {
 }
 
 export async function answerWrite(
-  request: Request,
+  request: HttpRequest,
   path: string,
   hasCertificate: boolean,
   options: WriteOptions | null,
@@ -136,7 +136,7 @@ export function denied(denial: Denial | null): Reply {
 }
 
 /** Rejects cross-origin requests, even with valid credentials. */
-function foreignOrigin(request: Request): Denial | null {
+function foreignOrigin(request: HttpRequest): Denial | null {
   const origin = request.headers.get("origin");
   if (origin === null || origin.replace(/^https?:\/\//, "") === request.headers.get("host")) return null;
   return {
@@ -147,7 +147,7 @@ function foreignOrigin(request: Request): Denial | null {
   };
 }
 
-async function switchover(request: Request, options: RouteOptions): Promise<Reply> {
+async function switchover(request: HttpRequest, options: RouteOptions): Promise<Reply> {
   const body = await readBody(request, switchoverSchema);
   const { leader, candidate } = nodesOf(body);
   if (leader === undefined) throw new BodyError(400, 'field "leader" is required; set it to the current primary');
@@ -169,7 +169,7 @@ function commanding(command: string): Handler {
   };
 }
 
-async function failover(request: Request, options: RouteOptions): Promise<Reply> {
+async function failover(request: HttpRequest, options: RouteOptions): Promise<Reply> {
   const body = await readBody(request, failoverSchema);
   const { leader, candidate } = nodesOf(body);
   if (candidate === undefined) throw new BodyError(400, 'field "candidate" is required; set it to the node to promote');

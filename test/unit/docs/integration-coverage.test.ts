@@ -37,7 +37,7 @@ test("an integration test runs every command", () => {
 });
 
 test("an integration test requests every HTTP route", () => {
-  const literal = captures(read("src/http/app.ts") + read("src/http/page.ts"), /(?:path === |case )"(\/[^"]*)"/g);
+  const literal = captures(read("src/http/listener.ts") + read("src/http/page.ts"), /(?:path === |case )"(\/[^"]*)"/g);
   const reads = [...new Set([...knownPaths, ...literal])].map((path) => `GET ${path}`);
   const writes = [...writeMethods()].flatMap(([path, methods]) => methods.split(", ").map((one) => `${one} ${path}`));
   expectUsed([...reads, ...writes], (route) => {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeView } from "../../../src/control/view/node-view.js";
-import { createApp } from "../../../src/http/app.js";
+import { createApp } from "./app.js";
 import { clusterBody, historyBody, nodeBody } from "../../../src/http/bodies.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
 

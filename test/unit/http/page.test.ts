@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
+import { Writable } from "node:stream";
 import { test } from "node:test";
 import { newOperation } from "../../../src/control/operations/progress.js";
-import { createApp } from "../../../src/http/app.js";
+import { createApp } from "./app.js";
 import { EventStream } from "../../../src/http/event-stream.js";
 import { memberOrigin, pageState } from "../../../src/http/page-model.js";
 import { headline, layOut, memberTone, pill } from "../../../src/page/layout.js";
@@ -69,19 +70,27 @@ test("/events begins with the history and the state, for members' pages too", as
   await foreign.body?.cancel();
 });
 
-test("readers of /events are counted, limited, and cut off when they do not keep up", async () => {
-  const stream = new EventStream(standbyView, () => false);
-  const open = Array.from({ length: 32 }, () => stream.open({}, async () => true));
-  assert.equal(stream.open({}, async () => true).status, 503);
-  assert.equal(stream.readers, 32);
-  const [first, ...others] = open;
+test("/events admits 32 readers, and another when one has left", async () => {
+  const { request } = app();
+  const [first, ...others] = await Promise.all(Array.from({ length: 32 }, () => request("/events")));
+  assert([first, ...others].every((response) => response?.status === 200));
+  assert.equal((await request("/events")).status, 503);
+  await first?.body?.cancel();
+  await waitFor("a free place", async () => {
+    const response = await request("/events");
+    await response.body?.cancel();
+    return response.status === 200;
+  });
   for (const response of others) await response.body?.cancel();
+});
+
+test("a reader of /events that does not keep up is cut off", async () => {
+  const stream = new EventStream(standbyView, () => false);
+  const stalled = new Writable({ write: () => undefined });
+  stream.add(stalled, async () => true);
   assert.equal(stream.readers, 1);
   await waitFor("the stalled reader to be dropped", () => stream.readers === 0);
-  await assert.rejects(async () => {
-    const reader = first?.body?.getReader();
-    for (;;) if ((await reader?.read())?.done !== false) return;
-  }, /reading too slowly/);
+  assert(stalled.destroyed);
 });
 
 test("the diagram shows the primary on top, arrows to its standbys, and a gap for a missing node", () => {

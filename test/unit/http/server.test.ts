@@ -91,7 +91,7 @@ test("a check without a Host header, as HAProxy sends it, is answered", async ()
   await server.stop();
 });
 
-test("a read gets the same answer with and without a body, which takes it through the framework", async () => {
+test("a read gets the same answer with and without a body", async () => {
   const token = "0123456789abcdef0123456789abcdef";
   const writes = { isConfigured: () => true, token: async () => token, command: () => assert.fail("a command ran") };
   const options = { host: "", port: 0, view: primaryView, protectReads: () => true, page: async () => "é" };
@@ -114,7 +114,23 @@ test("a read gets the same answer with and without a body, which takes it throug
   }
 });
 
-test("health checks and metrics do not load fetch()", () => {
+test("a change runs only if its body arrives whole and within the limit", async () => {
+  let commands = 0;
+  const writes = { isConfigured: () => true, token: async () => "key", command: async () => ++commands };
+  const server = makeServer({ host: "", port: 0, view: primaryView, writes, onRequestError: assert.fail });
+  Object.assign(server, { httpAllowHalfOpen: true });
+  const status = async (rest: string) => {
+    const request = Buffer.from(`POST /pause HTTP/1.1\r\nAuthorization: Bearer key\r\n${rest}`);
+    return (await exchange(request, (socket) => void server.emit("connection", socket))).toString().split(" ")[1];
+  };
+  const chunked = "Transfer-Encoding: chunked\r\n\r\n";
+  assert.equal(await status("Content-Length: 9\r\n\r\n{}"), "400");
+  assert.equal(await status(`${chunked}2001\r\n${" ".repeat(0x2001)}\r\n0\r\n\r\n`), "413");
+  assert.equal(await status(`${chunked}1\r\n{\r\n1\r\n}\r\n0\r\n\r\n`), "200");
+  assert.equal(commands, 1);
+});
+
+test("no request loads fetch()", () => {
   const url = (path: string) => JSON.stringify(import.meta.resolve(path));
   const script = `
     const { makeServer } = await import(${url("../../../src/http/server.js")});
@@ -131,5 +147,5 @@ test("health checks and metrics do not load fetch()", () => {
       console.log(answer.toString().split(" ")[1], uses > 0);
     }`;
   const output = execFileSync(process.execPath, ["--input-type=module", "-e", script], { encoding: "utf8" });
-  assert.deepEqual(output.trim().split("\n"), ["200 false", "200 false", "200 false", "403 true"]);
+  assert.deepEqual(output.trim().split("\n"), ["200 false", "200 false", "200 false", "403 false"]);
 });

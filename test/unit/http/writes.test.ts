@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CommandError } from "../../../src/agent/errors.js";
 import type { NodeView } from "../../../src/control/view/node-view.js";
-import { createApp } from "../../../src/http/app.js";
+import { createApp } from "./app.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
 
 const token = "0123456789abcdef0123456789abcdef";

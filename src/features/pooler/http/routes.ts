@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import * as v from "valibot";
 import { readBody } from "../../../http/body.js";
 import type { RunCommand } from "../../../http/commands.js";
-import { json, type Reply } from "../../../http/responses.js";
+import { type HttpRequest, json, type Reply } from "../../../http/responses.js";
 
 const reportSchema = v.object({
   name: v.pipe(v.string(), v.regex(/^[!-~]{1,100}$/)),
@@ -22,7 +22,7 @@ export function poolerKeyDigest(key: string): string {
   return createHash("sha256").update(key).digest("hex");
 }
 
-export async function answerPooler(request: Request, { command }: { readonly command: RunCommand }): Promise<Reply> {
+export async function answerPooler(request: HttpRequest, { command }: { readonly command: RunCommand }): Promise<Reply> {
   const key = request.headers.get("authorization")?.replace(/^Bearer +/i, "") ?? "";
   const report = await readBody(request, reportSchema, maxReportBytes);
   return json(200, await command("pooler", { ...report, digest: poolerKeyDigest(key) }));

@@ -17,7 +17,7 @@ import {
 } from "../../../../src/agent/process/credentials.js";
 import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import { rolledBack } from "../../../../src/control/config/credentials.js";
-import { createApp } from "../../../../src/http/app.js";
+import { createApp } from "../../http/app.js";
 import { createHttpServer } from "../../../../src/http/server.js";
 import { StartFallback } from "../../../../src/postgres/cluster-config/fallback.js";
 import { parameterFile } from "../../../../src/postgres/config/render.js";
