@@ -53,12 +53,13 @@ if (process.argv[2] === "--standalone") {
   const texts = [program, launcher, agent, tasks].map(({ text }) => text);
   const digest = createHash("sha256").update(texts.join("")).digest("hex");
   const head = `#!/usr/bin/env node\n// build ${digest}\n`;
-  const requireInModule =
-    'import { createRequire as pgReplicaCreateRequire } from "node:module";\nconst require = pgReplicaCreateRequire(import.meta.url);\n';
+  // Both a module and a script, because a task runs it through a file descriptor, which has no extension.
+  const start = 'import("node:module").then(({ createRequire }) => main(createRequire(process.execPath)));';
+  const complete = `${start}\nconst main =\n(function (require) {\n${program.text}})\n`;
   const files = { "agent.cjs": head + agent.text, "tasks.cjs": head + tasks.text, ...page };
   for (const path of ["dist/agent", "dist/pg_replica.mjs"]) rmSync(file(path), { recursive: true, force: true });
   mkdirSync(file("dist/agent"), { recursive: true });
   for (const [name, text] of Object.entries(files)) writeFileSync(file(`dist/agent/${name}`), text);
   writeFileSync(file("dist/launcher.cjs"), head + launcher.text);
-  writeFileSync(file("dist/pg_replica.mjs"), head + requireInModule + program.text, { mode: 0o755 });
+  writeFileSync(file("dist/pg_replica.mjs"), head + complete, { mode: 0o755 });
 }

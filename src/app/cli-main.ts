@@ -1,10 +1,15 @@
 /** The entry point of pg_replica. The server runs the `agent` command, and operators run the others. */
 
-import { realTerminal } from "../cli/output/terminal.js";
-import { withMachineDefaults } from "../cli/program/machine.js";
-import { buildProgram } from "../cli/program.js";
-import { runToEnd } from "../cli/run.js";
-import { joinFeaturesWithCli } from "./cli-features.js";
+import { taskWord } from "../agent/process/tasks/protocol.js";
+
+async function runCommand(): Promise<void> {
+  const { realTerminal } = await import("../cli/output/terminal.js");
+  const { withMachineDefaults } = await import("../cli/program/machine.js");
+  const { buildProgram } = await import("../cli/program.js");
+  const { runToEnd } = await import("../cli/run.js");
+  await (await import("./cli-features.js")).joinFeaturesWithCli();
+  runToEnd(withMachineDefaults(buildProgram(realTerminal())), process.argv);
+}
 
 // No top-level await: the self-contained program is CommonJS.
-void joinFeaturesWithCli().then(() => runToEnd(withMachineDefaults(buildProgram(realTerminal())), process.argv));
+void (process.argv[2] === taskWord ? import("./tasks-main.js") : runCommand());

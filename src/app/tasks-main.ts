@@ -1,4 +1,4 @@
-/** The entry point of agent/tasks.cjs. */
+/** The entry point of a task's process, in agent/tasks.cjs and in the complete program. */
 
 import { serveTask } from "../agent/process/tasks/serve.js";
 import { loadTasks } from "../agent/process/tasks/table.js";

@@ -63,8 +63,8 @@ if (head === undefined || head !== headOf(readTextSync(launcher, "latin1"))) {
   Module.runMain();
 } else {
   const isWriting = process.argv[2] === "--write-code-cache";
-  const start = source.indexOf('\n"use strict"');
-  const script = new Script(`(function(require){${source.slice(start)}\n})`, {
+  const start = source.indexOf("\n(function");
+  const script = new Script(source.slice(start), {
     filename: programFile,
     lineOffset: source.slice(0, start).split("\n").length - 1,
     cachedData: isWriting ? undefined : readCache(head),

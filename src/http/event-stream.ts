@@ -4,8 +4,9 @@
  * token has been revoked.
  */
 import type { NodeView } from "../control/view/node-view.js";
-import { pageEvents, pageState } from "./page-model.js";
+
 import type { Writable } from "node:stream";
+import { pageEvents, pageState } from "./page-model.js";
 
 const tickMs = 250;
 /** Checking access reads the token file. */

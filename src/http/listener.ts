@@ -22,7 +22,8 @@ export function createListener(options: AppOptions): RequestListener {
     const certified = "authorized" in socket && socket.authorized === true;
     if (isWrite(method, path))
       return send(outgoing, await answerWrite(request, path, certified, writes ? { ...writes, view } : null));
-    if (method !== "GET" || path !== "/events") return send(outgoing, await answerRead(options, request, url, certified));
+    if (method !== "GET" || path !== "/events")
+      return send(outgoing, await answerRead(options, request, url, certified));
 
     const { denial } = await readAccess(options, request, certified);
     if (denial !== null) return send(outgoing, deniedRead(denial, headers.get("accept")));
@@ -32,12 +33,16 @@ export function createListener(options: AppOptions): RequestListener {
     }
     const sharing = eventHeaders(view(), headers.get("origin"));
     outgoing.writeHead(200, { "Content-Type": "text/event-stream; charset=utf-8", ...always, ...sharing });
-    events.add(outgoing, async () => !protectReads?.() || (await readAccess(options, request, certified)).denial === null);
+    events.add(
+      outgoing,
+      async () => !protectReads?.() || (await readAccess(options, request, certified)).denial === null,
+    );
   }
 
   return (incoming, outgoing) => {
     const url = urlOf(incoming);
-    if (url === null) return send(outgoing, json(400, { error: "bad-request", message: "invalid Host header or path" }));
+    if (url === null)
+      return send(outgoing, json(400, { error: "bad-request", message: "invalid Host header or path" }));
     answer(incoming, outgoing, url).catch((error: unknown) => {
       options.onRequestError(`HTTP ${incoming.method} ${url.pathname.slice(0, 100)}: ${describeError(error)}`);
       if (outgoing.headersSent) outgoing.destroy();

@@ -1,6 +1,11 @@
 /** The local data directory, as a change of generation uses it. */
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import type { DataDirectory } from "../environment.js";
+
+import { join } from "node:path";
+import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
+import { holdFile } from "../../postgres/start-orders.js";
+import { removeFileDurably } from "../../storage/durable-file.js";
 import type { RunTask } from "./tasks/protocol.js";
 
 export function localDataDirectory({ server, stateDir }: AgentConfig, runTask: RunTask): DataDirectory {
@@ -10,7 +15,10 @@ export function localDataDirectory({ server, stateDir }: AgentConfig, runTask: R
       void (await runTask("useBinaries", { pgdata, major, known: [...(named === undefined ? [] : [named]), bindir] })),
     swap: (endLsn) => runTask("swapData", { pgdata, stateDir, endLsn }),
     cleanUp: () => runTask("removeRemains", pgdata),
-    cleanShutdownLsn: () => runTask("cleanShutdownLsn", pgdata),
-    release: (asPrimary) => runTask("releaseHold", { pgdata, stateDir, asPrimary }),
+    cleanShutdownLsn: () => cleanShutdownLsn(pgdata),
+    async release(asPrimary) {
+      if (asPrimary) await writeStartTicket(pgdata, stateDir);
+      removeFileDurably(join(stateDir, holdFile));
+    },
   };
 }

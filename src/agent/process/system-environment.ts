@@ -59,7 +59,7 @@ export function systemEnvironment(
 ): (agent: AgentHandle) => Environment {
   return (agent) => {
     const server = agent.hasServer ? localServer(agent, link) : noServer;
-    const runTask = taskCaller(parts.tasks, agent.config().server.bindir);
+    const runTask = taskCaller(parts.tasks, agent.config().server.bindir, agent.config().stateDir);
     const { network, endpoints, provisioning } = sockets(agent, parts, runTask);
     const processes = localPostmaster(agent, link);
     const configured = { installation: agent.config().server, inspect: server.inspect, parser: server.parser };

@@ -10,7 +10,7 @@ import { Queue } from "../../storage/queue.js";
 import type { NodeContext } from "../context.js";
 import type { RunStepTask, TaskCall } from "../environment.js";
 import { CommandError } from "../errors.js";
-import { withTimeout } from "../runtime/clock.js";
+import { LongPoll } from "../runtime/long-poll.js";
 import { failureOf } from "./step.js";
 
 export interface TaskRequest {
@@ -32,24 +32,22 @@ export interface NodeTasksOptions extends Pick<NodeContext, "clock" | "log" | "s
 }
 
 interface Running {
-  readonly key: string;
   readonly isWanted: () => boolean;
+  /** Another task of the same step waits for this one instead of canceling it. */
   readonly controller: AbortController;
-  readonly outcome: Promise<TaskOutcome>;
   hasReportedFailure?: boolean;
 }
-
-/** A request is answered after this long even if its task is still running. */
-const longPollMs = 1000;
 
 export class NodeTasks {
   readonly #options: NodeTasksOptions;
   readonly #queue = new Queue();
+  readonly #poll: LongPoll<TaskOutcome>;
   #last: Running | null = null;
   #progress: string | null = null;
 
   constructor(options: NodeTasksOptions) {
     this.#options = options;
+    this.#poll = new LongPoll(options.clock, { waitMs: 1000 });
   }
 
   /** What the running task is doing; null if there is none. */
@@ -59,7 +57,7 @@ export class NodeTasks {
 
   /** Starts the task unless it has been started, and waits briefly for its outcome. @throws CommandError */
   async request({ step, name, input, isRollback }: TaskRequest): Promise<TaskStatus> {
-    const { state, clock } = this.#options;
+    const { state } = this.#options;
     const isWanted = () => {
       const active = activeOperation(state());
       return active !== undefined && isAtStep(active, step) && (active.status === "canceling") === isRollback;
@@ -74,10 +72,11 @@ export class NodeTasks {
     const key = JSON.stringify([step.operation, step.index, isRollback, name]);
     const call = { kind: plan.kind, operation: id, name, input, plan };
     // The leader that got a failure may be replaced before the log has it. A rollback's failures never enter the log.
-    const isRetry = this.#last?.hasReportedFailure && (isRetrying(operation) || isRollback);
-    const task = this.#last?.key === key && !isRetry ? this.#last : this.#start(key, operation, call, isWanted);
-    const outcome = await withTimeout(clock, longPollMs, task.outcome);
-    if (outcome !== undefined && "failure" in outcome) task.hasReportedFailure = true;
+    if (this.#last?.hasReportedFailure && (isRetrying(operation) || isRollback)) this.#poll.cancel();
+    const asked = this.#poll.ask(key, () => this.#start(operation, call, isWanted));
+    const task = this.#last;
+    const outcome = await asked;
+    if (task !== null && outcome !== undefined && "failure" in outcome) task.hasReportedFailure = true;
     return outcome ?? { progress: this.#progress ?? "starting" };
   }
 
@@ -91,17 +90,16 @@ export class NodeTasks {
     return this.#queue.run(() => this.#run(call, new AbortController().signal));
   }
 
-  #start(key: string, operation: Operation, call: TaskCall, isWanted: () => boolean): Running {
+  #start(operation: Operation, call: TaskCall, isWanted: () => boolean): Promise<TaskOutcome> {
     const controller = new AbortController();
-    const outcome = this.#queue
+    this.#last = { isWanted, controller };
+    return this.#queue
       .run(async () => {
         controller.signal.throwIfAborted();
         await this.#options.staging.record(operation);
         return { result: await this.#run(call, controller.signal) };
       })
       .catch((error: unknown) => ({ failure: failureOf(error) }));
-    this.#last = { key, isWanted, controller, outcome };
-    return this.#last;
   }
 
   async #run(call: TaskCall, signal: AbortSignal): Promise<Facts> {

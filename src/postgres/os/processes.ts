@@ -1,6 +1,6 @@
 /** What /proc tells about other processes, and their end. Entries that vanish or belong to others while we look are skipped. */
 import { type BigIntStats, readdirSync, readlinkSync, statSync } from "node:fs";
-import { basename } from "node:path";
+import { basename, resolve } from "node:path";
 import { errorCode } from "../../storage/errors.js";
 import { readTextSync } from "../../storage/limited-read.js";
 
@@ -88,6 +88,12 @@ export function serversIn(pgdata: string): number[] {
   return runningPids().filter(
     (pid) => pid !== process.pid && isPostgres(programOf(pid)) && isSameFile(statOrNull(`/proc/${pid}/cwd`), directory),
   );
+}
+
+/** False for a process of another user, or one in a container where `path` names another file. */
+export function seesSameFile(pid: number, path: string): boolean {
+  const file = statOrNull(path);
+  return file !== null && isSameFile(statOrNull(`/proc/${pid}/root${resolve(path)}`), file);
 }
 
 export function endAtOnce(pid: number): void {

@@ -5,9 +5,9 @@ import { request as requestTls } from "node:https";
 import { connect, type Socket } from "node:net";
 import { test } from "node:test";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
-import { createApp } from "./app.js";
 import { createHttpServer, type HttpTls } from "../../../src/http/server.js";
 import { Authority, type Certified } from "../../certificates.js";
+import { createApp } from "./app.js";
 import { primaryView, standbyView } from "./fake-view.js";
 
 const token = "0123456789abcdef0123456789abcdef";

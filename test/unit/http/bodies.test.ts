@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeView } from "../../../src/control/view/node-view.js";
-import { createApp } from "./app.js";
 import { clusterBody, historyBody, nodeBody } from "../../../src/http/bodies.js";
+import { createApp } from "./app.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
 
 test("/primary carries the fencing token", async () => {

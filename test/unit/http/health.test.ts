@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeView } from "../../../src/control/view/node-view.js";
-import { createApp } from "./app.js";
 import { clusterBody } from "../../../src/http/bodies.js";
 import { renderMetrics } from "../../../src/http/metrics.js";
+import { createApp } from "./app.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
 
 async function status(view: NodeView, path: string, method = "GET"): Promise<number> {

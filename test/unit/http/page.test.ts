@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { Writable } from "node:stream";
 import { test } from "node:test";
 import { newOperation } from "../../../src/control/operations/progress.js";
-import { createApp } from "./app.js";
 import { EventStream } from "../../../src/http/event-stream.js";
 import { memberOrigin, pageState } from "../../../src/http/page-model.js";
 import { headline, layOut, memberTone, pill } from "../../../src/page/layout.js";
 import { waitFor } from "../../harness/wait.js";
+import { createApp } from "./app.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
 
 const files = { "page.html": "<!doctype html>", "page.js": "js", "page.css": "css", "page.svg": "<svg/>" };

@@ -4,18 +4,19 @@ import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { runtimeOptions } from "../../../postgres/server/runtime.js";
 import { AgentError } from "../../errors.js";
-import type { TaskMessage, TaskRunner } from "./protocol.js";
+import { type TaskMessage, type TaskRunner, taskWord } from "./protocol.js";
 
 const maxErrorLength = 1000;
 
-/** @param programFd the open file of the tasks' program, which an upgrade may have replaced since */
-export function inChildProcess(programFd: number): TaskRunner {
+/** @param programFd the open file of a program that serves tasks, which an upgrade may have replaced since; null in the standalone executable */
+export function inChildProcess(programFd: number | null): TaskRunner {
   return (request, { signal, onProgress }) =>
     new Promise((resolve, reject) => {
-      const node = existsSync(process.execPath) ? process.execPath : "/proc/self/exe";
-      // The name is only for ps. The input is sent through the pipe, because it may contain secrets.
-      const child = spawn(node, [...runtimeOptions, "--preserve-symlinks-main", "/proc/self/fd/3", request.name], {
-        stdio: ["pipe", "pipe", "pipe", programFd],
+      const node = programFd !== null && existsSync(process.execPath) ? process.execPath : "/proc/self/exe";
+      const script = programFd === null ? [] : [...runtimeOptions, "--preserve-symlinks-main", "/proc/self/fd/3"];
+      // The arguments only identify the process. The input is sent through the pipe, because it may contain secrets.
+      const child = spawn(node, [...script, taskWord, request.stateDir, request.name], {
+        stdio: ["pipe", "pipe", "pipe", programFd ?? "ignore"],
       });
       let outcome: TaskMessage | undefined;
       let partial = "";

@@ -1,8 +1,11 @@
 /** The task's side of `protocol.ts`. Standard input stays open for as long as the agent wants the result. */
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { describeError } from "../../../control/errors.js";
 import { useLibpqOf } from "../../../postgres/client/libpq.js";
-import type { Task } from "./features.js";
-import { perform, type TaskMessage, type TaskRequest } from "./protocol.js";
+import { runningPids, seesSameFile, statFields, titleOf } from "../../../postgres/prepare/processes.js";
+import type { Task, TaskContext } from "./features.js";
+import { type TaskMessage, type TaskRequest, taskWord } from "./protocol.js";
 
 /** How long a canceled or abandoned task may take to clean up. */
 const cleanupMs = 10_000;
@@ -22,4 +25,28 @@ export function serveTask(table: Readonly<Record<string, Task>>): void {
       wanted.abort();
       setTimeout(() => process.exit(1), cleanupMs).unref();
     });
+}
+
+/** Never rejects. */
+async function perform(
+  table: Readonly<Record<string, Task>>,
+  { name, input, stateDir }: TaskRequest,
+  context: TaskContext,
+): Promise<TaskMessage> {
+  try {
+    const task = table[name];
+    if (task === undefined) throw new Error(`task "${name}" does not exist`);
+    for (const pid of runningPids()) while (isAbandoned(pid, stateDir)) await sleep(50, null, context);
+    return { type: "result", value: await task(input as never, context) };
+  } catch (error) {
+    const fields = Object.entries(error instanceof Error ? error : {}).filter(([, value]) => typeof value !== "object");
+    const named = { name: error instanceof Error ? error.name : "Error", message: describeError(error) };
+    return { type: "error", value: { ...Object.fromEntries(fields), ...named } };
+  }
+}
+
+/** True for a task of this node's previous agent, which may still be changing the same files. */
+function isAbandoned(pid: number, stateDir: string): boolean {
+  if (!titleOf(pid).includes(` ${taskWord} ${Buffer.from(stateDir).toString("latin1")} `)) return false;
+  return Number(statFields(pid)?.[1]) !== process.ppid && seesSameFile(pid, stateDir);
 }

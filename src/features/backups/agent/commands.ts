@@ -5,7 +5,7 @@ import { CommandError, hintOf } from "../../../agent/errors.js";
 import { command } from "../../../agent/requests/command.js";
 import { accepted, type CommandContext, namedMember, requester } from "../../../agent/requests/context.js";
 import { noArgs, nodeArg, noResult, onlyNode, operationId, outline, userArg } from "../../../agent/requests/schemas.js";
-import { withTimeout } from "../../../agent/runtime/clock.js";
+import type { LongPoll } from "../../../agent/runtime/long-poll.js";
 import { describeError } from "../../../control/errors.js";
 import { jobKinds } from "../state/record.js";
 import { type RepositorySettings, requireValidSettings } from "../state/repository.js";
@@ -14,18 +14,14 @@ import type { ArchiveSettings, BackupAccess, BackupQueries, Listing, Survey } fr
 export interface BackupCommandNode {
   readonly backupAccess: BackupAccess | undefined;
   readonly network: Pick<Network, "isAuthenticated">;
+  readonly requests: LongPoll<{ readonly value: unknown }>;
 }
 
 const line = v.pipe(v.string(), v.regex(/^\P{Cc}{1,1000}$/u));
 const settings = v.object({ location: line, stanza: v.string(), options: v.record(v.string(), v.string()) });
-/** See `patiently`. */
+/** See `askWithTicket`. */
 const ticket = v.optional(line);
 const listing = v.object({ backups: v.array(v.object({})), recoverable: v.array(v.object({})) });
-
-/** Well below the time for which a member waits for another's answer. */
-const answerWithinMs = 3000;
-const outcomeKeptMs = 60_000;
-const underWay = new Map<string, Promise<unknown>>();
 
 export const inspectArchiving = command({
   args: onlyNode,
@@ -43,10 +39,10 @@ export const probeRepository = command({
   permission: "admin",
   runsOn: "namedNode",
   protocol: 3,
-  async run(context, probe, node: BackupCommandNode) {
+  async run(_context, probe, node: BackupCommandNode) {
     requireAuthenticated(node);
     requireValid(probe.settings);
-    await patiently(context, probe, () => ask(node, (queries) => queries.probe(probe)));
+    await askWithTicket(node, probe.ticket, (queries) => queries.probe(probe));
     return null;
   },
 });
@@ -57,10 +53,10 @@ export const surveyRepository = command({
   permission: "admin",
   runsOn: "namedNode",
   protocol: 4,
-  run(context, args, node: BackupCommandNode) {
+  run(_context, args, node: BackupCommandNode) {
     requireAuthenticated(node);
     requireValid(args.settings);
-    return patiently(context, args, () => ask(node, (queries) => queries.survey(args.settings)));
+    return askWithTicket(node, args.ticket, (queries) => queries.survey(args.settings));
   },
 });
 
@@ -137,7 +133,7 @@ export const listBackups = command({
   protocol: 3,
   run(context, args, node: BackupCommandNode) {
     requireRepository(context);
-    return patiently(context, args, () => ask(node, (queries) => queries.list()));
+    return askWithTicket(node, args.ticket, (queries) => queries.list());
   },
 });
 
@@ -175,25 +171,15 @@ function requireValid(given: RepositorySettings): void {
 }
 
 /** A request with a ticket is answered with "in-progress" while its work goes on, and the caller then repeats it. */
-export async function patiently<T>(
-  { clock }: Pick<CommandContext, "clock">,
-  { ticket: key }: { readonly ticket?: string | undefined },
-  start: () => Promise<T>,
+async function askWithTicket<T>(
+  node: BackupCommandNode,
+  key: string | undefined,
+  query: (queries: BackupQueries) => Promise<T>,
 ): Promise<T> {
-  if (key === undefined) return start();
-  const work =
-    (underWay.get(key) as Promise<T> | undefined) ??
-    start().finally(() => clock.after(outcomeKeptMs, () => underWay.delete(key)));
-  underWay.set(key, work);
-  if (
-    await withTimeout(
-      clock,
-      answerWithinMs,
-      work.then(() => true),
-    )
-  )
-    return work;
-  throw new CommandError("in-progress", "the repository is still being read");
+  if (key === undefined) return ask(node, query);
+  const answer = await node.requests.ask(key, async () => ({ value: await ask(node, query) }));
+  if (answer === undefined) throw new CommandError("in-progress", "the repository is still being read");
+  return answer.value as T;
 }
 
 async function ask<T>({ backupAccess }: BackupCommandNode, query: (queries: BackupQueries) => Promise<T>): Promise<T> {

@@ -1,6 +1,7 @@
 /** The part of the feature that an agent loads at first use. */
 
 import type { FeatureCode } from "../../../agent/features.js";
+import { LongPoll } from "../../../agent/runtime/long-poll.js";
 import type { BackupCommandNode } from "./commands.js";
 import {
   archiveNow,
@@ -38,7 +39,7 @@ export const code: FeatureCode<BackupCommandNode> = {
     const node = { ...member, backupAccess: await member.access.backups?.() };
     const keeper = new BackupKeeper(node);
     return {
-      node,
+      node: { ...node, requests: new LongPoll(member.clock, { waitMs: 3000, keptMs: 60_000 }) },
       poll: () => keeper.poll(),
       pollEveryMs: () => (keeper.isActive ? 1000 : null),
       findings: () => keeper.findings,

@@ -22,7 +22,10 @@ export function poolerKeyDigest(key: string): string {
   return createHash("sha256").update(key).digest("hex");
 }
 
-export async function answerPooler(request: HttpRequest, { command }: { readonly command: RunCommand }): Promise<Reply> {
+export async function answerPooler(
+  request: HttpRequest,
+  { command }: { readonly command: RunCommand },
+): Promise<Reply> {
   const key = request.headers.get("authorization")?.replace(/^Bearer +/i, "") ?? "";
   const report = await readBody(request, reportSchema, maxReportBytes);
   return json(200, await command("pooler", { ...report, digest: poolerKeyDigest(key) }));

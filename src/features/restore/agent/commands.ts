@@ -5,8 +5,8 @@ import type { NodeContext } from "../../../agent/context.js";
 import { CommandError } from "../../../agent/errors.js";
 import { command } from "../../../agent/requests/command.js";
 import { nodeArg, onlyNode, outline } from "../../../agent/requests/schemas.js";
-import { withTimeout } from "../../../agent/runtime/clock.js";
 import { failureOf } from "../../../agent/steps/step.js";
+import type { LongPoll } from "../../../agent/runtime/long-poll.js";
 import { describeError } from "../../../control/errors.js";
 import type { Failure } from "../../../control/state/operations/record.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";
@@ -18,27 +18,11 @@ import type { OwnRole, PlanRestore } from "../tasks/types.js";
 
 type Planned = { readonly plan: RestorePlan } | { readonly failure: Failure };
 
-/** A node's latest search of the repository, which may outlast a request. */
-export class RestoreSearch {
-  #last: { readonly id: string; readonly controller: AbortController; readonly result: Promise<Planned> } | null = null;
-
-  constructor(private readonly plan: PlanRestore | undefined) {}
-
-  result(id: string, request: Parameters<PlanRestore>[0]): Promise<Planned> {
-    if (this.plan === undefined) throw new CommandError("witness", "a witness has no database", "Name another node.");
-    if (this.#last?.id === id) return this.#last.result;
-    this.#last?.controller.abort();
-    const controller = new AbortController();
-    const result = this.plan(request, controller.signal).then(
-      (plan) => ({ plan }),
-      (error: unknown) => ({ failure: failureOf(error) }),
-    );
-    this.#last = { id, controller, result };
-    return result;
-  }
+export interface WithSearch {
+  readonly plan: PlanRestore | undefined;
+  /** The node's latest search of the repository. */
+  readonly search: LongPoll<Planned>;
 }
-
-const longPollMs = 3000;
 
 /** Returns null while the search goes on. The caller chooses `id`. */
 export const planRestore = command({
@@ -54,11 +38,17 @@ export const planRestore = command({
   permission: "admin",
   runsOn: "namedNode",
   protocol: 3,
-  async run({ clock, state }, { id, node: _, ...wish }, { restoreSearch }: { readonly restoreSearch: RestoreSearch }) {
+  async run({ state }, { id, node: _, ...wish }, { plan, search }: WithSearch) {
+    if (plan === undefined) throw new CommandError("witness", "a witness has no database", "Name another node.");
     const { clusterId, promotions } = state();
     const presentTimeline = promotions.findLast(({ hasOpened }) => hasOpened)?.timeline ?? undefined;
     const request = { ...wish, clusterId, presentTimeline };
-    return (await withTimeout(clock, longPollMs, restoreSearch.result(id, request))) ?? null;
+    const start = (signal: AbortSignal) =>
+      plan(request, signal).then(
+        (found) => ({ plan: found }),
+        (error: unknown) => ({ failure: failureOf(error) }),
+      );
+    return (await search.ask(id, start)) ?? null;
   },
 });
 

@@ -4,49 +4,40 @@ import type { AgentHandle } from "../../../agent/environment.js";
 import { CommandError } from "../../../agent/errors.js";
 import { systemClock } from "../../../agent/process/system-clock.js";
 import type { RunTask } from "../../../agent/process/tasks/protocol.js";
-import { withTimeout } from "../../../agent/runtime/clock.js";
 import { agentVersion } from "../../../agent/view.js";
+import { LongPoll } from "../../../agent/runtime/long-poll.js";
 import { describeError } from "../../../control/errors.js";
 import { stagingPlace } from "../../../postgres/volumes/mounts.js";
 import { readBytes } from "../../../storage/limited-read.js";
 import type { UpgradeAccess } from "../agent/commands.js";
 import type { NodeCheck } from "../tasks/types.js";
 
-const longPollMs = 1000;
 /** A check ends when its caller has not asked for this long. */
 const abandonedMs = 15_000;
 
-interface Check {
-  readonly id: string;
-  readonly result: Promise<NodeCheck>;
-  readonly watchdog: NodeJS.Timeout;
-  isRunning: boolean;
-}
-
 export function upgradeAccess(config: AgentHandle["config"], runTask: RunTask): UpgradeAccess {
-  let last: Check | null = null;
+  const checks = new LongPoll<NodeCheck>(systemClock, { waitMs: 1000 });
+  /** Null unless a check is running. */
+  let watchdog: NodeJS.Timeout | null = null;
 
-  function start(...[id, request]: Parameters<UpgradeAccess["check"]>): Check {
-    if (last?.isRunning) {
+  function start(request: Parameters<UpgradeAccess["check"]>[1], signal: AbortSignal): Promise<NodeCheck> {
+    if (watchdog !== null) {
       throw new CommandError("in-progress", "another check for an upgrade is running", "Wait for it, and try again.");
     }
-    const controller = new AbortController();
     const { server, advertiseDsn: dsn } = config();
     const input = { ...request, node: { ...server, dsn }, release: agentVersion };
-    const result = runTask("checkUpgrade", input, { signal: controller.signal });
-    const check = { id, result, watchdog: setTimeout(() => controller.abort(), abandonedMs).unref(), isRunning: true };
-    const end = () => {
-      check.isRunning = false;
-    };
-    result.then(end, end);
-    return check;
+    watchdog = setTimeout(() => checks.cancel(), abandonedMs).unref();
+    return runTask("checkUpgrade", input, { signal }).finally(() => {
+      clearTimeout(watchdog ?? undefined);
+      watchdog = null;
+    });
   }
 
   return {
     async check(id, request) {
-      last = last?.id === id ? last : start(id, request);
-      last.watchdog.refresh();
-      const result = await withTimeout(systemClock, longPollMs, last.result).catch((error: unknown) => {
+      const asked = checks.ask(id, (signal) => start(request, signal));
+      watchdog?.refresh();
+      const result = await asked.catch((error: unknown) => {
         throw new CommandError("internal", `the check has failed: ${describeError(error)}`, "See that node's log.");
       });
       return result ?? null;

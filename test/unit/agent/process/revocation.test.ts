@@ -17,7 +17,6 @@ import {
 } from "../../../../src/agent/process/credentials.js";
 import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import { rolledBack } from "../../../../src/control/config/credentials.js";
-import { createApp } from "../../http/app.js";
 import { createHttpServer } from "../../../../src/http/server.js";
 import { StartFallback } from "../../../../src/postgres/cluster-config/fallback.js";
 import { parameterFile } from "../../../../src/postgres/config/render.js";
@@ -27,6 +26,7 @@ import { guestRequest, type PeerCredentials } from "../../../../src/transport/in
 import { generateTokenSecret, predatesCredentials } from "../../../../src/transport/join-token.js";
 import { Authority } from "../../../certificates.js";
 import { waitFor } from "../../../harness/wait.js";
+import { createApp } from "../../http/app.js";
 import { primaryView } from "../../http/fake-view.js";
 import { freePort, identity, startNode } from "../../transport/helpers.js";
 

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
-import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { CommandError } from "../../../../src/agent/errors.js";
 import { inChildProcess } from "../../../../src/agent/process/tasks/child.js";
-import { inThisProcess } from "../../../../src/agent/process/tasks/inline.js";
 import { type TaskOptions, type TaskRunner, taskCaller } from "../../../../src/agent/process/tasks/protocol.js";
-import { sampleTasks } from "./sample-tasks.js";
 
 /** Opens a program and deletes it, as a downgrade does to a running agent. */
 function removedProgram(text: string): number {
@@ -19,8 +19,11 @@ function removedProgram(text: string): number {
   return fd;
 }
 
+const stateDir = mkdtempSync(join(tmpdir(), "pgr-"));
+after(() => rmSync(stateDir, { recursive: true }));
+
 const caller = (runner: TaskRunner) =>
-  taskCaller(runner, "") as (name: string, input?: unknown, options?: TaskOptions) => Promise<unknown>;
+  taskCaller(runner, "", stateDir) as (name: string, input?: unknown, options?: TaskOptions) => Promise<unknown>;
 
 const inChild = inChildProcess(
   removedProgram(`console.log("a preloaded module's line");
@@ -30,36 +33,44 @@ const inChild = inChildProcess(
     ]).then(([{ serveTask }, { sampleTasks }]) => serveTask(sampleTasks));`),
 );
 
-for (const [where, runner] of [
-  ["in a child process whose program was removed", inChild],
-  ["in the agent's process", inThisProcess(async () => sampleTasks)],
-] as const) {
-  describe(`a task ${where}`, () => {
-    const run = caller(runner);
+describe("a task whose program was removed", () => {
+  const run = caller(inChild);
 
-    test("receives and returns JSON of any size", async () => {
-      const text = "é\u2028\n".repeat(100_000);
-      assert.deepEqual(await run("echo", { text, at: new Date(0) }), { text, at: "1970-01-01T00:00:00.000Z" });
-    });
-
-    test("fails with the class, code and hint of its error", async () => {
-      const error = await run("refuse").catch((thrown: unknown) => thrown);
-      assert(error instanceof CommandError);
-      assert.deepEqual([error.code, error.message, error.hint, error.sqlstate], ["busy", "no", "Wait.", "55000"]);
-    });
-
-    test("reports progress, and cleans up before a canceled call settles", async () => {
-      const controller = new AbortController();
-      const seen: unknown[] = [];
-      const onProgress = (value: unknown) => {
-        seen.push(value);
-        controller.abort();
-      };
-      await assert.rejects(run("wait", null, { signal: controller.signal, onProgress }), { name: "AbortError" });
-      assert.deepEqual(seen, ["waiting", "cleaned up"]);
-    });
+  test("receives and returns JSON of any size", async () => {
+    const text = "é\u2028\n".repeat(100_000);
+    assert.deepEqual(await run("echo", { text, at: new Date(0) }), { text, at: "1970-01-01T00:00:00.000Z" });
   });
-}
+
+  test("fails with the class, code and hint of its error", async () => {
+    const error = await run("refuse").catch((thrown: unknown) => thrown);
+    assert(error instanceof CommandError);
+    assert.deepEqual([error.code, error.message, error.hint, error.sqlstate], ["busy", "no", "Wait.", "55000"]);
+  });
+
+  test("reports progress, and cleans up before a canceled call settles", async () => {
+    const controller = new AbortController();
+    const seen: unknown[] = [];
+    const onProgress = (value: unknown) => {
+      seen.push(value);
+      controller.abort();
+    };
+    await assert.rejects(run("wait", null, { signal: controller.signal, onProgress }), { name: "AbortError" });
+    assert.deepEqual(seen, ["waiting", "cleaned up"]);
+  });
+
+  test("starts only when the tasks of the previous agent have ended", async () => {
+    const last = join(stateDir, "last-write");
+    const script = `(sh -c 'echo; sleep 1; : > ${last}' agent-task ${stateDir} swap &)`;
+    await once(spawn("sh", ["-c", script]).stdout, "data");
+    await run("echo");
+    assert(existsSync(last));
+  });
+});
+
+test("the complete program serves tasks after it was removed", async () => {
+  const run = caller(inChildProcess(removedProgram(readFileSync("dist/pg_replica.mjs", "utf8"))));
+  await assert.rejects(run("echo"), /^Error: task "echo" does not exist/);
+});
 
 test("a task whose process dies fails with its last output", async () => {
   const run = caller(inChildProcess(removedProgram('console.error("out of memory"); process.exit(3)')));

@@ -2,8 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CommandContext } from "../../../../src/agent/requests/context.js";
 import { sleep } from "../../../../src/agent/runtime/clock.js";
+import { LongPoll } from "../../../../src/agent/runtime/long-poll.js";
 import type { BackupAccess } from "../../../../src/features/backups/agent/access.js";
-import { patiently, probeRepository } from "../../../../src/features/backups/agent/commands.js";
+import {
+  type BackupCommandNode,
+  listBackups,
+  probeRepository,
+} from "../../../../src/features/backups/agent/commands.js";
 import { SteppedClock } from "../../agent/stepped-clock.js";
 
 test("only a cluster with a secret or certificates runs pgBackRest with a caller's options", async () => {
@@ -12,7 +17,10 @@ test("only a cluster with a secret or certificates runs pgBackRest with a caller
   const settings = { location: "/backups", stanza: "main", options: { "repo1-path": "/backups" } };
   const args = { node: "a", settings, creates: true, expects: null, writes: "word" };
   const probe = async (hasSecret: boolean) =>
-    probeRepository.run({} as CommandContext, args, { backupAccess, network: { isAuthenticated: () => hasSecret } });
+    probeRepository.run({} as CommandContext, args, {
+      backupAccess,
+      network: { isAuthenticated: () => hasSecret },
+    } as BackupCommandNode);
   await assert.rejects(probe(false), { code: "not-authenticated" });
   assert.equal(probes, 0);
   await probe(true);
@@ -26,7 +34,10 @@ test("a slow request runs once, however often its ticket is presented", async ()
     runs += 1;
     return sleep(clock, 600_000).then(() => "done");
   };
-  const ask = () => clock.finish(patiently({ clock }, { ticket: "one" }, start));
+  const requests = new LongPoll(clock, { waitMs: 3000, keptMs: 60_000 });
+  const node = { backupAccess: { queries: { list: start } }, requests } as unknown as BackupCommandNode;
+  const context = { state: () => ({ backups: { repository: {} } }) } as CommandContext;
+  const ask = () => clock.finish(Promise.resolve(listBackups.run(context, { node: "a", ticket: "one" }, node)));
   await assert.rejects(ask(), { code: "in-progress" });
   await clock.advance(600_000);
   assert.deepEqual([await ask(), runs], ["done", 1]);
