@@ -20,7 +20,7 @@ UNIT_DIR = /usr/local/lib/systemd/system
 POSTGRES_HOME = $(or $(shell getent passwd postgres | cut -d: -f6),/var/lib/postgresql)
 BUNDLE = dist/pg_replica.mjs
 # The agent's own bundle and the files that it uses.
-AGENT_FILES = $(addprefix dist/agent/,agent.cjs tasks.cjs page.html page.js page.css page.svg)
+AGENT_FILES = dist/agent/*
 STANDALONE = dist/pg_replica
 # No function here benefits from JIT inlining, and building the bitcode would require clang.
 EXTENSION_MAKE = $(MAKE) -C extension PG_CONFIG="$(PG_CONFIG)" with_llvm=no $(if $(filter environment,$(origin CC)),CC="$(CC)")

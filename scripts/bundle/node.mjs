@@ -25,7 +25,7 @@ const leaveOut = (filter) => ({
 const { version } = JSON.parse(readFileSync(file("package.json"), "utf8"));
 
 /** Returns the program's text, and esbuild's account of its inputs. */
-export async function bundle(entry, define = {}) {
+export async function bundle(entry, define = {}, { plugins = [], ...options } = {}) {
   const { outputFiles, metafile } = await build({
     // Makes the output independent of the current directory.
     absWorkingDir: file("."),
@@ -38,7 +38,7 @@ export async function bundle(entry, define = {}) {
     // scripts/package.sh links node_modules into its build directory. The link's target must not appear in the bundle.
     preserveSymlinks: true,
     external: ["pg-native"],
-    plugins: entry in unusedParts ? [leaveOut(unusedParts[entry])] : [],
+    plugins: entry in unusedParts ? [leaveOut(unusedParts[entry]), ...plugins] : plugins,
     // require() loads a built-in module only when a command needs it, and is all that a standalone executable supports.
     format: "cjs",
     supported: { "dynamic-import": false },
@@ -54,6 +54,7 @@ export async function bundle(entry, define = {}) {
       ...define,
     },
     legalComments: "none",
+    ...options,
   });
   const { text } = outputFiles[0];
   // The launcher reads the program as ASCII. esbuild escapes other characters in strings, but not in regular expressions.
