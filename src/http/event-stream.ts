@@ -3,9 +3,9 @@
  * no more than one. A slow client is disconnected and reconnects by itself. So is one whose
  * token has been revoked.
  */
-import type { NodeView } from "../control/view/node-view.js";
 
 import type { Writable } from "node:stream";
+import type { NodeView } from "../control/view/node-view.js";
 import { pageEvents, pageState } from "./page-model.js";
 
 const tickMs = 250;

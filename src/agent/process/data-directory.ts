@@ -1,11 +1,11 @@
 /** The local data directory, as a change of generation uses it. */
-import type { AgentConfig } from "../../control/config/agent-config.js";
-import type { DataDirectory } from "../environment.js";
 
 import { join } from "node:path";
+import type { AgentConfig } from "../../control/config/agent-config.js";
 import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
 import { holdFile } from "../../postgres/start-orders.js";
 import { removeFileDurably } from "../../storage/durable-file.js";
+import type { DataDirectory } from "../environment.js";
 import type { RunTask } from "./tasks/protocol.js";
 
 export function localDataDirectory({ server, stateDir }: AgentConfig, runTask: RunTask): DataDirectory {

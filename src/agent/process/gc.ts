@@ -7,8 +7,8 @@ const v8Major = Number.parseInt(process.versions.v8, 10);
 
 /** Call once, at the start of a process that is only an agent. */
 export function favorSmallSize(): void {
-  // The agent has no hot loops to optimize. Before Node.js 24, the baseline compiler stays: it takes 1.5 MB, but saves CPU time in every renewal.
-  for (const flag of ["--no-opt", "--no-maglev"]) setFlagsFromString(flag);
+  // The agent has no hot loops. The baseline compiler alone would take over 2 MB, for no measurable CPU time.
+  for (const flag of ["--no-opt", "--no-maglev", "--no-sparkplug"]) setFlagsFromString(flag);
   // The settings from extension/supervisor/agent_process.c would slow down tasks, hooks and PostgreSQL's programs.
   const tuned = { PG_REPLICA_TUNED_MALLOC: "GLIBC_TUNABLES", PG_REPLICA_TUNED_NODE: "NODE_OPTIONS" };
   for (const [marker, variable] of Object.entries(tuned)) {

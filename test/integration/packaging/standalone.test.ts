@@ -2,13 +2,23 @@
 // @postgres installed
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { chmodSync, existsSync, mkdirSync, readFileSync, readlinkSync, rmSync, symlinkSync } from "node:fs";
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { createCluster } from "../../harness/cluster.js";
 import { bindir, pgConfig, temporaryDirectory } from "../../harness/installation.js";
-import { command } from "../../support/commands.js";
+import { waitFor } from "../../harness/wait.js";
+import { command, pgReplica } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
 
 const directory = temporaryDirectory();
@@ -66,4 +76,15 @@ test("a cluster is created and fails over without Node.js", { skip }, async () =
   const { code, out } = await command(cluster, "list", "--socket", cluster.node("a").socketPath, "-f", "json");
   assert.equal(code, 0);
   assert.equal((JSON.parse(out) as { members: unknown[] }).members.length, 3);
+
+  // A stream, a change and a task, none of which may need WebAssembly or another program.
+  const { httpPort, pgdata } = cluster.node("a");
+  const events = await fetch(`http://127.0.0.1:${httpPort}/events`);
+  assert.equal(events.status, 200);
+  await events.body?.cancel();
+  assert.equal((await fetch(`http://127.0.0.1:${httpPort}/pooler`, { method: "POST", body: "{" })).status, 400);
+  writeFileSync(join(pgdata, "stray-file"), "", { mode: 0 });
+  const running = cluster;
+  const isFound = async () => (await pgReplica(running, "a", "doctor")).out.includes("stray-file");
+  await waitFor("doctor to find the unreadable file", isFound, 60_000, 1000);
 });

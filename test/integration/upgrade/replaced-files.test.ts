@@ -26,10 +26,15 @@ after(() => rm(root, { recursive: true, force: true }));
 const bundleOf = async (node: DemoNode) =>
   (await readFile(`/proc/${node.agentPid()}/cmdline`, "utf8")).split("\0").at(-3);
 
-/** Requires the status page, and a finding that only a task can make. */
+/** Requires the status page, a feature's command, and a finding that only a task can make. */
 async function useRareParts(node: DemoNode): Promise<void> {
   const script = await fetch(`http://127.0.0.1:${node.httpPort}/ui/page.js`);
   assert.equal(await script.text(), await readFile("dist/agent/page.js", "utf8"));
+  const refused = await fetch(`http://127.0.0.1:${node.httpPort}/pooler`, {
+    method: "POST",
+    body: JSON.stringify({ name: "p", revision: "", state: "down" }),
+  });
+  assert.equal(refused.status, 401, await refused.text());
   const stray = join(node.pgdata, "stray-file");
   await writeFile(stray, "", { mode: 0 });
   await waitFor(
@@ -44,7 +49,7 @@ async function useRareParts(node: DemoNode): Promise<void> {
   await rm(stray);
 }
 
-scenario("a running agent keeps its page and its tasks when its files are removed", async (cluster) => {
+scenario("a running agent keeps its page, features and tasks when its files are removed", async (cluster) => {
   const node = cluster.node("a");
   const pid = node.agentPid();
   assert.equal(await bundleOf(node), join(share, "agent/agent.cjs"));

@@ -3,7 +3,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../../control/errors.js";
 import { useLibpqOf } from "../../../postgres/client/libpq.js";
-import { runningPids, seesSameFile, statFields, titleOf } from "../../../postgres/prepare/processes.js";
+import { runningPids, seesSameFile, statFields, titleOf } from "../../../postgres/os/processes.js";
 import type { Task, TaskContext } from "./features.js";
 import { type TaskMessage, type TaskRequest, taskWord } from "./protocol.js";
 
