@@ -99,7 +99,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     handedWal,
     promote: async (deadlineMs, parentTimeline, newestTimeline = 1) => {
       completeForkSegments(pgdata, true);
-      await forgetBypassedTimelines(pgdata, parentTimeline ?? 1, () => observer.observe(true));
+      await forgetBypassedTimelines(pgdata, parentTimeline ?? 1, () => observer.observe(true), askReplay);
       reserveTimelines(pgdata, newestTimeline);
       const fork = await promote(access, pgdata, deadlineMs, parentTimeline);
       standbyAsked = askForStandbyMeanwhile(pgdata);

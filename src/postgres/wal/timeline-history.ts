@@ -75,20 +75,29 @@ export function isBypassed(history: string, timeline: number, lsn: bigint): bool
 /**
  * Records the timelines that a standby has bypassed as never reached, before a promotion copies one of their histories.
  * @param reached a timeline that the standby is known to have reached; it is observed only if it knows a later one
+ * @param askReplay for a server that cannot be observed, such as one that rejects connections while it is being promoted
+ * @throws if the position is unknown, because the promotion could then write a false history
  */
 export async function forgetBypassedTimelines(
   pgdata: string,
   reached: number,
   observe: () => Promise<Pick<ServerObservation, "inRecovery" | "timeline" | "replayLsn">>,
+  askReplay: () => Promise<{ readonly timeline: number; readonly lsn: Lsn }>,
 ): Promise<void> {
   const directory = join(pgdata, "pg_wal");
   const newest = newestTimeline(readdirSync(directory));
   if (newest <= reached) return;
-  const { inRecovery, timeline, replayLsn } = await observe();
-  if (inRecovery !== true || timeline === null || replayLsn === null) return;
+  const seen = await observe();
+  if (seen.inRecovery === false) return;
+  const { timeline, lsn } =
+    seen.timeline === null || seen.replayLsn === null
+      ? await askReplay()
+      : { timeline: seen.timeline, lsn: seen.replayLsn };
+  if (parseLsn(lsn) === 0n)
+    throw new ServerError("SERVER_STATE", "cannot promote a server that has not begun to replay WAL");
   const unreached = placeholderHistory(readHistory(pgdata, timeline), timeline);
   for (let later = timeline + 1; later <= newest; later += 1) {
-    if (!isBypassed(readHistory(pgdata, later), timeline, parseLsn(replayLsn))) continue;
+    if (!isBypassed(readHistory(pgdata, later), timeline, parseLsn(lsn))) continue;
     replaceFileDurably(join(directory, `${timelineName(later)}.history`), unreached);
   }
 }
