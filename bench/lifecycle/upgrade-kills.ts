@@ -5,7 +5,7 @@ import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { currentStep, isActive } from "../../src/control/operations/progress.js";
 import type { Operation } from "../../src/control/state/operations/record.js";
 import { upgradePlan } from "../../src/features/upgrade/agent/plan.js";
-import { dataMajor } from "../../src/postgres/generation/binaries.js";
+import { dataMajor } from "../../src/postgres/formats/versions.js";
 import { Hopeless, waitFor } from "../../test/harness/wait.js";
 import { expectStreaming } from "../../test/support/checks.js";
 import { pgReplica } from "../../test/support/commands.js";

@@ -9,6 +9,11 @@
 
 #include "access/xlog.h"
 
+/* The library uses the server's internal structures, some through casts that no compiler checks. */
+#if PG_VERSION_NUM < 130000 || PG_VERSION_NUM >= 190000
+#error "this release of pg_replica supports PostgreSQL 13 to 18; select one of them with PG_CONFIG"
+#endif
+
 #define PG_REPLICA_VERSION "0.5.0"
 #define NANOS_PER_MILLI INT64CONST(1000000)
 

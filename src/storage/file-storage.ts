@@ -12,8 +12,9 @@ import { batchHeaderBytes, type Chain, encodeBatch, encodeSeal } from "./batch-c
 import { type Disk, type DiskFile, realDisk, replaceFile, temporaryPath, writeFileAtomically } from "./disk.js";
 import { attempt, ioError, misuse, StorageError } from "./errors.js";
 import { LogState, onlyCommitChanged } from "./log-state.js";
+import { migrateSecrets } from "./older-releases.js";
 import { encodeFirstBatch, type Recovered, recoverState, type StatePaths } from "./recovery.js";
-import { migrateSecrets, secretsDirectory } from "./secrets.js";
+import { secretsDirectory } from "./secrets.js";
 import { encodeSnapshot } from "./snapshot-file.js";
 import { keepSpare, useSpare } from "./spare.js";
 import type { Batch, RaftStorage } from "./types.js";

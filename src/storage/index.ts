@@ -3,13 +3,14 @@ export { isFullDisk, StorageError } from "./errors.js";
 export { openRaftStorage, statePaths } from "./file-storage.js";
 export { checkMeta, describeCopy, formatStateDir, readMeta, refuseCopy, writeMeta } from "./meta.js";
 export { emptyNodeState, readNodeState, writeNodeState } from "./node-state.js";
+export { migrateSecrets } from "./older-releases.js";
 export {
   finishRefounding,
   isHalfRefounded,
   type RefoundStep,
   refoundStateDir,
 } from "./refound.js";
-export { formerStateName, migrateSecrets } from "./secrets.js";
+export { formerStateName } from "./secrets.js";
 export { keepSpare } from "./spare.js";
 export { bootId, isLocked, lockStateDir, type StateDirLock } from "./state-dir-lock.js";
 export { readSuperseded, writeSuperseded } from "./superseded.js";

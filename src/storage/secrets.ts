@@ -2,43 +2,9 @@
  * Where the state files that can hold a secret are kept. Any role with REPLICATION can take a base backup, which has
  * everything in the data directory except for names that begin with pgsql_tmp.
  */
-import { join } from "node:path";
-import { type Disk, realDisk, temporaryPath } from "./disk.js";
-import { attempt } from "./errors.js";
 
 /** In the state directory. Despite the prefix, nothing in it is temporary. */
 export const secretsDirectory = "pgsql_tmp.keep";
 
 /** The subdirectory in which force-quorum keeps the old state. */
 export const formerStateName = "before-force-quorum";
-
-const stateFiles = ["snapshot", "raft-log", "upstream.json", "restored.json", "restored-configuration.json"];
-
-/**
- * Moves in the files that releases up to 0.4.0 kept in the state directory itself. Call it with the directory locked.
- * Can be interrupted and repeated. @throws StorageError
- */
-export function migrateSecrets(dir: string, disk: Disk = realDisk, names = stateFiles): Promise<void> {
-  const secrets = join(dir, secretsDirectory);
-  return attempt(secrets, "moving the state files", async () => {
-    for (const name of names) {
-      const old = join(dir, name);
-      if (await disk.exists(temporaryPath(old))) await disk.remove(temporaryPath(old));
-      if (!(await disk.exists(old))) continue;
-      await disk.makeDirectory(secrets);
-      // A killed process may have created the directory without syncing its name.
-      await disk.syncDirectory(dir);
-      await disk.rename(old, join(secrets, name));
-      await disk.syncDirectory(secrets);
-      // If a power failure has left the file with both names, the rename did nothing.
-      await disk.remove(old);
-    }
-    // An old name must not reappear after the file has changed.
-    await disk.syncDirectory(dir);
-    const former = join(dir, formerStateName);
-    if (!(await disk.exists(former))) return;
-    // If the target exists, pgbackrest.conf is a link to it.
-    const isLinked = await disk.exists(join(former, secretsDirectory, "pgbackrest.conf"));
-    await migrateSecrets(former, disk, isLinked ? stateFiles : [...stateFiles, "pgbackrest.conf"]);
-  });
-}

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Random } from "../../simulation/engine/random.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { dataMajor } from "../../src/postgres/generation/binaries.js";
+import { dataMajor } from "../../src/postgres/formats/versions.js";
 import { majors } from "../runner/plan.js";
 import { bindirOf } from "../support/major-upgrade.js";
 import { duringOperation } from "./operation.js";

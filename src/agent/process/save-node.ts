@@ -2,9 +2,9 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { AgentConfig } from "../../control/config/agent-config.js";
+import { surveyLayout } from "../../postgres/directory/layout.js";
 import { readNodeFiles } from "../../postgres/prepare/node-files.js";
 import { readSavedNode, saveNode } from "../../postgres/prepare/saved-node.js";
-import { surveyLayout } from "../../postgres/prepare/state.js";
 import { mountPointOf } from "../../postgres/volumes/mounts.js";
 import type { NodeFacts } from "../environment.js";
 import { serverMajor } from "../membership/bootstrap.js";

@@ -12,7 +12,7 @@ import { readSetting, reserveWorkers } from "../../postgres/config/settings.js";
 import { emptyDirectory } from "../../postgres/directory/entries.js";
 import { appendLines, changeSettingsFile, editRawFile } from "../../postgres/formats/config-file.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
-import { majorVersionOf } from "../../postgres/prepare/index.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { fsyncDirectory, markDurably, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { CliError, exitCodes } from "../errors.js";
 import { serverMajor } from "../node/preconditions.js";
@@ -117,7 +117,7 @@ function remove(directory: string): void {
   for (const { name } of linksIn(join(directory, "pg_tblspc"))) {
     const place = join(directory, "pg_tblspc", name);
     const own = (existsSync(place) ? readdirSync(place) : []).filter((one) =>
-      one.startsWith(`PG_${majorVersionOf(directory)}_`),
+      one.startsWith(`PG_${dataMajor(directory)}_`),
     );
     for (const one of own) rmSync(join(place, one), { recursive: true });
   }

@@ -1,11 +1,10 @@
 /** Checks that this machine can build the extension for a given server. */
+
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { newestMajor, oldestMajor } from "../../postgres/formats/versions.js";
 import { CliError } from "../errors.js";
-
-const oldestMajor = 13;
-const newestMajor = 18;
 
 export interface BuildTarget {
   readonly major: number;

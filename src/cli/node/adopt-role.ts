@@ -3,7 +3,7 @@ import { describeError } from "../../control/errors.js";
 import { oneRow, withConnection } from "../../postgres/client/connection.js";
 import { databaseOf, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
 import { LoginError } from "../../postgres/client/login-error.js";
-import { majorVersionOf } from "../../postgres/prepare/index.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { CliError } from "../errors.js";
 import type { NodeFlags } from "./node-options.js";
 
@@ -31,7 +31,7 @@ export async function checkAdvertisedRole(flags: NodeFlags, isRunning: boolean, 
   const user = parseConninfo(dsn).get("user") ?? "(the system user's name)";
   const unchecked = `not checked: whether role "${user}" is a superuser and can log in`;
   if (!isRunning) return [`${unchecked} (the server is stopped)`];
-  const major = majorVersionOf(flags.pgdata) ?? 0;
+  const major = dataMajor(flags.pgdata) ?? 0;
   const remoteError = await checkRole(dsn, user, major);
   if (remoteError === null) return [];
   // With a replication role, no other node logs in as the superuser, who may have no password (as on Debian).

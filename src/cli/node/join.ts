@@ -11,6 +11,7 @@ import { withConnection } from "../../postgres/client/connection.js";
 import { describeConninfo, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
 import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
+import { isHalfClone } from "../../postgres/prepare/journal.js";
 import type { CloneCommand } from "../../postgres/prepare/restored-copy.js";
 import { splitHostPort } from "../client/address.js";
 import { isMissingFile, readCredentials } from "../client/credentials.js";
@@ -110,7 +111,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   const bindir = findBindir(asked.bindir);
   refuseRoot();
   requireReachable(asked);
-  const { clone, isHalfClone, requireRoomToClone } = await import("../../postgres/bootstrap/clone.js");
+  const { clone, requireRoomToClone } = await import("../../postgres/bootstrap/clone.js");
   // An interrupted clone is resumed.
   const isAdoption = !isHalfClone(asked.pgdata) && holdsServer(asked.pgdata);
   if (!isHalfClone(asked.pgdata) && !isAdoption) await requireEmpty(asked);

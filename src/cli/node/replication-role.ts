@@ -5,7 +5,7 @@ import { withConnection } from "../../postgres/client/connection.js";
 import { databaseOf, findPassword, withParameters } from "../../postgres/client/conninfo.js";
 import { replicationRoleSql } from "../../postgres/client/replication-role.js";
 import type { Configured } from "../../postgres/config/settings.js";
-import { majorVersionOf } from "../../postgres/prepare/index.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { runSingleUserSql } from "../../postgres/server/tools.js";
 import { CliError } from "../errors.js";
 import { type NodeFlags, needsPassword } from "./node-options.js";
@@ -32,7 +32,7 @@ export async function makeReplicationRole(flags: NodeFlags, server: Configured):
 export async function addReplicationRole(flags: NodeFlags, dsns: readonly string[]): Promise<void> {
   const statements = statementsFor(flags);
   if (statements.length === 0) return;
-  const options = { application_name: "pg_replica init", plainMajor: majorVersionOf(flags.pgdata) ?? 0 };
+  const options = { application_name: "pg_replica init", plainMajor: dataMajor(flags.pgdata) ?? 0 };
   const problems: string[] = [];
   for (const dsn of dsns) {
     try {
@@ -54,7 +54,7 @@ export async function addReplicationRole(flags: NodeFlags, dsns: readonly string
 function statementsFor(flags: NodeFlags): string[] {
   const { pgdata, replicationUser: name } = flags;
   if (name === undefined) return [];
-  return replicationRoleSql({ name, password: passwordOf(flags, name), major: majorVersionOf(pgdata) ?? 0 });
+  return replicationRoleSql({ name, password: passwordOf(flags, name), major: dataMajor(pgdata) ?? 0 });
 }
 
 /** Takes the password from the password file, because that is where the other nodes will look for it. */

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { refreshListing, relistAdopted } from "../../postgres/config/debian-listing.js";
 import { resize } from "../../postgres/config/memory-sizing.js";
-import { majorVersionOf } from "../../postgres/prepare/index.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { describeError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
@@ -22,7 +22,7 @@ export async function fitMemory(pgdata: string, configFile: string | undefined, 
 /** Call when the data directory has the version that will start. */
 export async function fitListing(pgdata: string, configFile: string | undefined, terminal: Terminal): Promise<void> {
   try {
-    const major = majorVersionOf(pgdata);
+    const major = dataMajor(pgdata);
     if (major !== null) await refreshListing(pathsOf(pgdata, configFile), major);
   } catch (error) {
     terminal.note(`warning: could not update this node's entry in /etc/postgresql: ${describeError(error)}`);
@@ -37,7 +37,7 @@ export async function fitAdopted(
 ): Promise<void> {
   try {
     if (configFile === undefined || isServerRunning(pgdata)) return;
-    const major = majorVersionOf(pgdata);
+    const major = dataMajor(pgdata);
     const renamed = major === null ? null : await relistAdopted({ pgdata, configFile }, major);
     if (renamed !== null)
       note(`renamed "${configFile}" to "${renamed}", so that purging the old version leaves this node alone`);

@@ -4,9 +4,10 @@ import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import { isLost } from "../../control/server/volumes/condition.js";
 import { describeLoss } from "../../control/server/volumes/findings.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { isSegmentName } from "../../postgres/formats/wal-chain.js";
-import { majorVersionOf } from "../../postgres/prepare/rejoin.js";
-import { readIntent, readPhase } from "../../postgres/prepare/state.js";
+import { readPhase } from "../../postgres/prepare/journal.js";
+import { readIntent } from "../../postgres/prepare/state.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { recordTablespaces } from "../../postgres/volumes/records.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -34,7 +35,7 @@ export function requireWalVolume(pgdata: string, stateDir: string, isSeparate: b
 /** Never throws, because PostgreSQL runs without a tablespace, and the agent looks again. */
 export async function noteTablespaces(pgdata: string, stateDir: string, warn: (text: string) => void): Promise<void> {
   try {
-    const major = majorVersionOf(pgdata);
+    const major = dataMajor(pgdata);
     if (major === null || !existsSync(stateDir) || isServerRunning(pgdata)) return;
     const records = await recordTablespaces(pgdata, stateDir, major);
     for (const record of records.filter(isLost)) warn(describeLoss(record));

@@ -9,7 +9,7 @@ import {
   readOwnSetting,
 } from "../../postgres/config/settings.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
-import { majorVersionOf } from "../../postgres/prepare/index.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError } from "../errors.js";
 import { requirePromotable, restoreHint } from "../node/first-node.js";
@@ -66,7 +66,7 @@ async function requireAdoptable({ pgdata, bindir, role, debianCluster }: Plan): 
       'Use "pg_replica init" or "pg_replica join" as its owner.',
     );
   }
-  const major = majorVersionOf(pgdata);
+  const major = dataMajor(pgdata);
   if (major !== (await serverMajor(bindir))) {
     throw refuse(`it needs PostgreSQL ${major}`, "Install pg_replica for that version, and select it with --bindir.");
   }

@@ -4,12 +4,12 @@ import { existsSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs"
 import { join, resolve } from "node:path";
 import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
 import type { ClusterFacts } from "../../agent/requests/provisioning-messages.js";
-import { isHalfClone } from "../../postgres/bootstrap/clone.js";
 import { findPassword } from "../../postgres/client/conninfo.js";
 import { startSizing, stopSizing } from "../../postgres/config/memory-sizing.js";
 import { readSetting, writeIncludedSettings } from "../../postgres/config/settings.js";
 import { changeSettings, editRawFile } from "../../postgres/formats/config-file.js";
 import { lostWithState } from "../../postgres/prepare/consent.js";
+import { isHalfClone } from "../../postgres/prepare/journal.js";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
 import { findAgent, readView } from "../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../errors.js";

@@ -11,7 +11,7 @@ import {
 } from "../../postgres/config/debian-listing.js";
 import { isThere } from "../../postgres/directory/entries.js";
 import { appendLines, changeSettingsFile, editRawFile } from "../../postgres/formats/config-file.js";
-import { majorVersionOf } from "../../postgres/prepare/index.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import type { Terminal } from "../output/terminal.js";
 import { debianClusters, debianFile, isUnused, setStartMode, startModeMarker } from "./debian.js";
@@ -44,7 +44,7 @@ export async function writeDebianFiles(plan: Plan, advice: Advice, terminal: Ter
 }
 
 async function createListing({ pgdata, configFile = join(pgdata, "postgresql.conf") }: Plan): Promise<string> {
-  const major = majorVersionOf(pgdata);
+  const major = dataMajor(pgdata);
   if (major === null) throw new Error(`"${pgdata}" contains no database yet`);
   await refreshListing({ pgdata, configFile }, major);
   const directory = listingDirectory(major);

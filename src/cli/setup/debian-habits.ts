@@ -1,7 +1,7 @@
 /** Points the habits of Debian's users at this node: pg_lsclusters, pg_ctlcluster, postgresql.service and /var/log/postgresql. */
 import { existsSync } from "node:fs";
 import { debianConfigRoot } from "../../postgres/config/debian-listing.js";
-import { majorVersionOf } from "../../postgres/prepare/index.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { describeError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
@@ -26,7 +26,7 @@ export async function connectDebianTools(plan: Plan, service: Service, terminal:
     if (isUnit) replaceFileDurably(logNote, text, 0o644);
     const advice = { logFile: isUnit ? logNote : logFile, logCommand, stopCommand };
     await runAsServerUser({ kind: "debian", plan, advice });
-    if (isUnit) connectUnits(majorVersionOf(plan.pgdata) ?? 0, plan.adopt ? plan.debianCluster : undefined);
+    if (isUnit) connectUnits(dataMajor(plan.pgdata) ?? 0, plan.adopt ? plan.debianCluster : undefined);
   } catch (error) {
     terminal.note(`warning: Debian's tools may not show or control this node: ${describeError(error)}`);
   }

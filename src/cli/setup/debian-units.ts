@@ -1,13 +1,14 @@
 /** Connects Debian's systemd units to pg_replica.service. Runs as root. */
+
 import { mkdirSync } from "node:fs";
 import { dirname } from "node:path";
 import { listingName } from "../../postgres/config/debian-listing.js";
+import { newestMajor } from "../../postgres/formats/versions.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { queryProgram, runSystemCommand } from "./host.js";
 
 const unitDirectory = "/etc/systemd/system";
 const notice = "# Written by pg_replica setup.";
-const newestMajor = 18;
 
 /**
  * The unit never stays active, because an upgrade of PostgreSQL's package stops every active postgresql@ unit. Unattended

@@ -2,14 +2,16 @@
  * Copies the primary into an empty directory for `pg_replica join`, so that an incomplete copy is always recognizable.
  *
  * The copy is made in `PGDATA/pg_replica/staging` and moved into place when complete. `PG_VERSION` moves last, because
- * PostgreSQL does not start without it. `pg_replica/clone.phase` marks the directory as ours and records progress.
+ * PostgreSQL does not start without it. The journal marks the directory as ours and records progress.
  */
-import { existsSync, lstatSync, mkdirSync, readdirSync, realpathSync, renameSync, rmSync } from "node:fs";
+
+import { existsSync, lstatSync, mkdirSync, readdirSync, realpathSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
-import { clearPrimaryConninfo, readNodeSettings } from "../config/settings.js";
-import { emptyDirectory, isThere, moveIn, ownEntries } from "../directory/entries.js";
+import { readNodeSettings } from "../config/settings.js";
+import { emptyDirectory, moveOut, ownEntries } from "../directory/entries.js";
 import { type ControlFileDetails, readControlFile } from "../formats/control-file.js";
+import { installData } from "../prepare/install.js";
+import { readClonePhase, removeJournal, writeJournal } from "../prepare/journal.js";
 import { acquireToolLock, type ToolLock } from "../prepare/lock.js";
 import { type CloneCommand, RestoredCopyError, restoreCopy } from "../prepare/restored-copy.js";
 import { type Destination, NoRoomError, Room } from "../prepare/room.js";
@@ -21,7 +23,7 @@ import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 class CloneError extends Error {
   override readonly name = "CloneError";
   constructor(
-    readonly code: "CLONE_DIRECTORY_NOT_EMPTY" | "CLONE_DAMAGED_PHASE",
+    readonly code: "CLONE_DIRECTORY_NOT_EMPTY",
     message: string,
   ) {
     super(message);
@@ -83,21 +85,18 @@ export async function clone(options: CloneOptions): Promise<ControlFileDetails> 
     checkDirectory(pgdata);
     const step = options.onStep ?? (() => {});
     if (readClonePhase(pgdata) !== "move-in") {
-      await copy(options, pgdata, lock, step);
-      writeClonePhase(pgdata, "move-in");
-      step("phase:move-in");
+      writeJournal(state, { format: 1, kind: "clone", phase: "copy" }, step);
+      await copy(options, pgdata, lock);
+      writeJournal(state, { format: 1, kind: "clone", phase: "move-in" }, step);
     }
     options.onLeftSettings?.(readNodeSettings(join(stagingPlace(pgdata), "staging")));
     takeOver(pgdata, step);
+    removeJournal(state);
+    step("done");
     return readControlFile(pgdata);
   } finally {
     lock.release();
   }
-}
-
-/** Whether the directory holds a clone that was not finished. */
-export function isHalfClone(pgdata: string): boolean {
-  return readClonePhase(pgdata) !== null;
 }
 
 function checkDirectory(pgdata: string): void {
@@ -136,26 +135,8 @@ function linkedTablespaces(staging: string): string[] {
   return paths.filter((path) => lstatSync(path).isSymbolicLink() && existsSync(path)).map((path) => realpathSync(path));
 }
 
-const phasePath = (pgdata: string) => join(pgdata, "pg_replica", "clone.phase");
-
-function readClonePhase(pgdata: string): "copy" | "move-in" | null {
-  const text = readFileIfThere(phasePath(pgdata))?.trim();
-  if (text === undefined) return null;
-  if (text === "copy" || text === "move-in") return text;
-  throw new CloneError(
-    "CLONE_DAMAGED_PHASE",
-    `${phasePath(pgdata)} is damaged: move the directory aside and join again`,
-  );
-}
-
-function writeClonePhase(pgdata: string, phase: "copy" | "move-in"): void {
-  replaceFileDurably(phasePath(pgdata), `${phase}\n`);
-}
-
-async function copy(options: CloneOptions, pgdata: string, lock: ToolLock, step: (name: string) => void) {
+async function copy(options: CloneOptions, pgdata: string, lock: ToolLock): Promise<void> {
   const staging = join(stagingPlace(pgdata), "staging");
-  writeClonePhase(pgdata, "copy");
-  step("phase:copy");
   if (options.fill === undefined) rmSync(staging, { recursive: true, force: true });
   if (options.fill !== undefined) await options.fill(staging, options, lock.fd);
   else if (options.command === undefined || !(await restored(options, options.command, staging, lock))) {
@@ -203,23 +184,16 @@ async function baseBackup(options: CloneOptions, staging: string, lock: ToolLock
 
 function takeOver(pgdata: string, step: (name: string) => void): void {
   const staging = join(stagingPlace(pgdata), "staging");
-  // The extension creates this file too, but a start without the extension must not produce a second primary.
-  replaceFileDurably(join(pgdata, "standby.signal"), "");
-  const others = (existsSync(staging) ? readdirSync(staging) : []).filter(
-    (name) => !left.has(name) && !ownEntries.includes(name),
+  if (!existsSync(staging)) return;
+  const names = readdirSync(staging).filter((name) => !left.has(name));
+  // Unlike a rejoin or a swap, a clone also takes the source's configuration.
+  moveOut(
+    staging,
+    pgdata,
+    (name) => step(`move-in:${name}`),
+    names.filter((name) => !ownEntries.includes(name)),
   );
-  if (isThere(join(staging, "PG_VERSION"))) {
-    for (const name of others) {
-      renameSync(join(staging, name), join(pgdata, name));
-      step(`move-in:${name}`);
-    }
-    clearPrimaryConninfo(pgdata);
-    fsyncDirectory(pgdata);
-  }
-  const own = ownEntries.filter((name) => !left.has(name));
-  moveIn(staging, pgdata, own, (name) => step(`move-in:${name}`));
+  installData(pgdata, staging, names, step);
   rmSync(staging, { recursive: true, force: true });
   step("staging-removed");
-  removeFileDurably(phasePath(pgdata));
-  step("done");
 }

@@ -2,6 +2,7 @@
 import {
   existsSync,
   lstatSync,
+  mkdirSync,
   readdirSync,
   readlinkSync,
   realpathSync,
@@ -109,11 +110,7 @@ export function makeLinksAbsolute(pgdata: string): void {
   const tablespaces = (existsSync(links) ? readdirSync(links) : []).map((oid) => join(links, oid));
   for (const path of [...ownEntries.map((name) => join(pgdata, name)), ...tablespaces]) {
     if (!existsSync(path) || !lstatSync(path).isSymbolicLink() || isAbsolute(readlinkSync(path))) continue;
-    const temporary = join(pgdata, `${scratchPrefix}link`);
-    rmSync(temporary, { force: true });
-    symlinkSync(realpathSync(path), temporary);
-    renameSync(temporary, path);
-    fsyncDirectory(dirname(path));
+    relink(path, realpathSync(path), join(pgdata, `${scratchPrefix}link`));
   }
 }
 
@@ -134,4 +131,17 @@ export function emptyDirectory(path: string): void {
 /** Also true for a dangling link. */
 export function isThere(path: string): boolean {
   return lstatSync(path, { throwIfNoEntry: false }) !== undefined;
+}
+
+/** Replaces a link atomically. */
+export function relink(link: string, target: string, temporary: string): void {
+  rmSync(temporary, { force: true });
+  symlinkSync(target, temporary);
+  renameSync(temporary, link);
+  fsyncDirectory(dirname(link));
+}
+
+export function makeDirectory(path: string): void {
+  mkdirSync(path, { recursive: true, mode: 0o700 });
+  fsyncDirectory(dirname(path));
 }

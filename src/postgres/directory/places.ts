@@ -15,7 +15,7 @@ export function retiredDirectory(pgdata: string): string {
   return join(stagingPlace(pgdata), "pgsql_tmp.retired");
 }
 
-/** Exists from the beginning of a swap until the replaced data has been deleted. */
+/** Names the volumes of the replaced data, from the end of a swap until that data has been deleted. */
 export function swapFile(pgdata: string): string {
   return join(stagingPlace(pgdata), "pgsql_tmp.swap");
 }

@@ -1,12 +1,13 @@
-/** Reads global/pg_control of PostgreSQL 13 to 18 while the server is down. Source: src/include/catalog/pg_control.h. */
+/** Reads global/pg_control while the server is down. Source: src/include/catalog/pg_control.h. */
 
-import { endianness } from "node:os";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, formatLsn } from "../../control/values/lsn.js";
 import { crc32c } from "../../storage/crc32c.js";
 import { readBytes, readBytesSync } from "../../storage/limited-read.js";
+import { isLittleEndian, viewOf } from "./bytes.js";
+import { type fileVersions, newestMajor, oldestMajor } from "./versions.js";
 
 export class ControlFileError extends Error {
   override readonly name = "ControlFileError";
@@ -58,10 +59,10 @@ const states = [
  * The byte offset of the CRC in each pg_control version. The fields read below have the same offsets in all versions.
  */
 const crcOffset: Readonly<Record<number, number>> = {
-  1300: 288, // 13 to 16
-  1700: 288, // 17
+  1300: 288,
+  1700: 288,
   1800: 292, // 18 added default_char_signedness before the nonce
-};
+} satisfies Record<(typeof fileVersions)[number]["control"], number>;
 
 /** floatFormat is a constant that reveals a different layout or byte order. */
 const floatProbe = 1234567.0;
@@ -85,21 +86,20 @@ export function readControlFile(pgdata: string): ControlFileDetails {
 
 /** As `readControlFile`, for content that is already in memory; `path` is for messages only. */
 export function parseControlFile(bytes: Buffer, path: string): ControlFileDetails {
-  const little = endianness() === "LE";
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const int32 = (offset: number) => view.getUint32(offset, little);
-  const int64 = (offset: number) => view.getBigUint64(offset, little);
+  const view = viewOf(bytes);
+  const int32 = (offset: number) => view.getUint32(offset, isLittleEndian);
+  const int64 = (offset: number) => view.getBigUint64(offset, isLittleEndian);
   if (bytes.length < 296) {
     throw new ControlFileError("CONTROL_FILE_DAMAGED", `${path} has only ${bytes.length} bytes`);
   }
   const version = int32(8);
   const crcAt = crcOffset[version];
   if (crcAt === undefined) {
-    const message = `${path} has pg_control version ${version}; supported versions are 1300, 1700 and 1800 (PostgreSQL 13 to 18)`;
+    const message = `${path} has pg_control version ${version}; supported versions are 1300, 1700 and 1800 (PostgreSQL ${oldestMajor} to ${newestMajor})`;
     throw new ControlFileError("CONTROL_FILE_VERSION", message);
   }
   const computed = crc32c(bytes.subarray(0, crcAt));
-  if (computed !== int32(crcAt) || view.getFloat64(208, little) !== floatProbe) {
+  if (computed !== int32(crcAt) || view.getFloat64(208, isLittleEndian) !== floatProbe) {
     throw new ControlFileError("CONTROL_FILE_DAMAGED", `${path} is damaged: its checksum does not match its content`);
   }
   const state = states[int32(16)];
@@ -144,13 +144,12 @@ export async function pollControlFile(pgdata: string): Promise<ControlFileDetail
 export function changeControlFile(original: Buffer, change: { timeline?: number; minRecoveryPoint?: bigint }): Buffer {
   // Never give a damaged file a valid checksum.
   parseControlFile(original, "pg_control");
-  const little = endianness() === "LE";
   const bytes = Buffer.from(original);
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  if (change.timeline !== undefined) view.setUint32(48, change.timeline, little);
-  if (change.minRecoveryPoint !== undefined) view.setBigUint64(136, change.minRecoveryPoint, little);
-  const crcAt = crcOffset[view.getUint32(8, little)] as number;
-  view.setUint32(crcAt, crc32c(bytes.subarray(0, crcAt)), little);
+  const view = viewOf(bytes);
+  if (change.timeline !== undefined) view.setUint32(48, change.timeline, isLittleEndian);
+  if (change.minRecoveryPoint !== undefined) view.setBigUint64(136, change.minRecoveryPoint, isLittleEndian);
+  const crcAt = crcOffset[view.getUint32(8, isLittleEndian)] as number;
+  view.setUint32(crcAt, crc32c(bytes.subarray(0, crcAt)), isLittleEndian);
   return bytes;
 }
 

@@ -143,10 +143,3 @@ export function startOfBackupLabel(text: string): bigint | null {
 export function isSegmentName(name: string): boolean {
   return /^[0-9A-F]{24}$/.test(name);
 }
-
-/** An insert position directly after a page header is not the end of any record: the last one ended before the header. */
-export function endOfLastRecord(insertLsn: bigint, sizes: { walSegmentBytes: number; walPageBytes: number }): bigint {
-  const [longHeaderBytes, shortHeaderBytes] = [40n, 24n];
-  if (insertLsn % BigInt(sizes.walSegmentBytes) === longHeaderBytes) return insertLsn - longHeaderBytes;
-  return insertLsn % BigInt(sizes.walPageBytes) === shortHeaderBytes ? insertLsn - shortHeaderBytes : insertLsn;
-}

@@ -2,10 +2,12 @@
  * Chooses the PostgreSQL installation that matches a data directory. The directory that a service is configured with
  * belongs to root and outlasts an upgrade, so `prepare` notes any other choice in a file that the launchers read.
  */
+
 import { spawnSync } from "node:child_process";
 import { existsSync, lstatSync, mkdirSync, statSync } from "node:fs";
 import { delimiter, dirname, isAbsolute, join } from "node:path";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { dataMajor } from "../formats/versions.js";
 
 export class NoBinariesError extends Error {
   override readonly name = "NoBinariesError";
@@ -43,12 +45,6 @@ function writePath(file: string, path: string | null): void {
   mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
   if (path === null) removeFileDurably(file);
   else replaceFileDurably(file, `${path}\n`);
-}
-
-/** Null while the data is moved away or being replaced. */
-export function dataMajor(pgdata: string): number | null {
-  const file = join(pgdata, "PG_VERSION");
-  return (existsSync(file) && Number.parseInt(readFileIfThere(file) ?? "", 10)) || null;
 }
 
 /** One `prepare` asks several times, while clients may be waiting. The key changes when the program is replaced. */

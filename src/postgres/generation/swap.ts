@@ -2,32 +2,15 @@
  * Replaces PostgreSQL's own entries in a data directory with the staged ones. The node's configuration and state stay in
  * place. It can be killed at any point and resumes from the recorded phase; meanwhile there is no PG_VERSION.
  */
-import {
-  closeSync,
-  copyFileSync,
-  existsSync,
-  fsyncSync,
-  lstatSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-  symlinkSync,
-} from "node:fs";
+
+import { closeSync, copyFileSync, existsSync, fsyncSync, lstatSync, openSync, readdirSync, symlinkSync } from "node:fs";
 import { lstat, readdir, rm, rmdir, unlink } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import * as v from "valibot";
 import type { Lsn } from "../../control/values/lsn.js";
-import {
-  fsyncDirectory,
-  isMissing,
-  readFileIfThere,
-  removeFileDurably,
-  replaceFileDurably,
-} from "../../storage/durable-file.js";
-import { clearPrimaryConninfo } from "../config/settings.js";
-import { fixedEntry, isThere, moveIn, moveInto, moveOut, ownEntries, type Step } from "../directory/entries.js";
+import { fsyncDirectory, isMissing, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { fixedEntry, isThere, makeDirectory, moveInto, moveOut, ownEntries, type Step } from "../directory/entries.js";
+import { type Layout, layoutSchema, surveyLayout } from "../directory/layout.js";
 import {
   looseSpaces,
   retiredDirectory,
@@ -38,22 +21,21 @@ import {
   swapFile,
 } from "../directory/places.js";
 import { isPostgresName, isStray } from "../directory/strays.js";
+import { dataMajor } from "../formats/versions.js";
 import { serversIn } from "../os/processes.js";
 import { PrepareError } from "../prepare/errors.js";
-import { dataDirectoriesOf } from "../prepare/spaces.js";
-import { dropRejoin, type Layout, layoutSchema, readLayout, surveyLayout } from "../prepare/state.js";
+import { installData } from "../prepare/install.js";
+import { readJournal, removeJournal, writeJournal } from "../prepare/journal.js";
+import { readOlderSwap } from "../prepare/older-releases.js";
+import { dataDirectoriesOf, settleVolume } from "../prepare/spaces.js";
+import { dropRejoin, readLayout } from "../prepare/state.js";
+import { readStateFile } from "../prepare/state-file.js";
 import { cleanShutdownLsn } from "../server/primary-start.js";
 import { stagingPlace } from "../volumes/mounts.js";
 import { forgetTablespaceRecords } from "../volumes/records.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
-import { dataMajor } from "./binaries.js";
 
-const swapSchema = v.pipe(
-  v.string(),
-  v.parseJson(),
-  v.object({ phase: v.picklist(["retire", "move-in", "done"]), layout: layoutSchema }),
-);
-type Swap = v.InferOutput<typeof swapSchema>;
+const noteSchema = v.object({ layout: layoutSchema });
 
 export interface SwapOptions {
   readonly pgdata: string;
@@ -67,35 +49,39 @@ export interface SwapOptions {
  * @param step called after each durable step; tests end the swap there
  */
 export async function swapData({ pgdata, stateDir, endLsn }: SwapOptions, step: Step = () => {}): Promise<boolean> {
-  const enter = (next: Swap) => {
-    replaceFileDurably(swapFile(pgdata), `${JSON.stringify(next)}\n`);
-    step(`phase:${next.phase}`);
-    return next;
-  };
-  let swap = readSwap(pgdata);
+  const journal = readJournal(stateDir);
+  let swap = journal?.kind === "swap" ? journal : readOlderSwap(pgdata);
   if (swap === null) {
+    if (existsSync(swapFile(pgdata))) return true;
     if ((await cleanShutdownLsn(stagingDirectory(pgdata))) !== endLsn) return false;
     requireSwappable(pgdata);
     if (serversIn(pgdata).length > 0) {
       throw new PrepareError("PREPARE_SERVER_RUNNING", `PostgreSQL processes are still running in ${pgdata}`);
     }
-    swap = enter({ phase: "retire", layout: currentLayout(pgdata, stateDir) });
+    swap = { phase: "move-out", layout: currentLayout(pgdata, stateDir) };
+  } else if (!existsSync(stagingDirectory(pgdata))) {
+    // A separate state directory has outlasted the data directory.
+    removeJournal(stateDir);
+    return false;
   }
   const { layout } = swap;
+  const enter = (phase: typeof swap.phase) => writeJournal(stateDir, { format: 1, kind: "swap", phase, layout }, step);
   // The options name this node's configuration file, and a WAL volume stays where it is.
   const names = ownEntries.filter((name) => name !== "postmaster.opts" && !(name === "pg_wal" && layout.walDirectory));
-  if (swap.phase === "retire") {
+  if (swap.phase === "move-out") {
+    enter("move-out");
     dropRejoin(stateDir);
     for (const name of ["staging", "staging.new"])
       await rm(join(stagingPlace(pgdata), name), { recursive: true, force: true });
     retire(pgdata, layout, names, step);
-    swap = enter({ phase: "move-in", layout });
   }
-  if (swap.phase === "move-in") {
-    forgetTablespaceRecords(stateDir);
-    install(pgdata, layout, names, step);
-    enter({ phase: "done", layout });
-  }
+  enter("move-in");
+  forgetTablespaceRecords(stateDir);
+  install(pgdata, layout, names, step);
+  replaceFileDurably(swapFile(pgdata), `${JSON.stringify({ layout })}\n`);
+  step("noted");
+  removeJournal(stateDir);
+  step("done");
   return true;
 }
 
@@ -113,14 +99,9 @@ export function currentLayout(pgdata: string, stateDir: string): Layout {
   return (major === null ? readLayout(stateDir) : null) ?? surveyLayout(pgdata, major ?? 0);
 }
 
-function readSwap(pgdata: string): Swap | null {
-  const text = readFileIfThere(swapFile(pgdata));
-  return text === null ? null : v.parse(swapSchema, text);
-}
-
 function retire(pgdata: string, layout: Layout, names: readonly string[], step: Step): void {
   makeDirectory(retiredDirectory(pgdata));
-  moveOut(pgdata, retiredDirectory(pgdata), (name) => step(`retire:${name}`), names);
+  moveOut(pgdata, retiredDirectory(pgdata), (name) => step(`move-out:${name}`), names);
   const { walDirectory: wal } = layout;
   const walFiles =
     wal === null ? [] : readdirSync(wal).flatMap((name) => (isPostgresName(name) ? join(wal, name) : []));
@@ -131,38 +112,23 @@ function retire(pgdata: string, layout: Layout, names: readonly string[], step: 
       moveInto(path, join(retiredOn(volume), basename(path)));
     }
     fsyncDirectory(volume);
-    step("retire:volume");
+    step("move-out:volume");
   }
 }
 
 function install(pgdata: string, { walDirectory }: Layout, names: readonly string[], step: Step): void {
   const staging = stagingDirectory(pgdata);
-  rmSync(join(staging, "postmaster.pid"), { force: true });
   if (existsSync(join(staging, "pg_wal"))) forgetChosenTimeline(staging);
   for (const [oid, target] of Object.entries(surveyLayout(staging, 0).tablespaces)) {
     const volume = dirname(target);
-    if (target !== stagedSpace(volume)) continue;
-    if (existsSync(target)) moveInto(target, volume);
-    step("space");
-    relink(join(staging, "pg_tblspc", oid), volume, join(staging, "link"));
+    if (target === stagedSpace(volume)) settleVolume(staging, join("pg_tblspc", oid), target, volume, step);
   }
   if (walDirectory !== null) {
     copyTree(join(staging, "pg_wal"), walDirectory);
     if (!isThere(join(pgdata, "pg_wal"))) symlinkSync(walDirectory, join(pgdata, "pg_wal"));
     step("wal");
   }
-  replaceFileDurably(join(pgdata, "standby.signal"), "");
-  rmSync(join(pgdata, "recovery.signal"), { force: true });
-  clearPrimaryConninfo(pgdata);
-  moveIn(staging, pgdata, names, (name) => step(`move-in:${name}`));
-}
-
-/** Replaces a link atomically. */
-export function relink(link: string, target: string, temporary: string): void {
-  rmSync(temporary, { force: true });
-  symlinkSync(target, temporary);
-  renameSync(temporary, link);
-  fsyncDirectory(dirname(link));
+  installData(pgdata, staging, names, step);
 }
 
 /** The source is kept, so a repetition overwrites any partial file. */
@@ -185,11 +151,6 @@ function copyTree(from: string, to: string): void {
   fsyncDirectory(to);
 }
 
-function makeDirectory(path: string): void {
-  mkdirSync(path, { recursive: true, mode: 0o700 });
-  fsyncDirectory(dirname(path));
-}
-
 /** Deletes staged data. Links are not followed, except to the places that `stagedSpace` names. */
 export async function removeStaged(pgdata: string): Promise<void> {
   const staging = stagingDirectory(pgdata);
@@ -201,7 +162,7 @@ export async function removeStaged(pgdata: string): Promise<void> {
 
 /** Deletes staged data and the data that a swap has replaced, except for stray files among the latter. */
 export async function removeRemains(pgdata: string): Promise<void> {
-  const swap = readSwap(pgdata);
+  const swap = readStateFile(swapFile(pgdata), noteSchema, "PREPARE_BAD_PHASE");
   await removeStaged(pgdata);
   if (swap === null) return;
   const { walDirectory, tablespaces } = swap.layout;

@@ -6,11 +6,11 @@ import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
 import { formerStateName } from "../../storage/secrets.js";
+import type { Layout } from "../directory/layout.js";
 import { isSegmentName } from "../formats/wal-chain.js";
 import type { RejoinIntent } from "../start-orders.js";
 import { PrepareError } from "./errors.js";
 import { dataDirectoriesOf } from "./spaces.js";
-import type { Layout } from "./state.js";
 
 /** `RejoinIntent.why` of the only copy that neither an operator nor the node's agent has requested. */
 export const emptiedReason = "the data directory was emptied";

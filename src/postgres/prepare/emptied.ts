@@ -5,25 +5,29 @@ import { chmodSync, existsSync, mkdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { compareTokens, parseToken } from "../../control/values/token.js";
 import * as storage from "../../storage/index.js";
-import { swapFile } from "../directory/places.js";
+import { retiredDirectory, swapFile } from "../directory/places.js";
 import type { RejoinIntent } from "../start-orders.js";
 import { mountPointOf, stagingPlace } from "../volumes/mounts.js";
 import { PrepareError } from "./errors.js";
+import { isHalfClone, readJournal } from "./journal.js";
 import { restoreNodeFiles } from "./node-files.js";
 import type { SavedNode } from "./saved-node.js";
-import { abandonRejoin, readPhase, writeIntent, writeLayout } from "./state.js";
+import { abandonRejoin, writeIntent, writeLayout } from "./state.js";
 
 /** An earlier agent exits within a few seconds once its data directory is gone. */
 const lockWaitMs = 10_000;
 
-/** Signs of a database, or of one that `join` or `setup` is creating. */
-const signsOfData = ["PG_VERSION", "base", "global", "pg_replica/clone.phase", "setup.unfinished", "setup.finished"];
+/** Signs of a database, or of one that `setup` is creating. */
+const signsOfData = ["PG_VERSION", "base", "global", "setup.unfinished", "setup.finished"];
 
 export function isEmptied({ pgdata, stateDir }: SavedNode): boolean {
   if (signsOfData.some((name) => existsSync(join(pgdata, name))) || existsSync(swapFile(pgdata))) return false;
-  if (readPhase(stateDir) === null) return true;
-  // A rejoin also removes the data, but keeps the configuration. Its phase survives in a separate state directory.
-  return ![join(pgdata, "postgresql.auto.conf"), join(stagingPlace(pgdata), "staging")].some(existsSync);
+  if (isHalfClone(pgdata)) return false;
+  if (readJournal(stateDir) === null) return true;
+  // A rejoin or swap also removes the data, but keeps the configuration. The journal survives in a separate state directory.
+  return ![join(pgdata, "postgresql.auto.conf"), join(stagingPlace(pgdata), "staging"), retiredDirectory(pgdata)].some(
+    existsSync,
+  );
 }
 
 /** An unmounted volume looks like an empty directory. @throws PrepareError */

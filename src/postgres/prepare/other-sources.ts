@@ -6,6 +6,7 @@ import type { CloneStandby } from "../../control/server/clone-source.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { withConnection } from "../client/connection.js";
+import type { Layout } from "../directory/layout.js";
 import { readControlFile } from "../formats/control-file.js";
 import { isSegmentName, segmentOf, startOfBackupLabel } from "../formats/wal-chain.js";
 import { runTool } from "../server/tools.js";
@@ -16,7 +17,6 @@ import { restoreCopy } from "./restored-copy.js";
 import { findGap } from "./rewind-wal.js";
 import { readSourceWal, readTablespaces, type Source } from "./source.js";
 import { incoming } from "./spaces.js";
-import type { Layout } from "./state.js";
 import { fetchWal } from "./wal-fetch.js";
 
 export type Standby = Source & CloneStandby;

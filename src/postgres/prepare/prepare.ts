@@ -5,7 +5,7 @@
  *   recover   crash recovery runs in place
  *   move-out  PostgreSQL's own entries move to pg_replica/staging
  *   ready     the data is staged and unchanged
- *   rewind    pg_rewind runs on the shadow directory; repeated if there is a journal, otherwise replaced by a full copy
+ *   rewind    pg_rewind runs on the shadow directory; repeated if rejoin.rewind exists, otherwise replaced by a full copy
  *   apply     the finished rewind is carried over to the staged data
  *   rebuild   the old data is being deleted or is gone; the full copy starts again
  *   move-in   a complete data directory moves back
@@ -13,6 +13,7 @@
  * Up to `ready`, a rejoin that cannot proceed is given up and the server starts with its old data. From `move-out` until
  * the end of `move-in`, PGDATA has no PG_VERSION, so PostgreSQL refuses to start in it.
  */
+
 import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -33,6 +34,7 @@ import { correctHistory } from "../wal/timeline-history.js";
 import { keepLeftovers } from "./archive.js";
 import { refuseReturnedData } from "./consent.js";
 import { PrepareError } from "./errors.js";
+import { isHalfClone, type PhaseName, readPhase } from "./journal.js";
 import { keepDivergedWal, pruneDivergedWal, releaseKeptWal } from "./keep-wal.js";
 import { acquireToolLock } from "./lock.js";
 import { endOrphans } from "./orphans.js";
@@ -40,7 +42,7 @@ import { reclone } from "./reclone.js";
 import { recoverAndMoveOut } from "./recover.js";
 import { Rejoin } from "./rejoin.js";
 import { applyRewind, rewind } from "./rewind.js";
-import { leaveNote, type PhaseName, readIntent, readPhase } from "./state.js";
+import { leaveNote, readIntent } from "./state.js";
 import type { Assistant, PrepareOptions, PrepareOutcome } from "./types.js";
 import { copyWalGuard } from "./wal-guard.js";
 
@@ -125,11 +127,11 @@ function checkStateDirectory(stateDir: string): void {
 }
 
 function checkDataDirectory(pgdata: string): void {
-  if (existsSync(join(pgdata, "PG_VERSION"))) return;
-  if (existsSync(join(pgdata, "pg_replica", "clone.phase"))) {
+  if (isHalfClone(pgdata)) {
     const message = `${pgdata} holds a clone that was not finished: run "pg_replica join" again`;
     throw new PrepareError("PREPARE_CLONE_PENDING", message);
   }
+  if (existsSync(join(pgdata, "PG_VERSION"))) return;
   const message = `${pgdata} is not a PostgreSQL data directory (it has no PG_VERSION) and no rejoin is pending in it`;
   throw new PrepareError("PREPARE_NOT_A_DATA_DIRECTORY", message);
 }

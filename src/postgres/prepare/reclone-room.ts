@@ -3,10 +3,10 @@ import { join } from "node:path";
 import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
 import { Deadline } from "../deadline.js";
 import { ownEntries } from "../directory/entries.js";
-import { majorVersionOf } from "./rejoin.js";
+import { type Layout, surveyLayout } from "../directory/layout.js";
+import { dataMajor } from "../formats/versions.js";
 import { Room } from "./room.js";
 import { dataDirectoriesOf } from "./spaces.js";
-import { type Layout, surveyLayout } from "./state.js";
 
 export interface NodeDirectories {
   readonly pgdata: string;
@@ -33,7 +33,7 @@ export function replacedByCopy({ pgdata, stateDir }: NodeDirectories, layout: La
 export async function whyNoRoom(sourceDsn: string, node: NodeDirectories): Promise<string | null> {
   const deadline = new Deadline(askTimeoutMs);
   try {
-    const major = majorVersionOf(node.pgdata);
+    const major = dataMajor(node.pgdata);
     if (major === null) return null;
     const layout = surveyLayout(node.pgdata, major);
     const destination = { ...layout, pgdata: node.pgdata, skipsOtherTablespaces: true };

@@ -17,7 +17,8 @@ import {
   describeCloneSource,
 } from "../../control/server/clone-source.js";
 import { errorCode } from "../../storage/errors.js";
-import { deleteEntries, moveIn, ownEntries } from "../directory/entries.js";
+import { deleteEntries, makeDirectory, moveIn, ownEntries } from "../directory/entries.js";
+import { type Layout, surveyLayout } from "../directory/layout.js";
 import { removeDataIn } from "../directory/strays.js";
 import { runBaseBackup, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../start-orders.js";
@@ -31,8 +32,8 @@ import type { Rejoin } from "./rejoin.js";
 import { cloneRepository } from "./repository.js";
 import { NoRoomError, Room } from "./room.js";
 import type { Source } from "./source.js";
-import { emptySpaces, incoming, settleSpaces, settleVolume, spaceMapping } from "./spaces.js";
-import { type Layout, notePostponed, readLayout, surveyLayout, wasPostponed, writeLayout } from "./state.js";
+import { emptySpaces, incoming, settleVolume, spaceMapping } from "./spaces.js";
+import { notePostponed, readLayout, wasPostponed, writeLayout } from "./state.js";
 import type { PrepareOutcome } from "./types.js";
 
 const roomPollMs = 2000;
@@ -106,9 +107,11 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     const message = `could not copy ${what}, so this node keeps its data: ${describeError(error)}`;
     throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause: error });
   }
-  if (!used.isInPlace)
-    settleSpaces(rejoin.pgdata, rejoin.stagingNew, used.server.tablespaces.keys(), layout.tablespaces);
-  if (layout.walDirectory !== null) settleVolume(rejoin.pgdata, layout.walDirectory, join(rejoin.stagingNew, "pg_wal"));
+  const settle = (name: string, volume: string) =>
+    settleVolume(rejoin.stagingNew, name, incoming(rejoin.pgdata, volume), volume);
+  for (const oid of used.isInPlace ? [] : used.server.tablespaces.keys())
+    settle(join("pg_tblspc", oid), layout.tablespaces[oid] as string);
+  if (layout.walDirectory !== null) settle("pg_wal", layout.walDirectory);
   leaveCopiedWalToItsSource(rejoin.stagingNew);
   rejoin.enter("move-in", "staging.new");
   rejoin.moveIn();
@@ -241,7 +244,7 @@ function deleteOldData(rejoin: Rejoin, layout: Layout): void {
 
 async function takeBackup(rejoin: Rejoin, source: Source, layout: Layout): Promise<void> {
   rejoin.info(`copying everything from ${source.node}`);
-  rejoin.makeDirectory(rejoin.stagingNew);
+  makeDirectory(rejoin.stagingNew);
   await runBaseBackup({
     ...rejoin.tool,
     sourceDsn: source.dsn,

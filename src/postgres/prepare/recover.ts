@@ -1,15 +1,17 @@
 /** Brings a stopped server to the clean shutdown that pg_rewind requires, and stages its data. */
+
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { markDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { lastConfigFile } from "../config/settings.js";
-import { isThere, makeLinksAbsolute, moveOut } from "../directory/entries.js";
+import { isThere, makeDirectory, makeLinksAbsolute, moveOut } from "../directory/entries.js";
+import { surveyLayout } from "../directory/layout.js";
 import { runSingleUserRecovery, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../start-orders.js";
 import { PrepareError } from "./errors.js";
 import type { Rejoin } from "./rejoin.js";
-import { surveyLayout, writeLayout } from "./state.js";
+import { writeLayout } from "./state.js";
 
 /** Returns null when the data is staged, or the reason why it cannot be rewound. */
 export async function recoverAndMoveOut(rejoin: Rejoin, intent: RejoinIntent): Promise<string | null> {
@@ -21,7 +23,7 @@ export async function recoverAndMoveOut(rejoin: Rejoin, intent: RejoinIntent): P
     writeLayout(rejoin.stateDir, surveyLayout(rejoin.pgdata, rejoin.major()));
     rejoin.enter("move-out");
   }
-  rejoin.makeDirectory(rejoin.staging);
+  makeDirectory(rejoin.staging);
   moveOut(rejoin.pgdata, rejoin.staging, (name) => rejoin.step(`move-out:${name}`));
   rejoin.enter("ready");
   return null;

@@ -1,36 +1,24 @@
 /** The state of one rejoin, and the steps that a rewind and a full copy share. */
 
-import { existsSync, mkdirSync, rmSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
-import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
-import { readTextSync } from "../../storage/limited-read.js";
-import { clearPrimaryConninfo } from "../config/settings.js";
-import { moveIn, ownEntries } from "../directory/entries.js";
+import { ownEntries } from "../directory/entries.js";
+import type { Layout } from "../directory/layout.js";
 import { removeDataIn } from "../directory/strays.js";
 import { type ControlFileDetails, ControlFileError, readControlFile } from "../formats/control-file.js";
+import { dataMajor } from "../formats/versions.js";
 import type { Bytes, ToolOptions } from "../server/tools.js";
 import type { RejoinIntent } from "../start-orders.js";
 import { stagingPlace } from "../volumes/mounts.js";
 import { forgetTablespaceRecords } from "../volumes/records.js";
 import { PrepareError } from "./errors.js";
+import { installData } from "./install.js";
+import { type Kept, type Phase, type PhaseName, readPhase, writeJournal } from "./journal.js";
 import type { ToolLock } from "./lock.js";
 import { Shadow } from "./shadow.js";
 import { findSource, type Source, type SourceWish, seesInSpace } from "./source.js";
 import { placeSpaces, removeIncoming } from "./spaces.js";
-import {
-  clearState,
-  hasJournal,
-  type Kept,
-  type Layout,
-  notePostponed,
-  type Phase,
-  type PhaseName,
-  type Postponement,
-  readLayout,
-  readPhase,
-  wasPostponed,
-  writePhase,
-} from "./state.js";
+import { clearState, hasRewindRecord, notePostponed, type Postponement, readLayout, wasPostponed } from "./state.js";
 import type { PrepareOptions } from "./types.js";
 
 export class Rejoin {
@@ -59,7 +47,7 @@ export class Rejoin {
     this.resumable = join(place, "staging.backup");
     this.shadow = new Shadow(pgdata, this.staging, () => this.layout().major);
     this.tool = { bindir: options.bindir, lockFd: lock.fd };
-    this.phase = { format: 1, phase: "recover", from: null, recovered: false };
+    this.phase = { format: 1, kind: "rejoin", phase: "recover", from: null, recovered: false };
   }
 
   /** True if the node's data is unchanged, in PGDATA or in the staging directory. */
@@ -69,7 +57,7 @@ export class Rejoin {
 
   /** True if the data is intact or a rewind of it can be repeated. */
   isRecoverable(): boolean {
-    return this.isIntact() || (this.phase.phase === "rewind" && hasJournal(this.stateDir));
+    return this.isIntact() || (this.phase.phase === "rewind" && hasRewindRecord(this.stateDir));
   }
 
   /** Gives up the rejoin, so that the agent requests it again. Returns if that has been tried for this reason already. */
@@ -113,16 +101,11 @@ export class Rejoin {
   moveIn(): void {
     this.shadow.remove();
     const from = this.phase.from === "staging.new" ? this.stagingNew : this.staging;
-    replaceFileDurably(join(this.pgdata, "standby.signal"), "");
-    rmSync(join(this.pgdata, "recovery.signal"), { force: true });
-    this.step("standby-signal");
     const { kept } = this.phase;
     // The slots may point into diverged WAL. The agent creates them again.
     const slots = join(from, "pg_replslot");
     if (kept !== "given-up" && existsSync(slots)) removeDataIn(slots);
-    rmSync(join(from, "postmaster.pid"), { force: true });
-    clearPrimaryConninfo(this.pgdata);
-    moveIn(from, this.pgdata, ownEntries, (name) => this.step(`move-in:${name}`));
+    installData(this.pgdata, from, ownEntries, (name) => this.step(name));
     rmSync(this.staging, { recursive: true, force: true });
     rmSync(this.stagingNew, { recursive: true, force: true });
     this.removeResumable();
@@ -146,7 +129,7 @@ export class Rejoin {
   }
 
   major(): number {
-    return majorVersionOf(this.pgdata) || majorVersionOf(this.staging) || this.layout().major;
+    return dataMajor(this.pgdata) || dataMajor(this.staging) || this.layout().major;
   }
 
   layout(): Layout {
@@ -166,15 +149,9 @@ export class Rejoin {
     }
   }
 
-  makeDirectory(path: string): void {
-    mkdirSync(path, { recursive: true, mode: 0o700 });
-    fsyncDirectory(join(path, ".."));
-  }
-
   enter(phase: PhaseName, from: Phase["from"] = null): void {
     this.phase = { ...this.phase, phase, from };
-    writePhase(this.stateDir, this.phase);
-    this.step(`phase:${phase}`);
+    writeJournal(this.stateDir, this.phase, this.options.onStep);
   }
 
   progress(step: "rewind" | "rebuild"): (progress: Bytes) => void {
@@ -197,10 +174,4 @@ export class Rejoin {
   info(message: string): void {
     this.options.log("info", message);
   }
-}
-
-/** PostgreSQL's major version of a data directory, or null when it has no PG_VERSION. */
-export function majorVersionOf(pgdata: string): number | null {
-  const path = join(pgdata, "PG_VERSION");
-  return existsSync(path) ? Number(readTextSync(path).trim()) : null;
 }

@@ -1,10 +1,10 @@
 /** The clone source "repository", which an optional feature provides. */
 
 import { Seam } from "../../control/values/seam.js";
+import type { Layout } from "../directory/layout.js";
 import type { RejoinIntent } from "../start-orders.js";
 import type { Rejoin } from "./rejoin.js";
 import type { Source } from "./source.js";
-import type { Layout } from "./state.js";
 
 export interface CloneRepository {
   /** True if the node has the settings of a repository. */

@@ -12,9 +12,9 @@ import { oneRow, withConnection } from "../client/connection.js";
 import { readSetting, useOwnArchive } from "../config/settings.js";
 import { changeSettingsFile } from "../formats/config-file.js";
 import { type ControlFileDetails, ControlFileError, readControlFile } from "../formats/control-file.js";
+import { dataMajor } from "../formats/versions.js";
 import { findMissingSegment, forkOf, startOfBackupLabel, type WalChain } from "../formats/wal-chain.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
-import { majorVersionOf } from "./rejoin.js";
 import { readWalOf } from "./source.js";
 
 /** Describes why a restored copy is unusable, and how to fix it. */
@@ -102,7 +102,7 @@ async function sizeOf(directory: string): Promise<string | null> {
 async function checkCopy(restore: Restore): Promise<void> {
   const { command, target } = restore;
   const again = "Correct the clone command and run join again.";
-  const major = majorVersionOf(target);
+  const major = dataMajor(target);
   if (major === null) throw refusal(`left no data directory in PG_REPLICA_TARGET (${target}): no PG_VERSION`, again);
   if (major !== command.major)
     throw refusal(`restored PostgreSQL ${major}, but the cluster runs ${command.major}`, again);

@@ -10,7 +10,6 @@ import { type ControlFileDetails, changeControlFile, readControlFile } from "../
 import {
   chainSegments,
   commonSegments,
-  endOfLastRecord,
   findMissingSegment,
   isInHistory,
   isSegmentName,
@@ -19,12 +18,13 @@ import {
   timelineOf,
   type WalChain,
 } from "../formats/wal-chain.js";
+import { endOfLastRecord } from "../formats/wal-page.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
 import { releaseLeftovers } from "./archive.js";
 import type { Rejoin } from "./rejoin.js";
 import { connected, readSourceWal, type Source, type SourceWal } from "./source.js";
-import { removeJournal } from "./state.js";
+import { removeRewindRecord } from "./state.js";
 import { fetchSegment, fetchWal } from "./wal-fetch.js";
 import { readGuardedLsn } from "./wal-guard.js";
 
@@ -107,7 +107,7 @@ export async function completeRewoundWal(rejoin: Rejoin, source: Source, diverge
   const lost = await fetch().catch((error: unknown) => {
     if (!isFullDisk(error)) throw error;
     // The old WAL is kept only so that the rewind can be repeated.
-    removeJournal(rejoin.stateDir);
+    removeRewindRecord(rejoin.stateDir);
     releaseLeftovers({ ...rejoin.options, pgdata: rejoin.pgdata, stateDir: rejoin.stateDir });
     const old = join(rejoin.staging, "pg_wal");
     for (const name of readdirSync(old).filter(isSegmentName)) rmSync(join(old, name));

@@ -8,6 +8,7 @@ import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
 import { isThere } from "../directory/entries.js";
+import { surveyLayout } from "../directory/layout.js";
 import type { ControlFileDetails } from "../formats/control-file.js";
 import { historyForks, isInHistory, timelineName } from "../formats/wal-chain.js";
 import { missingSegment, runRewind, syncDataDirectory, ToolError } from "../server/tools.js";
@@ -20,7 +21,7 @@ import { RewindRelay } from "./rewind-relay.js";
 import { checkUnchangedWal, completeRewoundWal, fetchCommonWal, findGap } from "./rewind-wal.js";
 import { connected, readSourceWal, type Source } from "./source.js";
 import { findExtraFiles, replaceFileList } from "./source-files.js";
-import { readJournal, removeJournal, surveyLayout, writeJournal } from "./state.js";
+import { readRewindRecord, removeRewindRecord, writeRewindRecord } from "./state.js";
 import type { PrepareOutcome } from "./types.js";
 
 const maxAttempts = 3;
@@ -86,8 +87,8 @@ function mayBeTemporary(error: unknown): boolean {
 
 /** Checks everything that can be known before the data is changed. A string is the reason for a full copy. */
 async function planRewind(rejoin: Rejoin, intent: RejoinIntent, source: Source): Promise<Plan | string> {
-  const journal = rejoin.isIntact() ? null : readJournal(rejoin.stateDir);
-  if (journal === null && source.superseded !== null) {
+  const record = rejoin.isIntact() ? null : readRewindRecord(rejoin.stateDir);
+  if (record === null && source.superseded !== null) {
     // Only the agent can tell from the replicated log how this node's data relates to a newer primary.
     rejoin.postponeOnce(intent, "superseded", source.superseded);
     return source.superseded;
@@ -107,7 +108,7 @@ async function planRewind(rejoin: Rejoin, intent: RejoinIntent, source: Source):
   if (divergence === null) return `timeline ${timeline} has no known point of divergence from ${source.node}`;
   // The blocks that the interrupted run wrote are all fetched again only if this one goes back at least as far.
   const isSuccessor = isInHistory(wal.history, source.timeline, intent.timeline);
-  if (journal !== null && (!isSuccessor || divergence > parseLsn(journal.divergence))) {
+  if (record !== null && (!isSuccessor || divergence > parseLsn(record.divergence))) {
     return `a rewind was interrupted, and the history of ${source.node} does not continue that of ${intent.source.node}`;
   }
   const problem = findGap(source, wal, control, divergence) ?? (await checkTablespaces(rejoin, source));
@@ -138,14 +139,14 @@ async function checkTablespaces(rejoin: Rejoin, source: Source): Promise<string 
 /** Returns whether anything was rewound, or the reason for a full copy. */
 async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<boolean | string> {
   const { source, control, divergence } = plan;
-  const earlier = rejoin.isIntact() ? null : readJournal(rejoin.stateDir);
+  const earlier = rejoin.isIntact() ? null : readRewindRecord(rejoin.stateDir);
   const sizes = rejoin.shadow.create(plan.target, plan.sharedTimeline, earlier?.sizes ?? {});
   const relay = await openRelay(rejoin, source);
   let changed: boolean;
   try {
     // Without the relay, pg_rewind overwrites the WAL that a second run would have to read.
-    if (relay === null) removeJournal(rejoin.stateDir);
-    else writeJournal(rejoin.stateDir, { format: 1, divergence: formatLsn(divergence), sizes });
+    if (relay === null) removeRewindRecord(rejoin.stateDir);
+    else writeRewindRecord(rejoin.stateDir, { format: 1, divergence: formatLsn(divergence), sizes });
     rejoin.info(`rewinding to the history of ${source.node}, timeline ${source.timeline}`);
     changed = await runWithCommonWal(rejoin, plan, relay);
   } finally {

@@ -10,9 +10,9 @@ import * as v from "valibot";
 import { writeFileAtomically } from "../../storage/disk.js";
 import { readText, readTextSync } from "../../storage/limited-read.js";
 import { lastConfigFile } from "../config/settings.js";
+import { layoutSchema } from "../directory/layout.js";
 import { pathProblem } from "../os/system.js";
 import { nodeFileSchema } from "./node-files.js";
-import { layoutSchema } from "./state.js";
 
 const savedNodeSchema = v.object({
   format: v.literal(1),

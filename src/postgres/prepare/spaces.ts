@@ -3,12 +3,12 @@
  * contains lost+found or leftovers of a killed copy. Each tablespace is therefore copied into a subdirectory and moved
  * up when the copy is complete.
  */
-import { existsSync, mkdirSync, readdirSync, realpathSync, rmdirSync, rmSync, statSync, symlinkSync } from "node:fs";
-import { dirname, join } from "node:path";
-import { fsyncDirectory } from "../../storage/durable-file.js";
-import { moveInto } from "../directory/entries.js";
+
+import { existsSync, mkdirSync, readdirSync, readlinkSync, realpathSync, rmdirSync, rmSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { moveInto, relink, type Step } from "../directory/entries.js";
+import type { Layout } from "../directory/layout.js";
 import { isPostgresName, removeData, scratchPrefix } from "../directory/strays.js";
-import type { Layout } from "./state.js";
 
 type Spaces = Layout["tablespaces"];
 
@@ -83,15 +83,11 @@ export function spaceMapping(
   return new Map([...source].map(([oid, theirs]) => [theirs, incoming(pgdata, spaces[oid] ?? theirs)]));
 }
 
-/** Moves the tablespaces of a complete copy into place and updates the links in `copy`. */
-export function settleSpaces(pgdata: string, copy: string, oids: Iterable<string>, spaces: Spaces): void {
-  for (const oid of oids) settleVolume(pgdata, spaces[oid] as string, join(copy, "pg_tblspc", oid));
-}
-
-/** Moves the copied files up into `volume` and points the copy's `link` there. */
-export function settleVolume(pgdata: string, volume: string, link: string): void {
-  moveInto(incoming(pgdata, volume), realpathSync(volume));
-  rmSync(link);
-  symlinkSync(volume, link);
-  fsyncDirectory(dirname(link));
+/** Moves the files in `from` up into `volume`, and points the link `name` in `copy` there. Resumes after a kill between the two. */
+export function settleVolume(copy: string, name: string, from: string, volume: string, step?: Step): void {
+  const link = join(copy, name);
+  const hasMoved = !existsSync(from) && readlinkSync(link) === from;
+  if (!hasMoved) moveInto(from, realpathSync(volume));
+  step?.("volume");
+  relink(link, volume, join(copy, "link"));
 }

@@ -18,8 +18,11 @@ import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { readText, readTextSync } from "../../storage/limited-read.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
+import type { ControlFileDetails } from "../formats/control-file.js";
 import { ControlFileError, readControlFile } from "../formats/control-file.js";
 import { segmentName } from "../formats/wal-chain.js";
+import { recordEnd } from "../formats/wal-page.js";
+import { lengthBytes, recordLength } from "../formats/wal-record.js";
 import { serversIn, signalUnlessGone, titleOf } from "../os/processes.js";
 
 const signals = { fast: "SIGINT", immediate: "SIGQUIT", reload: "SIGHUP", promote: "SIGUSR1" } as const;
@@ -210,47 +213,19 @@ function readShutdown(pgdata: string): { lsn: Lsn } | { why: string } {
   }
 }
 
-function checkpointEnd(
-  pgdata: string,
-  control: { readonly checkpointLsn: Lsn; readonly timeline: number; readonly walSegmentBytes: number },
-): Lsn {
+function checkpointEnd(pgdata: string, control: ControlFileDetails): Lsn {
   const start = parseLsn(control.checkpointLsn);
   const segmentBytes = BigInt(control.walSegmentBytes);
   const path = join(pgdata, "pg_wal", segmentName(control.timeline, start / segmentBytes, segmentBytes));
   const file = openSync(path, "r");
   try {
-    // xlp_xlog_blcksz in the segment's long page header; xl_tot_len at the record's start.
-    const pageBytes = readUint32(file, path, 36n);
-    const recordBytes = readUint32(file, path, start % segmentBytes);
-    return formatLsn(recordEnd(start, recordBytes, pageBytes, segmentBytes));
+    const record = new DataView(new ArrayBuffer(lengthBytes));
+    const offset = Number(start % segmentBytes);
+    if (readSync(file, record, 0, lengthBytes, offset) !== lengthBytes) {
+      throw new ServerError("SERVER_STATE", `${path} ends before byte ${offset}`);
+    }
+    return formatLsn(recordEnd(start, recordLength(record), control));
   } finally {
     closeSync(file);
   }
 }
-
-function readUint32(file: number, path: string, offset: bigint): number {
-  const bytes = new Uint32Array(1);
-  if (readSync(file, bytes, 0, 4, Number(offset)) !== 4) {
-    throw new ServerError("SERVER_STATE", `${path} ends before byte ${offset}`);
-  }
-  return bytes[0] ?? 0;
-}
-
-/**
- * Returns the replay position after a record: xlog_internal.h, MAXALIGN and page headers of 24 (40 at a segment's
- * start).
- */
-export function recordEnd(start: bigint, recordBytes: number, pageBytes: number, segmentBytes: bigint): bigint {
-  const page = BigInt(pageBytes);
-  let left = align8(BigInt(recordBytes));
-  let at = start;
-  for (;;) {
-    const room = page - (at % page);
-    if (left <= room) return at + left;
-    left -= room;
-    at += room;
-    at += at % segmentBytes === 0n ? 40n : 24n;
-  }
-}
-
-const align8 = (bytes: bigint): bigint => (bytes + 7n) & ~7n;

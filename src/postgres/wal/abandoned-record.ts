@@ -6,17 +6,15 @@
  * An empty page in that place makes recovery give up the record, and return to the switch point. No history needs the
  * page, because it is past the end of its timeline.
  */
+
 import { open } from "node:fs/promises";
-import { endianness } from "node:os";
 import type { Fork } from "../../control/failover/lineage/lineage.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { absentIsNull } from "../../storage/disk.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
-import { continuedBytes, Pages } from "./record-scan.js";
+import { Pages } from "../formats/record-scan.js";
+import { continuedBytes, emptyPage } from "../formats/wal-page.js";
 import { controlFile, later } from "./wal-end.js";
-
-const longHeader = 0x0002;
-const isLittleEndian = endianness() === "LE";
 
 /** Call this before a standby follows a new timeline. @param forks the switch points ahead of it */
 export async function endAbandonedRecord(pgdata: string, [fork]: readonly Fork[]): Promise<void> {
@@ -33,21 +31,8 @@ export async function endAbandonedRecord(pgdata: string, [fork]: readonly Fork[]
     if (continuedBytes(page) === 0) return;
     address += pageBytes;
   }
-  const page = emptyPage(pages, first, address, fork.from);
+  const page = emptyPage(first, address, segmentBytes, fork.from);
   const file = await absentIsNull(open(pages.pathOf(address), "r+"));
   if (file === null) replaceFileDurably(pages.pathOf(address), Buffer.concat([page], Number(segmentBytes)), 0o640);
   else await file.write(page, 0, page.length, Number(address % segmentBytes)).finally(() => file.close());
-}
-
-/** @param model the first page of a segment, for the magic number, the system identifier and the sizes */
-function emptyPage(pages: Pages, model: DataView, address: bigint, timeline: number): Uint8Array {
-  const page = new Uint8Array(model.byteLength);
-  page.set(new Uint8Array(model.buffer, model.byteOffset, pages.headerBytes(address)));
-  const header = new DataView(page.buffer);
-  // xlp_info, xlp_tli, xlp_pageaddr and xlp_rem_len
-  header.setUint16(2, address % pages.segmentBytes === 0n ? longHeader : 0, isLittleEndian);
-  header.setUint32(4, timeline, isLittleEndian);
-  header.setBigUint64(8, address, isLittleEndian);
-  header.setUint32(16, 0, isLittleEndian);
-  return page;
 }

@@ -1,13 +1,17 @@
 /** Tells damaged WAL on a standby from WAL that merely ends inside a record, and has the server fetch it again. */
+
 import { open, readdir } from "node:fs/promises";
-import { endianness } from "node:os";
 import { join } from "node:path";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, parseLsn } from "../../control/values/lsn.js";
 import type { ServerAccess, ServerStatus } from "../access/types.js";
 import { ServerError } from "../errors.js";
+import { viewOf } from "../formats/bytes.js";
 import { readControlFile } from "../formats/control-file.js";
 import { newestTimeline, segmentName } from "../formats/wal-chain.js";
+import type { WalSizes } from "../formats/wal-page.js";
+import { continuedBytes, longHeaderBytes, recordPieces } from "../formats/wal-page.js";
+import { lengthBytes, recordHeaderBytes, recordLength } from "../formats/wal-record.js";
 import { leftTimelineAt } from "./timeline-history.js";
 
 type Positions = Pick<ServerStatus, "timeline" | "replayLsn" | "receiveLsn">;
@@ -61,47 +65,31 @@ export class WalDamage {
   }
 }
 
-export interface WalFiles {
+export interface WalFiles extends WalSizes {
   readonly directory: string;
   readonly timeline: number;
-  readonly walPageBytes: number;
-  readonly walSegmentBytes: number;
 }
-
-const recordHeaderBytes = 24;
-/** The offset of xlp_rem_len in a page header. */
-const remainingOffset = 16n;
 
 /** True if the record that follows `from` is incomplete at `to`, by its own length and by the header of the last page. */
 export async function endsInsideRecord(wal: WalFiles, from: Lsn, to: Lsn): Promise<boolean> {
-  const [pageBytes, segmentBytes] = [BigInt(wal.walPageBytes), BigInt(wal.walSegmentBytes)];
-  const afterHeader = (page: bigint) => page + (page % segmentBytes === 0n ? 40n : 24n);
-  const [replayed, end] = [parseLsn(from), parseLsn(to)];
-  let at = replayed % pageBytes === 0n ? afterHeader(replayed) : replayed;
-  if (end < at + 4n) return true;
-  const length = await readNumber(wal, at);
+  const end = parseLsn(to);
+  const [field] = recordPieces(parseLsn(from), lengthBytes, wal);
+  if (field === undefined || end < field.end) return true;
+  const length = recordLength(await readHeader(wal, field.start));
   if (length < recordHeaderBytes) return false;
-  let left = BigInt(length);
-  let page = at - (at % pageBytes);
-  const firstPage = page;
-  while (page + pageBytes < end && left > 0n) {
-    page += pageBytes;
-    left -= page - at;
-    at = afterHeader(page);
-  }
-  if (left <= 0n || at + left <= end) return false;
-  return page === firstPage || end < at || BigInt(await readNumber(wal, page + remainingOffset)) === left;
+  let last = field;
+  for (last of recordPieces(field.start, length, wal)) if (last.page + BigInt(wal.walPageBytes) >= end) break;
+  const left = length - last.offset;
+  if (last.start + BigInt(left) <= end) return false;
+  return last.offset === 0 || end < last.start || continuedBytes(await readHeader(wal, last.page)) === left;
 }
 
-/** Returns 0 if the file is missing, too short or unreadable. */
-async function readNumber({ directory, timeline, walSegmentBytes }: WalFiles, at: bigint): Promise<number> {
+/** Reads the start of a page or record. Returns zeros if the file is missing, too short or unreadable. */
+async function readHeader({ directory, timeline, walSegmentBytes }: WalFiles, at: bigint): Promise<DataView> {
   const segmentBytes = BigInt(walSegmentBytes);
-  const bytes = Buffer.alloc(4);
-  try {
-    const file = await open(join(directory, segmentName(timeline, at / segmentBytes, segmentBytes)), "r");
-    await file.read(bytes, 0, bytes.length, Number(at % segmentBytes)).finally(() => file.close());
-  } catch {
-    return 0;
-  }
-  return endianness() === "LE" ? bytes.readUInt32LE() : bytes.readUInt32BE();
+  const bytes = Buffer.alloc(longHeaderBytes);
+  await open(join(directory, segmentName(timeline, at / segmentBytes, segmentBytes)), "r")
+    .then((file) => file.read(bytes, 0, bytes.length, Number(at % segmentBytes)).finally(() => file.close()))
+    .catch(() => bytes.fill(0));
+  return viewOf(bytes);
 }

@@ -1,12 +1,14 @@
 /** Keeps a copy of the WAL that a rejoin discards, so that an operator can find out what was lost. */
+
 import { chmod, copyFile, mkdir, open, readdir, rename, rm, stat, statfs } from "node:fs/promises";
-import { endianness } from "node:os";
 import { join } from "node:path";
 import { divergedWalDirectory, type KeptWal } from "../../control/failover/lineage/loss.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import { absentIsNull } from "../../storage/disk.js";
+import { viewOf } from "../formats/bytes.js";
 import { isSegmentName, segmentOf, timelineName, timelineOf } from "../formats/wal-chain.js";
+import { longHeaderBytes, pageAddress } from "../formats/wal-page.js";
 import { usableBytes } from "../volumes/wal-volume.js";
 
 export interface Divergence {
@@ -174,10 +176,9 @@ export async function writtenSegment(directory: string, name: string): Promise<S
   if (file === null) return null;
   try {
     const { size } = await file.stat();
-    // xlp_pageaddr of the first page header.
-    const { buffer, bytesRead } = await file.read(Buffer.alloc(8), 0, 8, 8);
-    const startLsn = endianness() === "LE" ? buffer.readBigUInt64LE() : buffer.readBigUInt64BE();
-    const isOwn = bytesRead === 8 && startLsn === segmentOf(name, BigInt(size)) * BigInt(size);
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(longHeaderBytes), 0, longHeaderBytes, 0);
+    const startLsn = pageAddress(viewOf(buffer));
+    const isOwn = bytesRead === longHeaderBytes && startLsn === segmentOf(name, BigInt(size)) * BigInt(size);
     return isOwn ? { name, startLsn, bytes: size } : null;
   } finally {
     await file.close();

@@ -15,8 +15,8 @@ import { absentIsNull, realDisk } from "../../storage/disk.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import type { ServerContext } from "../config/configure.js";
 import { ServerError } from "../errors.js";
+import { Pages } from "../formats/record-scan.js";
 import { timelineOf } from "../formats/wal-chain.js";
-import { Pages } from "./record-scan.js";
 import { controlFile } from "./wal-end.js";
 
 export interface HandedPiece {

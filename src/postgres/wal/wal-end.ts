@@ -4,7 +4,7 @@ import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { ServerError } from "../errors.js";
 import { type ControlFileDetails, pollControlFile } from "../formats/control-file.js";
-import { Pages, scanRecords } from "./record-scan.js";
+import { Pages, scanRecords } from "../formats/record-scan.js";
 
 /** A standby that lacks more than this almost certainly lacks a commit. */
 const longestScanBytes = 256n * 1024n * 1024n;

@@ -1,4 +1,5 @@
 // Creating a data directory with initdb or by cloning, including interrupted clones.
+
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import {
@@ -15,6 +16,7 @@ import { dirname, join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
 import { clone, requireRoomToClone } from "../../../src/postgres/bootstrap/clone.js";
+import { journalPath, writeJournal } from "../../../src/postgres/prepare/journal.js";
 import { Room } from "../../../src/postgres/prepare/room.js";
 import { account, bindir, own, temporaryDirectory } from "../../harness/installation.js";
 import { caughtUp, RejoinServer, segmentsToArchiveAgain } from "./servers.js";
@@ -102,7 +104,7 @@ describe("clone", () => {
     const fallback = { pgdata: join(disk.path, "fallback"), bindir, sourceDsn: a.dsn, command, fallback: true };
     await assert.rejects(clone(fallback), { code: "CLONE_NO_ROOM" });
     // A complete copy that is being moved into place needs no more space.
-    writeFileSync(join(fallback.pgdata, "pg_replica", "clone.phase"), "move-in\n");
+    writeJournal(join(fallback.pgdata, "pg_replica"), { format: 1, kind: "clone", phase: "move-in" });
     await assert.doesNotReject(requireRoomToClone({ pgdata: fallback.pgdata, sourceDsn: a.dsn }));
     await a.query(`DROP TABLE ballast; CREATE UNLOGGED TABLE scratch AS ${ballast}`);
     const second = await runDriver(input);
@@ -178,7 +180,7 @@ describe("clone", () => {
     assert.equal((JSON.parse(out) as { systemIdentifier: string }).systemIdentifier.length > 10, true);
     assert.ok(!existsSync(join(b.pgdata, "pg_replica.conf")), "the source's node settings are not taken over");
     assert.ok(!existsSync(join(b.stateDir, "meta")), "the source's identity is not taken over");
-    assert.ok(!existsSync(join(b.stateDir, "clone.phase")));
+    assert.ok(!existsSync(journalPath(b.stateDir)));
     assert.match(readFileSync(join(b.pgdata, "postgresql.auto.conf"), "utf8"), /^primary_conninfo = ''$/m);
     assert.equal(statSync(b.pgdata).mode & 0o777, 0o700);
     assert.deepEqual(segmentsToArchiveAgain(b.pgdata), []);

@@ -15,7 +15,7 @@ import {
 import { join } from "node:path";
 import { after, test } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { dataMajor } from "../../../src/postgres/generation/binaries.js";
+import { dataMajor } from "../../../src/postgres/formats/versions.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";

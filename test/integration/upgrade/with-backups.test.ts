@@ -3,7 +3,7 @@
 // A major upgrade of a cluster with managed backups and a node that is down, and restores afterwards.
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { dataMajor } from "../../../src/postgres/generation/binaries.js";
+import { dataMajor } from "../../../src/postgres/formats/versions.js";
 import { runTool, tryTool } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";

@@ -5,8 +5,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, it } from "node:test";
 import { parseConninfo } from "../../../src/postgres/client/conninfo.js";
+import { recordEnd } from "../../../src/postgres/formats/wal-page.js";
 import { receiverConninfo } from "../../../src/postgres/replication/follow.js";
-import { recordEnd, stopServer } from "../../../src/postgres/server/postmaster.js";
+import { stopServer } from "../../../src/postgres/server/postmaster.js";
 import { leftTimelineAt, parseForkLsn, withoutUnreached } from "../../../src/postgres/wal/timeline-history.js";
 
 describe("receiver's connection string", () => {
@@ -77,18 +78,18 @@ describe("history of a promotion", () => {
 });
 
 describe("end of a WAL record", () => {
-  const segment = 16n * 1024n * 1024n;
+  const sizes = { walPageBytes: 8192, walSegmentBytes: 16 * 2 ** 20 };
   it("is rounded up to eight bytes", () => {
-    assert.equal(recordEnd(0x3000028n, 114, 8192, segment), 0x30000a0n);
+    assert.equal(recordEnd(0x3000028n, 114, sizes), 0x30000a0n);
   });
   it("may be the very end of a page", () => {
-    assert.equal(recordEnd(0x3001f88n, 114, 8192, segment), 0x3002000n);
+    assert.equal(recordEnd(0x3001f88n, 114, sizes), 0x3002000n);
   });
   it("includes the page header when the record crosses a page boundary", () => {
-    assert.equal(recordEnd(0x3001fc8n, 114, 8192, segment), 0x3002000n + 24n + 64n);
+    assert.equal(recordEnd(0x3001fc8n, 114, sizes), 0x3002000n + 24n + 64n);
   });
   it("includes the long header when the record crosses a segment boundary", () => {
-    assert.equal(recordEnd(0x3ffffc8n, 114, 8192, segment), 0x4000000n + 40n + 64n);
+    assert.equal(recordEnd(0x3ffffc8n, 114, sizes), 0x4000000n + 40n + 64n);
   });
 });
 

@@ -14,10 +14,10 @@ import type pg from "pg";
 import { plainLoginOptions, withConnection } from "../../../postgres/client/connection.js";
 import { withParameters } from "../../../postgres/client/conninfo.js";
 import { changeSettings } from "../../../postgres/formats/config-file.js";
+import { dataMajor } from "../../../postgres/formats/versions.js";
 import { descendantsOf, processTable, sum, totalBytesOf } from "../../../postgres/os/process-activity.js";
 import { StallGuard, stallLimitOf } from "../../../postgres/os/stall-guard.js";
 import { runTool } from "../../../postgres/server/tools.js";
-import { readFileIfThere } from "../../../storage/durable-file.js";
 import { errorCode } from "../../../storage/errors.js";
 import { BackupError } from "../state/errors.js";
 import type { RunOptions } from "./pgbackrest.js";
@@ -51,10 +51,6 @@ const keptLines = 50;
 /** More than any server has, because recovery fails if it cannot keep track of all replication origins. */
 const originSlots = "1000";
 
-function majorOf(directory: string): number {
-  return Number(readFileIfThere(join(directory, "PG_VERSION")));
-}
-
 /** The settings that the WAL was written with. Recovery needs the same limits, and other values would be written to the WAL. */
 export async function recordedSettings(directory: string, bindir: string): Promise<Settings> {
   const lines = await runTool({ bindir, tool: "pg_controldata", args: ["-D", directory] });
@@ -62,7 +58,7 @@ export async function recordedSettings(directory: string, bindir: string): Promi
     const [, name, value = ""] = /^(\w+) setting:\s+(\S+)/.exec(line) ?? [];
     return name === undefined ? [] : [[recordedNames[name] ?? name, value]];
   });
-  const origins = majorOf(directory) >= 18 ? "max_active_replication_origins" : "max_replication_slots";
+  const origins = (dataMajor(directory) ?? 0) >= 18 ? "max_active_replication_origins" : "max_replication_slots";
   return { ...Object.fromEntries(recorded), [origins]: originSlots };
 }
 
@@ -142,7 +138,7 @@ export class PrivateServer {
 
   /** Server options for every login. The copy's login triggers could otherwise refuse it, or change the copy. */
   get loginOptions(): string {
-    return plainLoginOptions(majorOf(this.#options.directory));
+    return plainLoginOptions(dataMajor(this.#options.directory) ?? 0);
   }
 
   /** Finds a database that accepts a login, which becomes the default. Replay can close, rename or drop any of them. */

@@ -4,10 +4,11 @@ import { basename, dirname, join } from "node:path";
 import { stagedSpace, stagingDirectory } from "../../../postgres/directory/places.js";
 import { isPostgresName } from "../../../postgres/directory/strays.js";
 import { currentLayout } from "../../../postgres/generation/swap.js";
+import { writeJournal } from "../../../postgres/prepare/journal.js";
 import type { NodeDirectories } from "../../../postgres/prepare/reclone-room.js";
 import { addSizes } from "../../../postgres/prepare/room.js";
 import { dataDirectoriesOf } from "../../../postgres/prepare/spaces.js";
-import { writeIntent, writeLayout, writePhase } from "../../../postgres/prepare/state.js";
+import { writeIntent, writeLayout } from "../../../postgres/prepare/state.js";
 import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import { removeFileDurably, replaceFileDurably } from "../../../storage/durable-file.js";
 
@@ -31,7 +32,7 @@ export function stageOwnData(
   const [layout, staging] = [currentLayout(pgdata, stateDir), stagingDirectory(pgdata)];
   writeLayout(stateDir, layout);
   writeIntent(stateDir, reclone);
-  writePhase(stateDir, { format: 1, phase: "rebuild", from: null, recovered: false });
+  writeJournal(stateDir, { format: 1, kind: "rejoin", phase: "rebuild", from: null, recovered: false });
   removeFileDurably(join(pgdata, "PG_VERSION"));
   moveData(join(pgdata, "base"), join(staging, "base"));
   for (const path of dataDirectoriesOf(layout)) {

@@ -3,8 +3,9 @@
 import { existsSync, mkdirSync, readdirSync, statfsSync, statSync } from "node:fs";
 import { cp, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { relink } from "../../../postgres/directory/entries.js";
 import { looseSpaces, stagedSpace, stagingDirectory } from "../../../postgres/directory/places.js";
-import { currentLayout, relink } from "../../../postgres/generation/swap.js";
+import { currentLayout } from "../../../postgres/generation/swap.js";
 import { pathProblem } from "../../../postgres/os/system.js";
 import { cleanShutdownLsn } from "../../../postgres/server/primary-start.js";
 import { type Bytes, syncDataDirectory } from "../../../postgres/server/tools.js";

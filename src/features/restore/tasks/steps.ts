@@ -8,7 +8,7 @@ import { readOwnSetting } from "../../../postgres/config/settings.js";
 import { stagingDirectory, stagingNotes } from "../../../postgres/directory/places.js";
 import { removeStaged, requireSwappable } from "../../../postgres/generation/swap.js";
 import { archiveQueue } from "../../../postgres/prepare/archive.js";
-import { readPhase } from "../../../postgres/prepare/state.js";
+import { readPhase } from "../../../postgres/prepare/journal.js";
 import { cleanShutdownLsn } from "../../../postgres/server/primary-start.js";
 import type { RejoinIntent } from "../../../postgres/start-orders.js";
 import { describeFiles, filesToArchive } from "../../../postgres/wal/archive-status.js";

@@ -1,10 +1,12 @@
 /** The declaration of `upgrade`. */
+
 import type { Command } from "commander";
 import { type DrainFlags, drainOf, withDrain } from "../../../cli/options/drain.js";
 import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/options/options.js";
 import { absolutePath } from "../../../cli/options/paths.js";
 import { keywordOption, seconds, wholeNumber } from "../../../cli/options/values.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
+import { newestMajor, oldestMajor } from "../../../postgres/formats/versions.js";
 import type { CliPart } from "../../feature.js";
 
 export const cli: CliPart = {
@@ -30,7 +32,7 @@ interface UpgradeFlags extends TimedFlags, DrainFlags {
 function addUpgradeCommand(program: Command, terminal: Terminal): void {
   const upgrade = program.command("upgrade").description("upgrade the cluster to a newer major version of PostgreSQL");
   withChange(withDrain(withTarget(upgrade)))
-    .requiredOption("--to <version>", "the new major version", wholeNumber(14, 18))
+    .requiredOption("--to <version>", "the new major version", wholeNumber(oldestMajor + 1, newestMajor))
     .option("--check", "check every node and estimate the pause, but change nothing")
     .option(
       "--new-bindir <directory>",

@@ -2,7 +2,8 @@
 
 import { describeError } from "../../../control/errors.js";
 import type { StaleIndex } from "../../../postgres/checks/stale-indexes.js";
-import { dataMajor, NoBinariesError, serverVersion } from "../../../postgres/generation/binaries.js";
+import { dataMajor } from "../../../postgres/formats/versions.js";
+import { NoBinariesError, serverVersion } from "../../../postgres/generation/binaries.js";
 import { checkDatabases, databaseWarnings, readHoldings } from "./check-databases.js";
 import {
   checkBackupTool,

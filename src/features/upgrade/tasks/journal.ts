@@ -4,7 +4,7 @@ import { rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import pg from "pg";
 import { askForStandby } from "../../../postgres/config/standby-signal.js";
-import { dataMajor } from "../../../postgres/generation/binaries.js";
+import { dataMajor } from "../../../postgres/formats/versions.js";
 import { copyFileDurably, fsyncDirectory, markDurably, removeFileDurably } from "../../../storage/durable-file.js";
 import { UpgradeError } from "./errors.js";
 import { requireFitForOld } from "./linked-files.js";

@@ -1,14 +1,12 @@
 /** Up to PostgreSQL 17, max_replication_slots also limits the replication origins, of which each subscription has one. */
-import { statSync } from "node:fs";
-import { join } from "node:path";
+
 import { writeIncludedSettings } from "../../../postgres/config/settings.js";
 import { type ConfigPaths, parseInteger, readStartSettings } from "../../../postgres/config/start-settings.js";
-import { dataMajor } from "../../../postgres/generation/binaries.js";
+import { countOrigins } from "../../../postgres/formats/origins.js";
+import { dataMajor } from "../../../postgres/formats/versions.js";
 
 const setting = "max_active_replication_origins";
 const [settingSince, defaultLimit] = [18, 10];
-/** The layout of pg_logical/replorigin_checkpoint (origin.c). */
-const [frameBytes, originBytes] = [8, 16];
 
 /** Returns the settings that give a server of this version the limit that `values` meant before. */
 export function originSettings(major: number, values: ReadonlyMap<string, string>): Record<string, string> {
@@ -21,8 +19,7 @@ export function originSettings(major: number, values: ReadonlyMap<string, string
  * @returns the settings that were added
  */
 export async function keepOriginLimit(paths: ConfigPaths): Promise<string[]> {
-  const file = statSync(join(paths.pgdata, "pg_logical", "replorigin_checkpoint"), { throwIfNoEntry: false });
-  if (file === undefined || (file.size - frameBytes) / originBytes <= defaultLimit) return [];
+  if (countOrigins(paths.pgdata) <= defaultLimit) return [];
   const { values } = await readStartSettings(paths);
   const settings = values.has(setting) ? {} : originSettings(dataMajor(paths.pgdata) ?? 0, values);
   if (setting in settings) writeIncludedSettings(settings, paths.configFile);

@@ -2,7 +2,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { databaseOf } from "../../../postgres/client/conninfo.js";
-import { dataMajor, expectBinaries, findBinaries, notInstalled } from "../../../postgres/generation/binaries.js";
+import { dataMajor } from "../../../postgres/formats/versions.js";
+import { expectBinaries, findBinaries, notInstalled } from "../../../postgres/generation/binaries.js";
 import { findStaleIndexes } from "./indexes.js";
 import { compareInstallations, type Differences } from "./installation.js";
 import { LiveServer } from "./live-server.js";

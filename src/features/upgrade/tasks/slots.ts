@@ -1,10 +1,10 @@
 /** Decides which replication slots survive an upgrade, and keeps the others intact in case it is rolled back. */
+
 import { cpSync, existsSync, mkdirSync, readdirSync } from "node:fs";
-import { endianness } from "node:os";
 import { dirname, join } from "node:path";
 import pg from "pg";
 import { isUserSlot } from "../../../control/retention/slot-rules.js";
-import { crc32c } from "../../../storage/crc32c.js";
+import { asPhysicalSlot, readSlotFile } from "../../../postgres/formats/slot-state.js";
 import { replaceFileDurably } from "../../../storage/durable-file.js";
 import { readBytesSync } from "../../../storage/limited-read.js";
 import { UpgradeError } from "./errors.js";
@@ -65,9 +65,6 @@ export function createSlotSql({ name, plugin, isTwoPhase, isFailover }: Brief["s
   return `SELECT pg_create_logical_replication_slot(${args.join(", ")})`;
 }
 
-/** Offsets in ReplicationSlotOnDisk (slot.c). */
-const at = { checksum: 4, checked: 8, database: 80 };
-
 /**
  * pg_upgrade refuses a logical slot that it cannot carry. Without its database, such a slot passes for a physical one,
  * which pg_upgrade ignores and which still retains the WAL and catalog rows. A checkpoint then removes the snapshots that
@@ -78,7 +75,7 @@ export async function hideSlots(pgdata: string, saved: string, { from, slots }: 
   const hidden = slotNames(pgdata)
     .filter((name) => !slots.some((slot) => slot.name === name))
     .map((name) => join("pg_replslot", name, "state"))
-    .filter((path) => readBytesSync(join(pgdata, path)).readUInt32LE(at.database) !== 0);
+    .filter((path) => readSlotFile(join(pgdata, path)).isLogical);
   if (hidden.length === 0) return;
   for (const path of [...hidden, "pg_logical/snapshots", "pg_logical/mappings"]) {
     mkdirSync(dirname(join(saved, path)), { recursive: true, mode: 0o700 });
@@ -87,12 +84,7 @@ export async function hideSlots(pgdata: string, saved: string, { from, slots }: 
   const { files, directories } = listTree(saved);
   await syncAll([...files, ...directories, "."].map((path) => join(saved, path)));
   replaceFileDurably(`${saved}.complete`, "");
-  for (const path of hidden) {
-    const bytes = readBytesSync(join(pgdata, path));
-    bytes.writeUInt32LE(0, at.database);
-    bytes[`writeUInt32${endianness()}`](crc32c(bytes.subarray(at.checked)), at.checksum);
-    replaceFileDurably(join(pgdata, path), bytes);
-  }
+  for (const path of hidden) replaceFileDurably(join(pgdata, path), asPhysicalSlot(readBytesSync(join(pgdata, path))));
 }
 
 /** Reverses `hideSlots`, however far that got. */

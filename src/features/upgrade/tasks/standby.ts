@@ -2,8 +2,8 @@
 import { closeSync, existsSync, linkSync, mkdirSync, openSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import { surveyLayout } from "../../../postgres/directory/layout.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
-import { surveyLayout } from "../../../postgres/prepare/state.js";
 import { UpgradeError } from "./errors.js";
 import { syncAll, unhurried } from "./files.js";
 import { beginChanges, handOver, removeNewSpaces } from "./journal.js";

@@ -3,7 +3,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import * as v from "valibot";
-import { surveyLayout } from "../../../postgres/prepare/state.js";
+import { surveyLayout } from "../../../postgres/directory/layout.js";
 import { stagingPlace } from "../../../postgres/volumes/mounts.js";
 import { replaceFileDurably } from "../../../storage/durable-file.js";
 import { maxLargeFileBytes, readBytesSync } from "../../../storage/limited-read.js";

@@ -9,7 +9,9 @@ import {
   stagingDirectory,
   swapFile,
 } from "../../../../src/postgres/directory/places.js";
+import type { SwapOptions } from "../../../../src/postgres/generation/swap.js";
 import { currentLayout, removeRemains, swapData } from "../../../../src/postgres/generation/swap.js";
+import { journalPath, writeJournal } from "../../../../src/postgres/prepare/journal.js";
 
 const root = mkdtempSync(join(tmpdir(), "swap-"));
 after(() => rmSync(root, { recursive: true }));
@@ -28,11 +30,12 @@ function link(target: string, path: string): void {
 }
 
 /** A node with a WAL volume and a tablespace, and with staged data. */
-function stagedNode() {
+function stagedNode(): SwapOptions {
   const directory = mkdtempSync(join(root, "node-"));
   const pgdata = join(directory, "data");
   const space = join(directory, "space");
   link(join(directory, "wal"), join(pgdata, "pg_wal"));
+  link(join(directory, "volume"), space);
   link(space, join(pgdata, "pg_tblspc/9"));
   for (const name of ["postgresql.conf", "postgresql.auto.conf", "pg_replica/meta"])
     write(join(pgdata, name), "# own\n");
@@ -50,12 +53,49 @@ test("data without the committed checkpoint is not swapped in", async () => {
   assert.equal(readFileSync(join(node.pgdata, "global/pg_control"), "utf8"), "old");
 });
 
-test("a swap that is killed after any step never leaves a mixture that could start, and resumes", async () => {
+const layoutOf = ({ pgdata, stateDir }: SwapOptions) => currentLayout(pgdata, stateDir);
+
+function begin(node: SwapOptions): void {
+  writeJournal(node.stateDir, { format: 1, kind: "swap", phase: "move-out", layout: layoutOf(node) });
+}
+
+/** Leaves the files as release 0.4.0 does when it is killed after recording `phase`. */
+async function beginAsReleased(node: SwapOptions, phase: string, killAt: string): Promise<void> {
+  const layout = layoutOf(node);
+  begin(node);
+  await assert.rejects(
+    swapData(node, (name) => assert.notEqual(name, killAt)),
+    { code: "ERR_ASSERTION" },
+  );
+  rmSync(journalPath(node.stateDir), { force: true });
+  write(swapFile(node.pgdata), `${JSON.stringify({ phase, layout })}\n`);
+  if (phase === "retire")
+    write(journalPath(node.stateDir), '{"format":1,"phase":"rebuild","from":null,"recovered":false}\n');
+}
+
+test("a swap that is killed after any step never leaves a mixture that could start, and resumes", () =>
+  killAtEachStep(begin));
+
+for (const [phase, killAt] of Object.entries({ retire: "phase:move-out", "move-in": "phase:move-in", done: "done" })) {
+  test(`a swap that release 0.4.0 left in phase "${phase}" is completed, despite another kill`, () =>
+    killAtEachStep((node) => beginAsReleased(node, phase, killAt)));
+}
+
+test("a journal that has outlasted the staged data swaps nothing", async () => {
+  const node = stagedNode();
+  begin(node);
+  rmSync(stagingDirectory(node.pgdata), { recursive: true });
+  assert.equal(await swapData(node), false);
+  assert.equal(readFileSync(join(node.pgdata, "global/pg_control"), "utf8"), "old");
+  assert.ok(!existsSync(journalPath(node.stateDir)));
+});
+
+async function killAtEachStep(start: (node: SwapOptions) => void | Promise<void>): Promise<void> {
   for (let limit = 0, isKilled = true; isKilled; limit++) {
     const node = stagedNode();
     const { pgdata, stateDir } = node;
     const read = (name: string) => readFileSync(join(pgdata, name), "utf8");
-    write(swapFile(pgdata), JSON.stringify({ phase: "retire", layout: currentLayout(pgdata, stateDir) }));
+    await start(node);
     let steps = 0;
     isKilled = false;
     await swapData(node, () => {
@@ -65,6 +105,7 @@ test("a swap that is killed after any step never leaves a mixture that could sta
     if (existsSync(join(pgdata, "PG_VERSION"))) assert.equal(new Set(files.map(read)).size, 1, `after ${limit} steps`);
 
     assert.equal(await swapData(node), true);
+    assert.ok(!existsSync(journalPath(stateDir)));
     await removeRemains(pgdata);
     assert.deepEqual(files.map(read), ["new", "new", "new", "new"]);
     assert.deepEqual(
@@ -74,4 +115,4 @@ test("a swap that is killed after any step never leaves a mixture that could sta
     const remains = [...oldOnly.map((name) => join(pgdata, name)), retiredDirectory(pgdata), stagingDirectory(pgdata)];
     assert.deepEqual(remains.filter(existsSync), []);
   }
-});
+}

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { endOfLastRecord } from "../../../../src/postgres/formats/wal-chain.js";
+import { endOfLastRecord } from "../../../../src/postgres/formats/wal-page.js";
 import { findDivergence } from "../../../../src/postgres/prepare/divergence.js";
 
 const on = (timeline: number, ...forks: string[]) => ({ timeline, history: forks.join("\n") });

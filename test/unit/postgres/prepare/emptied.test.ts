@@ -10,6 +10,7 @@ import {
   refuseReturnedData,
 } from "../../../../src/postgres/prepare/consent.js";
 import { isEmptied, requestCopy, requireMounts } from "../../../../src/postgres/prepare/emptied.js";
+import { readPhase, writeJournal } from "../../../../src/postgres/prepare/journal.js";
 import { readNodeFiles, restoreNodeFiles } from "../../../../src/postgres/prepare/node-files.js";
 import {
   readSavedNode,
@@ -18,7 +19,7 @@ import {
   startConfigFile,
 } from "../../../../src/postgres/prepare/saved-node.js";
 import { placeSpaces } from "../../../../src/postgres/prepare/spaces.js";
-import { readIntent, readPhase, writePhase } from "../../../../src/postgres/prepare/state.js";
+import { readIntent } from "../../../../src/postgres/prepare/state.js";
 import type { RejoinIntent } from "../../../../src/postgres/start-orders.js";
 import {
   emptyNodeState,
@@ -75,7 +76,7 @@ test("a directory with any part of a database, or with an unfinished clone, has 
     const { node, write } = emptiedNode(context);
     write("lost+found/1");
     assert.equal(isEmptied(node), true);
-    write(path);
+    write(path, "copy\n");
     assert.equal(isEmptied(node), false, path);
   }
 });
@@ -83,7 +84,7 @@ test("a directory with any part of a database, or with an unfinished clone, has 
 test("an unfinished rejoin continues unless its directory was emptied too", async (context) => {
   const { node, write, pgdata } = emptiedNode(context, "state");
   await formatStateDir(node.stateDir, meta);
-  writePhase(node.stateDir, { format: 1, phase: "ready", from: null, recovered: false });
+  writeJournal(node.stateDir, { format: 1, kind: "rejoin", phase: "ready", from: null, recovered: false });
   write("postgresql.auto.conf");
   assert.equal(isEmptied(node), false);
   fs.rmSync(pgdata, { recursive: true });

@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { readJournal, withdrawIntent, writeJournal } from "../../../../src/postgres/prepare/state.js";
+import { readRewindRecord, withdrawIntent, writeRewindRecord } from "../../../../src/postgres/prepare/state.js";
 
 test("an intent can be withdrawn only until prepare has begun", (t) => {
   const stateDir = mkdtempSync(join(tmpdir(), "pg_replica-intent-"));
@@ -17,10 +17,10 @@ test("an intent can be withdrawn only until prepare has begun", (t) => {
   assert.deepEqual([withdrawIntent(stateDir), existsSync(intent)], [true, false]);
 });
 
-test("the journal of a rewind can be read back when it is larger than 16 MB", (t) => {
-  const stateDir = mkdtempSync(join(tmpdir(), "pg_replica-journal-"));
+test("the record of a rewind can be read back when it is larger than 16 MB", (t) => {
+  const stateDir = mkdtempSync(join(tmpdir(), "pg_replica-record-"));
   t.after(() => rmSync(stateDir, { recursive: true }));
   const sizes = Object.fromEntries(Array.from({ length: 17 }, (_, n) => [String(n).padEnd(2 ** 20, "x"), n]));
-  writeJournal(stateDir, { format: 1, divergence: "0/1", sizes });
-  assert.equal(Object.keys(readJournal(stateDir)?.sizes ?? {}).length, 17);
+  writeRewindRecord(stateDir, { format: 1, divergence: "0/1", sizes });
+  assert.equal(Object.keys(readRewindRecord(stateDir)?.sizes ?? {}).length, 17);
 });

@@ -35,7 +35,9 @@ test("WAL ends inside a record only if the record is longer than what has arrive
 
 test("page headers do not count towards a record's length", async () => {
   const before = page - 24;
-  const rest = (left: number) => ({ [3 * page + 24]: before + left, [segment + 16]: left });
+  // Sets XLP_FIRST_IS_CONTRECORD in either byte order.
+  const continued = { [segment]: 0x0001_0001 };
+  const rest = (left: number) => ({ ...continued, [3 * page + 24]: before + left, [segment + 16]: left });
   assert.equal(await isTorn(3 * page, segment + page, rest(page - 40 + 1)), true);
   assert.equal(await isTorn(3 * page, segment + page, rest(page - 40)), false);
   assert.equal(await isTorn(segment, segment + 40, {}), true);

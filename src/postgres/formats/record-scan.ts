@@ -1,27 +1,22 @@
-/** Follows the records in WAL files, without a running server. The formats are those of xlog_internal.h and xlogrecord.h. */
+/** Follows the records in WAL files, without a running server. */
+
 import { open } from "node:fs/promises";
-import { endianness } from "node:os";
 import { join } from "node:path";
-import { crc32c } from "../../storage/crc32c.js";
 import { absentIsNull } from "../../storage/disk.js";
-import type { ControlFileDetails } from "../formats/control-file.js";
-import { segmentName } from "../formats/wal-chain.js";
+import { segmentName } from "./wal-chain.js";
+import type { WalSizes } from "./wal-page.js";
+import { continuedBytes, longHeaderBytes, pageAddress, pageHeaderBytes, pageTimeline } from "./wal-page.js";
+import { hasValidChecksum, infoOffset, recordHeaderBytes } from "./wal-record.js";
 
 const chunkBytes = 256 * 1024;
-const recordHeaderBytes = 24;
-/** The offset of xl_info, which xl_rmid follows. */
-const infoOffset = 16;
-const checksumOffset = 20;
 /** Verifying a longer record would delay a failover. */
 const longestVerifiedBytes = 1024 * 1024;
-const firstIsContinuation = 0x0001;
 const xlogManager = 0;
 const xlogSwitch = 0x40;
 const transactionManager = 1;
 const transactionOperationMask = 0x70;
 /** XLOG_XACT_COMMIT, XLOG_XACT_PREPARE, XLOG_XACT_COMMIT_PREPARED and XLOG_XACT_ABORT_PREPARED. */
 const durableOperations: ReadonlySet<number> = new Set([0x00, 0x10, 0x30, 0x40]);
-const isLittleEndian = endianness() === "LE";
 
 /** Positions are those that a standby reports after replaying the record. */
 export interface Records {
@@ -85,7 +80,7 @@ class Scan {
     const bytes = new Uint8Array(page.buffer, page.byteOffset, size);
     const words = new Uint32Array(page.buffer, page.byteOffset, size / 4);
     const verifies = this.#verifies;
-    let offset = Number(at - address) || this.#pages.headerBytes(address);
+    let offset = Number(at - address) || pageHeaderBytes(address, segmentBytes);
     if (at === address && start === null) offset = (offset + continuedBytes(page) + 7) & ~7;
     else if (at === address && continuedBytes(page) !== left) return null;
     if (start === null && offset <= size) start = address + BigInt(offset);
@@ -132,20 +127,8 @@ class Scan {
   #mayBeSound(page: DataView, offset: number, count: number, left: number): boolean {
     this.#pieces.push(new Uint8Array(page.buffer, page.byteOffset + offset, count));
     if (left > 0) return true;
-    const record = Buffer.concat(this.#pieces.splice(0));
-    const checksum = crc32c(record.subarray(0, checksumOffset), crc32c(record.subarray(recordHeaderBytes)));
-    return checksum === (isLittleEndian ? record.readUInt32LE(checksumOffset) : record.readUInt32BE(checksumOffset));
+    return hasValidChecksum(Buffer.concat(this.#pieces.splice(0)));
   }
-}
-
-/** A recycled segment still has the pages of its previous use, with another xlp_pageaddr. */
-function isPageAt(page: DataView, address: bigint): boolean {
-  return page.getBigUint64(8, isLittleEndian) === address;
-}
-
-/** xlp_rem_len, if the page begins with the rest of a record. */
-export function continuedBytes(page: DataView): number {
-  return page.getUint16(2, isLittleEndian) & firstIsContinuation ? page.getUint32(16, isLittleEndian) : 0;
 }
 
 /** The pages of one timeline. */
@@ -156,7 +139,7 @@ export class Pages {
   readonly #timeline: number;
   #chunk = { start: 0n, bytes: Buffer.alloc(0) };
 
-  constructor(pgdata: string, { walPageBytes, walSegmentBytes }: ControlFileDetails, timeline: number) {
+  constructor(pgdata: string, { walPageBytes, walSegmentBytes }: WalSizes, timeline: number) {
     this.#directory = join(pgdata, "pg_wal");
     this.#timeline = timeline;
     this.pageBytes = BigInt(walPageBytes);
@@ -165,10 +148,6 @@ export class Pages {
 
   pathOf(position: bigint): string {
     return join(this.#directory, segmentName(this.#timeline, position / this.segmentBytes, this.segmentBytes));
-  }
-
-  headerBytes(address: bigint): number {
-    return address % this.segmentBytes === 0n ? 40 : 24;
   }
 
   /** Returns the page that starts at `address`, or null if it has not been written. A long scan reads further ahead. */
@@ -184,7 +163,7 @@ export class Pages {
     if (!isInChunk()) return null;
     const { start, bytes } = this.#chunk;
     const page = new DataView(bytes.buffer, bytes.byteOffset + Number(address - start), size);
-    return isPageAt(page, address) ? page : null;
+    return pageAddress(page) === address ? page : null;
   }
 
   /** Returns the start of the last of the written segments that follow the one containing `position`, or of that one. */
@@ -192,8 +171,8 @@ export class Pages {
     let last = position - (position % this.segmentBytes);
     for (;;) {
       const page = await this.read(last + this.segmentBytes, Number(this.pageBytes));
-      // A promotion recycles the parent timeline's later segments, possibly to the same addresses. xlp_tli tells.
-      if (page?.getUint32(4, isLittleEndian) !== this.#timeline) return last;
+      // A promotion recycles the parent timeline's later segments, possibly to the same addresses.
+      if (page === null || pageTimeline(page) !== this.#timeline) return last;
       last += this.segmentBytes;
     }
   }
@@ -205,12 +184,12 @@ export class Pages {
     const file = await absentIsNull(open(this.pathOf(low), "r"));
     if (file === null) return low;
     try {
-      const header = new DataView(new ArrayBuffer(16));
+      const header = new DataView(new ArrayBuffer(longHeaderBytes));
       for (let high = low + segmentBytes; high - low > pageBytes; ) {
         const middle = (low + high) / 2n;
         await file.read(header, 0, header.byteLength, Number(middle % segmentBytes));
-        const isOurs = middle <= position || header.getUint32(4, isLittleEndian) === this.#timeline;
-        if (isOurs && isPageAt(header, middle)) low = middle;
+        const isOurs = middle <= position || pageTimeline(header) === this.#timeline;
+        if (isOurs && pageAddress(header) === middle) low = middle;
         else high = middle;
       }
       return low;

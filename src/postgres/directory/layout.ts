@@ -1,0 +1,43 @@
+/** The links from a data directory to its WAL and tablespace volumes. */
+
+import { existsSync, lstatSync, readdirSync, readlinkSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import * as v from "valibot";
+import { isMountPoint } from "../volumes/mounts.js";
+
+/** Links of the data directory that a rebuild has to make again. Written before anything is moved or deleted. */
+export interface Layout {
+  readonly format: 1;
+  /** PostgreSQL's major version: PG_VERSION is gone while a rebuild is under way. */
+  readonly major: number;
+  /** Where pg_wal pointed, or itself when a volume is mounted on it; null when it was a directory. */
+  readonly walDirectory: string | null;
+  /** Tablespace OID to directory. */
+  readonly tablespaces: Readonly<Record<string, string>>;
+}
+
+export const layoutSchema = v.object({
+  format: v.literal(1),
+  major: v.number(),
+  walDirectory: v.nullable(v.string()),
+  tablespaces: v.record(v.string(), v.string()),
+});
+
+/** Reads the links of a data directory whose entries are all in place. */
+export function surveyLayout(pgdata: string, major: number): Layout {
+  const path = join(pgdata, "pg_wal");
+  const wal = linkTarget(path) ?? (isMountPoint(path) ? path : null);
+  const tablespaces: Record<string, string> = {};
+  const links = join(pgdata, "pg_tblspc");
+  for (const oid of existsSync(links) ? readdirSync(links) : []) {
+    // In-place tablespaces, used by PostgreSQL's tests, are plain directories and move with the rest.
+    const target = linkTarget(join(links, oid));
+    if (target !== null) tablespaces[oid] = target;
+  }
+  return { format: 1, major, walDirectory: wal, tablespaces };
+}
+
+function linkTarget(path: string): string | null {
+  if (lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() !== true) return null;
+  return resolve(dirname(path), readlinkSync(path));
+}
