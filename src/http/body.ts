@@ -86,7 +86,7 @@ function describeIssue(issue: Issue, schema: v.GenericSchema): string {
 
 async function readText({ headers, body }: HttpRequest, maxBodyBytes: number): Promise<string> {
   if (Number(headers.get("content-length") ?? 0) > maxBodyBytes) throw tooLarge(maxBodyBytes);
-  const chunks: Buffer[] = [];
+  const chunks: Uint8Array[] = [];
   let size = 0;
   await new Promise<void>((resolve, reject) => {
     const end = (error?: BodyError) => {
@@ -97,7 +97,7 @@ async function readText({ headers, body }: HttpRequest, maxBodyBytes: number): P
     };
     // A complete request counts even if its client has not waited for the reply.
     const take = () => {
-      for (let chunk: Buffer | null = body.read(); chunk !== null; chunk = body.read()) {
+      for (let chunk = body.read(); chunk !== null; chunk = body.read()) {
         size += chunk.length;
         if (size > maxBodyBytes) return end(tooLarge(maxBodyBytes));
         chunks.push(chunk);

@@ -1,5 +1,4 @@
 /** Requests, and responses that disable caching and content sniffing. */
-import type { IncomingMessage } from "node:http";
 
 export const always = {
   "Cache-Control": "no-store",
@@ -16,7 +15,17 @@ export interface RequestHead {
 
 export interface HttpRequest extends RequestHead {
   /** For `readBody`. */
-  readonly body: IncomingMessage;
+  readonly body: BodyStream;
+}
+
+/** A part of `IncomingMessage`. The status page's types import this file, and are checked without those of Node.js. */
+interface BodyStream {
+  readonly complete: boolean;
+  readonly destroyed: boolean;
+  read(): Uint8Array | null;
+  resume(): void;
+  on(event: "readable" | "close", listener: () => void): this;
+  off(event: "readable" | "close", listener: () => void): this;
 }
 
 export interface Reply {
