@@ -1,10 +1,14 @@
 /** Replaces the credentials that `setup` created (docs/internals/rotation.md). */
 
-import { statSync } from "node:fs";
+import { stat } from "node:fs/promises";
+import { once } from "../../agent/features.js";
 import { isProvisioned, rotationFiles } from "../../agent/process/provisioning/files.js";
+import { absentIsNull } from "../../storage/disk.js";
 import type { Feature } from "../feature.js";
 import { rotationAgent } from "./agent/feature.js";
 import { rotationState } from "./state/feature.js";
+
+const exists = async (file: string): Promise<boolean> => (await absentIsNull(stat(file))) !== null;
 
 export const rotation: Feature = {
   state: rotationState,
@@ -12,8 +16,8 @@ export const rotation: Feature = {
   adapter: ({ agent, server, provisioning, runTask }) => ({
     credentials: {
       areOwn: () => isProvisioned(agent.config()),
-      areChanging: async () =>
-        [rotationFiles.staged, rotationFiles.peerKeys].some((file) => statSync(file, { throwIfNoEntry: false })),
+      // Only the running feature creates these files, so no failover has to look at a volume that may have stalled.
+      areChanging: once(async () => (await exists(rotationFiles.staged)) || exists(rotationFiles.peerKeys)),
       async open() {
         const { CredentialFiles } = await import("./process/credential-files.js");
         return new CredentialFiles(agent, server, provisioning, runTask);

@@ -3,7 +3,6 @@ export class UpgradeError extends Error {
   override readonly name = "UpgradeError";
   constructor(
     readonly code:
-      | "no-binaries"
       | "no-superuser"
       | "pg-upgrade"
       | "not-identical"
