@@ -361,6 +361,7 @@ export class Components implements NodeContext {
         onConnect: (peer) => {
           this.driver.reportReachable(peer);
           this.router.connected(peer);
+          this.hold.seekLeader();
         },
         onDisconnect: (peer) => this.driver.reportUnreachable(peer),
         onProblem: (text) => this.log.warning(text),

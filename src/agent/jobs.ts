@@ -37,6 +37,7 @@ export class Jobs implements Drive {
   start(): void {
     this.#isStarted = true;
     this.#node.driver.start();
+    this.#node.hold.seekLeader();
     this.#scheduleLeaseJobs();
     this.#scheduleFixedJobs();
     this.applied();
@@ -75,6 +76,8 @@ export class Jobs implements Drive {
     this.#node.noteRole();
     if (this.#votesOnly && this.#node.quorumStatus.isDismissed) this.#agent.terminate();
     this.#node.readBarrier.ask();
+    // No log entry announces the first sight of the server, and a standby that finds no slot pauses before it tries again.
+    if (this.#node.hold.restartsAllAgents) this.#node.slots.maintainIfPromoted();
     this.#node.leader.evaluate();
     // The first message of a failover ends an idle period, and would find most jobs due.
     this.#node.periodic.setUrgent(isChangingPrimary(this.#node.state(), this.#node.gossip));

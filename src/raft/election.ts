@@ -75,7 +75,15 @@ export function isSticky(s: NodeState): boolean {
  * Returns true just after a restart, when a leader may not yet have reported what this node's disk must contain (R51).
  */
 export function inRestartGrace(s: NodeState): boolean {
-  return s.now - s.startedAtMs < (s.options.restartGraceMs ?? 0);
+  return !s.hasHeardAllVoters && s.now - s.startedAtMs < (s.options.restartGraceMs ?? 0);
+}
+
+/**
+ * True if all voters ask for the same term. None of them is then a leader that could check this node's disk, and each
+ * request has carried what its sender remembers of that disk.
+ */
+export function areAllCampaigning(s: NodeState): boolean {
+  return s.role === "preCandidate" && votersBesides(s).every((id) => s.earlyPreVotes.get(id)?.term === s.term + 1);
 }
 
 /** An ignored candidate gets no reply, unless it must be told that it was removed (R38). */

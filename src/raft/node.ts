@@ -2,6 +2,7 @@
 
 import { appendEntry } from "./append.js";
 import {
+  areAllCampaigning,
   electionTimeout,
   inRestartGrace,
   isSticky,
@@ -126,6 +127,7 @@ class Node implements RaftNode {
   campaign(now: Millis): void {
     this.#s.observe(now);
     if (this.#s.role !== "leader" && this.#s.promotable()) preCampaign(this.#s);
+    receiveEarlyPreVotes(this.#s);
   }
 
   reportUnreachable(peer: NodeId): void {
@@ -241,7 +243,10 @@ function receive(s: NodeState, m: Message): void {
   checkOwnDisk(s, m);
   noteDurableTerm(s, m);
   if ((m.type === "PreVote" || m.type === "RequestVote") && ignoresVoteRequest(s, m)) {
-    if (m.type === "PreVote" && inRestartGrace(s)) s.earlyPreVotes.set(m.from, m);
+    if (m.type === "PreVote" && inRestartGrace(s)) {
+      s.earlyPreVotes.set(m.from, m);
+      receiveEarlyPreVotes(s);
+    }
     tellIfRemoved(s, m);
     return;
   }
@@ -258,7 +263,9 @@ function receive(s: NodeState, m: Message): void {
  * would otherwise retry only after one or two full election timeouts.
  */
 function receiveEarlyPreVotes(s: NodeState): void {
-  if (s.earlyPreVotes.size === 0 || inRestartGrace(s)) return;
+  if (s.earlyPreVotes.size === 0) return;
+  s.hasHeardAllVoters ||= areAllCampaigning(s);
+  if (inRestartGrace(s)) return;
   for (const m of s.earlyPreVotes.values()) receive(s, m);
   s.earlyPreVotes.clear();
 }

@@ -78,6 +78,8 @@ export class NodeState {
   /** Local time of the last leader message this node acknowledged (reference 4.2); unused while it leads. */
   lastAckMs: Millis = 0;
   startedAtMs: Millis = 0;
+  /** True once every voter has been seen campaigning since the start, which ends the restart grace period. */
+  hasHeardAllVoters = false;
   /** The latest vote request from each node during the restart grace period, to be handled when it ends. */
   readonly earlyPreVotes = new Map<NodeId, MessageOf<"PreVote">>();
   /** If not 0, the index at which a peer reports that this node was removed (R38). */

@@ -2,16 +2,19 @@
  * Stops this node's server, and keeps it from starting, while the cluster is stopped or the node's data is outdated. The
  * hold is a file, which the server refuses to start with. `prepare` then runs a held agent (`held.ts`), which alone lifts it.
  */
+
 import { describeError } from "../../control/errors.js";
 import { finalLsn, hasStoppedWriting, holdText, isOutdated } from "../../control/generation/rules.js";
 import { activeOperation } from "../../control/operations/progress.js";
 import type { ClusterStop } from "../../control/state/generation.js";
+import { definitionOf } from "../../control/state/operations/kinds.js";
 import { currentHolder } from "../../control/state/queries.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { newerToken } from "../../control/values/token.js";
 import { holdFile } from "../../postgres/start-orders.js";
 import type { LocalServer } from "../../postgres/types.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
 import type { Reconciler } from "../failover/reconciler.js";
@@ -23,6 +26,7 @@ import type { RestartInPlace } from "../server/restart-in-place.js";
 
 export interface HoldOptions extends NodeContext {
   readonly store: Pick<StateStore, "readFile" | "writeFile">;
+  readonly driver: Pick<RaftDriver, "status" | "campaign">;
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly server: Pick<LocalServer, "terminateReaders">;
   readonly inPlace: Pick<RestartInPlace, "plan">;
@@ -45,6 +49,8 @@ export class Hold {
   readonly #problems: Problems;
   /** The content of the file; null if there is none. */
   #text: string | null = null;
+  /** A later Raft term means that an election is under way. */
+  #firstTerm: number | undefined;
   /** The server's marker as last read; undefined until it has been. A login can fail while the server serves others. */
   #marker: Token | null | undefined;
 
@@ -85,6 +91,24 @@ export class Hold {
   /** Call regularly, and after every change of the state. */
   poll(): void {
     if (this.#text !== null || this.#stop !== undefined || this.isOutdated) this.#act();
+  }
+
+  /** True during an operation in which all agents restart together. */
+  get restartsAllAgents(): boolean {
+    const operation = activeOperation(this.#options.state());
+    return operation !== undefined && definitionOf(operation.plan).stagesData === true;
+  }
+
+  /**
+   * Call at the start, and when a peer connects. Such a restart leaves no Raft leader, and clients would wait for an election
+   * timeout. A pre-vote disturbs no live leader.
+   */
+  seekLeader(): void {
+    const { readBarrier, driver } = this.#options;
+    if (readBarrier.caughtUp || !this.restartsAllAgents) return;
+    const { leader, role, term } = driver.status();
+    this.#firstTerm ??= term;
+    if (leader === 0 && role !== "candidate" && term === this.#firstTerm) driver.campaign();
   }
 
   /** Makes the file state the present reason. */

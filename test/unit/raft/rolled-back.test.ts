@@ -149,6 +149,19 @@ test("R51: with the grace, a cluster that lost its power as a whole elects a lea
   assert.equal(net.leaders().length, 1);
 });
 
+test("R51: the grace ends early only when every voter asks for the same term", () => {
+  const votesAfter = (campaigns: boolean, terms: readonly number[]) => {
+    const node = restarted(electionTimeoutMs);
+    if (campaigns) node.campaign(0);
+    for (const [index, term] of terms.entries())
+      node.step({ ...logEnd, type: "PreVote", from: 2 + index, to: 1, term }, 1);
+    node.step({ ...base, ...logEnd, type: "RequestVote", term: 3, transfer: false }, 2);
+    return node.status().term === 3;
+  };
+  assert.equal(votesAfter(true, [3, 3]), true);
+  assert.deepEqual([votesAfter(true, [3]), votesAfter(true, [3, 2]), votesAfter(false, [3, 3])], [false, false, false]);
+});
+
 test("R51: honest nodes are never accused, however late and often messages come", () => {
   const net = new Network([1, 2, 3]);
   const kept: Message[] = [];

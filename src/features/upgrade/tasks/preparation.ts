@@ -24,6 +24,8 @@ const backupRolesSql = `
 SELECT DISTINCT rolname AS name FROM pg_proc, aclexplode(proacl) a JOIN pg_roles r ON r.oid = a.grantee
  WHERE proname = 'pg_start_backup' AND pronamespace = 'pg_catalog'::regnamespace AND rolreplication AND grantee <> proowner`;
 
+const originsFileSql = "SELECT pg_relation_filepath('pg_catalog.pg_replication_origin') AS path";
+
 /** @param differences null on a standby, which gets the list of indexes from the primary */
 export async function readBrief(
   node: LiveNode,
@@ -41,6 +43,7 @@ export async function readBrief(
     superuser,
     database: databaseOf(node.dsn),
     backupRoles: (await server.rows<{ name: string }>(null, backupRolesSql)).map(({ name }) => name),
+    originsFile: (await server.rows<{ path: string }>(null, originsFileSql))[0]?.path,
     slots: (await sortSlots(server, from)).carried,
     staleIndexes: differences
       ? await findStaleIndexes(server, node.pgdata, { ...differences, from, to: target.major })

@@ -2,6 +2,9 @@
  * Carries the progress of incoming replication where pg_upgrade does not: the tables and positions of subscriptions before
  * PostgreSQL 17, and in every version the replication origins that other programs have created.
  */
+
+import { statSync } from "node:fs";
+import { join } from "node:path";
 import { UpgradeError } from "./errors.js";
 import { isolatedSettings } from "./pg-upgrade.js";
 import { fromHex, inHex, queryStopped } from "./single-user.js";
@@ -36,6 +39,8 @@ type SubscriptionRow = Omit<OriginRow, "database"> & {
 
 /** Reads the stopped old cluster, where nothing can advance any more. @returns what to run in the new one */
 export async function readProgress(site: Worksite, pgdata: string, brief: Brief): Promise<Statement[]> {
+  // Most clusters have never had an origin, which saves a start of the server. A rewrite since `prepare` has removed the file.
+  if (brief.originsFile && statSync(join(pgdata, brief.originsFile), { throwIfNoEntry: false })?.size === 0) return [];
   const old = { ...brief.old, pgdata };
   const query = <T>(database: string, sql: string) => queryStopped<T>(site, old, database, sql, isolatedSettings(old));
   const origins = await query<OriginRow>(brief.database, originsSql);

@@ -57,6 +57,8 @@ const briefSchema = v.object({
   database: v.string(),
   /** The replication roles that may call pg_start_backup in that database. */
   backupRoles: v.array(v.string()),
+  /** The file of pg_replication_origin. */
+  originsFile: v.optional(v.string()),
   /** The logical slots that the new version is to have. */
   slots: v.array(
     v.object({
