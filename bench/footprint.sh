@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures the CPU time and memory of the agent, its server-side work and supervise, with TLS: idle, polled and loaded.
 # The packaged runtime, and Patroni with etcd, are measured in the same run if they are on this machine.
-#   bench/footprint.sh [--json] [--nodes N] [--seconds N] [--runtime DIR] [--alone]
+#   bench/footprint.sh [--json] [--nodes N] [--seconds N] [--runtime DIR] [--alone] [--beside COMMIT]
 # Exit code 0: the agent and supervise stay within their limits; 1: they do not; 2: they could not be measured.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"

@@ -8,6 +8,10 @@ export interface FailoverOptions extends Conditions, Programs {
   readonly json: boolean;
   /** Alternate between several cluster sizes, giving each server the same CPU share. */
   readonly sizes: boolean;
+  /** With `sizes`: another commit to measure in the same run. */
+  readonly beside?: string;
+  /** With `sizes`: only the smallest and the largest. */
+  readonly ends?: true;
 }
 
 const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|all] [--nodes N] [--failover-timeout-ms N]
@@ -19,6 +23,8 @@ const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|al
   --bundle   measure this pg_replica.mjs instead of the installed one
   --quorum   with pg_replica.synchronous = quorum
   --sizes    3, 5, 7 and 9 nodes as on hosts of their own, each with the same share of a processor (root); cause: postmaster
+  --ends     with --sizes, only 3 and 9 nodes
+  --beside   with --sizes, also measure this commit of pg_replica
   --busy     under load, beside bare PostgreSQL and Patroni; see --busy --help
   --keep     leave the servers' folder (with their logs) where it is`;
 
@@ -33,6 +39,8 @@ export function readOptions(args: readonly string[]): FailoverOptions {
       nodes: { type: "string" },
       "failover-timeout-ms": { type: "string" },
       sizes: { type: "boolean", default: false },
+      ends: { type: "boolean", default: false },
+      beside: { type: "string" },
       bindir: { type: "string" },
       bundle: { type: "string" },
       keep: { type: "boolean", default: false },
@@ -46,10 +54,13 @@ export function readOptions(args: readonly string[]): FailoverOptions {
   }
   const { json, keep, quorum, sizes, nodes, "failover-timeout-ms": timeout } = values;
   if (sizes && (nodes ?? timeout) !== undefined) throw new Error("--sizes has its own sizes and timeouts");
+  if (!sizes && (values.ends || values.beside !== undefined)) throw new Error("--ends and --beside need --sizes");
   if (sizes && values.cause?.split(",").includes("disk"))
     throw new Error("--cause disk cannot be combined with --sizes");
   return {
     ...{ json, keep, quorum, sizes },
+    ...(values.ends && { ends: true }),
+    ...(values.beside !== undefined && { beside: values.beside }),
     rounds: numberIn("--rounds", values.rounds, 1, 1000),
     causes: readCauses(values.cause ?? (sizes ? "postmaster" : "all")),
     nodes: numberIn("--nodes", nodes ?? "3", 3, 9),

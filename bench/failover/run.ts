@@ -30,6 +30,8 @@ export interface Programs {
   readonly bindir: string;
   /** A build of pg_replica to use instead of the installed one. */
   readonly bundle: string | null;
+  /** The command that belongs to `bindir`, if that has another commit installed. */
+  readonly program?: readonly [string, string];
   /** Keep the servers' directory afterwards. */
   readonly keep: boolean;
 }
@@ -182,7 +184,7 @@ export class Rounds {
 
 export async function makeCluster(
   { nodes, failoverTimeoutMs, quorum }: Conditions,
-  { bindir, bundle }: Programs,
+  { bindir, bundle, program }: Programs,
   directory: string,
   more: Pick<DemoOptions, "host" | "settings"> = {},
 ): Promise<DemoCluster> {
@@ -195,7 +197,7 @@ export async function makeCluster(
     "pg_replica.unresponsive_timeout": String(failoverTimeoutMs),
     ...more.settings,
   };
-  if (bundle === null) return createCluster({ ...common, settings });
+  if (bundle === null) return createCluster({ ...common, settings, ...(program && { program }) });
   const copy = `${directory}.mjs`;
   await copyFile(bundle, copy);
   await chmod(copy, 0o644);

@@ -20,11 +20,12 @@ export function show(result: FailoverResult): void {
 export function showSizes(points: readonly FailoverResult[], share: number): void {
   console.log(`median ms, each server with ${share} of a processor`);
   const lines = new Table({
-    head: ["", ...points.map(({ nodes }) => `${nodes} nodes`)],
+    head: ["", ...points.map(({ nodes }) => `${nodes} nodes`), "last / first"],
     style: { head: [], border: [] },
   });
   for (const kind of Object.keys(points[0]?.values ?? {}) as Kind[]) {
-    lines.push([kindNames[kind], ...points.map(({ values }) => summarize(values[kind] ?? []).median.toFixed(0))]);
+    const medians = points.map(({ values }) => summarize(values[kind] ?? []).median);
+    lines.push([kindNames[kind], ...medians.map((ms) => ms.toFixed(0)), (medians.at(-1)! / medians[0]!).toFixed(2)]);
   }
   console.log(lines.toString());
 }

@@ -26,6 +26,8 @@ export interface Flatness {
 /** The budgets in `points` assume whole CPUs and do not apply here. */
 export interface MeasuredSizes {
   readonly points: readonly FailoverResult[];
+  /** Another commit of pg_replica. */
+  readonly baseline?: { readonly commit: string; readonly points: readonly FailoverResult[] } | undefined;
   /** Null when no postmaster was killed. */
   readonly flat: Flatness | null;
   /** The fraction of a CPU that each node had. */

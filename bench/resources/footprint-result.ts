@@ -78,6 +78,8 @@ export interface FootprintResult extends Costs {
   readonly held: boolean;
   readonly packaged?: PackagedCosts | undefined;
   readonly patroni?: PatroniCosts | undefined;
+  /** Another commit of pg_replica. */
+  readonly baseline?: (Pick<Required<Costs>, "idle" | "polled"> & { readonly commit: string }) | undefined;
   readonly machine: Machine;
   readonly loadBefore: readonly number[];
 }
@@ -106,5 +108,25 @@ export function comparison(result: FootprintResult): string[][] {
           ...roles.map((role) => row(`${patroni.version}, ${role}`, [patroni.idle[role], patroni.polled[role]])),
           row("etcd, one member", [patroni.idle.etcd, patroni.polled.etcd]),
         ]),
+  ];
+}
+
+/** The rows of the table that compares the agent with that of another commit. */
+export function baselineComparison({ idle, polled = idle, baseline }: FootprintResult): string[][] {
+  if (baseline === undefined) return [];
+  const row = (name: string, of: (costs: Pick<Required<Costs>, "idle" | "polled">) => number) => {
+    const [before, now] = [of(baseline), of({ idle, polled })];
+    return [name, ...[before, now, now / before].map((value) => value.toFixed(2))];
+  };
+  return [
+    ["agent", baseline.commit, "this build", "ratio"],
+    ...roles.flatMap((role) => [
+      row(
+        `${role}: private MB, polled`,
+        (costs) => (costs.polled[role].parts.agent.memory?.privateDirtyBytes ?? Number.NaN) / megabyte,
+      ),
+      row(`${role}: wake-ups per second, idle`, (costs) => costs.idle[role].wakeupsPerSecond),
+      row(`${role}: % of a core, idle`, (costs) => costs.idle[role].parts.agent.cpuPercent),
+    ]),
   ];
 }

@@ -18,19 +18,30 @@ import { describeError } from "../../src/control/errors.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import { SecureFiles } from "../../test/integration/security/tls-files.js";
 import { defaultTimes, PatroniCluster, patroniProblem, patroniVersion } from "../failover/patroni-cluster.js";
+import { installCommit } from "../lib/baseline.js";
 import { machine } from "../lib/machine.js";
 import { round } from "../lib/statistics.js";
 import { runTool } from "../throughput/pgbench.js";
-import { comparison, type FootprintResult, isHeld, limits, partNames, parts, roles } from "./footprint-result.js";
+import {
+  baselineComparison,
+  comparison,
+  type FootprintResult,
+  isHeld,
+  limits,
+  partNames,
+  parts,
+  roles,
+} from "./footprint-result.js";
 import { watchCluster, watchPatroni } from "./footprint-watch.js";
 import { poll } from "./polling.js";
 
-const usage = `footprint.sh [--json] [--nodes N] [--seconds N] [--runtime DIR] [--alone]
+const usage = `footprint.sh [--json] [--nodes N] [--seconds N] [--runtime DIR] [--alone] [--beside COMMIT]
   --json     one JSON object as the last line
   --nodes    members of the cluster (default 3)
   --seconds  for which each state is watched (default 60)
   --runtime  the Node.js installation that the packages include (default: that of scripts/fetch-node.sh, if downloaded)
-  --alone    without the packaged runtime and Patroni`;
+  --alone    without the packaged runtime and Patroni
+  --beside   also measure this commit of pg_replica`;
 
 /** How long to wait after a start, until the cluster is idle and the agents have collected their startup garbage. */
 const settleMs = 35_000;
@@ -39,30 +50,34 @@ interface Subjects {
   readonly own: DemoCluster;
   readonly packaged: { readonly cluster: DemoCluster; readonly node: string } | undefined;
   readonly patroni: PatroniCluster | undefined;
+  readonly baseline: { readonly cluster: DemoCluster; readonly commit: string } | undefined;
   readonly files: SecureFiles;
 }
 
-async function measure({ own, packaged, patroni, files }: Subjects, seconds: number) {
-  for (const cluster of [patroni, own, packaged?.cluster]) await cluster?.start();
+async function measure({ own, packaged, patroni, baseline, files }: Subjects, seconds: number) {
+  for (const cluster of [patroni, baseline?.cluster, own, packaged?.cluster]) await cluster?.start();
   await delay(settleMs);
   const watchAll = () =>
     Promise.all([
       watchCluster(own, seconds),
       packaged && watchCluster(packaged.cluster, seconds),
       patroni && watchPatroni(patroni, seconds),
+      baseline && watchCluster(baseline.cluster, seconds),
     ]);
-  const [idle, packagedIdle, patroniIdle] = await watchAll();
+  const [idle, packagedIdle, patroniIdle, baselineIdle] = await watchAll();
 
   const secure = { ca: files.nodes.ca, headers: { authorization: `Bearer ${files.token}` } };
   const stopPolling = poll([
-    ...[...own.nodes, ...(packaged?.cluster.nodes ?? [])].map(({ httpPort }) => ({ port: httpPort, ...secure })),
+    ...[own, packaged?.cluster, baseline?.cluster]
+      .flatMap((cluster) => cluster?.nodes ?? [])
+      .map(({ httpPort }) => ({ port: httpPort, ...secure })),
     ...(patroni?.apiPorts ?? []).map((port) => ({ port })),
   ]);
   // The first requests load code and grow the heaps.
-  const [polled, packagedPolled, patroniPolled] = await delay(seconds * 500)
+  const [polled, packagedPolled, patroniPolled, baselinePolled] = await delay(seconds * 500)
     .then(watchAll)
     .finally(stopPolling);
-  await Promise.all([packaged?.cluster.stop(), patroni?.stop()]);
+  await Promise.all([packaged?.cluster.stop(), baseline?.cluster.stop(), patroni?.stop()]);
 
   const pgbench = (...args: string[]) => runTool(own, "pgbench", [...args, own.connectionString()]);
   await pgbench("-i", "-q", "-s", "5");
@@ -74,6 +89,9 @@ async function measure({ own, packaged, patroni, files }: Subjects, seconds: num
     idle,
     polled,
     loaded,
+    baseline: baselineIdle &&
+      baselinePolled &&
+      baseline && { commit: baseline.commit, idle: baselineIdle, polled: baselinePolled },
     packaged: packagedIdle &&
       packagedPolled &&
       packaged && { node: packaged.node, idle: packagedIdle, polled: packagedPolled },
@@ -97,10 +115,12 @@ function show(result: FootprintResult): void {
     }
     console.log(lines.toString());
   }
-  const [head = [], ...rows] = comparison(result);
-  const lines = new Table({ head, style });
-  lines.push(...rows);
-  console.log(lines.toString());
+  for (const [head, ...rows] of [comparison(result), baselineComparison(result)]) {
+    if (head === undefined) continue;
+    const lines = new Table({ head, style });
+    lines.push(...rows);
+    console.log(lines.toString());
+  }
 }
 
 function megabytes(bytes: number): string {
@@ -115,6 +135,7 @@ function readOptions() {
       seconds: { type: "string", default: "60" },
       runtime: { type: "string" },
       alone: { type: "boolean", default: false },
+      beside: { type: "string" },
       bindir: { type: "string" },
       help: { type: "boolean", default: false },
     },
@@ -128,7 +149,7 @@ function readOptions() {
 }
 
 async function main(): Promise<number> {
-  const { help, json, nodes, seconds, runtime, alone, ...given } = readOptions();
+  const { help, json, nodes, seconds, runtime, alone, beside, ...given } = readOptions();
   if (help) {
     console.log(usage);
     return 0;
@@ -144,18 +165,22 @@ async function main(): Promise<number> {
   await chmod(directory, 0o711);
   const names = Array.from({ length: nodes }, (_, index) => String.fromCharCode(97 + index));
   const files = new SecureFiles(names);
-  const clusterOn = (node: string, name: string) =>
+  const clusterOn = (node: string, name: string, build = { bindir, bundle }) =>
     createCluster({
       ...files.options(),
       directory: join(directory, name),
-      bindir,
+      bindir: build.bindir,
       names,
-      program: [node, bundle],
+      program: [node, build.bundle],
       settings: { ...files.options().settings, "pg_replica.node_path": node },
     });
   const subjects: Subjects = {
     files,
     own: await clusterOn(process.execPath, "c"),
+    baseline:
+      beside === undefined
+        ? undefined
+        : { commit: beside, cluster: await clusterOn(process.execPath, "b", await installCommit(beside, directory)) },
     packaged:
       alone || runtime === undefined
         ? undefined
@@ -172,7 +197,12 @@ async function main(): Promise<number> {
     if (json) console.log(JSON.stringify(result));
     return held ? 0 : 1;
   } finally {
-    await Promise.all([subjects.own.destroy(), subjects.packaged?.cluster.destroy(), subjects.patroni?.stop()]);
+    await Promise.all([
+      subjects.own.destroy(),
+      subjects.baseline?.cluster.destroy(),
+      subjects.packaged?.cluster.destroy(),
+      subjects.patroni?.stop(),
+    ]);
     files.close();
     await rm(directory, { recursive: true, force: true });
   }
