@@ -56,6 +56,7 @@ const apps: readonly AppMessage[] = [
 export const memberFrames: readonly object[] = [
   ...messages.map(raftFrame),
   ...apps.map((message) => ({ t: "app", message })),
+  { t: "changes", changes: { set: { atMs: 5, replayLsn: "0/300", token }, unset: ["task"] } },
   { t: "ping" },
   { t: "pong" },
   { t: "reconnect" },

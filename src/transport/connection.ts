@@ -3,7 +3,9 @@
 import type { Socket } from "node:net";
 import { getSystemErrorMap } from "node:util";
 import { describeError } from "../control/errors.js";
+import type { Gossip } from "../control/peers/gossip.js";
 import { encodeFrame, FrameError, FrameReader } from "./frames.js";
+import { GossipStream } from "./gossip-stream.js";
 import { HandshakeError } from "./handshake.js";
 
 /** Why a connection ended. "problem": the peer broke the rules; "lost": the network or the peer ended it. */
@@ -26,6 +28,7 @@ interface Waiting {
    * priority.
    */
   readonly droppable: boolean;
+  readonly isGossip?: true;
 }
 
 const keepAliveMs = 5000;
@@ -36,6 +39,7 @@ const smallBytes = 16 * 1024;
 const lingerMs = (bytes: number) => Math.min(1000 + Math.floor(bytes / 32), 30_000);
 
 export class Connection {
+  readonly gossip = new GossipStream();
   readonly #socket: Socket;
   readonly #handlers: ConnectionHandlers;
   readonly #reader = new FrameReader();
@@ -75,9 +79,18 @@ export class Connection {
   }
 
   sendBytes(bytes: Buffer, droppable: boolean): void {
+    this.#enqueue({ bytes, droppable });
+  }
+
+  /** @param protocol the peer's newest version */
+  sendGossip(gossip: Gossip, protocol: number): void {
+    this.#enqueue({ bytes: encodeFrame(this.gossip.encode(gossip, protocol)), droppable: true, isGossip: true });
+  }
+
+  #enqueue(frame: Waiting): void {
     if (this.#ended) return;
-    this.#waiting.push({ bytes, droppable });
-    this.#waitingBytes += bytes.length;
+    this.#waiting.push(frame);
+    this.#waitingBytes += frame.bytes.length;
     while (this.#waitingBytes > this.#outboxBytes && this.#waiting.length > 1) this.#dropOldest();
     this.#flushSoon();
   }
@@ -118,6 +131,11 @@ export class Connection {
     );
     const [dropped] = this.#waiting.splice(at, 1);
     this.#waitingBytes -= dropped?.bytes.length ?? 0;
+    if (!dropped?.isGossip) return;
+    // Later gossip builds on the dropped message.
+    this.gossip.restart();
+    this.#waiting = this.#waiting.filter(({ isGossip }) => !isGossip);
+    this.#waitingBytes = this.#waiting.reduce((sum, { bytes }) => sum + bytes.length, 0);
   }
 
   #flush(): void {

@@ -120,7 +120,8 @@ export class IncomingLink {
   }
 
   sendApp(message: AppMessage): void {
-    this.#connection.send({ t: "app", message }, message.kind === "gossip");
+    if (message.kind === "gossip") this.#connection.sendGossip(message.gossip, this.#acceptor.peerVersion);
+    else this.#connection.send({ t: "app", message });
   }
 
   #check(peer: PeerIdentity, to: number): void {
@@ -216,7 +217,8 @@ export class IncomingLink {
         this.#replace(null);
         return;
       case "app":
-        events.onApp(peer.id, parsed.message);
+      case "changes":
+        events.onApp(peer.id, this.#connection.gossip.decode(parsed));
         return;
       case "raft": {
         const { from, to } = parsed.message;

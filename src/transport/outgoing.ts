@@ -159,7 +159,8 @@ export class OutgoingLink {
 
   sendApp(message: AppMessage): void {
     if (!this.#established) return;
-    this.#send({ t: "app", message }, message.kind === "gossip", message.kind);
+    if (message.kind === "gossip") this.#connection?.sendGossip(message.gossip, this.#peerVersion);
+    else this.#send({ t: "app", message }, false, message.kind);
   }
 
   #send(frame: object, droppable: boolean, what: string): void {
@@ -206,9 +207,9 @@ export class OutgoingLink {
       this.#request(dialer.hello);
     };
     const socket: Socket = dial(host, port, tls, onOpen, this.#tuning.addressTimeoutMs);
-    const connection = new Connection(socket, this.#tuning.outboxBytes, {
+    const connection: Connection = new Connection(socket, this.#tuning.outboxBytes, {
       onFrame: (frame) => {
-        if (this.#established) this.#onAnswer(frame);
+        if (this.#established) this.#onAnswer(connection, frame);
         else this.#onHandshake(dialer, frame);
       },
       onEnd: (ending) => this.#onEnd(ending, opened),
@@ -296,14 +297,14 @@ export class OutgoingLink {
     this.#request({ t: "ping" });
   }
 
-  #onAnswer(frame: unknown): void {
+  #onAnswer(connection: Connection, frame: unknown): void {
     const answer = parseMemberFrame(frame);
     if (answer.t === "raft" && answer.message.from === this.#id && answer.message.to === this.#options.self.id) {
       this.#options.events.onRaft(answer.message);
       return;
     }
-    if (answer.t === "app") {
-      this.#events.onApp(answer.message);
+    if (answer.t === "app" || answer.t === "changes") {
+      this.#events.onApp(connection.gossip.decode(answer));
       return;
     }
     if (answer.t === "reconnect") {

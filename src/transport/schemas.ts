@@ -3,6 +3,7 @@
 import * as v from "valibot";
 import { checkCommand, checkNewMember } from "../control/consensus/codec.js";
 import { describeIssues } from "../control/errors.js";
+import type { GossipChanges } from "../control/peers/changes.js";
 import type { Gossip } from "../control/peers/gossip.js";
 import type { Outcome } from "../control/state/entries.js";
 import type { Member } from "../control/state/member.js";
@@ -113,6 +114,7 @@ const coreGossip = {
   upstreamLsn: v.exactOptional(lsn),
   upstreamLost: v.exactOptional(v.literal(true)),
   readsArchive: v.exactOptional(v.literal(true)),
+  diverged: v.exactOptional(v.literal(true)),
   pendingRestart: v.boolean(),
   pendingSettings: v.exactOptional(v.array(text)),
   mustRestart: v.exactOptional(v.boolean()),
@@ -154,9 +156,30 @@ const coreGossip = {
   youReached: v.exactOptional(v.object({ token, timeline: integer, lsn })),
 };
 
-const gossip: Schema<Gossip> = v.lazy(
-  gossipFields.derive(() => v.object({ ...coreGossip, ...gossipFields.merge<object>((fields) => fields) })),
+const allGossip = gossipFields.derive(() =>
+  v.object({ ...coreGossip, ...gossipFields.merge<object>((fields) => fields) }),
 );
+const gossip: Schema<Gossip> = v.lazy(allGossip);
+
+/** Checks only the fields that are named. Those of a newer release are ignored, as in whole gossip. */
+export function parseGossipChanges(value: unknown): GossipChanges {
+  const { set, unset } = (value ?? {}) as Record<string, unknown>;
+  if (typeof set !== "object" || set === null || !Array.isArray(unset))
+    throw new TypeError('expected "set" and "unset"');
+  const fields: v.ObjectEntries = allGossip().entries;
+  const known: Record<string, unknown> = {};
+  for (const name in set) {
+    if (!Object.hasOwn(fields, name)) continue;
+    const result = v.safeParse(fields[name]!, (set as typeof known)[name]);
+    if (!result.success) throw new TypeError(`${name}: ${describeIssues(result.issues)}`);
+    known[name] = result.output;
+  }
+  for (const name of unset) {
+    if (typeof name !== "string" || (Object.hasOwn(fields, name) && !fields[name]!.type.endsWith("optional")))
+      throw new TypeError("only optional fields can be unset");
+  }
+  return { set: known, unset };
+}
 
 const guestRequest: Schema<GuestRequest> = v.variant("kind", [
   v.object({ kind: v.literal("clusterInfo") }),

@@ -1,12 +1,14 @@
 /** Encodes and decodes messages after the handshake. Binary data is base64, and all input is validated. */
+import type { GossipChanges } from "../control/peers/changes.js";
 import { type Message, validateMessage } from "../raft/index.js";
 import { FrameError, wellFormed } from "./frames.js";
-import { parseAppMessage } from "./schemas.js";
+import { parseAppMessage, parseGossipChanges } from "./schemas.js";
 import type { AppMessage } from "./types.js";
 
 export type MemberFrame =
   | { readonly t: "raft"; readonly message: Message }
   | { readonly t: "app"; readonly message: AppMessage }
+  | { readonly t: "changes"; readonly changes: GossipChanges }
   | { readonly t: "ping" }
   | { readonly t: "pong" }
   | { readonly t: "reconnect" };
@@ -43,6 +45,8 @@ export function parseMemberFrame(value: unknown): MemberFrame {
       return { t: value.t };
     case "app":
       return { t: "app", message: wellFormed("message", () => parseAppMessage(value.message)) };
+    case "changes":
+      return { t: "changes", changes: wellFormed("gossip message", () => parseGossipChanges(value.changes)) };
     case "raft":
       return { t: "raft", message: wellFormed("Raft message", () => validateMessage(withBytes(value.message))) };
     default:
