@@ -155,7 +155,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     chooseTimeline: (timeline) => chooseTimeline(pgdata, timeline),
     divergedWal: {
       keep: (divergence) => divergedWal.keep(join(pgdata, "pg_wal"), divergence),
-      prune: () => divergedWal.prune(),
+      prune: async () => (divergedWal.mayHaveCopies ? divergedWal.prune() : []),
     },
     inspect: async <T>(text: string, values: readonly unknown[] = []) =>
       (await access.sql.query<{ row: T }>(`SELECT to_json(q) AS row FROM (${text}) q`, values)).map(({ row }) => row),

@@ -82,5 +82,7 @@ function* fill(path: string, size: number, limit: number): Generator<Buffer, Buf
     if (count === 0) return buffer.subarray(0, length);
     length += count;
     if (length > limit) throw new FileTooLargeError(path, limit);
+    // There was room for one more byte, so this is the end.
+    if (length === size) return buffer.subarray(0, length);
   }
 }

@@ -136,7 +136,7 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     },
     reload: () => postmaster.reloadServer(pgdata, postmasterPid),
     runId: () => postmaster.serverRunOf(pgdata),
-    isStopping: () => postmaster.pollStopping(pgdata),
+    isStopping: postmaster.stoppingPoll(pgdata),
     isStoppingOrGone() {
       try {
         return !existsSync(join(pgdata, "postmaster.pid")) || postmaster.isStopping(pgdata);

@@ -90,10 +90,10 @@ export class ServerStallProbes implements StallProbes {
   async archiver(inRecovery: boolean): Promise<ArchiverSample | null> {
     if (this.#archiveMode === "off" || (this.#archiveMode === "on" && inRecovery)) return null;
     const next = await nextToArchive(this.#pgdata);
-    if (next === null) return null;
+    if (next === null && this.#archiveMode !== null) return null;
     const [row] = await this.#access.sql.query<ArchiverRow>(archiverSql);
     if (row === undefined) return null;
     this.#archiveMode = row.mode;
-    return { ...row, isHeld: timelineOf(next) > chosenTimeline(this.#pgdata) };
+    return next === null ? null : { ...row, isHeld: timelineOf(next) > chosenTimeline(this.#pgdata) };
   }
 }

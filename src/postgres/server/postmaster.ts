@@ -10,6 +10,7 @@ import {
   statSync,
   writeFileSync,
 } from "node:fs";
+import { stat as statFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
@@ -98,9 +99,19 @@ export function isStopping(pgdata: string): boolean {
   return showsStopping(readPidFile(pgdata));
 }
 
-/** Like `isStopping`, without blocking the event loop. Rejects if postmaster.pid cannot be read. */
-export async function pollStopping(pgdata: string): Promise<boolean> {
-  return showsStopping(await readText(join(pgdata, "postmaster.pid")));
+/**
+ * Returns a periodic `isStopping` that does not block the event loop, and rejects if postmaster.pid cannot be read. It reads
+ * each version of the file only twice: the second reading catches a write that a coarse timestamp does not show.
+ */
+export function stoppingPoll(pgdata: string): () => Promise<boolean> {
+  const path = join(pgdata, "postmaster.pid");
+  let last = { ctimeMs: Number.NaN, isFinal: false, isStopping: false };
+  return async () => {
+    const { ctimeMs } = await statFile(path);
+    const isSame = ctimeMs === last.ctimeMs;
+    if (!isSame || !last.isFinal) last = { ctimeMs, isFinal: isSame, isStopping: showsStopping(await readText(path)) };
+    return last.isStopping;
+  };
 }
 
 function showsStopping(pidFile: string | null): boolean {

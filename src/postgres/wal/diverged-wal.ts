@@ -51,6 +51,8 @@ export class DivergedWal {
   readonly #root: string;
   readonly #limits: DivergedWalLimits;
   #shortSinceMs: number | null = null;
+  #wasEmpty = false;
+  #hasKept = false;
 
   constructor(stateDir: string, limits: Partial<DivergedWalLimits> = {}) {
     this.#root = join(stateDir, divergedWalDirectory);
@@ -68,6 +70,7 @@ export class DivergedWal {
     );
     const [first] = segments;
     if (first === undefined) return null;
+    this.#hasKept = true;
     const path = join(this.#root, `${token}-${timelineName(timeline)}-${fromLsn.replace("/", "_")}`);
     if (!(await this.#copies()).some((copy) => copy.path === path)) await this.#copy(walDirectory, segments, path);
     const kept = await readdir(path);
@@ -111,11 +114,17 @@ export class DivergedWal {
     }
   }
 
+  /** False if there is nothing to prune. No other process adds a copy while the server runs. */
+  get mayHaveCopies(): boolean {
+    return this.#hasKept || !this.#wasEmpty;
+  }
+
   /** Removes the oldest copies until the rest, and `extraBytes` more, are within the limits. Returns their paths. */
   async prune(extraBytes = 0): Promise<string[]> {
     const { maxBytes, maxAgeMs } = this.#limits;
     const copies = await this.#copies();
-    if (copies.length === 0) this.#shortSinceMs = null;
+    this.#wasEmpty = copies.length === 0;
+    if (this.#wasEmpty) this.#shortSinceMs = null;
     let totalBytes = copies.reduce((sum, { bytes }) => sum + bytes, extraBytes);
     const removed: string[] = [];
     for (const { path, bytes, atMs } of copies) {
