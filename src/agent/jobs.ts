@@ -82,6 +82,7 @@ export class Jobs implements Drive {
     // The first message of a failover ends an idle period, and would find most jobs due.
     this.#node.periodic.setUrgent(isChangingPrimary(this.#node.state(), this.#node.gossip));
     this.#node.periodic.tick(sinceMs);
+    this.#node.slots.resume();
     this.#node.lease.renewIfLow();
   }
 
@@ -136,7 +137,9 @@ export class Jobs implements Drive {
         // Waiting for a stalled server is no reason to fail the liveness check.
         if (this.#node.health.unresponsive() !== null) this.stalledAtMs = this.#node.clock.now();
         this.#node.reconciler.regularKick();
-        this.sendGossip();
+        // Leaves in one write with the renewal's heartbeats, so that each peer wakes once.
+        if (this.#renewalBegun) this.#node.lease.afterStamp(() => this.sendGossip());
+        else this.sendGossip();
         if (this.#node.state().phase.kind === "recruit") this.#node.reconciler.pledger.repeatReport();
       }),
       this.#node.periodic.every(timings.renewEveryMs, probe),

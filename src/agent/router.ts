@@ -1,6 +1,8 @@
 /** Routes non-Raft peer messages: gossip, lease renewals, position reports, and forwarded proposals and commands. */
 
 import { describeError } from "../control/errors.js";
+import { leaseTimings } from "../control/failover/lease.js";
+import { isRepetition } from "../control/peers/changes.js";
 import type { Gossip } from "../control/peers/gossip.js";
 import { isFormerMember } from "../control/state/queries.js";
 import type { NodeId } from "../raft/types.js";
@@ -35,6 +37,7 @@ export class Router {
   readonly #options: RouterOptions;
   /** Members that have received gossip on their current connection. */
   readonly #greeted = new Set<NodeId>();
+  #sentToAll: { readonly gossip: Gossip; readonly atMs: number } | null = null;
 
   constructor(options: RouterOptions) {
     this.#options = options;
@@ -108,11 +111,28 @@ export class Router {
   sendGossip(gossip: Gossip): void {
     const { peerStatus, selfId, transport } = this.#options;
     peerStatus.note(selfId, gossip);
+    const only = this.#onlyListener(gossip);
+    if (only === 0) this.#sentToAll = { gossip, atMs: this.#options.clock.now() };
     for (const id of transport.connected()) {
+      if (only !== 0 && id !== only && this.#greeted.has(id)) continue;
       const youReached = this.#greeted.has(id) ? undefined : peerStatus.gossip.get(id)?.reached;
       this.#greeted.add(id);
       transport.sendApp(id, { kind: "gossip", gossip: youReached === undefined ? gossip : { ...gossip, youReached } });
     }
+  }
+
+  /**
+   * The Raft leader if no other member needs this round, or 0. A standby without news tells the others about once per renewal,
+   * as when it is idle. Otherwise every standby would take CPU time from the node that is being promoted.
+   */
+  #onlyListener(gossip: Gossip): NodeId {
+    const { clock, leaseMs, driver, selfId } = this.#options;
+    const last = this.#sentToAll;
+    if (last === null || gossip.role !== "standby") return 0;
+    const { renewEveryMs, gossipEveryMs } = leaseTimings(leaseMs());
+    if (clock.now() - last.atMs >= renewEveryMs - gossipEveryMs || !isRepetition(last.gossip, gossip)) return 0;
+    const { leader } = driver.status();
+    return leader === selfId ? 0 : leader;
   }
 
   #heardEnd(from: NodeId, gossip: Gossip): void {

@@ -180,8 +180,9 @@ export function modelServer(
         "flushed",
         connected(() => (confirmedBy(host, list) ?? -1) >= fromLsn(lsn)),
       ),
-    maintainSlots: ({ token, members, isChosen }) =>
+    maintainSlots: ({ token, members, isChosen, predecessor = 0, renamesOnlyPredecessor }) =>
       query("slots", () => {
+        if (renamesOnlyPredecessor) return void host.slots.add(memberSlotName(predecessor, token));
         host.slots = new Set(members.map(({ id }) => memberSlotName(id, token)));
         for (const session of host.downstreams.values()) {
           const name = session.standby.primarySlotName;

@@ -35,7 +35,7 @@ export class LeaseKeeper {
   #token: Token | null = null;
   /** Counts the calls of `forget`, each of which cancels a `hold` that is under way. */
   #forgotten = 0;
-  #renewing = false;
+  #renewing: Promise<void> | null = null;
   #sentAtMs = Number.NEGATIVE_INFINITY;
   #confirmedAtMs: number | null = null;
   /** When the lease may last have been extended, and by how much. Null once the server's exit has ended it. */
@@ -148,21 +148,25 @@ export class LeaseKeeper {
   /** Call every `renewEveryMs`. Returns true if it started a renewal by requesting a timestamp. */
   renew(): boolean {
     const token = this.#token;
-    if (token === null || this.#renewing) return false;
+    if (token === null || this.#renewing !== null) return false;
     const unfit = this.#options.reconciler.unfit();
     if (unfit !== null) {
       this.#problems.tell(`not renewing the lease: ${unfit}`);
       return false;
     }
-    this.#renewing = true;
-    this.#options.link
+    this.#renewing = this.#options.link
       .stamp()
       .then((stampNs) => this.#send(token, stampNs))
       .catch((error: unknown) => this.#problems.tell(`could not renew the lease: ${describeError(error)}`))
       .finally(() => {
-        this.#renewing = false;
+        this.#renewing = null;
       });
     return true;
+  }
+
+  /** Calls `run` in the turn in which the renewal that `renew` has just started is sent or fails. */
+  afterStamp(run: () => void): void {
+    void this.#renewing?.then(run);
   }
 
   /**

@@ -1,8 +1,9 @@
 /** Maintains a slot for every other data node, so that this server retains the WAL that they need. */
 
+import { hasSet } from "../../control/durability/rules.js";
 import { describeError } from "../../control/errors.js";
 import { mustLetGo } from "../../control/retention/wal-space.js";
-import { currentHolder, memberById } from "../../control/state/queries.js";
+import { currentHolder, memberById, promotionOf } from "../../control/state/queries.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { newerToken, tokensEqual } from "../../control/values/token.js";
@@ -48,6 +49,8 @@ export class SlotKeeper {
   /** True if the last round began in a healthy cluster and succeeded. */
   #wasSettled = false;
   #roundsLeftOut = 0;
+  /** Set while most slots wait for this node to open: the time at which they are renamed regardless. */
+  #postponedUntilMs: Millis | null = null;
 
   constructor(options: SlotKeeperOptions) {
     this.#options = options;
@@ -66,6 +69,7 @@ export class SlotKeeper {
 
   /** Call this every few seconds. */
   regularRound(): void {
+    if (this.#options.clock.now() < (this.#postponedUntilMs ?? Number.NEGATIVE_INFINITY)) return;
     if (this.#wasSettled && this.#isSettled() && ++this.#roundsLeftOut < settledRoundEvery) return;
     this.#roundsLeftOut = 0;
     this.#noteOldestWal();
@@ -116,15 +120,46 @@ export class SlotKeeper {
   /** Runs a round at once if the slot names have changed, because standbys cannot stream without their slots. */
   maintainIfPromoted(): void {
     const token = this.#token();
-    if (token !== null && !tokensEqual(token, this.#lastToken)) void this.maintain();
+    if (token !== null && !tokensEqual(token, this.#lastToken)) void this.maintain(this.#mayOpenFirst(token));
+  }
+
+  /** Call on every tick. Renames the slots that have waited for the opening. */
+  resume(): void {
+    if (this.#postponedUntilMs === null) return;
+    const { state, clock } = this.#options;
+    const { kind } = state().phase;
+    if ((kind !== "promoted" && kind !== "granted") || clock.now() >= this.#postponedUntilMs) void this.maintain();
+  }
+
+  /**
+   * Each slot costs several flushes, and the marker would wait for all of them. They can follow the opening if that needs no
+   * standby, no member can have been pointed at their old names, and a standby that arrives early is kept waiting.
+   */
+  #mayOpenFirst(token: Token): boolean {
+    const { state, config, reconciler } = this.#options;
+    const { durability, members } = state();
+    const seen = reconciler.observation;
+    if (!this.#isChosen(token) || this.#predecessor(token) === undefined || hasSet(durability)) return false;
+    if (!tokensEqual(seen?.markerToken ?? null, this.#lastToken) || seen?.standbys.length !== 0) return false;
+    return members.every(({ tags }) => tags.replicatefrom === undefined) && Boolean(config().connectionWaitMs);
+  }
+
+  /** `MemberSlots.predecessor`. */
+  #predecessor(token: Token): NodeId | undefined {
+    const state = this.#options.state();
+    const promotion = promotionOf(state, token);
+    if (promotion?.holder !== this.#options.selfId || state.standby !== undefined) return undefined;
+    const holder = promotionOf(state, promotion.parent)?.holder;
+    return this.#others().find((id) => id === holder);
   }
 
   /** Never rejects. A failure is logged, and the next round tries again. */
-  async maintain(): Promise<void> {
+  async maintain(renamesOnlyPredecessor = false): Promise<void> {
     const { reconciler, state, server, gossip, peerStatus } = this.#options;
     const token = this.#token();
     if (!reconciler.observation?.reachable || reconciler.leaving || token === null) return;
     this.#lastToken = token;
+    this.#postponedUntilMs = renamesOnlyPredecessor ? this.#options.clock.now() + state().leaseMs : null;
     this.#wasSettled = false;
     const isSettled = this.#isSettled();
     const isStandby = reconciler.observation.inRecovery === true;
@@ -149,9 +184,16 @@ export class SlotKeeper {
       };
     });
     const removed = this.#removed();
+    const predecessor = this.#predecessor(token);
     await server
-      .maintainSlots({ token, members, isChosen: this.#isChosen(token), ...(removed.length > 0 && { removed }) })
-      .then(() => this.#keepLogical(token))
+      .maintainSlots({
+        token,
+        members,
+        isChosen: this.#isChosen(token),
+        ...(removed.length > 0 && { removed }),
+        ...(predecessor !== undefined && { predecessor, renamesOnlyPredecessor }),
+      })
+      .then(() => (renamesOnlyPredecessor ? undefined : this.#keepLogical(token)))
       .then(
         () => {
           this.#wasSettled = isSettled;

@@ -22,6 +22,13 @@ export interface MemberSlots {
   readonly token: Token;
   /** True if this standby is about to be promoted. Members that stream through older slots are disconnected. */
   readonly isChosen?: boolean;
+  /**
+   * The primary that this server replaces. Its slot is renamed first, while the restartpoint is still that of the old timeline.
+   * Those that are renamed after the promotion retain as much WAL.
+   */
+  readonly predecessor?: NodeId;
+  /** True to leave the other slots under their old names for now. */
+  readonly renamesOnlyPredecessor?: boolean;
   /** Former members, which are disconnected. One whose agent is down or cut off would otherwise keep streaming. */
   readonly removed?: readonly NodeId[];
   readonly members: ReadonlyArray<{
@@ -86,7 +93,7 @@ export async function maintainSlots(
   wish: MemberSlots,
   log: Log,
 ): Promise<boolean> {
-  const { token, members, isChosen, removed = [] } = wish;
+  const { token, members, isChosen, predecessor, removed = [] } = wish;
   return sql.run(async (statements) => {
     const keeper = new Keeper(statements, askWorker, log);
     let present = await keeper.present();
@@ -110,12 +117,15 @@ export async function maintainSlots(
         log("warning", `recreating replication slot "${slot.slot_name}" because it ${why}`);
     }
     let full: unknown = null;
-    for (const { id } of members) {
+    const first = members.filter(({ id }) => id === predecessor);
+    const rest = wish.renamesOnlyPredecessor ? [] : members.filter(({ id }) => id !== predecessor);
+    const floor = predecessor === undefined ? "" : memberSlotName(predecessor, token);
+    for (const { id } of [...first, ...rest]) {
       const name = memberSlotName(id, token);
       const own = present.filter(isOf(id));
       const older = own.filter((slot) => slot.slot_name !== name);
       try {
-        if (older.length === own.length) await keeper.make(name, older.find((slot) => !slot.useless) ?? null);
+        if (older.length === own.length) await keeper.make(name, older.find((slot) => !slot.useless) ?? null, floor);
       } catch (error) {
         // The other slots must still advance, or they would fill the volume.
         if (!isFull(error)) throw error;
@@ -207,11 +217,14 @@ class Keeper {
     );
   }
 
-  async make(name: string, from: SlotRow | null): Promise<void> {
+  /** @param floor a slot to copy instead of `from` if it retains more */
+  async make(name: string, from: SlotRow | null, floor: string): Promise<void> {
     if (from !== null) {
       try {
         if (from.in_recovery && from.is_recent && (await this.#makeAtRestartpoint(name, from))) return;
-        await this.#statements.query("SELECT pg_copy_physical_replication_slot($1, $2)", [from.slot_name, name]);
+        const copy = `SELECT pg_copy_physical_replication_slot(coalesce((SELECT slot_name FROM pg_replication_slots
+          WHERE slot_name = $3::name AND NOT active AND wal_status <> 'lost' AND restart_lsn < $4::pg_lsn), $1::name), $2)`;
+        await this.#statements.query(copy, [from.slot_name, name, floor, from.restart_lsn]);
         return;
       } catch (error) {
         // If no slot is free, drop the old one first. Its WAL stays until the next checkpoint.

@@ -239,3 +239,29 @@ describe("a standby without an agent, whose upstream was rebuilt on another bran
     await waitFor("b to start streaming", () => b.log().slice(refusedUpTo).includes("started streaming WAL"));
   });
 });
+
+describe("slots that are renamed after a promotion", () => {
+  const cluster = new ServerGroup();
+  after(() => cluster.close());
+
+  it("retain the last checkpoint of the old timeline, which a rewind needs", async () => {
+    const primary = await cluster.primary();
+    const standby = await cluster.standby("standby", primary);
+    const local = standby.local();
+    await primary.query("CREATE TABLE t (i int)");
+    await caughtUp(primary, standby);
+    await local.maintainSlots(wish({ 1: "FFFF/0", 3: "FFFF/0" }));
+    const redoLsn = await standby.text("SELECT redo_lsn FROM pg_control_checkpoint()");
+    const retaining = `SELECT count(*) FROM pg_replication_slots WHERE restart_lsn <= '${redoLsn}'`;
+    assert.equal(await standby.text(retaining), "0");
+
+    const next = { ...wish({ 1: null, 3: null }, { term: 5, index: 1 }), predecessor: 3 };
+    await local.maintainSlots({ ...next, renamesOnlyPredecessor: true });
+    assert.deepEqual(await slotsOf(standby), [memberSlotName(1, token), memberSlotName(3, next.token)]);
+    await local.promote(60_000);
+    await standby.query("CHECKPOINT");
+    await local.maintainSlots(next);
+    assert.deepEqual(await slotsOf(standby), [memberSlotName(1, next.token), memberSlotName(3, next.token)]);
+    assert.equal(await standby.text(retaining), "2");
+  });
+});

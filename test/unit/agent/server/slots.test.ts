@@ -29,6 +29,7 @@ class Keeper {
   /** Who has not been heard of for a lease. */
   readonly gone = new Set([3]);
   leaving = false;
+  connectionWaitMs = 1000;
   isFull = false;
   /** The volume while it is not full; null if it has not been measured. */
   walSpace: WalSpace | null = null;
@@ -42,12 +43,13 @@ class Keeper {
   redoLsn: Lsn | null = null;
 
   constructor(cluster: Cluster, markerToken: Token | null, more: Partial<ServerObservation> = {}) {
-    this.seen = { reachable: true, inRecovery: true, markerToken, receiver: null, ...more };
+    this.seen = { reachable: true, inRecovery: true, markerToken, receiver: null, standbys: [], ...more };
     const self = this;
     this.keeper = new SlotKeeper({
       readBarrier: this.readBarrier,
       ...nodeContext,
       selfId: 2,
+      config: () => ({ connectionWaitMs: this.connectionWaitMs }) as ReturnType<typeof nodeContext.config>,
       postmaster: {
         oldestWalLsn: async () => null,
         redoLsn: () => this.redoLsn ?? assert.fail("pg_control is unreadable"),
@@ -128,6 +130,8 @@ test("a slot advances only to a position that its member reports in the same his
     {
       token: second,
       isChosen: false,
+      predecessor: 1,
+      renamesOnlyPredecessor: false,
       members: [
         { id: 1, confirmedLsn: null, letGo: false, hasNoReaders: true, noReceiverForMs: undefined },
         { id: 3, confirmedLsn: "0/240", letGo: false, hasNoReaders: true, noReceiverForMs: undefined },
@@ -541,4 +545,46 @@ test("a removed member is disconnected, but not while commits may wait for it", 
   };
   assert.deepEqual(removedIn(steadyCluster()), [[3]]);
   assert.deepEqual(removedIn(quorumCluster()), [undefined]);
+});
+
+/** Node 2 has its slots and is then chosen. */
+function chosen(cluster: Cluster, prepare: (node: Keeper) => unknown = () => undefined) {
+  const first = cluster.state.current;
+  const node = new Keeper(cluster, first);
+  prepare(node);
+  node.keeper.maintainIfPromoted();
+  cluster.begin();
+  const token = cluster.promote(2, first);
+  node.keeper.maintainIfPromoted();
+  const rounds = () => node.slots.slice(1).map((wish) => (wish.renamesOnlyPredecessor ? wish.predecessor : "all"));
+  return { node, token, rounds };
+}
+
+test("in asynchronous mode, only the old primary's slot is renamed before the opening", () => {
+  const cluster = steadyCluster();
+  const { node, token, rounds } = chosen(cluster);
+  cluster.apply({ type: "grant", token });
+  node.keeper.resume();
+  node.keeper.regularRound();
+  assert.deepEqual(rounds(), [1]);
+  cluster.apply({ type: "opened", token, timeline: 3, forkLsn: "0/9000000" });
+  for (const reachable of [false, true, true]) {
+    node.seen = { ...node.seen, reachable };
+    node.keeper.resume();
+  }
+  assert.deepEqual(rounds(), [1, "all"]);
+});
+
+test("the other slots wait for the opening for one lease at most", () => {
+  const cluster = steadyCluster();
+  const { node, rounds } = chosen(cluster);
+  node.nowMs += cluster.state.leaseMs;
+  node.keeper.resume();
+  assert.deepEqual(rounds(), [1, "all"]);
+});
+
+test("all slots are renamed at once in quorum mode, with a connected standby, or without connection_wait", () => {
+  assert.deepEqual(chosen(quorumCluster()).rounds(), ["all"]);
+  assert.deepEqual(chosen(steadyCluster(), (node) => Object.assign(node.seen, { standbys: [{}] })).rounds(), ["all"]);
+  assert.deepEqual(chosen(steadyCluster(), (node) => Object.assign(node, { connectionWaitMs: 0 })).rounds(), ["all"]);
 });
