@@ -19,7 +19,7 @@ export const agent: readonly Mutant[] = [
     "src/agent/consensus/read-barrier.js",
     {
       "readIndex();": "this.asked = readIndex();",
-      "confirmed({ index }) {":
+      "confirmed({ index, token }) {":
         "confirmed({ index, token }) { if (token.sequence !== this.asked?.sequence) return false;",
     },
     slowNetwork,

@@ -20,7 +20,7 @@ import type { Caller } from "./requests/access.js";
 import type { Args } from "./requests/context.js";
 import { sleep, waitUntil } from "./runtime/clock.js";
 import { Logger } from "./runtime/logger.js";
-import { modeOf } from "./runtime/mode.js";
+import { type Duty, modeOf, withoutServer } from "./runtime/mode.js";
 import { HistoryNotes } from "./server/history-notes.js";
 import { handleServerExit } from "./server-exit.js";
 import { agentVersion } from "./view.js";
@@ -36,8 +36,6 @@ export class Agent implements Owner {
   readonly log: Logger;
   readonly changed: ChangedSettings;
   readonly notes: HistoryNotes;
-  /** False for a witness and for a vote-only agent. */
-  readonly hasServer: boolean;
   /** The progress that `prepare` reports to a vote-only agent. */
   rejoinPercent: number | null = null;
   readonly #env: Environment;
@@ -46,15 +44,14 @@ export class Agent implements Owner {
   #components: Components | null = null;
   #lock: { readonly wanted: boolean } | null = null;
   #stopping = false;
-  #ending = false;
-  /** True if the server has exited and this agent only waits for its successor. */
-  #onlyVotes = false;
+  /** After its server's exit, an agent hands over, and may then linger to vote. It runs again if it takes a duty. */
+  #phase: "running" | "handingOver" | "lingering" | "ended" = "running";
+  #offer: { readonly duty: Duty; readonly answer: (isTaken: boolean) => void } | null = null;
   #backendsGone: boolean | null = null;
   #keeping: Promise<void> = Promise.resolve();
 
   constructor(config: AgentConfig, environment: (agent: AgentHandle) => Environment) {
     this.#config = config;
-    this.hasServer = modeOf(config).hasServer;
     this.log = new Logger((level, message) => this.#env.link.log(level, message), config.logLevel);
     this.notes = new HistoryNotes(this.log);
     this.changed = new ChangedSettings(config, this.log);
@@ -68,12 +65,16 @@ export class Agent implements Owner {
     return this.#components;
   }
 
+  get hasServer(): boolean {
+    return modeOf(this.#config).hasServer;
+  }
+
   get isEnding(): boolean {
-    return this.#ending;
+    return this.#phase !== "running";
   }
 
   get isStopping(): boolean {
-    return this.#stopping || this.#ending;
+    return this.#stopping || this.isEnding;
   }
 
   /** @throws if this node's identity, secrets, ports or files prevent it from running */
@@ -99,17 +100,18 @@ export class Agent implements Owner {
     await env.endpoints?.open(components.periodic);
     this.#components = components;
     this.#saveVoteOnlyConfig();
-    const task = !modeOf(config).votesOnly
-      ? ""
-      : `, and votes until the ${config.standsInFor} is ${modeOf(config).isHeld ? "lifted" : "done"}`;
-    this.log.info(
-      `agent ${agentVersion} of node ${config.nodeId} (member ${identity.meta.raftId}) is up on port ${config.raftPort}${task}`,
-    );
+    this.#logMode(components, "is up");
     components.start();
     if (this.hasServer) void components.restartSchedule.load();
     if (identity.meta.raftId === founderId && components.state().members.length === 0) components.driver.campaign();
     // The server may have exited while this agent was starting.
-    if (this.#ending) this.#handleServerExit(components);
+    if (this.isEnding) this.#handleServerExit(components);
+  }
+
+  #logMode({ selfId }: Components, verb: string): void {
+    const { nodeId, raftPort, standsInFor: duty } = this.#config;
+    const until = duty === undefined ? "" : `, and votes until the ${duty} is ${duty === "hold" ? "lifted" : "done"}`;
+    this.log.info(`agent ${agentVersion} of node ${nodeId} (member ${selfId}) ${verb} on port ${raftPort}${until}`);
   }
 
   /** Waits until the server is readable. Needed only before bootstrapping a cluster. */
@@ -124,15 +126,16 @@ export class Agent implements Owner {
 
   async #readPersistedState(identity: Identity): Promise<PersistedState> {
     const { store } = this.#env;
+    const { votesOnly, isHeld } = modeOf(this.#config);
     // The note is meant for the agent that starts with the server, or that decides whether it may start.
-    const note = (this.#config.standsInFor ?? "hold") === "hold" ? store.readRejoinNote() : null;
+    const note = !votesOnly || isHeld ? store.readRejoinNote() : null;
     const nodeState = heedRejoinNote(await store.readNodeState(), note);
     if (note !== null) {
       await store.writeNodeState(nodeState);
       store.forgetRejoinNote();
     }
     // The previous agent ended before it could stop the server. Otherwise the next start would act on an outdated order.
-    if (!modeOf(this.#config).votesOnly && store.withdrawRejoin()) {
+    if (!votesOnly && store.withdrawRejoin()) {
       this.log.warning("canceled a rejoin that had not begun. If it was a reinit, run that command again");
     }
     const rejoinGivenUp = note?.ending === "given-up" ? note.token : "";
@@ -145,6 +148,8 @@ export class Agent implements Owner {
   }
 
   configChanged(given: AgentConfig): void {
+    // A late message from the supervisor must not bring the server back.
+    if (given.standsInFor !== this.#config.standsInFor) return;
     const before = this.#config;
     const config = this.#withReadableDsn(given);
     this.#config = config;
@@ -198,6 +203,7 @@ export class Agent implements Owner {
 
   /** Called when a clean shutdown begins. The agent keeps running until the server has exited, in order to hand over. */
   serverStopping(): void {
+    if (modeOf(this.#config).votesOnly) return;
     this.#stopping = true;
     this.#components?.inPlace.serverStopping();
     this.#components?.reconciler.serverStopping();
@@ -210,21 +216,22 @@ export class Agent implements Owner {
   }
 
   supervisorGone(): void {
-    if (this.#ending) return;
+    if (this.isEnding || !this.hasServer) return;
     // If the server is stopping or crashing, the postmaster's exit follows and decides what happens. If only the
     // supervisor exited, perhaps on a signal, it restarts after a second and its new agent needs this agent's lock.
     if (this.#stopping && !this.#env.postmaster.isStoppingOrGone()) this.#stopping = false;
     const patienceMs = this.#stopping ? supervisorGoneStoppingMs : supervisorGoneMs;
     this.#env.clock.after(patienceMs, () => {
       if (this.#stopping && this.#lock?.wanted !== true) this.supervisorGone();
-      else if (!this.#ending) this.#end(1, "the supervisor exited while the postmaster is still running");
+      else if (!this.isEnding && this.hasServer)
+        this.#end(1, "the supervisor exited while the postmaster is still running");
     });
   }
 
-  /** Releases the lease if no backend can still write, hands over, and exits. */
+  /** Releases the lease if no backend can still write, hands over, and exits unless `prepare` has a duty for it. */
   postmasterGone(): void {
-    if (this.#ending) return;
-    this.#ending = true;
+    if (this.isEnding) return;
+    this.#phase = "handingOver";
     if (this.#components === null) void this.#endUnlessStarted();
     else this.#handleServerExit(this.#components);
   }
@@ -240,23 +247,54 @@ export class Agent implements Owner {
     if (components.lease.token !== null && !components.inPlace.isPlanned)
       components.exitNotice.ended(components.lease.token, null);
     components.noteRole();
+    const isWanted = () => this.#lock?.wanted !== false || this.#offer !== null;
     handleServerExit({
       components,
-      lock: this.#lock,
+      lock: {
+        get wanted() {
+          return isWanted();
+        },
+      },
       wasStopping: () => this.#stopping,
       backendsGone: () => this.#backendsGone,
+      keepsLeadership: () => this.#offer?.duty === "hold" && components.canTake("hold"),
       onOnlyVotes: () => {
-        this.#onlyVotes = true;
+        if (this.#phase === "handingOver") this.#phase = "lingering";
       },
     }).then(
-      () => this.#end(0, null),
+      () => this.#takeDutyOrEnd(components),
       (error: unknown) => this.#end(1, `could not hand over after the server exited: ${describeError(error)}`),
     );
   }
 
+  /**
+   * Asks an agent that has outlived its server to continue as the vote-only agent. It first finishes its handover. An
+   * agent takes one duty at most, because each can change the files that it has read.
+   */
+  offer(duty: Duty): Promise<boolean> {
+    return new Promise((answer) => {
+      if (this.#phase === "running" || this.#phase === "ended" || this.#offer !== null) answer(false);
+      else this.#offer = { duty, answer };
+    });
+  }
+
+  #takeDutyOrEnd(components: Components): void {
+    const offer = this.#offer;
+    if (offer === null || this.#phase === "ended" || this.#lock?.wanted || !components.canTake(offer.duty)) {
+      this.#end(0, null);
+      return;
+    }
+    this.#config = { ...withoutServer(this.#config), standsInFor: offer.duty };
+    this.#phase = "running";
+    this.#stopping = false;
+    this.#logMode(components, "stays up");
+    components.detachServer();
+    offer.answer(true);
+  }
+
   /** Handles SIGTERM. Exits immediately unless the server is stopping, in which case `postmasterGone` takes over. */
   terminate(): void {
-    if ((this.#stopping || this.#ending) && !this.#onlyVotes) return;
+    if (this.isStopping && this.#phase !== "lingering") return;
     if (modeOf(this.#config).hasData || !this.#surrendersVote()) {
       this.#end(0, null);
       return;
@@ -278,16 +316,17 @@ export class Agent implements Owner {
   }
 
   #end(code: 0 | 1, problem: string | null): void {
-    this.#ending = true;
+    this.#phase = "ended";
     if (problem !== null) this.log.error(problem);
     this.#components?.periodic.clear();
+    this.#offer?.answer(false);
     this.#env.exit(code);
   }
 
   /** Records that the cluster was superseded, then exits. Without the record, two old nodes could later form a majority. */
   superseded(text: string): void {
-    if (this.#ending) return;
-    this.#ending = true;
+    if (this.isEnding) return;
+    this.#phase = "ended";
     this.#components?.lease.forget();
     this.#env.store.markSuperseded(text).then(
       () => this.#end(1, `${text}; this agent is stopping`),

@@ -57,6 +57,7 @@ import { RunningFeatures } from "./running-features.js";
 import type { Clock } from "./runtime/clock.js";
 import type { Logger } from "./runtime/logger.js";
 import { LoopLag } from "./runtime/loop-lag.js";
+import { type Duty, modeOf } from "./runtime/mode.js";
 import { Scheduler } from "./runtime/scheduler.js";
 import { ConnectionHold } from "./server/connection-hold.js";
 import { HealthMonitor } from "./server/health.js";
@@ -103,12 +104,12 @@ export class Components implements NodeContext {
   readonly clock: Clock;
   readonly network: Network;
   readonly store: StateStore;
-  readonly server: LocalServer;
+  server: LocalServer;
   readonly postmaster: Postmaster;
   readonly link: Environment["link"];
   readonly runHook: Environment["runHook"];
   readonly host: Environment["host"];
-  readonly restartProbes: Environment["restartProbes"];
+  restartProbes: Environment["restartProbes"];
   readonly identity: Identity;
   readonly nodeState: NodeState;
   readonly bootId: string;
@@ -129,7 +130,7 @@ export class Components implements NodeContext {
   readonly stateCheck: StateCheck;
   readonly latency: Latency;
   readonly proposer: Proposer;
-  readonly readiness: ReadinessMonitor;
+  readiness: ReadinessMonitor;
   readonly router: Router;
   readonly returnCalls: ReturnCalls;
   readonly reachability: Reachability;
@@ -163,10 +164,12 @@ export class Components implements NodeContext {
   readonly retention: Retention;
   readonly members: MemberKeeper;
   readonly saveNode: Environment["saveNode"];
-  readonly configuration: ConfigContext["configuration"];
+  configuration: ConfigContext["configuration"];
   /** Null without a server. */
   attached: AttachedServer | null;
   readonly #agent: Owner;
+  readonly #env: Environment;
+  readonly #createReadiness: () => ReadinessMonitor;
   readonly startedAtMs: number;
   readonly jobs: Drive;
   #peersKey = "";
@@ -195,6 +198,7 @@ export class Components implements NodeContext {
     this.config = config;
     this.changed = agent.changed;
     this.#agent = agent;
+    this.#env = env;
     this.startedAtMs = now();
     this.jobs = drive(this);
     this.loop = new LoopLag((lagMs) => this.#noteLag(lagMs), now);
@@ -250,7 +254,9 @@ export class Components implements NodeContext {
     this.saveNode = env.saveNode;
     this.configuration = env.configuration ?? null;
     this.attached = agent.hasServer ? new AttachedServer(this) : null;
-    this.readiness = new ReadinessMonitor({ ...readinessInputs(this, roundTripMs), probes: env.probes, now, log });
+    this.#createReadiness = () =>
+      new ReadinessMonitor({ ...readinessInputs(this, roundTripMs), probes: env.probes, now, log });
+    this.readiness = this.#createReadiness();
   }
 
   readonly state = (): ControlState => this.driver.state;
@@ -275,13 +281,40 @@ export class Components implements NodeContext {
   };
 
   start(): void {
-    const { standsInFor } = this.config();
-    if (standsInFor === "start" || standsInFor === "hold") this.reconciler.serverDied();
+    const { votesOnly, isHeld } = modeOf(this.config());
+    if (votesOnly) this.reconciler.serverDied();
     this.jobs.start();
-    if (standsInFor === "hold") void this.held.run().then(() => this.#endHeldAgent());
+    if (isHeld) void this.#serveHold();
   }
 
-  async #endHeldAgent(): Promise<void> {
+  /** False if only a new agent is fit for `duty`, for example because work on the old server has not ended. */
+  canTake(duty: Duty): boolean {
+    const { reconciler, tasks, lease, postmaster } = this;
+    if (reconciler.isActing || tasks.progress !== null || lease.token !== null) return false;
+    return duty === "rejoin" ? reconciler.rejoining : !reconciler.rejoining && postmaster.hasDataDirectory();
+  }
+
+  /** Forgets the exited server, so that this agent knows and says no more about it than a new vote-only agent would. */
+  detachServer(): void {
+    this.server.close().catch(() => undefined);
+    this.server = this.#env.server;
+    this.attached = null;
+    this.configuration = null;
+    this.restartProbes = undefined;
+    this.readiness = this.#createReadiness();
+    for (const part of [this.reconciler, this.exitNotice, this.inPlace, this.restartSchedule, this.hold])
+      part.serverDetached();
+    if (modeOf(this.config()).isHeld) {
+      // The hold may rest on a peer's word about a generation that this node's log does not have yet.
+      this.readBarrier.renew();
+      void this.#serveHold();
+    }
+    this.jobs.applied();
+    this.announce();
+  }
+
+  async #serveHold(): Promise<void> {
+    await this.held.run();
     // The other held agents may be exiting too, and clients are waiting.
     await passLeadership(this.clock, this.driver, { selfId: this.selfId, primary: null, patienceMs: 100 });
     this.#agent.terminate();

@@ -34,6 +34,7 @@ export interface Environment {
   readonly randomUuid: () => string;
   readonly network: Network;
   readonly store: StateStore;
+  /** Like `probes`, it changes when the agent detaches its server. */
   readonly server: LocalServer;
   readonly postmaster: Postmaster;
   /** The supervisor, which owns the lease in shared memory. */

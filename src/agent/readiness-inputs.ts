@@ -59,7 +59,7 @@ export function readinessInputs(
     observed: (hasPriorityTag) => [
       ...(attached?.findings ?? []),
       ...volumes.findings,
-      ...retention.findings,
+      ...(attached === null ? [] : retention.findings),
       ...features.findings,
       ...reachability.findings,
       ...storageWatch.findings,

@@ -43,7 +43,7 @@ function viewSources(node: Components, agent: Owner): Parameters<typeof buildVie
       node.attached === null || node.configuration === null
         ? undefined
         : { ...node.attached.applier.status, digest: node.attached.drift.digest },
-    oldestLsn: node.slots.oldestLsn,
+    oldestLsn: node.attached && node.slots.oldestLsn,
     slots: node.retention.uncarried,
     serverGone: node.reconciler.serverGone,
     removed: node.quorumStatus.isRemoved,
@@ -66,7 +66,7 @@ function viewSources(node: Components, agent: Owner): Parameters<typeof buildVie
     loopLagMs: node.loop.worstLagMs,
     unfit: node.lease.token === null ? null : (node.reconciler.unfit() ?? node.health.unresponsive()),
     incomplete: node.volumes.isIncomplete,
-    walSpace: node.health.walSpace,
+    walSpace: node.attached && node.health.walSpace,
     certificateEndMs: node.network.certificateEndMs(),
     exitNotice: node.exitNotice,
     connectionFailure: (id) => node.transport.failure(id),

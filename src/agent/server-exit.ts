@@ -15,13 +15,15 @@ export interface ServerExitOptions {
   readonly wasStopping: () => boolean;
   /** Whether the supervisor found that no backend can run again, or null if it has not reported yet. */
   readonly backendsGone: () => boolean | null;
+  /** True if this agent is about to serve a hold. Every other node is stopping too, so none would lead better. */
+  readonly keepsLeadership?: () => boolean;
   /** Called when the only remaining task is to vote until the next agent starts. */
   readonly onOnlyVotes: () => void;
 }
 
 /** The longest time that the agent keeps running after its server's exit in order to hand over. */
 const lingerMs = 3000;
-/** The limit before a rejoin, or while this node's vote is needed. The agent exits earlier if a successor wants the lock. */
+/** The limit before a rejoin or a hold, or while this node's vote is needed. The agent exits earlier if a successor wants the lock. */
 const voteOnMs = 10_000;
 /** The limit after a crash. It exceeds a service manager's delay between restarts of a server that keeps failing. */
 const voteAfterCrashMs = 60_000;
@@ -52,11 +54,11 @@ async function handOver(options: ServerExitOptions): Promise<void> {
   const endedAtMs = clock.now();
   if (lease.token !== null) await giveBack(options, lease.token);
   const isFinished = () => isReplaced(components) || !postmaster.hasDataDirectory();
-  // During a rejoin, keep voting until the vote-only agent takes over.
+  // Before a rejoin or a hold, keep voting until `prepare` asks for an agent.
   await stayOn(
     clock,
     lock,
-    reconciler.rejoining
+    reconciler.rejoining || components.hold.isWritten
       ? { isDone: () => false, patienceMs: voteOnMs }
       : { isDone: isFinished, patienceMs: endedAtMs + lingerMs - clock.now() },
   );
@@ -71,6 +73,7 @@ async function handOver(options: ServerExitOptions): Promise<void> {
     const isDone = () => !isNeeded() || (clock.now() >= voteUntilMs && !lastCommit.mayBeAwaited);
     await stayOn(clock, lock, { isDone, patienceMs: Math.max(voteUntilMs - clock.now(), lastCommit.waitMs) });
   }
+  if (options.keepsLeadership?.()) return;
   // Without a transfer, a failover in progress would stall until the other nodes elect a leader.
   await passLeadership(clock, driver, {
     selfId,

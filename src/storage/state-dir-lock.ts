@@ -7,11 +7,13 @@
  *
  * Abstract names are private to a network namespace, so a file also records the holder's PID, start time and boot ID.
  * It identifies the holder in messages, and detects one in another network namespace. A process that waits for the lock
- * connects to the socket, which tells a lingering holder that it is being replaced.
+ * connects to the socket, which tells a lingering holder that it is being replaced. Any local user can do that, so a call,
+ * which asks the holder for work, must begin with a key from the file.
  */
 
+import { randomUUID } from "node:crypto";
 import { stat, unlink } from "node:fs/promises";
-import { createConnection, createServer, type Server } from "node:net";
+import { createConnection, createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
@@ -27,8 +29,17 @@ export interface StateDirLock {
   release(): Promise<void>;
 }
 
+/** Receives a call. When the socket closes, the lock counts as wanted. */
+export type OnCall = (socket: Socket, request: string) => void;
+
 const pollMs = 25;
-const holderSchema = v.object({ pid: v.number(), startTime: v.string(), bootId: v.string() });
+const callPatienceMs = 1000;
+const holderSchema = v.object({
+  pid: v.number(),
+  startTime: v.string(),
+  bootId: v.string(),
+  key: v.optional(v.string()),
+});
 type Holder = v.InferOutput<typeof holderSchema>;
 
 /**
@@ -36,22 +47,33 @@ type Holder = v.InferOutput<typeof holderSchema>;
  * @param waitMs how long to wait for a holder that is exiting
  * @throws StorageError STORAGE_IN_USE, naming the holder
  */
-export async function lockStateDir(dir: string, waitMs: number): Promise<StateDirLock> {
+export async function lockStateDir(dir: string, waitMs: number, onCall?: OnCall): Promise<StateDirLock> {
   const path = join(dir, "lock");
   await prepareDirectory(dir, [path]);
   const name = await lockName(dir);
+  const key = onCall && randomUUID();
   const deadline = performance.now() + waitMs;
   for (;;) {
     let wanted = false;
-    const server = await bind(name, path, () => {
-      wanted = true;
+    const server = await bind(name, path, (socket) => {
+      socket
+        .on("error", () => undefined)
+        .on("close", () => {
+          wanted = true;
+        });
+      if (key === undefined) return void socket.destroy();
+      socket.setEncoding("utf8").setTimeout(callPatienceMs, () => socket.destroy());
+      socket.once("data", (text: string) => {
+        if (text.startsWith(key)) onCall?.(socket.setTimeout(0), text.slice(key.length));
+        else socket.destroy();
+      });
     });
     const holder = await readHolder(path);
     const foreign = holder !== null && holder.pid !== process.pid && (await isAlive(holder));
     if (server !== null && !foreign) {
       // Free space for the new holder's writes, starting with this file.
       await useSpare(dir);
-      return take(server, path, () => wanted);
+      return take(server, path, key, () => wanted);
     }
     if (server === null) await knock(name);
     else await close(server);
@@ -66,18 +88,25 @@ export async function isLocked(dir: string): Promise<boolean> {
   return holder !== null && (await isAlive(holder));
 }
 
+/** Sends `request` to the holder. Returns null if there is none, or if it takes no calls. */
+export async function callHolder(dir: string, request: string): Promise<{ pid: number; socket: Socket } | null> {
+  const holder = await readHolder(join(dir, "lock"));
+  if (holder?.key === undefined || !(await isAlive(holder))) return null;
+  // A "close" event follows each error.
+  const socket = createConnection({ path: await lockName(dir) }).on("error", () => undefined);
+  socket.write(holder.key + request);
+  return { pid: holder.pid, socket };
+}
+
 async function lockName(dir: string): Promise<string> {
   const { dev, ino } = await attempt(dir, "locking", () => stat(dir, { bigint: true }));
   return `\0pg_replica.state-dir.${dev}.${ino}`;
 }
 
 /** Null when another process has the name. */
-function bind(name: string, path: string, onWanted: () => void): Promise<Server | null> {
+function bind(name: string, path: string, onConnection: (socket: Socket) => void): Promise<Server | null> {
   return new Promise((resolve, reject) => {
-    const server = createServer((socket) => {
-      socket.destroy();
-      onWanted();
-    });
+    const server = createServer(onConnection);
     server.once("error", (error) => {
       if (errorCode(error) === "EADDRINUSE") resolve(null);
       else reject(ioError(path, "locking", error));
@@ -100,14 +129,20 @@ function knock(name: string): Promise<void> {
   });
 }
 
-async function take(server: Server, path: string, isWanted: () => boolean): Promise<StateDirLock> {
+async function take(
+  server: Server,
+  path: string,
+  key: string | undefined,
+  isWanted: () => boolean,
+): Promise<StateDirLock> {
   const self: Holder = {
     pid: process.pid,
     startTime: (await processStartTime(process.pid)) ?? "",
     bootId: await bootId(),
+    key,
   };
   const text = `${JSON.stringify(self)}\n`;
-  await writeFileAtomically(path, text);
+  await writeFileAtomically(path, text, 0o600);
   let released: Promise<void> | null = null;
   return {
     get wanted() {

@@ -5,6 +5,7 @@ import { Agent } from "../../../src/agent/agent.js";
 import type { AgentHandle, Environment } from "../../../src/agent/environment.js";
 import { AgentError, CommandError } from "../../../src/agent/errors.js";
 import type { Args } from "../../../src/agent/requests/context.js";
+import { type Duty, withoutServer } from "../../../src/agent/runtime/mode.js";
 import type { AgentConfig } from "../../../src/control/config/agent-config.js";
 import type { PromotionWait } from "../../../src/control/peers/gossip.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
@@ -25,10 +26,9 @@ interface Launch {
 
 export class AgentProcess extends Process {
   readonly id = this.machine.id;
-  readonly #votesOnly = this.host.phase === "preparing";
-  readonly #claims = this.host.primaryStart.isClaiming;
-  readonly #launchedIn = this.host.life;
-  readonly isHeld = this.host.isHeld;
+  #duty = this.host.duty;
+  /** False once a later server or `prepare` has asked for the state directory. */
+  #mayBeOffered = true;
   /** This held agent has let the server start outside recovery. */
   hasTicket = false;
   hasExited = false;
@@ -45,8 +45,17 @@ export class AgentProcess extends Process {
   constructor(host: AgentHost, { wrongSettings, environment }: Launch) {
     super(host.cluster.world, host.machine, host, host.cluster.knobs);
     this.#wrongSettings = wrongSettings;
+    if (this.#duty !== null) this.engagedIn = host.life;
     if (host.alive) host.readServerFacts();
     this.agent = new Agent(this.#config(), (agent) => environment(this, agent));
+  }
+
+  get isHeld(): boolean {
+    return this.#duty === "hold";
+  }
+
+  get #claims(): boolean {
+    return this.#duty === "start" && this.host.life === this.engagedIn;
   }
 
   get state(): ControlState {
@@ -61,7 +70,7 @@ export class AgentProcess extends Process {
     const { world, machine, host, agent } = this;
     if (this.#wrongSettings === null) {
       const note = agent.hasServer ? host.rejoinNote : null;
-      if (this.#claims) host.primaryStart.beforeClaim();
+      if (this.#claims) host.primaryStart.beforeClaim(true);
       await agent.start();
       if (this.#claims) await host.primaryStart.claim(agent);
       const isIntact = note !== null && note.ending !== "complete" && note.unfinished === null;
@@ -82,8 +91,8 @@ export class AgentProcess extends Process {
   relayServerEvents(): void {
     const { host, agent } = this;
     if (!agent.hasServer) {
-      const isPrepared = host.phase !== "preparing" || host.life !== this.#launchedIn;
-      if (this.#votesOnly && isPrepared) this.#once("prepared", () => agent.terminate());
+      const isPrepared = host.phase !== "preparing" || host.life !== this.engagedIn;
+      if (this.#duty !== null && isPrepared) this.#once("prepared", () => agent.terminate());
     } else if (!this.hasPostmaster) {
       const { backendsGone } = host;
       this.#once("postmaster exit", () => {
@@ -91,7 +100,27 @@ export class AgentProcess extends Process {
         agent.postmasterGone();
       });
       if (backendsGone !== null) this.#once("backends exit", () => agent.backendsEnded(backendsGone));
+      if (this.#mayBeOffered && host.phase !== "down") this.#offer(host.duty);
     } else if (host.phase === "stopping") this.#once("shutdown", () => agent.serverStopping());
+  }
+
+  #offer(duty: Duty | null): void {
+    const { host, agent, world } = this;
+    this.#mayBeOffered = false;
+    // An agent of another release declines.
+    if (duty === null || (!world.isScripted && host.cluster.chance(0.2))) return;
+    this.engagedIn = host.life;
+    this.later(0.2, `offer of a ${duty}`, async () => {
+      if (!(await agent.offer(duty))) {
+        this.engagedIn = -1;
+        return;
+      }
+      this.#duty = duty;
+      world.marks.count(`survivor:${duty}`);
+      if (!this.#claims) return;
+      host.primaryStart.beforeClaim(false);
+      await host.primaryStart.claim(agent);
+    });
   }
 
   #once(name: string, run: () => void): void {
@@ -123,9 +152,8 @@ export class AgentProcess extends Process {
   }
 
   #config(): AgentConfig {
-    const standsInFor = this.isHeld ? "hold" : this.#claims ? "start" : "rejoin";
-    return this.#votesOnly
-      ? { ...this.host.config, standsInFor, onRoleChange: "", prePromote: "" }
+    return this.#duty !== null
+      ? { ...withoutServer(this.host.config), standsInFor: this.#duty }
       : { ...this.host.config, ...this.#wrongSettings };
   }
 }

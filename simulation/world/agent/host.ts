@@ -1,13 +1,15 @@
 /** A modelled server, together with the files and faults of its machine that outlive an agent process. */
 
+import type { Duty } from "../../../src/agent/runtime/mode.js";
 import type { AgentConfig } from "../../../src/control/config/agent-config.js";
 import { unfitSource } from "../../../src/control/failover/lineage/lineage.js";
+import { type StartStep, stepsBeforeStart } from "../../../src/control/server/before-start.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { Member } from "../../../src/control/state/member.js";
 import type { Token } from "../../../src/control/values/token.js";
 import { formatToken, newerToken, parseToken } from "../../../src/control/values/token.js";
 import type { RejoinNote } from "../../../src/postgres/prepare/index.js";
-import { holdFile, type RejoinIntent } from "../../../src/postgres/start-orders.js";
+import { holdFile, type RejoinIntent, restartNoteFile } from "../../../src/postgres/start-orders.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { emptyNodeState } from "../../../src/storage/node-state.js";
 import type { Meta } from "../../../src/storage/types.js";
@@ -58,11 +60,16 @@ export class AgentHost extends Server<HostCluster> {
   readonly outageUntilMs: Partial<Record<Outage, number>> = {};
   readonly staged = new StagedData();
   #intent: RejoinIntent | null = null;
-  #heldIn = -1;
+  /** The run of `prepare`, which a crash of the machine ends by changing `life`. */
+  #run: { readonly steps: Iterator<StartStep, void>; life: number; duty: Duty | null } | null = null;
 
-  /** True while `prepare` runs the held agent. */
+  /** What `prepare` needs an agent for. Each duty has a `life` of its own. */
+  get duty(): Duty | null {
+    return this.phase === "preparing" ? (this.#run?.duty ?? null) : null;
+  }
+
   get isHeld(): boolean {
-    return this.phase === "preparing" && this.#heldIn === this.life;
+    return this.duty === "hold";
   }
 
   /** A rejoin that the held agent has requested goes ahead. */
@@ -71,21 +78,61 @@ export class AgentHost extends Server<HostCluster> {
     return text !== undefined && (this.rejoin === null || this.#intent?.hold !== text);
   }
 
-  protected override waitsForHold(): boolean {
-    if (!this.#mustHold) {
-      if (this.staged.isWhole) return false;
-      throw new Violation("mixed-generations", `node ${this.id} uses data that is half swapped or disabled`);
+  protected override beforeStart(): "wait" | "primary" | "standby" {
+    const { primaryStart } = this;
+    if (this.#run?.life !== this.life) {
+      primaryStart.hasTicket = false;
+      const steps = stepsBeforeStart({
+        isEmptied: () => false,
+        isHeld: () => this.#mustHold,
+        isRejoinPending: () => this.rejoin !== null,
+        hasTicket: () => primaryStart.hasTicket,
+        hasRestartNote: () => Boolean(this.stateFiles.get(restartNoteFile)),
+      });
+      this.#run = { steps, life: this.life, duty: null };
     }
-    // Ends any other vote-only agent.
-    this.#heldIn = ++this.life;
-    return true;
+    const run = this.#run;
+    for (let step = run.steps.next(); !step.done; step = run.steps.next()) {
+      run.duty = this.#begin(step.value);
+      if (run.duty === null) continue;
+      run.life = ++this.life;
+      if (run.duty === "rejoin")
+        this.later(this.cluster.delay(this.cluster.knobs.recoveryMeanMs), "prepare", () => this.#rejoin());
+      return "wait";
+    }
+    return primaryStart.useTicket();
+  }
+
+  /** Returns null if the step is already over. */
+  #begin(step: StartStep): Duty | null {
+    switch (step) {
+      case "configure":
+        if (this.staged.isWhole) return null;
+        throw new Violation("mixed-generations", `node ${this.id} uses data that is half swapped or disabled`);
+      case "hold":
+        return "hold";
+      case "repair":
+        return this.rejoin === null ? null : "rejoin";
+      case "discardTicket":
+        this.primaryStart.hasTicket = false;
+        return null;
+      case "adopt":
+        this.primaryStart.adopt();
+        return null;
+      case "claim":
+        // pg_ctl starts a server without running `prepare`.
+        return this.stoppedAsPrimary && this.shutdownAt !== null && !this.cluster.chance(0.05) ? "start" : null;
+      default:
+        return null;
+    }
   }
 
   /** @param hasTicket the agent has exited normally, and has claimed the restart permit */
   heldAgentEnded(hasTicket: boolean): void {
     this.life++;
     this.phase = "down";
-    if (hasTicket) this.primaryStart.giveTicket();
+    if (this.#run !== null) this.#run.life = this.life;
+    this.primaryStart.hasTicket = hasTicket;
     this.later(1 + this.cluster.delay(this.cluster.knobs.claimToStartMeanMs), "start", () => this.start());
   }
 
@@ -192,8 +239,8 @@ export class AgentHost extends Server<HostCluster> {
     return cluster.dataLinked(other.id, id) && cluster.dataLinked(id, other.id, false);
   }
 
-  /** Models `pg_replica prepare`, or `pg_replica join` on a node without data. */
-  protected override prepare(sinceMs = this.cluster.world.nowMs): void {
+  /** Models the rewind or copy of `prepare`, or `pg_replica join` on a node without data. */
+  #rejoin(sinceMs = this.cluster.world.nowMs): void {
     const { cluster, rejoin } = this;
     if (rejoin === null) return;
     const isIntact = rejoin.phase === "due";
@@ -223,7 +270,7 @@ export class AgentHost extends Server<HostCluster> {
       this.start();
     } else {
       cluster.marks.rejoinWaitedForSource++;
-      this.later(250, "prepare again", () => this.prepare(sinceMs));
+      this.later(250, "prepare again", () => this.#rejoin(sinceMs));
     }
   }
 
@@ -248,7 +295,7 @@ export class AgentHost extends Server<HostCluster> {
     this.later(1 + cluster.delay(cluster.knobs.copyMeanMs), "copy", () => {
       // A copy starts with a checkpoint, so it includes the marker that made the source acceptable.
       const hasMarker = phase !== "primary" || source.flushed >= (source.branch.markers[0]?.at ?? 0);
-      if (source.life !== life || source.phase !== phase || !this.reaches(source) || !hasMarker) return this.prepare();
+      if (source.life !== life || source.phase !== phase || !this.reaches(source) || !hasMarker) return this.#rejoin();
       const isJoin = this.rejoin?.token === null;
       this.restore({ ...source.data(), listOnDisk: null });
       this.#truncate(source.flushed);

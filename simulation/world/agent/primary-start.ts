@@ -1,6 +1,7 @@
 /** Models the part of `prepare` and the extension that lets a server start outside recovery. */
 
 import type { Agent } from "../../../src/agent/agent.js";
+import type { Duty } from "../../../src/agent/runtime/mode.js";
 import type { Token } from "../../../src/control/values/token.js";
 import { tokensEqual } from "../../../src/control/values/token.js";
 import { adoptionFile, holdFile, restartNoteFile } from "../../../src/postgres/start-orders.js";
@@ -11,49 +12,39 @@ import { toLsn } from "../postgres/wal.js";
 
 interface StartingHost extends Server<ServerCluster & { crashHost(id: NodeId): void }> {
   readonly stateFiles: Map<string, string>;
+  readonly duty: Duty | null;
 }
 
 export class PrimaryStart {
-  /** The host's `life` in which `prepare` finished, so that a machine crash voids the ticket. */
-  #preparedIn = -1;
-  #claimsIn = -1;
-  #hasTicket = false;
+  hasTicket = false;
   /** A copy of the stopped primary's disk, taken before its permit was claimed. */
   #snapshot: { readonly data: ServerData; readonly note: string; readonly token: Token | null } | null = null;
 
   constructor(readonly host: StartingHost) {}
 
   get isClaiming(): boolean {
-    return this.host.phase === "preparing" && this.#claimsIn === this.host.life;
+    return this.host.duty === "start";
   }
 
-  /** Decides how a start proceeds, and consumes the ticket. */
-  decide(): "claim" | "primary" | "standby" {
+  /** This is also the last moment at which a rolled-back disk can lead to a claim. */
+  adopt(): void {
     const { host } = this;
     if (host.id === 1 && host.life === 0 && host.cluster.knobs.adoptsFirstNode) {
       host.stateFiles.set(adoptionFile, toLsn(host.flushed));
-      return "primary";
-    }
-    if (this.#preparedIn === host.life) return this.#hasTicket ? this.#startAsPrimary() : "standby";
-    if (!host.machine.running) this.#maybeRollBack();
-    const mayClaim = host.stoppedAsPrimary && host.shutdownAt !== null && host.stateFiles.get(restartNoteFile);
-    // pg_ctl starts a server without running `prepare`.
-    if (!mayClaim || host.cluster.chance(0.05)) return "standby";
-    this.#claimsIn = host.life;
-    return "claim";
+      this.hasTicket = true;
+    } else if (!host.machine.running) this.#maybeRollBack();
   }
 
-  /** The held agent has made the claim. */
-  giveTicket(): void {
-    this.#preparedIn = this.host.life;
-    this.#hasTicket = true;
+  useTicket(): "primary" | "standby" {
+    if (!this.hasTicket) return "standby";
+    return this.host.life === 0 ? "primary" : this.#startAsPrimary();
   }
 
-  /** Call between the exit of the server's agent and the start of the vote-only agent. */
-  beforeClaim(): void {
+  /** @param isAgentNew false for the agent that has outlived the server, under which no disk can be replaced */
+  beforeClaim(isAgentNew: boolean): void {
     if (!this.isClaiming) return;
-    this.#hasTicket = false;
-    this.#maybeRollBack();
+    this.hasTicket = false;
+    if (isAgentNew) this.#maybeRollBack();
     this.#takeSnapshot();
   }
 
@@ -65,7 +56,6 @@ export class PrimaryStart {
     if (host.stateFiles.has(holdFile)) {
       host.later(0, "start over", () => {
         if (!this.isClaiming) return;
-        this.#claimsIn = -1;
         host.phase = "down";
         host.start();
       });
@@ -73,17 +63,14 @@ export class PrimaryStart {
     }
     const isClaimed = await agent.components?.inPlace.claim(toLsn(host.shutdownAt ?? 0), String(cluster.random.next()));
     if (host.life !== life) return;
-    this.#hasTicket = isClaimed === true;
+    this.hasTicket = isClaimed === true;
     host.later(cluster.delay(cluster.knobs.claimToStartMeanMs), "ticket", () => {
       if (!this.isClaiming) return;
-      if (this.#hasTicket && cluster.chance(0.1)) {
+      if (this.hasTicket && cluster.chance(0.1)) {
         cluster.world.marks.count("crashAfterClaim");
         cluster.crashHost(host.id);
         return;
       }
-      this.#claimsIn = -1;
-      // After a `reinit` during the claim, `prepare` starts over.
-      if (host.rejoin === null) this.#preparedIn = life;
       host.phase = "down";
       host.start();
     });

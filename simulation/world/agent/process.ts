@@ -11,6 +11,8 @@ export class Process {
   readonly #life: number;
   readonly #serverLife: number;
   #supervisorBusyUntilMs = 0;
+  /** The host's `life` in which `prepare` waits for this process, and therefore starts no other. */
+  protected engagedIn = -1;
 
   constructor(
     readonly world: World,
@@ -47,6 +49,10 @@ export class Process {
   /** True until the postmaster that started this process exits. */
   get hasPostmaster(): boolean {
     return this.host.life === this.#serverLife && this.host.alive;
+  }
+
+  get isLockWanted(): boolean {
+    return !this.hasPostmaster && this.host.phase !== "down" && this.host.life !== this.engagedIn;
   }
 
   later(ms: number, name: string, run: () => void): void {

@@ -20,9 +20,9 @@ interface LocalCluster extends ServerCluster {
 
 /** Only its WAL senders are the real model's. `RemoteSite` sets everything else. */
 class RemoteServer extends Server {
-  readonly primaryStart = { decide: () => "standby" as const };
-
-  protected override prepare(): void {}
+  protected override beforeStart(): "standby" {
+    return "standby";
+  }
 
   /** Replaces the data with the first `end` records of `branch`, as streaming or a rewind does. */
   copy(branch: Branch, end: number): void {

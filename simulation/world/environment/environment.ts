@@ -33,6 +33,7 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
     ...modelServer(cluster, process, (line) => agent.lineDisabled(line)),
     loginRoles: modelLoginRoles(cluster, process),
   });
+  const server = agent.hasServer ? checked(cluster, process, createServer()) : noServer;
   return {
     clock: process.clock,
     random: () => machine.random.uniform(),
@@ -44,7 +45,9 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
     },
     network: modelNetwork(cluster, process),
     store: modelStore(cluster, process),
-    server: agent.hasServer ? checked(cluster, process, createServer()) : noServer,
+    get server() {
+      return agent.hasServer ? server : noServer;
+    },
     postmaster: modelPostmaster(process, link),
     link,
     runHook: (call) => runHook(cluster, process, call),

@@ -133,7 +133,7 @@ export function modelStore(cluster: Cluster, process: Process): StateStore {
     compactEvery: world.knobs.compactEvery || Number.POSITIVE_INFINITY,
     lock: async () => ({
       get wanted() {
-        return !process.hasPostmaster && host.phase !== "down";
+        return process.isLockWanted;
       },
     }),
     markSuperseded: () => Promise.reject(new Error("the competing cluster is smaller")),

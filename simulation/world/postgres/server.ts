@@ -569,17 +569,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
       this.later(20, "start", () => this.start());
       return;
     }
-    if (this.waitsForHold()) {
-      this.phase = "preparing";
-      return;
-    }
-    if (this.rejoin !== null) {
-      this.phase = "preparing";
-      this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "prepare", () => this.prepare());
-      return;
-    }
-    const mode = this.primaryStart.decide();
-    if (mode === "claim") {
+    const mode = this.beforeStart();
+    if (mode === "wait") {
       this.phase = "preparing";
       return;
     }
@@ -668,15 +659,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.reconnect(0);
   }
 
-  /** Called before each start. Returns true if a held agent must run first. */
-  protected waitsForHold(): boolean {
-    return false;
-  }
-
-  /** Carries out `rejoin` before a start. */
-  protected abstract prepare(): void;
-
-  abstract readonly primaryStart: { decide(): "claim" | "primary" | "standby" };
+  /** Says how the server starts. After "wait", the subclass calls `start` again. */
+  protected abstract beforeStart(): "wait" | "primary" | "standby";
 
   // ---- receiving
 

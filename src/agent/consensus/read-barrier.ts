@@ -20,6 +20,8 @@ export class ReadBarrier {
   #askedAtMs = Number.NEGATIVE_INFINITY;
   /** Covers every entry that was committed before this process started. */
   #index: LogIndex | null = null;
+  /** The requests since `renew`; null if any read will do. */
+  #asked: ReadToken[] | null = null;
 
   constructor(options: ReadBarrierOptions) {
     this.#options = options;
@@ -34,15 +36,25 @@ export class ReadBarrier {
     const { leader, now, readIndex, patienceMs } = this.#options;
     if (this.#index !== null || leader() === 0 || now() - this.#askedAtMs < patienceMs()) return;
     this.#askedAtMs = now();
-    readIndex();
+    const token = readIndex();
+    this.#asked?.push(token);
+  }
+
+  /** Waits again, for every entry that has been committed by now. */
+  renew(): void {
+    this.#index = null;
+    this.#asked = [];
+    this.#askedAtMs = Number.NEGATIVE_INFINITY;
+    this.ask();
   }
 
   /**
-   * Any read state will do, however late: the Raft core confirms only reads that this process requested.
+   * At first any read state will do, however late: the Raft core confirms only reads that this process requested.
    * @returns true if the agent caught up with this call
    */
-  confirmed({ index }: ReadState): boolean {
+  confirmed({ index, token }: ReadState): boolean {
     if (this.#index !== null) return false;
+    if (this.#asked?.every(({ term, sequence }) => term !== token.term || sequence !== token.sequence)) return false;
     this.#index = index;
     return this.caughtUp;
   }

@@ -64,6 +64,12 @@ export class ExitNotice {
     this.#onHeard = null;
   }
 
+  /** The position is about to become false, if `prepare` replaces the data. */
+  serverDetached(): void {
+    this.token = null;
+    this.lsn = null;
+  }
+
   #countUnanswered(): number {
     const { state, gossip, clock } = this.#options;
     return countUnanswered(state(), this.token, gossip, clock.now());

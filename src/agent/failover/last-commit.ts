@@ -111,8 +111,8 @@ export class LastCommit {
 
   /** Call several times per lease, and when the server's exit has ended the lease. */
   look(): void {
-    const { clock, lease, health, leaseMs, config } = this.#options;
-    if (modeOf(config()).isRejoining || modeOf(config()).isHeld) return;
+    const { clock, lease, health, leaseMs } = this.#options;
+    if (this.#mayWalChange) return;
     const now = clock.now();
     const isLast = this.#token() !== null;
     const isSuspect = this.#unwritableSinceMs !== null || (isLast && health.unresponsive() !== null);
@@ -130,7 +130,12 @@ export class LastCommit {
   #current(): Found | null {
     const found = this.#found;
     const isValid = found?.leaseEndMs === this.#options.lease.endsByMs && tokensEqual(found.offer.token, this.#token());
-    return isValid ? found : null;
+    return isValid && !this.#mayWalChange ? found : null;
+  }
+
+  get #mayWalChange(): boolean {
+    const { isRejoining, isHeld } = modeOf(this.#options.config());
+    return isRejoining || isHeld;
   }
 
   #offer(): WalOffer | null {

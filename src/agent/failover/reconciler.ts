@@ -424,6 +424,12 @@ export class Reconciler {
     this.kick();
   }
 
+  serverDetached(): void {
+    this.#shutdown.serverDetached();
+    this.tracker.reset();
+    this.#action = "none";
+  }
+
   /** Stops the server so that its service manager restarts it. */
   restartServer(): void {
     if (!this.leaving && !this.serverGone) this.#shutdown.restart(consumersOf(this.#options.state(), this.observation));
@@ -454,6 +460,11 @@ export class Reconciler {
   }
 
   // What the other components read
+
+  /** True during a pass. */
+  get isActing(): boolean {
+    return this.#running;
+  }
 
   get isRebuildAsked(): boolean {
     return this.#rejoiner.rebuildAsked;

@@ -64,6 +64,14 @@ export class Hold {
     this.#text = await this.#options.store.readFile(holdFile);
   }
 
+  get isWritten(): boolean {
+    return this.#text !== null;
+  }
+
+  serverDetached(): void {
+    this.#marker = undefined;
+  }
+
   /** The first token of the newest generation. One peer's word suffices, so a node without a majority learns it too. */
   get generation(): Token | undefined {
     const { state, gossip } = this.#options;

@@ -2,15 +2,21 @@
 
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { useLibpqOf } from "../../postgres/client/libpq.js";
+import type { OnCall } from "../../storage/state-dir-lock.js";
 import { Agent } from "../agent.js";
 import { AgentError, describeWithHint } from "../errors.js";
+import { waitUntil } from "../runtime/clock.js";
 import { keepStdioBlocking } from "./blocking-stdio.js";
+import { answerPrepare } from "./duty.js";
 import { favorSmallSize } from "./gc.js";
 import type { Parts } from "./parts.js";
 import { SupervisorLink } from "./supervisor-link.js";
+import { systemClock } from "./system-clock.js";
 import { systemEnvironment } from "./system-environment.js";
 
 const configDeadlineMs = 10_000;
+/** About what it costs to start a new agent instead. */
+const taskPatienceMs = 500;
 
 export async function runAgent(openParts: () => Parts): Promise<void> {
   favorSmallSize();
@@ -46,9 +52,20 @@ export async function runAgent(openParts: () => Parts): Promise<void> {
       ).unref();
     });
     useLibpqOf(config.server.bindir);
+    let runningTasks = 0;
+    const tasks: Parts["tasks"] = (...call) => {
+      runningTasks++;
+      return parts.tasks(...call).finally(() => runningTasks--);
+    };
+    const onCall: OnCall = async (socket, request) => {
+      await waitUntil(systemClock, () => runningTasks === 0, taskPatienceMs);
+      // Only the agent's exit cancels all of its tasks, which may be reading the data.
+      if (agent === null || runningTasks > 0) socket.destroy();
+      else await answerPrepare(agent, link, socket, request);
+    };
     agent = new Agent(
       config,
-      systemEnvironment(link, parts, (code) => end(link, code, null)),
+      systemEnvironment(link, { ...parts, tasks }, (code) => end(link, code, null), onCall),
     );
     await agent.start();
   } catch (error) {
@@ -59,6 +76,7 @@ export async function runAgent(openParts: () => Parts): Promise<void> {
 /** Leaves a moment for the last log line to reach the supervisor. */
 function end(link: SupervisorLink, code: 0 | 1, message: string | null): void {
   if (message !== null) link.log("error", message);
+  if (link.logTo !== null) process.exit(code);
   process.exitCode = code;
   setTimeout(() => process.exit(code), 20);
 }

@@ -1,4 +1,4 @@
-/** The `LocalServer` of a witness, which has no PostgreSQL server to observe or control. */
+/** The `LocalServer` of a witness or a vote-only agent, which has no PostgreSQL server to observe or control. */
 import { ServerError } from "../../postgres/errors.js";
 import { unreachable } from "../../postgres/observe/observe.js";
 import type { LocalServer } from "../../postgres/types.js";

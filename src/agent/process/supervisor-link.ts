@@ -160,6 +160,8 @@ export class SupervisorLink implements Link {
   readonly #socket: Socket;
   readonly #postmaster: Socket;
   readonly #waiters = new Map<number, Waiter & { readonly timer: NodeJS.Timeout }>();
+  /** Takes the log of an agent that serves `prepare`. */
+  logTo: ((line: string) => void) | null = null;
   #nextId = 1;
   #buffer = "";
 
@@ -177,7 +179,9 @@ export class SupervisorLink implements Link {
   }
 
   log(level: "debug" | "info" | "warning" | "error", message: string): void {
-    if (this.#socket.destroyed) process.stderr.write(`pg_replica: ${level}: ${message}\n`);
+    const line = `pg_replica: ${level}: ${message}\n`;
+    if (this.logTo !== null) this.logTo(line);
+    else if (this.#socket.destroyed) process.stderr.write(line);
     else this.#send({ type: "log", level, message: message.slice(0, 8000) });
   }
 

@@ -19,6 +19,7 @@ import { LeftoverWal } from "../../postgres/wal/leftover-wal.js";
 import { findWalEnd, readWal } from "../../postgres/wal/wal-end.js";
 import { oldestWalLsn } from "../../postgres/wal/wal-files.js";
 import { probeWrite } from "../../storage/index.js";
+import type { OnCall } from "../../storage/state-dir-lock.js";
 import { addressesOf, createTransport, guestRequest, requireFreePort } from "../../transport/index.js";
 import { seal, unseal } from "../../transport/sealed.js";
 import type { Transport } from "../../transport/types.js";
@@ -56,6 +57,7 @@ export function systemEnvironment(
   link: Link,
   parts: Parts,
   exit: Environment["exit"],
+  onCall?: OnCall,
 ): (agent: AgentHandle) => Environment {
   return (agent) => {
     const server = agent.hasServer ? localServer(agent, link) : noServer;
@@ -69,8 +71,10 @@ export function systemEnvironment(
       clock: systemClock,
       random: Math.random,
       randomUuid: randomUUID,
-      store: systemStore(agent.config()),
-      server,
+      store: systemStore(agent.config(), onCall),
+      get server() {
+        return agent.hasServer ? server : noServer;
+      },
       postmaster: processes,
       configuration: agent.hasServer ? createServerConfiguration(configured, processes) : undefined,
       link,
@@ -78,9 +82,11 @@ export function systemEnvironment(
       access: featureAdapters.merge((adapter) => adapter({ agent, server, provisioning, runTask })),
       dataDirectory: modeOf(agent.config()).hasData ? localDataDirectory(agent.config(), runTask) : undefined,
       runStepTask: stepTasks(agent, runTask),
-      probes: agent.hasServer
-        ? createProbes(agent.config, server, runTask, () => agent.state())
-        : createWitnessProbes(agent.config),
+      get probes() {
+        return agent.hasServer
+          ? createProbes(agent.config, server, runTask, () => agent.state())
+          : createWitnessProbes(agent.config);
+      },
       restartProbes: agent.hasServer ? createRestartProbes(agent.config().server.pgdata, server) : undefined,
       archiveLeftovers:
         agent.hasServer && new LeftoverWal(agent.config().server.pgdata).exists

@@ -5,18 +5,19 @@ import type { AgentConfig } from "../../control/config/agent-config.js";
 import { forgetRejoinNote, readRejoinNote, withdrawIntent } from "../../postgres/prepare/index.js";
 import * as storage from "../../storage/index.js";
 import { readText } from "../../storage/limited-read.js";
+import type { OnCall } from "../../storage/state-dir-lock.js";
 import { compactEvery } from "../consensus/raft-settings.js";
 import type { StateStore } from "../environment.js";
 import { AgentError } from "../errors.js";
 import { saveVoteOnlyConfig } from "./vote-only-config.js";
 
-export function systemStore({ stateDir, server }: AgentConfig): StateStore {
+export function systemStore({ stateDir, server }: AgentConfig, onCall?: OnCall): StateStore {
   return {
     compactEvery,
     async lock(waitMs) {
       // A copied directory contains its original's lock file.
       await storage.refuseCopy(stateDir);
-      const lock = await storage.lockStateDir(stateDir, waitMs);
+      const lock = await storage.lockStateDir(stateDir, waitMs, onCall);
       await refuseSuperseded(stateDir, server.pgdata);
       await storage.migrateSecrets(stateDir);
       return lock;

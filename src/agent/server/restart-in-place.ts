@@ -1,7 +1,7 @@
 /**
- * Restarts the primary under its current token (docs/internals/protocol.md section 4a). Three agent processes take part
- * and share a note in the state directory: the one that sees the server stop, a vote-only agent that claims the permit,
- * and the one that starts with the server.
+ * Restarts the primary under its current token (docs/internals/protocol.md section 4a). The agent that sees the server stop
+ * leaves a note in the state directory. It, or a new vote-only agent, claims the permit, and the agent that starts with the
+ * server removes the note.
  */
 
 import * as v from "valibot";
@@ -76,6 +76,11 @@ export class RestartInPlace {
     const { hasServer } = modeOf(config());
     if (hasServer) await this.#save(null);
     if ((parsed.output.claimed === true) === hasServer) this.#note = parsed.output;
+  }
+
+  /** A claimed note belongs to the start of the server that has now exited. */
+  serverDetached(): void {
+    if (!this.isPlanned) this.#note = null;
   }
 
   /** True if the server is stopping and is meant to come back as the primary. */

@@ -47,6 +47,12 @@ export class RestartSchedule {
     this.#setTimer();
   }
 
+  /** Leaves the schedule to the agent of the next server. */
+  serverDetached(): void {
+    this.#current = null;
+    this.#setTimer();
+  }
+
   requireEmpty(): void {
     const { selfName } = this.#options;
     if (this.#current !== null) {

@@ -104,6 +104,10 @@ export class Shutdown {
     if (this.#watch === null) this.#begin("external", null);
   }
 
+  serverDetached(): void {
+    this.#underWay = this.#rejoining;
+  }
+
   /** @param unfinished the token of an earlier rejoin that has not completed */
   async rejoin(
     action: Extract<NodeAction, { type: "rejoin" }>,

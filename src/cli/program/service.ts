@@ -175,11 +175,7 @@ export function addInternalCommands(program: Command): void {
     .action(async (stateDir: string, flags: { whileMissed?: true; claimRestart?: string; held?: true }) => {
       const { whileMissed, claimRestart, held } = flags;
       const { runVoteOnlyAgent } = await import("../../agent/process/vote-only.js");
-      await runVoteOnlyAgent(
-        stateDir,
-        held ? "hold" : whileMissed || claimRestart ? "start" : "rejoin",
-        exitCodes.refused,
-        claimRestart,
-      );
+      const duty = held ? "hold" : whileMissed || claimRestart ? "start" : "rejoin";
+      await runVoteOnlyAgent(stateDir, { duty, claimFor: claimRestart }, exitCodes.refused);
     });
 }

@@ -4,14 +4,22 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { hintOf } from "../../agent/errors.js";
 import { describeError } from "../../control/errors.js";
+import { type StartFacts, type StartStep, stepsBeforeStart } from "../../control/server/before-start.js";
 import { restoreBeforeStart } from "../../postgres/config/own-lines.js";
 import { type Configured, readOwnSetting, readStateDirectory } from "../../postgres/config/settings.js";
 import { keepOutWithoutLibrary } from "../../postgres/config/standby-signal.js";
 import { recordBinaries, serverVersion, switchBinaries } from "../../postgres/generation/binaries.js";
 import type { PrepareOutcome } from "../../postgres/prepare/index.js";
+import { failedStartAgoMs, isRejoinPending, noteStart, prepare, voteOnlyFile } from "../../postgres/prepare/index.js";
 import { readSavedNode, startConfigFile } from "../../postgres/prepare/saved-node.js";
 import { isHeld, readIntent } from "../../postgres/prepare/state.js";
-import { hasStartTicket } from "../../postgres/server/primary-start.js";
+import {
+  cleanShutdownLsn,
+  discardStartTicket,
+  hasRestartNote,
+  hasStartTicket,
+  prepareAdoptedStart,
+} from "../../postgres/server/primary-start.js";
 import { errorCode } from "../../storage/errors.js";
 import { chooseStartSettings } from "../config/before-start.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -24,7 +32,6 @@ import type { Terminal } from "../output/terminal.js";
 import { requestCopyIfEmptied } from "./emptied.js";
 import { waitWhileHeld } from "./hold.js";
 import { fitAdopted, fitListing, fitMemory } from "./machine.js";
-import { preparePrimaryStart } from "./primary-start.js";
 import { noteTablespaces, requireWalVolume } from "./volumes.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
 
@@ -53,59 +60,94 @@ const hints: Readonly<Record<string, string>> = {
 export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promise<void> {
   // SIGHUP is meant for the server. Unhandled, it would abort a rewind.
   process.on("SIGHUP", () => undefined);
-  for (let next: Next = "again"; next !== "start"; ) next = await prepareOnce(flags, terminal, next === "released");
+  const preparation = new Preparation(flags, terminal);
+  try {
+    for (const step of stepsBeforeStart(preparation.facts)) await preparation[step]();
+  } catch (error) {
+    if (error instanceof CliError) throw error;
+    const code = errorCode(error) ?? "prepare-failed";
+    const exitCode = refusals.has(code) ? exitCodes.refused : exitCodes.failed;
+    const again = exitCode === exitCodes.failed ? "Nothing is lost: run pg_replica prepare again." : undefined;
+    const hint = hints[code] ?? (hintOf(error) || again);
+    throw new CliError(code, describeError(error), hint, exitCode, { cause: error });
+  }
   if (process.env.PG_REPLICA_FOLLOWS_CONFIG === "1")
     await fitAdopted(resolve(flags.pgdata), flags.configFile, (text) => terminal.note(text));
 }
 
-/** "released" also means another pass, since a hold can end with other data, settings and binaries. */
-type Next = "start" | "again" | "released";
+/** Carries out each `StartStep`, and keeps what the earlier ones have found. */
+class Preparation implements Record<StartStep, () => unknown> {
+  readonly #pgdata: string;
+  #stateDir = "";
+  #saved: ReturnType<typeof readSavedNode> = null;
+  #bindir: string | null = null;
+  #isEmptied = false;
+  #configFile: string | undefined;
+  #settings: { readonly maxRateKb: number; readonly libraries: string | null } = { maxRateKb: 0, libraries: null };
+  readonly #warn = (text: string) => this.terminal.note(`warning: ${text}`);
 
-async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boolean): Promise<Next> {
-  const { isRejoinPending, prepare, voteOnlyFile } = await import("../../postgres/prepare/index.js");
-  const warn = (text: string) => terminal.note(`warning: ${text}`);
-  const bar = new ProgressBar(terminal);
-  const pgdata = resolve(flags.pgdata);
-  const usualStateDir = flags.stateDir ?? join(pgdata, "pg_replica");
-  try {
-    const saved = readSavedNode(pgdata);
-    const knownStateDir = flags.stateDir ?? saved?.stateDir ?? usualStateDir;
-    let bindir: string;
+  readonly facts: StartFacts = {
+    isEmptied: () => this.#isEmptied,
+    isHeld: () => isHeld(this.#stateDir),
+    isRejoinPending: () => isRejoinPending(this.#stateDir),
+    hasTicket: () => hasStartTicket(this.#stateDir),
+    hasRestartNote: () => hasRestartNote(this.#stateDir),
+  };
+
+  constructor(
+    private readonly flags: PrepareFlags,
+    private readonly terminal: Terminal,
+  ) {
+    this.#pgdata = resolve(flags.pgdata);
+  }
+
+  async locate(): Promise<void> {
+    this.#saved = readSavedNode(this.#pgdata);
+    this.#stateDir = this.flags.stateDir ?? this.#saved?.stateDir ?? join(this.#pgdata, "pg_replica");
+    this.#bindir = null;
+    this.#isEmptied = false;
     try {
-      bindir = findNodeBindir(pgdata, flags.bindir, saved?.layout.major);
+      this.#findBindir();
     } catch (error) {
       // The cluster may have been upgraded while this node was down, and the old version uninstalled.
-      if (!isHeld(knownStateDir)) await vote({ stateDir: knownStateDir, warn }, 0);
-      if (await waitWhileHeld(pgdata, knownStateDir, warn)) return "released";
+      if (!this.facts.isHeld()) await vote(this.#voter, 0);
+      if (this.facts.isHeld()) return;
       throw error;
     }
-    const isEmptied = saved !== null && (await requestCopyIfEmptied(saved, terminal));
-    const awaitRelease = async (stateDir: string) => !isEmptied && waitWhileHeld(pgdata, stateDir, warn);
-    // This comes before anything reads the data, which may be half converted or half swapped.
-    if (await awaitRelease(knownStateDir)) return "released";
+    this.#isEmptied = this.#saved !== null && (await requestCopyIfEmptied(this.#saved, this.terminal));
+  }
+
+  async configure(): Promise<void> {
+    const { flags, terminal } = this;
+    const pgdata = this.#pgdata;
     const configFile = flags.configFile ?? startConfigFile(pgdata);
-    await restoreBeforeStart(pgdata, configFile, warn);
-    await chooseStartSettings(pgdata, configFile, warn);
+    this.#configFile = configFile;
+    this.#stateDir = flags.stateDir ?? join(pgdata, "pg_replica");
+    await restoreBeforeStart(pgdata, configFile, this.#warn);
+    await chooseStartSettings(pgdata, configFile, this.#warn);
     await fitMemory(pgdata, configFile, terminal);
+    const configured = whereConfigured(pgdata, this.#findBindir(), configFile);
+    const settings = await this.#voteIfFails(() => readSettings(flags, configured));
+    this.#settings = settings;
+    this.#stateDir = settings.stateDir ?? this.#stateDir;
+  }
+
+  hold(): Promise<void> {
+    return waitWhileHeld(this.#pgdata, this.#stateDir, this.#warn);
+  }
+
+  async repair(): Promise<void> {
+    const { flags, terminal } = this;
+    const { stateDir, warn } = this.#voter;
+    const { maxRateKb, libraries } = this.#settings;
+    const pgdata = this.#pgdata;
+    const configFile = this.#configFile;
+    const isEmptied = this.#isEmptied;
+    const bindir = this.#findBindir();
     const configured = whereConfigured(pgdata, bindir, configFile);
-    const settings = readSettings(flags, configured);
-    const {
-      stateDir = usualStateDir,
-      maxRateKb,
-      libraries,
-    } = await settings.catch(async (error: unknown) => {
-      // Keep voting: every standby may have the same configuration error, which would leave the primary without a
-      // majority.
-      await vote({ stateDir: usualStateDir, warn }, 0);
-      throw error;
-    });
-    if (await awaitRelease(stateDir)) return "released";
-    try {
-      requireWalVolume(pgdata, stateDir, saved?.layout.walDirectory === join(pgdata, "pg_wal"));
-    } catch (error) {
-      await vote({ stateDir, warn }, 0);
-      throw error;
-    }
+    const isWalSeparate = this.#saved?.layout.walDirectory === join(pgdata, "pg_wal");
+    await this.#voteIfFails(() => requireWalVolume(pgdata, stateDir, isWalSeparate));
+    const bar = new ProgressBar(terminal);
     const outcome = await prepare({
       pgdata,
       isEmptied,
@@ -121,8 +163,7 @@ async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boo
         isEmptied && !existsSync(join(directory, voteOnlyFile))
           ? undefined
           : new VoteOnlyAgent({ stateDir: directory, warn }),
-    });
-    bar.end();
+    }).finally(() => bar.end());
     for (const feature of cliFeatures.parts) await feature.beforeStart?.(pgdata, configFile, terminal);
     recordBinaries(pgdata, findNodeBindir(pgdata, flags.bindir), configuredBindir(flags.bindir));
     await fitListing(pgdata, configFile, terminal);
@@ -131,22 +172,49 @@ async function prepareOnce(flags: PrepareFlags, terminal: Terminal, wasHeld: boo
         "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby without replication, because it could otherwise be a second primary. Add pg_replica to the setting and restart the server",
       );
     }
-    if (isHeld(stateDir)) return "again";
-    if (outcome.action !== "none") terminal.note(describeOutcome(outcome));
-    await voteAfterFailure(pgdata, { stateDir, warn });
-    const hasClaimed = wasHeld && hasStartTicket(stateDir);
-    if (!hasClaimed) await preparePrimaryStart(pgdata, stateDir, terminal);
-    await noteTablespaces(pgdata, stateDir, warn);
-    // The vote-only agents of the last two steps accept "reinit", and may have learned of a restore or upgrade.
-    return isRejoinPending(stateDir) || isHeld(stateDir) ? "again" : "start";
-  } catch (error) {
-    bar.end();
-    if (error instanceof CliError) throw error;
-    const code = errorCode(error) ?? "prepare-failed";
-    const exitCode = refusals.has(code) ? exitCodes.refused : exitCodes.failed;
-    const again = exitCode === exitCodes.failed ? "Nothing is lost: run pg_replica prepare again." : undefined;
-    const hint = hints[code] ?? (hintOf(error) || again);
-    throw new CliError(code, describeError(error), hint, exitCode, { cause: error });
+    if (outcome.action !== "none" && !isHeld(stateDir)) terminal.note(describeOutcome(outcome));
+  }
+
+  vote(): Promise<void> {
+    return voteAfterFailure(this.#pgdata, this.#voter);
+  }
+
+  discardTicket(): void {
+    discardStartTicket(this.#stateDir);
+  }
+
+  async adopt(): Promise<void> {
+    if (await prepareAdoptedStart(this.#pgdata, this.#stateDir))
+      this.terminal.note("the adopted database starts without recovery, to keep its unlogged tables");
+  }
+
+  async claim(): Promise<void> {
+    if ((await cleanShutdownLsn(this.#pgdata)) === null) return;
+    this.terminal.note("asking the cluster for permission to restart as the primary");
+    await new VoteOnlyAgent({ ...this.#voter, order: { duty: "start", claimFor: this.#pgdata } }).finished;
+  }
+
+  noteVolumes(): Promise<void> {
+    return noteTablespaces(this.#pgdata, this.#stateDir, this.#warn);
+  }
+
+  get #voter(): VoteOnlyAgentOptions {
+    return { stateDir: this.#stateDir, warn: this.#warn };
+  }
+
+  #findBindir(): string {
+    this.#bindir ??= findNodeBindir(this.#pgdata, this.flags.bindir, this.#saved?.layout.major);
+    return this.#bindir;
+  }
+
+  /** Every standby may have the same fault, which would leave the primary without a majority. */
+  async #voteIfFails<T>(check: () => T | Promise<T>): Promise<T> {
+    try {
+      return await check();
+    } catch (error) {
+      await vote(this.#voter, 0);
+      throw error;
+    }
   }
 }
 
@@ -165,7 +233,6 @@ function describeOutcome({ action, sourceNode, why }: PrepareOutcome): string {
 
 /** Delays the start if the previous one failed and the cluster needs this node's vote. */
 async function voteAfterFailure(pgdata: string, options: VoteOnlyAgentOptions): Promise<void> {
-  const { failedStartAgoMs, noteStart } = await import("../../postgres/prepare/index.js");
   try {
     const failedAgoMs = failedStartAgoMs(pgdata, options.stateDir);
     if (failedAgoMs !== null) await vote(options, failedAgoMs, () => existsSync(join(pgdata, "global", "pg_control")));
@@ -177,7 +244,6 @@ async function voteAfterFailure(pgdata: string, options: VoteOnlyAgentOptions): 
 }
 
 async function vote(options: VoteOnlyAgentOptions, failedAgoMs: number, mayStart?: () => boolean): Promise<void> {
-  const { voteOnlyFile } = await import("../../postgres/prepare/index.js");
   // The file exists only on a member.
   if (existsSync(join(options.stateDir, voteOnlyFile))) await voteWhileMissed(options, failedAgoMs, mayStart);
 }

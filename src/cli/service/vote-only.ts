@@ -1,18 +1,15 @@
-/** Runs the vote-only agent (src/agent/process/vote-only.ts) as a child of `prepare` while the server is down. */
-import { type ChildProcess, spawn } from "node:child_process";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { DutyOrder } from "../../agent/process/duty-call.js";
 import type { Assistant } from "../../postgres/prepare/index.js";
 import { exitCodes } from "../errors.js";
 import type { CopyProgress } from "../output/progress.js";
 import { ownProgram } from "../run.js";
+import { engageSurvivor, startVoter, type Voter } from "./voter.js";
 
 export interface VoteOnlyAgentOptions {
   readonly stateDir: string;
-  /** Exit when the other nodes no longer need this vote, and do not restart after a failure. */
-  readonly whileMissed?: boolean;
-  /** A data directory. The agent makes one attempt to claim its restart permit, and exits. */
-  readonly claimFor?: string;
-  /** The agent runs until the server may start or must rejoin. */
-  readonly isHeld?: boolean;
+  /** Defaults to a rejoin. An agent for a start is not restarted after a failure. */
+  readonly order?: DutyOrder;
   /** Program and first arguments of pg_replica. */
   readonly program?: readonly string[];
   readonly warn: (text: string) => void;
@@ -25,24 +22,18 @@ const longestRetryMs = 60_000;
 
 export class VoteOnlyAgent implements Assistant {
   readonly #options: VoteOnlyAgentOptions;
-  #child: ChildProcess | null = null;
-  #timer: NodeJS.Timeout | null = null;
-  #retryMs = firstRetryMs;
-  #ended = false;
+  readonly #ended = new AbortController();
+  #voter: Voter | null = null;
   #percent: number | null = null;
-  #finish: () => void = () => {};
-  readonly #reload = () => this.#child?.kill("SIGHUP");
   /** Resolves when the process has exited and will not be restarted. */
   readonly finished: Promise<void>;
 
   constructor(options: VoteOnlyAgentOptions) {
     this.#options = options;
-    this.finished = new Promise((resolve) => {
-      this.#finish = resolve;
-    });
     // Secrets and certificates may be replaced during a long copy.
-    process.on("SIGHUP", this.#reload);
-    this.#start();
+    const reload = () => this.#voter?.signal("SIGHUP");
+    process.on("SIGHUP", reload);
+    this.finished = this.#run().finally(() => process.off("SIGHUP", reload));
   }
 
   /** Passes the progress to the agent, which gossips it. */
@@ -50,52 +41,41 @@ export class VoteOnlyAgent implements Assistant {
     const percent = totalBytes <= 0 ? 0 : Math.floor((100 * doneBytes) / totalBytes);
     if (percent === this.#percent) return;
     this.#percent = percent;
-    this.#child?.stdin?.write(`${percent}\n`);
+    this.#voter?.input?.write(`${percent}\n`);
   }
 
   /** Resolves when the process has exited, because the server's own agent needs the state directory and ports. */
   async end(): Promise<void> {
-    this.#ended = true;
-    process.off("SIGHUP", this.#reload);
-    if (this.#timer !== null) clearTimeout(this.#timer);
-    const child = this.#child;
-    if (child === null) return;
-    const gone = new Promise((resolve) => child.once("exit", resolve).once("error", resolve));
-    child.kill("SIGTERM");
-    const impatience = setTimeout(() => child.kill("SIGKILL"), endPatienceMs);
-    await gone;
-    clearTimeout(impatience);
-  }
-
-  #start(): void {
-    const [program = process.execPath, ...first] = this.#options.program ?? ownProgram();
-    // The child's standard input closes when this process exits for any reason.
-    const { stateDir, whileMissed, claimFor } = this.#options;
-    const args = [...first, "stand-in", stateDir, ...(whileMissed ? ["--while-missed"] : [])];
-    if (this.#options.isHeld) args.push("--held");
-    if (claimFor !== undefined) args.push("--claim-restart", claimFor);
-    const child = spawn(program, args, { stdio: ["pipe", "ignore", "inherit"] });
-    child.stdin?.on("error", () => undefined);
-    if (this.#percent !== null) child.stdin?.write(`${this.#percent}\n`);
-    this.#child = child;
-    child.on("error", (error) => this.#lost(`could not be started: ${error.message}`));
-    child.on("exit", (code, signal) => {
-      if (code !== exitCodes.done && code !== exitCodes.refused) return this.#lost(`exited with ${code ?? signal}`);
-      this.#child = null;
-      this.#finish();
-    });
+    this.#ended.abort();
+    this.#voter?.signal("SIGTERM");
+    const impatience = setInterval(() => this.#voter?.signal("SIGKILL"), endPatienceMs);
+    await this.finished;
+    clearInterval(impatience);
   }
 
   /** A failure of the agent does not fail `prepare`. */
-  #lost(how: string): void {
-    this.#child = null;
-    if (this.#ended || this.#options.whileMissed || this.#options.claimFor !== undefined) {
-      this.#finish();
-      return;
+  async #run(): Promise<void> {
+    const { stateDir, order = { duty: "rejoin" }, program = ownProgram(), warn } = this.#options;
+    const { signal } = this.#ended;
+    const survivor = await engageSurvivor(stateDir, order);
+    if (survivor !== null && (await this.#watch(survivor)) === null) return;
+    for (let retryMs = firstRetryMs; !signal.aborted; retryMs = Math.min(longestRetryMs, 2 * retryMs)) {
+      const failure = await this.#watch(startVoter(program, stateDir, order));
+      if (failure === null || signal.aborted || order.duty === "start") return;
+      warn(`the vote-only agent ${failure}; trying again in ${retryMs / 1000} s`);
+      await sleep(retryMs, null, { signal }).catch(() => undefined);
     }
-    this.#options.warn(`the vote-only agent ${how}; trying again in ${this.#retryMs / 1000} s`);
-    this.#timer = setTimeout(() => this.#start(), this.#retryMs);
-    this.#retryMs = Math.min(longestRetryMs, 2 * this.#retryMs);
+  }
+
+  /** Resolves with how the process failed, or with null if another would do no better. */
+  async #watch(voter: Voter): Promise<string | null> {
+    this.#voter = voter;
+    if (this.#ended.signal.aborted) voter.signal("SIGTERM");
+    else if (this.#percent !== null) voter.input?.write(`${this.#percent}\n`);
+    const exit = await voter.exit;
+    this.#voter = null;
+    if (exit === exitCodes.done || exit === exitCodes.refused) return null;
+    return typeof exit === "number" ? `exited with ${exit}` : exit;
   }
 }
 
@@ -109,13 +89,13 @@ const mostPauseMs = 20_000;
  * @param mayStart false while an attempt is certain to fail
  */
 export async function voteWhileMissed(
-  options: Omit<VoteOnlyAgentOptions, "whileMissed">,
+  options: Omit<VoteOnlyAgentOptions, "order">,
   failedAgoMs: number,
   mayStart = () => true,
 ): Promise<void> {
   const pauseMs = leastPauseMs + Math.random() * (mostPauseMs - leastPauseMs) - failedAgoMs;
   if (pauseMs <= 0) return;
-  const standIn = new VoteOnlyAgent({ ...options, whileMissed: true });
+  const standIn = new VoteOnlyAgent({ ...options, order: { duty: "start" } });
   const timer = setTimeout(() => void (mayStart() ? standIn.end() : timer.refresh()), pauseMs);
   await standIn.finished;
   clearTimeout(timer);

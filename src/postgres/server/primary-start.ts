@@ -18,9 +18,8 @@ export async function cleanShutdownLsn(pgdata: string): Promise<Lsn | null> {
   return isServerRunning(pgdata) ? null : waitForShutdownCheckpoint(pgdata, 0).catch(() => null);
 }
 
-/** True if the server has stopped cleanly for a restart in place, and the permit has yet to be claimed. */
-export async function awaitsRestartPermit(pgdata: string, stateDir: string): Promise<boolean> {
-  return Boolean(readFileIfThere(join(stateDir, restartNoteFile))) && (await cleanShutdownLsn(pgdata)) !== null;
+export function hasRestartNote(stateDir: string): boolean {
+  return Boolean(readFileIfThere(join(stateDir, restartNoteFile)));
 }
 
 export function hasStartTicket(stateDir: string): boolean {

@@ -34,10 +34,16 @@ function isCopying(cluster: DemoCluster, name: string): boolean {
 
 const stray = (cluster: DemoCluster, name: string) => join(cluster.node(name).pgdata, "global", "999999");
 
-/** By the agent that runs beside the copy: the server's own is gone. */
+/** The agent that holds the state directory, whoever has started it. */
+function voterOf(cluster: DemoCluster, name: string): number | null {
+  const { pid } = JSON.parse(readFileSync(join(cluster.node(name).pgdata, "pg_replica", "lock"), "utf8"));
+  return argumentsOf(String(pid)).length > 1 ? pid : null;
+}
+
+/** Only an agent that serves `prepare` knows the progress. */
 async function votesMeanwhile(cluster: DemoCluster, name: string): Promise<boolean> {
-  const node = cluster.node(name);
-  return node.agentPid() === null && (await node.view()).quorum;
+  const { quorum, members } = await cluster.node(name).view();
+  return quorum && members.some((member) => member.name === name && member.rejoinPercent !== undefined);
 }
 
 /** Asks for a new copy of each, and resolves when all of them are being made and all nodes vote. */
@@ -119,12 +125,17 @@ function argumentsOf(pid: string): readonly string[] {
 underLoad("writes continue while both standbys are re-cloned", async (cluster, load) => {
   const before = await standing(cluster);
   const standbys = standbysOf(cluster, before);
+  const agents = standbys.map((name) => voterOf(cluster, name));
+  const kept = () => standbys.filter((name, at) => voterOf(cluster, name) === agents[at]);
   await copyAnew(cluster, before, standbys);
+  // An agent that happens to be running a task declines.
+  assert.notDeepEqual(kept(), [], "the agent that outlives its server serves prepare");
   await waitForWrites(cluster, load, before, standbys);
   expectNoGap(load, before);
   for (const name of standbys) await expectRejoining(cluster, before, name);
   await settle(load, "none");
   assert.deepEqual(await standing(cluster), before);
+  assert.deepEqual(kept(), [], "a new postmaster starts a new agent");
   await expectCopied(cluster, standbys);
 });
 
@@ -147,7 +158,7 @@ underLoad(
     const [name = ""] = standbysOf(cluster, before);
     await copyAnew(cluster, before, [name]);
     const voter = () => pidOf(cluster, name, "stand-in");
-    const first = voter();
+    const first = voterOf(cluster, name);
     assert.notEqual(first, null);
     process.kill(pidOf(cluster, name, "prepare") ?? assert.fail("prepare is not running"), "SIGKILL");
     await waitFor("the voter to end", () => !existsSync(`/proc/${first}`), deadlineMs);
@@ -270,8 +281,14 @@ underLoad(
 underLoad("the vote-only agent exits if its node is removed during a re-clone", async (cluster) => {
   const before = await standing(cluster);
   const [name = ""] = standbysOf(cluster, before);
+  // The copy cannot begin while an agent keeps the old server's logging collector alive.
+  await ask(cluster, name, "ALTER SYSTEM SET logging_collector = on");
+  await cluster.node(name).stopService();
+  cluster.node(name).startHost();
+  await cluster.waitForHealthy(deadlineMs);
   await copyAnew(cluster, before, [name]);
-  const voter = () => pidOf(cluster, name, "stand-in");
+  assert.doesNotMatch(await cluster.node(name).logTail(), /processes are still running/);
+  const voter = () => voterOf(cluster, name);
 
   const removed = await pgReplica(cluster, before.primary, "remove", name, "--yes");
   assert.equal(removed.code, 0, removed.err);

@@ -16,6 +16,7 @@ async function secondsOutlived(isAwaitedAt: (seconds: number) => boolean): Promi
   const components = {
     clock,
     postmaster: { hasCrashed: () => true, hasDataDirectory: () => true },
+    hold: { isWritten: false },
     reconciler: { rejoining: false },
     driver: { state: controlMachine.empty, status: () => ({ role: "follower" }) },
     lease: { token: null },
@@ -87,6 +88,7 @@ class ExitedNode extends ScriptedNode {
         hasCrashed: () => facts.hasCrashed,
         hasDataDirectory: () => facts.hasDataDirectory,
       },
+      hold: { isWritten: false },
       reconciler: { rejoining: facts.rejoining, record: this.record },
       driver: {
         get state() {

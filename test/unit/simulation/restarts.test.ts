@@ -7,7 +7,7 @@ import { restartSchedules } from "../../../simulation/zoo/restarts.js";
 import { test } from "../../support/eager-test.js";
 
 const expected = {
-  restarts: ["restartedInPlace", "restartedAfterFailover", "crashAfterClaim"],
+  restarts: ["restartedInPlace", "restartedAfterFailover", "crashAfterClaim", "survivor:start", "survivor:rejoin"],
   rollbacks: ["permitRolledBack"],
   maintenance: ["voteSurrendered", "writableAsOnlyVoter"],
 } as const;

@@ -44,3 +44,14 @@ test("an unanswered request is repeated, and a late answer to the first one coun
   readBarrier.confirmed(answer(2, 9));
   assert.equal(readBarrier.caughtUp, true, "a later answer does not move the barrier");
 });
+
+test("a renewed barrier ignores the answers to earlier requests", () => {
+  const { at, readBarrier } = agent();
+  at.leader = 2;
+  readBarrier.ask();
+  assert.equal(readBarrier.confirmed(answer(1, 3)), true);
+  readBarrier.renew();
+  readBarrier.confirmed(answer(1, 3));
+  assert.equal(readBarrier.caughtUp, false);
+  assert.equal(readBarrier.confirmed(answer(2, 3)), true);
+});

@@ -2,17 +2,19 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { kinship } from "../../../../src/agent/process/duty-call.js";
 import { saveVoteOnlyConfig } from "../../../../src/agent/process/vote-only-config.js";
 import { freePorts } from "../../../../src/cli/demo/free-ports.js";
 import { VoteOnlyAgent, voteWhileMissed } from "../../../../src/cli/service/vote-only.js";
+import { engageSurvivor } from "../../../../src/cli/service/voter.js";
 import { witnessConfig } from "../../../../src/cli/service/witness.js";
 import { encodeState } from "../../../../src/control/consensus/codec.js";
-import { formatStateDir, openRaftStorage } from "../../../../src/storage/index.js";
+import { formatStateDir, lockStateDir, openRaftStorage } from "../../../../src/storage/index.js";
 import { waitFor } from "../../../harness/wait.js";
 import { newCluster } from "../../control/fixtures.js";
 import { votersOf } from "../../raft/network.js";
@@ -186,4 +188,24 @@ test("members that have all moved at once find each other by pg_replica.peers", 
   }
   // Three programs are started for it.
   await waitFor("a leader", () => /is the Raft leader of term/.test(said));
+});
+
+test("a holder of the state directory hears only calls with its key, and is asked to leave if it declines", async (t) => {
+  const stateDir = mkdtempSync(join(tmpdir(), "pgr-"));
+  t.after(() => rmSync(stateDir, { recursive: true, force: true }));
+  const requests: string[] = [];
+  const lock = await lockStateDir(stateDir, 0, (socket, request) => {
+    requests.push(request);
+    socket.destroy();
+  });
+  t.after(() => lock.release());
+  assert.equal(await engageSurvivor(stateDir, { duty: "hold" }), null);
+  await waitFor("the lock to be wanted", () => lock.wanted);
+  const file = join(stateDir, "lock");
+  // An older release writes no key.
+  for (const key of ["wrong", undefined]) {
+    writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, "utf8")), key }));
+    assert.equal(await engageSurvivor(stateDir, { duty: "rejoin" }), null);
+  }
+  assert.deepEqual(requests, [`${kinship()}{"duty":"hold"}`]);
 });

@@ -1,0 +1,30 @@
+/** The call with which `prepare` offers a duty to the agent that has outlived the server. It goes to the holder of the state directory. */
+import { readlinkSync } from "node:fs";
+import { readTextSync } from "../../storage/limited-read.js";
+import type { Duty } from "../runtime/mode.js";
+import { agentVersion } from "../view.js";
+
+export interface DutyOrder {
+  readonly duty: Duty;
+  /** A data directory. The agent makes one attempt to claim its restart permit, and exits. */
+  readonly claimFor?: string | undefined;
+}
+
+/** The agent sends one on each line, or closes the connection to decline. */
+export type DutyNews = { readonly isTaken: true } | { readonly log: string } | { readonly exitCode: number };
+
+/**
+ * The start of a call, which the order follows. It is equal in two processes of one release and one service. The agent of a
+ * server that was started by hand has other limits, mounts or variables than a child of `prepare` would have.
+ */
+export function kinship(): string {
+  const place = [() => readTextSync("/proc/self/cgroup"), () => readlinkSync("/proc/self/ns/mnt")].map((read) => {
+    try {
+      return read();
+    } catch {
+      // Not every kernel has these.
+      return null;
+    }
+  });
+  return JSON.stringify([agentVersion, process.env.PG_REPLICA_FOLLOWS_BINDIR, ...place]);
+}

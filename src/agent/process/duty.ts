@@ -1,0 +1,80 @@
+/** What a vote-only agent does for `prepare`, whether `prepare` has started it or it has outlived its server. */
+
+import { randomUUID } from "node:crypto";
+import { closeSync, openSync } from "node:fs";
+import type { Socket } from "node:net";
+import type { Readable } from "node:stream";
+import { healthyPrimary } from "../../control/view/progress.js";
+import { cloneRepository } from "../../postgres/prepare/repository.js";
+import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
+import type { Agent } from "../agent.js";
+import { type DutyNews, type DutyOrder, kinship } from "./duty-call.js";
+import type { SupervisorLink } from "./supervisor-link.js";
+
+/** Time allowed for the first gossip, which connected peers send within milliseconds. */
+const firstWordMs = 1000;
+const lookEveryMs = 200;
+
+/** Ties the agent to `prepare`, which sends the progress of a rewind or clone to `input`, in percent. */
+export function followPrepare(agent: Agent, input: Readable): void {
+  input.on("data", (lines: unknown) => {
+    agent.rejoinPercent = Math.trunc(Number(String(lines).trim().split("\n").at(-1)));
+  });
+  // Exit with `prepare`, however it ends, because its successor or the server needs the state directory.
+  for (const event of ["end", "close", "error"]) input.on(event, () => process.exit(0));
+  process.on("SIGHUP", () => agent.filesMayHaveChanged());
+}
+
+/** A rejoin needs only the vote, and the agent itself sees a hold through. */
+export async function performDuty(agent: Agent, { duty, claimFor }: DutyOrder): Promise<void> {
+  const { stateDir, server } = agent.config();
+  if (claimFor !== undefined) await claimRestart(agent, claimFor, stateDir);
+  else if (duty === "start") endUnlessMissed(agent, cloneRepository(server.pgdata) !== null);
+}
+
+/** If this agent declines, or fails at any point, `prepare` starts a new one. */
+export async function answerPrepare(
+  agent: Agent,
+  link: SupervisorLink,
+  socket: Socket,
+  request: string,
+): Promise<void> {
+  const prefix = kinship();
+  const order = request.startsWith(prefix) ? (JSON.parse(request.slice(prefix.length)) as DutyOrder) : null;
+  if (order === null || !(await agent.offer(order.duty))) return void socket.destroy();
+  if (!socket.readable) process.exit(0);
+  const tell = (news: DutyNews) => void socket.write(`${JSON.stringify(news)}\n`);
+  link.logTo = (log) => tell({ log });
+  leaveServerLog();
+  followPrepare(agent, socket);
+  process.on("exit", (exitCode) => tell({ exitCode }));
+  tell({ isTaken: true });
+  await performDuty(agent, order);
+}
+
+/** The old server's logging collector runs until its pipe is closed, and would keep `prepare` from changing the data. */
+function leaveServerLog(): void {
+  for (const fd of [1, 2]) {
+    closeSync(fd);
+    // Node.js has no dup2(). If another thread has taken the number, stray output would damage that thread's file.
+    if (openSync("/dev/null", "w") !== fd) process.exit(1);
+  }
+}
+
+/** Claims the restart permit for the data directory `pgdata`, and exits. */
+async function claimRestart(agent: Agent, pgdata: string, stateDir: string): Promise<void> {
+  const lsn = await cleanShutdownLsn(pgdata);
+  const isClaimed = lsn !== null && (await agent.components?.inPlace.claim(lsn, randomUUID())) === true;
+  // The claim can take a while, during which someone may have started the server.
+  if (isClaimed && (await cleanShutdownLsn(pgdata)) === lsn) await writeStartTicket(pgdata, stateDir);
+  agent.terminate();
+}
+
+/** Exits if this node's vote is not needed, so that the server's start can be retried. A restore needs it if no server starts. */
+function endUnlessMissed(agent: Agent, hasBackups: boolean): void {
+  const sinceMs = performance.now();
+  setInterval(() => {
+    const isNeeded = agent.isMissed || (hasBackups && agent.components !== null && !healthyPrimary(agent.view()));
+    if (!isNeeded && performance.now() - sinceMs >= firstWordMs) agent.terminate();
+  }, lookEveryMs);
+}

@@ -1,0 +1,62 @@
+/** The two ways in which `prepare` gets the process of a vote-only agent. */
+import { spawn } from "node:child_process";
+import { createInterface } from "node:readline";
+import type { Writable } from "node:stream";
+import { type DutyNews, type DutyOrder, kinship } from "../../agent/process/duty-call.js";
+import { signalUnlessGone } from "../../postgres/os/processes.js";
+import { callHolder } from "../../storage/state-dir-lock.js";
+
+export interface Voter {
+  /** It closes when this process exits for any reason, and the agent then exits too. */
+  readonly input: Writable | null;
+  /** Resolves with the exit code, or else with what happened to the process. */
+  readonly exit: Promise<number | string>;
+  signal(name: NodeJS.Signals): void;
+}
+
+/** As long as a new agent would wait for the old one's lock. */
+const answerPatienceMs = 10_000;
+
+/** Resolves with null unless an agent has outlived the server and takes the duty. */
+export async function engageSurvivor(stateDir: string, order: DutyOrder): Promise<Voter | null> {
+  const call = await callHolder(stateDir, kinship() + JSON.stringify(order)).catch(() => null);
+  if (call === null) return null;
+  const { socket, pid } = call;
+  let ending: number | string = "was killed";
+  const exit = new Promise<number | string>((resolve) => socket.on("close", () => resolve(ending)));
+  socket.setTimeout(answerPatienceMs, () => socket.destroy());
+  return new Promise((resolve) => {
+    void exit.then(() => resolve(null));
+    createInterface({ input: socket })
+      .on("error", () => undefined)
+      .on("line", (line) => {
+        const news = parseNews(line);
+        if ("log" in news) process.stderr.write(news.log);
+        else if ("exitCode" in news) ending = news.exitCode;
+        else resolve({ input: socket.setTimeout(0), exit, signal: (name) => signalUnlessGone(pid, name) });
+      });
+  });
+}
+
+function parseNews(line: string): DutyNews {
+  try {
+    return JSON.parse(line) as DutyNews;
+  } catch {
+    // The agent died in the middle of the line.
+    return { log: "" };
+  }
+}
+
+/** @param command the program and first arguments of pg_replica */
+export function startVoter(command: readonly string[], stateDir: string, { duty, claimFor }: DutyOrder): Voter {
+  const [program = process.execPath, ...first] = command;
+  const start = claimFor === undefined ? ["--while-missed"] : ["--claim-restart", claimFor];
+  const flags = { rejoin: [], hold: ["--held"], start }[duty];
+  const child = spawn(program, [...first, "stand-in", stateDir, ...flags], { stdio: ["pipe", "ignore", "inherit"] });
+  child.stdin?.on("error", () => undefined);
+  const exit = new Promise<number | string>((resolve) => {
+    child.on("error", (error) => resolve(`could not be started: ${error.message}`));
+    child.on("exit", (code, signal) => resolve(code ?? `exited with ${signal}`));
+  });
+  return { input: child.stdin, exit, signal: (name) => void (child.pid !== undefined && child.kill(name)) };
+}
