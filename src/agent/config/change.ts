@@ -111,8 +111,10 @@ async function withInherited(
   const replies = dataNodes(context).map((member) => ask(context, member, "configInherited", {}).then(parseInherited));
   const postgresql = await Promise.any(replies).catch(() => null);
   if (postgresql === null) return document;
-  if (request.allow === undefined) return patchDocument({ postgresql }, document);
-  return withAdmission({ ...config?.document, postgresql }, request.allow);
+  // Parsing drops an empty list, so the request is applied as it was written.
+  if (request.document !== undefined) return patchDocument({ postgresql }, request.document);
+  const base = { ...config?.document, postgresql };
+  return request.allow === undefined ? patchDocument(base, request.patch) : withAdmission(base, request.allow);
 }
 
 function requestedDocument(

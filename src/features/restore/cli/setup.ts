@@ -178,7 +178,11 @@ function newDocument(stored: unknown, request: RestoreRequest, major: number, te
         restore_command: restores ? restoreCommand(stanza) : null,
       }
     : { archive_mode: "off", archive_command: null, restore_command: null };
-  return patchDocument(document, { postgresql: { parameters } });
+  const patched = patchDocument(document, { postgresql: { parameters } });
+  // Without the empty lists, the cluster would inherit rules that were removed after the backup.
+  return document.postgresql
+    ? { ...patched, postgresql: { pg_hba: [], pg_ident: [], ...patched.postgresql } }
+    : patched;
 }
 
 /** A backup that was taken with pgBackRest alone lacks any configuration files outside the data directory. */
