@@ -56,6 +56,8 @@ export interface ServerObservation {
   readonly readsArchive: boolean;
   /** Replay is waiting for restore_command to finish. */
   readonly waitsForArchive: boolean;
+  /** How much of its segment that command has delivered. */
+  readonly restoredBytes?: number;
   /** Row of pg_replica.token; null when the extension is not there yet. */
   readonly markerToken: Token | null;
   /** The names of settings with a pending restart. */

@@ -38,6 +38,8 @@ export class ServerMonitor {
   #rejectingSinceMs: number | null = null;
   #receiverWaitsSinceMs: number | null = null;
   #heldByArchiveSinceMs: number | null = null;
+  /** The most that restore_command has delivered at this replay position. Starting over is no progress. */
+  #restoredBytes = 0;
   #lowerThanPrimarySinceMs: number | null = null;
   #followsQuietly = false;
   #lastPrimaryLsn: Lsn | null = null;
@@ -78,7 +80,7 @@ export class ServerMonitor {
     return this.#elapsedMs(this.#receiverWaitsSinceMs);
   }
 
-  /** How long replay has been waiting for a restore_command that was already running when the archive was disabled. */
+  /** How long a restore_command that was already running when the archive was disabled has made no progress. */
   get heldByArchiveForMs(): number {
     return this.#elapsedMs(this.#heldByArchiveSinceMs);
   }
@@ -172,7 +174,11 @@ export class ServerMonitor {
     const nowMs = this.#options.clock.now();
     this.#rejectingSinceMs = seen.rejecting ? (this.#rejectingSinceMs ?? nowMs) : null;
     this.#receiverWaitsSinceMs = receiverWaits(seen) ? (this.#receiverWaitsSinceMs ?? nowMs) : null;
-    if (seen.replayLsn !== this.#replayed.lsn) this.#heldByArchiveSinceMs = null;
+    const { restoredBytes = 0 } = seen;
+    if (seen.replayLsn !== this.#replayed.lsn || !seen.waitsForArchive || restoredBytes > this.#restoredBytes) {
+      this.#heldByArchiveSinceMs = null;
+      this.#restoredBytes = restoredBytes;
+    }
     const isHeld = seen.waitsForArchive && !seen.readsArchive;
     this.#heldByArchiveSinceMs = isHeld ? (this.#heldByArchiveSinceMs ?? nowMs) : null;
     const isLower = seen.lowerThanPrimary.length > 0;

@@ -1,5 +1,7 @@
 /** Observes the local server, whether it is a standby or a primary. */
 
+import { stat } from "node:fs/promises";
+import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
@@ -54,6 +56,8 @@ export class Observer {
       this.#streamedBy = seen.primarySlotName;
     }
     void this.#receivedTimelines.observe(seen);
+    const restored = seen.waitsForArchive && (await stat(join(pgdata, "pg_wal", "RECOVERYXLOG")).catch(() => null));
+    if (restored) return { ...seen, restoredBytes: restored.size };
     if (seen.rejecting) {
       const primaryConninfo = writtenSetting(pgdata, "primary_conninfo");
       return { ...seen, primaryConninfo, ...(await replayEnd().catch(() => null)) };

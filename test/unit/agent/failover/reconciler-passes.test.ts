@@ -367,6 +367,17 @@ test("a restore_command is not taken for hanging while replay advances", async (
   assert.equal(node.logged("restore_command is hanging"), 0);
 });
 
+test("a restore_command is not taken for hanging while its file grows, unless it keeps starting over", async () => {
+  const node = await follower({ ...streaming, receiver: null, waitsForArchive: true });
+  for (const restarts of [0, 1]) {
+    for (const restoredBytes of [100, 200, 300]) {
+      await node.clock.advance(3000);
+      await node.pass({ restoredBytes });
+    }
+    assert.equal(node.logged("restore_command is hanging"), restarts);
+  }
+});
+
 test("the restart for a hanging restore_command is announced once", async () => {
   const node = await follower({ ...streaming, receiver: null, waitsForArchive: true });
   await node.tick(5000);
