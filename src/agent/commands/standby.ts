@@ -204,8 +204,8 @@ async function changeUpstream(context: CommandContext, args: UpstreamArgs, node:
   const compared = primary && timeline && lsn && compareWith(requireAccess(node), { timeline, lsn }, primary);
   const loss = compared ? await compared.then(describeLoss, () => "any commits that it lacks") : null;
   const text = `An operator changed the upstream to ${names.join(", ") || "an archive"}${loss ? `, discarding ${loss}` : ""}.`;
-  // A cluster that was never promoted has used no handover, and need not prove it.
-  const kept = state.termOffset === undefined ? {} : { began: beganAt(standby) };
+  // A cluster that was never promoted has used no handover, and need not prove it. After its own, this marks the consent.
+  const kept = state.termOffset === undefined && standby.handedOver === undefined ? {} : { began: beganAt(standby) };
   const why = await submit(context, args, { type: "setUpstream", from, upstream, discardsHistory: false, text }, kept);
   const isSlotLeft = before.dsn !== null && (before.dsn !== upstream.dsn || before.slot !== upstream.slot);
   const warnings = isSlotLeft ? [leftSlot(before)] : [];

@@ -72,7 +72,7 @@ type Stage =
 type Current<K extends Stage["kind"] = Stage["kind"]> = Extract<Stage, { kind: K }> & { readonly token: Token };
 
 const afterDemotion =
-  'Run "pg_replica promote-cluster" on the other cluster. To take the demotion back instead, run "pg_replica promote-cluster --allow-data-loss" here.';
+  'Run "pg_replica promote-cluster" on the other cluster. To take the demotion back instead, run "pg_replica promote-cluster --allow-data-loss" here. "pg_replica set-upstream" accepts a changed upstream, and discards the commits that it lacks.';
 const withoutSource =
   'Check the upstream. If it is lost, "pg_replica promote-cluster --allow-data-loss" keeps what this cluster has. "pg_replica set-upstream" accepts a changed upstream, and discards the commits that it lacks.';
 

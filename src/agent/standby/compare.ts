@@ -2,7 +2,7 @@
 import { describeError } from "../../control/errors.js";
 import type { Fork } from "../../control/failover/lineage/lineage.js";
 import { commonPoints, type TimelineHistory, type WalPoint } from "../../control/standby/history.js";
-import type { RemoteServer } from "../../control/standby/upstream.js";
+import { NoAnswerError, type RemoteServer } from "../../control/standby/upstream.js";
 import type { Comparison } from "../../control/standby/verdict.js";
 import { expandHosts } from "../../postgres/client/conninfo.js";
 import { LoginError } from "../../postgres/client/login-error.js";
@@ -13,7 +13,7 @@ export interface Survey<T> {
   readonly servers: readonly T[];
   /** One for each host that did not answer, beginning with its name. */
   readonly failures: readonly string[];
-  /** The names of those among them that are running, but refused the login. */
+  /** The names of those among them that are running, but refused the login or did not answer after it. */
   readonly refusing: readonly string[];
 }
 
@@ -36,6 +36,7 @@ export async function survey<T>(dsn: string | null, ask: (dsn: string) => Promis
 
 /** A server that is starting up counts as unreachable, but answers with an SQLSTATE. */
 function isRefusal(error: unknown): boolean {
+  if (error instanceof NoAnswerError) return true;
   return error instanceof LoginError && (error.reason !== "unreachable" || error.code !== undefined);
 }
 

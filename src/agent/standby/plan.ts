@@ -3,7 +3,7 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { describeLoss, mayDiscardFor } from "../../control/standby/consent.js";
-import type { WalPoint } from "../../control/standby/history.js";
+import { comparePoints, type WalPoint } from "../../control/standby/history.js";
 import {
   chooseSource,
   type RemoteServer,
@@ -75,7 +75,9 @@ export async function planFromUpstream(situation: Situation, upstream: Upstream,
   const judged = await judge(situation, source, upstream.restoreCommand !== null);
   // Only a writable primary shows which history counts.
   if (judged.verdict.kind !== "follow" && !source.isWritable) return waiting(judged.verdict.why);
-  const isAccepted = mayDiscardFor(state.standby, source.cluster) || leaderOn === source.history.timeline;
+  const { failedOverAt, cluster } = source;
+  const partsAtFailover = Boolean(failedOverAt && judged.shared && comparePoints(failedOverAt, judged.shared) === 0);
+  const isAccepted = mayDiscardFor(state.standby, cluster, partsAtFailover) || leaderOn === source.history.timeline;
   if (judged.loss && judged.verdict.kind !== "wait" && !isAccepted)
     return waiting(`${source.name} lacks ${judged.loss}, and is not known to have lost them in a failover`);
   return planOf(situation, judged, source, hostsOf(upstream));
@@ -120,7 +122,7 @@ export async function planFromPrimary(situation: Situation, primary: Member): Pr
 
 interface Judged {
   readonly verdict: Verdict;
-  readonly sharedTimeline?: number | undefined;
+  readonly shared?: WalPoint | null;
   readonly loss?: string | null;
 }
 
@@ -138,12 +140,12 @@ async function judge(situation: Situation, source: RemoteServer, hasArchive = fa
   if (verdict.kind === "follow" && situation.isStranded && source.history.timeline > end.timeline) {
     return { verdict: { kind: "restart", why: `this server has not switched to the timeline of ${source.name}` } };
   }
-  return { verdict, sharedTimeline: comparison.shared?.timeline, loss: describeLoss(comparison) };
+  return { verdict, shared: comparison.shared, loss: describeLoss(comparison) };
 }
 
 function planOf(
   { token, end }: Situation,
-  { verdict, sharedTimeline }: Judged,
+  { verdict, shared }: Judged,
   source: RemoteServer,
   otherSources: NonNullable<RejoinAction["otherSources"]>,
 ): Plan {
@@ -162,7 +164,7 @@ function planOf(
     otherSources: otherSources.filter((other) => other.dsn !== dsn),
     method: verdict.kind === "rebuild" ? "rebuild" : "rewind",
     timeline: history.timeline,
-    ...(sharedTimeline !== undefined && { sharedTimeline }),
+    ...(shared && { sharedTimeline: shared.timeline }),
     ...(verdict.kind === "restart" && end !== null && { unpromotedOn: end.timeline }),
     text: `${verdict.why}; ${remedies[verdict.kind]}`,
   };

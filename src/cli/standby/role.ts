@@ -106,7 +106,7 @@ async function changeRole(agent: AgentClient, flags: RoleFlags, terminal: Termin
     await confirm(terminal, `${request.describe(plan)} (in cluster ${before.clusterId})`, false);
   }
   const change = await call(plan === null ? {} : { from: plan.from });
-  if (plan === null) warn(change);
+  warn({ ...change, warnings: change.warnings.filter((warning) => !plan?.warnings.includes(warning)) });
   const after = await waitFor(agent, flags.timeout * 1000, (view) => request.progress(before, view));
   show(change, after, request.result(change, after));
 }

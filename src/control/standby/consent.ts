@@ -14,18 +14,32 @@ export function addsIdentity(known: UpstreamIdentity | undefined, seen: Upstream
   return known.clusterId === seen.clusterId && known.generation === undefined && seen.generation !== undefined;
 }
 
+/** A planned demotion consents to no loss. A later `setUpstream` does, and sets `began`. */
+function awaitedSuccessor(standby: StandbyCluster | undefined): UpstreamIdentity | undefined {
+  const { handedOver, timeline, began } = standby ?? {};
+  return handedOver && timeline === undefined && began === undefined ? { clusterId: handedOver.to } : undefined;
+}
+
 /** Returns why a server is known not to continue what this cluster has followed, or null. */
 export function whyReplaced(standby: StandbyCluster | undefined, seen: UpstreamIdentity | null): string | null {
-  const known = standby?.followed;
+  const known = standby?.followed ?? awaitedSuccessor(standby);
   if (known === undefined || seen === null) return null;
   if (seen.clusterId !== known.clusterId) return `it belongs to cluster ${seen.clusterId}, not ${known.clusterId}`;
   const isSame = !known.generation || !seen.generation || known.generation === seen.generation;
   return isSame ? null : "its cluster has been restored from a backup";
 }
 
-export function mayDiscardFor(standby: StandbyCluster | undefined, seen: UpstreamIdentity | null): boolean {
+/** @param partsAtFailover true if the histories part where the server, a running standby, was promoted */
+export function mayDiscardFor(
+  standby: StandbyCluster | undefined,
+  seen: UpstreamIdentity | null,
+  partsAtFailover: boolean,
+): boolean {
+  const isSameCluster = seen !== null && whyReplaced(standby, seen) === null;
+  // A handover records no generation, so any but the first may come from a later restore.
+  if (awaitedSuccessor(standby)) return isSameCluster && ((seen.generation ?? 1) === 1 || partsAtFailover);
   if (standby?.timeline === undefined) return true;
-  return standby.followed !== undefined && seen !== null && whyReplaced(standby, seen) === null;
+  return standby.followed === undefined ? partsAtFailover : isSameCluster;
 }
 
 /** Names the WAL that a node would discard to follow a server with which it shares `shared`. Null if there is none. */

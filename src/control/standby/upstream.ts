@@ -37,6 +37,9 @@ export interface RemoteRole {
   readonly isAgentSilent?: boolean;
 }
 
+/** The server has accepted the login, so it is running. */
+export class NoAnswerError extends Error {}
+
 export interface RemoteServer extends RemoteRole {
   /** Names only this server. */
   readonly dsn: string;
@@ -47,6 +50,8 @@ export interface RemoteServer extends RemoteRole {
   /** True if synchronous_standby_names contains `*`, which matches every receiver. */
   readonly waitsForAnyStandby: boolean;
   readonly history: WalHistory;
+  /** Where this server's timeline begins, if it is known to have been promoted in a failover rather than a restore. */
+  readonly failedOverAt?: WalPoint;
   /** The start of the oldest WAL segment. */
   readonly oldestLsn: Lsn;
 }
@@ -184,7 +189,7 @@ export function judgePromotion(state: Successor, own: Replayed, servers: readonl
 
 /**
  * Returns why an upstream in which no primary was found may have one now or soon, or null.
- * @param refusing the servers that are running, but did not let this node log in
+ * @param refusing the servers that are running, but rejected the login or did not answer after it
  */
 export function whyMayBeWritable(servers: readonly RemoteRole[], refusing: readonly string[]): string | null {
   if (refusing.length > 0) return `the server at ${refusing[0]} is running, and may be the upstream's primary`;

@@ -2,8 +2,8 @@
 import type pg from "pg";
 import { bracketed } from "../../control/api/view.js";
 import { checkHandedOver, checkToken } from "../../control/consensus/codec.js";
-import type { TimelineHistory } from "../../control/standby/history.js";
-import type { ClusterRole, RemoteRole, RemoteServer } from "../../control/standby/upstream.js";
+import type { TimelineHistory, WalPoint } from "../../control/standby/history.js";
+import { type ClusterRole, NoAnswerError, type RemoteRole, type RemoteServer } from "../../control/standby/upstream.js";
 import * as c from "../../control/values/check.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
@@ -54,6 +54,7 @@ const factsSql = `
 SELECT pg_is_in_recovery() AS recovery, current_user AS role,
   current_setting('server_version_num')::int / 10000 AS major, current_setting('synchronous_standby_names') AS names,
   pg_size_bytes(current_setting('wal_segment_size'))::text AS segment,
+  CASE WHEN pg_last_xact_replay_timestamp() > pg_postmaster_start_time() THEN pg_last_wal_replay_lsn() END AS followed,
   pg_has_role('pg_monitor', 'USAGE')
     ${rewindFunctions.map((signature) => `AND has_function_privilege('${signature}', 'EXECUTE')`).join(" ")} AS allowed,
   ARRAY(SELECT proname::text FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
@@ -65,6 +66,8 @@ type Facts = {
   major: number;
   names: string;
   segment: string;
+  /** The end of replay, if that included a commit which was made while this server was running. */
+  followed: Lsn | null;
   allowed: boolean;
   functions: string[];
 };
@@ -88,6 +91,7 @@ export function inspectServer(dsn: string): Promise<RemoteServer> {
         (SELECT name FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$' ORDER BY substr(name, 9) COLLATE "C" LIMIT 1) AS oldest`,
     );
     const segmentBytes = BigInt(facts.segment);
+    const failedOverAt = failoverPoint(timeline, wal.history ?? "", facts);
     return {
       name: serverName(dsn),
       dsn,
@@ -98,9 +102,17 @@ export function inspectServer(dsn: string): Promise<RemoteServer> {
       waitsForAnyStandby: facts.names.includes("*"),
       cluster,
       history: { ...parseHistory(timeline, wal.history ?? ""), lsn: system.xlogpos },
+      ...(failedOverAt && { failedOverAt }),
       oldestLsn: formatLsn(segmentOf(wal.oldest, segmentBytes) * segmentBytes),
     };
   });
+}
+
+/** A restore replays only commits from before its start, or stops at a target. Crash recovery ends past the switch point. */
+function failoverPoint(timeline: number, history: string, { followed }: Facts): WalPoint | undefined {
+  const fork = parseHistory(timeline, history).ancestors.at(-1);
+  if (!fork || followed === null || !history.trimEnd().endsWith("no recovery target specified")) return undefined;
+  return parseLsn(followed) <= parseLsn(fork.lsn) ? fork : undefined;
 }
 
 async function readFence(client: pg.Client): Promise<boolean> {
@@ -135,7 +147,7 @@ export function askRole(dsn: string): Promise<RemoteRole> {
     let isAgentSilent = false;
     const { recovery, cluster } = await ask(roleSql).catch((error: pg.DatabaseError) => {
       isAgentSilent = !withoutRole.has(error.code ?? "");
-      return ask("NULL");
+      return ask("NULL").catch(({ message }: Error) => Promise.reject(new NoAnswerError(message)));
     });
     const role = cluster === null ? null : checkRole(cluster, "");
     return { name: serverName(dsn), inRecovery: recovery, cluster: role, isAgentSilent };

@@ -83,6 +83,10 @@ test("a standby cluster follows an archive, then a plain primary, and is promote
   await changeRole(cluster, "y", "set-upstream", "--upstream", dsn);
   await sql("INSERT INTO t VALUES ('4')");
   await waitForValue(cluster, rows, "1 2 3 4");
+  // The established stream continues, so only a new login shows the fault.
+  plain.write("pg_hba.conf", `host replication all all reject\n${plain.read("pg_hba.conf")}`);
+  await sql("SELECT pg_reload_conf()");
+  await waitForDoctor(cluster, "y", /upstream's server at .* refuses this node's login \(hba\)/);
 
   // Only the archive gets the last commits, and the paused leader does not fetch them.
   await changeRole(cluster, "y", "set-upstream", "--restore-command", restore);

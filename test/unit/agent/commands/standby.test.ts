@@ -5,7 +5,8 @@ import { moveStandbyLeader, type RoleChange } from "../../../../src/agent/comman
 import type { Args } from "../../../../src/agent/requests/context.js";
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
-import type { ClusterRole, RemoteServer } from "../../../../src/control/standby/upstream.js";
+import { mayDiscardFor } from "../../../../src/control/standby/consent.js";
+import { type ClusterRole, NoAnswerError, type RemoteServer } from "../../../../src/control/standby/upstream.js";
 import type { Outcome } from "../../../../src/control/state/entries.js";
 import { refusal } from "../../../../src/control/state/outcome.js";
 import { noSlots } from "../../../../src/control/state/retention.js";
@@ -68,13 +69,14 @@ function agent(facts: Facts) {
   const node = {
     gossip: heard(...gossip.map((said) => said && { ...position, ...said })),
     network: { isAuthenticated: () => hasSecret },
-    server: { observe: async () => seen, ...(!isWitness && { upstreamAccess }) },
+    server: { observe: async () => ({ ...seen }), ...(!isWitness && { upstreamAccess }) },
   };
   return {
     ...fake,
     cluster,
     slots,
     contacted,
+    seen,
     run: (command: string) => runCommand(fake.context, command as CommandName, args, node) as Promise<RoleChange>,
     moveLeader: () => moveStandbyLeader(node, fake.context, args),
   };
@@ -220,6 +222,16 @@ describe("set-upstream", () => {
     assert.match(warnings.join(), /discards the commits between 0\/300 and 0\/400/);
   });
 
+  test("is needed before a demoted cluster gives up WAL for a new, restored or unidentified upstream", async () => {
+    const { run, cluster } = agent({ cluster: demotedCluster, servers, args: { upstream: "host=up" } });
+    const clusterId = cluster.state.standby?.handedOver?.to ?? assert.fail();
+    const upstreams = [{ clusterId, generation: 1 }, { clusterId, generation: 2 }, { clusterId: "new" }, null];
+    const accepted = () => upstreams.map((seen) => mayDiscardFor(cluster.state.standby, seen, false));
+    assert.deepEqual(accepted(), [true, false, false, false]);
+    await run("setUpstream");
+    assert.deepEqual(accepted(), [true, true, true, true]);
+  });
+
   test("does not demote a primary cluster", async () => {
     const { run, submitted } = agent({ cluster: steadyCluster, servers, args: { upstream: "host=up" } });
     await assert.rejects(run("setUpstream"), { code: "not-standby-cluster" });
@@ -321,13 +333,14 @@ describe("promote-cluster", () => {
     assert.match(warnings.join("\n"), /after 0\/400 are lost\n.*keep clients away/);
   });
 
-  const rejecting = (error: LoginError) => ({ access: { askRole: () => Promise.reject(error) } });
+  const rejecting = (error: Error) => ({ access: { askRole: () => Promise.reject(error) } });
   for (const [when, facts, message] of [
     [
       "rejects the login",
       rejecting(new LoginError("wrong-password", "bad password", "28P01")),
       /up:5432: bad password/,
     ],
+    ["hangs after the login", rejecting(new NoAnswerError("timeout")), /up:5432: timeout/],
     ["is starting up", rejecting(new LoginError("unreachable", "starting up", "57P03")), /up:5432: starting up/],
     [
       "has a majority",
@@ -341,6 +354,20 @@ describe("promote-cluster", () => {
       assert.match((await run({ ...force, force: true })).warnings.join(), message);
     });
   }
+
+  test("a connected receiver prevents a forced promotion only while WAL arrives", async () => {
+    const outcomeAt = async (receiveLsn: string) => {
+      const observed = { receiver: { status: "streaming", latestEndLsn: null }, receiveLsn: "0/400" };
+      const { run, clock, seen } = promoting({ servers: [], args: force, observed, gossip: [{ state: "streaming" }] });
+      const outcome = run("promoteCluster").then(() => "promoted", String);
+      await clock.advance(0);
+      Object.assign(seen, { receiveLsn });
+      await clock.advance(1000);
+      return outcome;
+    };
+    assert.match(await outcomeAt("0/500"), /WAL is still arriving.*up:5432: connection refused/);
+    assert.equal(await outcomeAt("0/400"), "promoted");
+  });
 
   test("a surviving minority of the upstream does not prevent a forced promotion", async () => {
     const { run } = promoting({ servers: [remote({ role: "primary", hasMajority: false })], args: force });

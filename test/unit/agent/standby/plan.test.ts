@@ -67,6 +67,18 @@ describe("the standby leader", () => {
   }
   const recycled = primary(longer, { oldestLsn: "0/800" });
 
+  test("without a recorded upstream, gives up only the WAL that the primary's own failover has lost", async () => {
+    const cluster = following(streamOnly);
+    cluster.apply({ type: "upstreamTimeline", since: cluster.state.standby?.since ?? assert.fail(), timeline: 2 });
+    const planAfter = async (timeline: number, lsn: string, wal = forkedEarlier) => {
+      const e1 = primary(wal, { cluster: null, failedOverAt: { timeline, lsn } });
+      return summary(await planFromUpstream(situation(cluster, { e1 }), streamOnly));
+    };
+    assert.match(await planAfter(2, "0/180"), /^rewind/);
+    const ancestors = [...forkedEarlier.ancestors, { timeline: 3, lsn: "0/500" }];
+    assert.match(await planAfter(3, "0/500", { timeline: 4, lsn: "0/900", ancestors }), /^wait/);
+  });
+
   const east = { clusterId: "east", generation: 1 };
   for (const [upstream, followed, seen, expected] of [
     ["that has failed over", east, east, /^rewind/],
