@@ -125,7 +125,11 @@ export class RetentionModel {
       retained.ready.clear();
     }
     // The agent acts on its last measurement, and needs a primary to take up the WAL again.
+    const { life } = server.machine;
+    if ((retained.shortInLife ?? life) !== life) retained.awaitedPrimaryAtMs = world.nowMs;
+    retained.shortInLife = null;
     if (world.nowMs < Math.max(retained.shortUntilMs, retained.awaitedPrimaryAtMs) + shortageMs) {
+      retained.shortInLife = life;
       retained.givenUpTo = server.flushed;
       if (this.#cluster.writable === undefined) retained.awaitedPrimaryAtMs = world.nowMs;
     }

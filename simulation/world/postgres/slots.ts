@@ -62,6 +62,8 @@ export class Retained {
   shortUntilMs = Number.NEGATIVE_INFINITY;
   /** The last time at which that shortage was recent, and the cluster had no primary. */
   awaitedPrimaryAtMs = Number.NEGATIVE_INFINITY;
+  /** The machine's life while that shortage is recent. A node cannot take up the WAL again while it is down. */
+  shortInLife: number | null = null;
   /** The WAL before this position may have been given up for lack of space, although it was not archived. */
   givenUpTo = 0;
   readonly #ready = new Set<number>();
