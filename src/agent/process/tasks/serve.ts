@@ -3,7 +3,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../../control/errors.js";
 import { useLibpqOf } from "../../../postgres/client/libpq.js";
-import { runningPids, seesSameFile, statFields, titleOf } from "../../../postgres/os/processes.js";
+import { endAtOnce, runningPids, seesSameFile, statFields, titleOf } from "../../../postgres/os/processes.js";
 import type { Task, TaskContext } from "./features.js";
 import { type TaskMessage, type TaskRequest, taskWord } from "./protocol.js";
 
@@ -36,12 +36,25 @@ async function perform(
   try {
     const task = table[name];
     if (task === undefined) throw new Error(`task "${name}" does not exist`);
-    for (const pid of runningPids()) while (isAbandoned(pid, stateDir)) await sleep(50, null, context);
+    await endAbandonedTasks(stateDir, context.signal);
     return { type: "result", value: await task(input as never, context) };
   } catch (error) {
     const fields = Object.entries(error instanceof Error ? error : {}).filter(([, value]) => typeof value !== "object");
     const named = { name: error instanceof Error ? error.name : "Error", message: describeError(error) };
     return { type: "error", value: { ...Object.fromEntries(fields), ...named } };
+  }
+}
+
+/** A task that is stopped or blocked in a system call cannot enforce its own time limit, so it is killed after `graceMs`. */
+export async function endAbandonedTasks(stateDir: string, signal: AbortSignal, graceMs = cleanupMs): Promise<void> {
+  const killAt = performance.now() + graceMs;
+  for (const pid of runningPids().filter((one) => isAbandoned(one, stateDir))) {
+    while (isAbandoned(pid, stateDir)) {
+      if (performance.now() > killAt + cleanupMs)
+        throw new Error(`process ${pid}, a task of the previous agent, does not end; check for a stalled file system`);
+      if (performance.now() > killAt) endAtOnce(pid);
+      await sleep(50, null, { signal });
+    }
   }
 }
 

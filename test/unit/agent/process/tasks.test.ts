@@ -8,6 +8,7 @@ import { after, describe, test } from "node:test";
 import { CommandError } from "../../../../src/agent/errors.js";
 import { inChildProcess } from "../../../../src/agent/process/tasks/child.js";
 import { type TaskOptions, type TaskRunner, taskCaller } from "../../../../src/agent/process/tasks/protocol.js";
+import { endAbandonedTasks } from "../../../../src/agent/process/tasks/serve.js";
 
 /** Opens a program and deletes it, as a downgrade does to a running agent. */
 function removedProgram(text: string): number {
@@ -65,6 +66,19 @@ describe("a task whose program was removed", () => {
     await run("echo");
     assert(existsSync(last));
   });
+});
+
+test("a hung task of the previous agent is killed, and another node's task is not", async () => {
+  const start = async (directory: string) => {
+    const child = spawn("sh", ["-c", "echo; read line", "agent-task", directory, "swap"]);
+    await once(child.stdout, "data");
+    return { child, exit: once(child, "exit") };
+  };
+  const [hung, other] = [await start(stateDir), await start(`${stateDir}2`)];
+  await endAbandonedTasks(stateDir, new AbortController().signal, 0).finally(() => {
+    for (const { child } of [hung, other]) child.kill("SIGTERM");
+  });
+  assert.deepEqual([(await hung.exit)[1], (await other.exit)[1]], ["SIGKILL", "SIGTERM"]);
 });
 
 test("the complete program serves tasks after it was removed", async () => {
