@@ -20,7 +20,8 @@ writeFileSync(
   recorder,
   `const fs = require("node:fs");
   const [charge] = /VmData.*\\n/.exec(fs.readFileSync("/proc/self/status", "utf8"));
-  fs.appendFileSync(${JSON.stringify(records)}, process.argv.slice(0, 3).join(" ") + " " + charge);`,
+  const name = process.argv[process.argv[2] === "agent-task" ? 4 : 2];
+  fs.appendFileSync(${JSON.stringify(records)}, [process.argv[1], name, charge].join(" "));`,
 );
 chmodSync(directory, 0o755);
 chmodSync(recorder, 0o644);

@@ -130,6 +130,26 @@ test("a change runs only if its body arrives whole and within the limit", async 
   assert.equal(commands, 1);
 });
 
+test("a change keeps its body if the client leaves while the token is being read", async (t) => {
+  const port = await freePort();
+  const args = await new Promise((resolve) => {
+    let closed: Promise<unknown>;
+    const writes = {
+      isConfigured: () => true,
+      token: () => closed.then(() => "key"),
+      command: async (...given: unknown[]) => resolve(given),
+    };
+    const server = makeServer({ host: "", port, view: primaryView, writes, onRequestError: resolve });
+    server.prependListener("request", (request: NodeJS.EventEmitter) => {
+      closed = new Promise((done) => request.once("close", done));
+    });
+    t.after(() => void server.close());
+    const head = "POST /reinitialize HTTP/1.1\r\nAuthorization: Bearer key\r\nContent-Length: 20\r\n\r\n";
+    server.listen(port, "127.0.0.1", () => createConnection(port, "127.0.0.1").end(`${head}{"from_leader":true}`));
+  });
+  assert.match(JSON.stringify(args), /"source":"primary"/);
+});
+
 test("no request loads fetch()", () => {
   const url = (path: string) => JSON.stringify(import.meta.resolve(path));
   const script = `
