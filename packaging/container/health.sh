@@ -1,5 +1,5 @@
 #!/bin/bash
-# The container's health check: succeeds on the primary and on a streaming standby. It starts no Node.js, because it runs often.
+# The container's health check: succeeds on the primary and on a streaming or delayed standby. It starts no Node.js, because it runs often.
 port=${PG_REPLICA_HTTP_PORT:-8008}
 [ "$port" != 0 ] || PGAPPNAME='pg_replica health' exec pg_isready -q -h 127.0.0.1 -U "${POSTGRES_USER:-postgres}" -d postgres
 request=$'GET /readiness HTTP/1.0\r\nHost: localhost\r\n\r\n'

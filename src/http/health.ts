@@ -137,7 +137,9 @@ export const healthChecks: Readonly<Record<string, HealthCheck>> = {
 
 /** A rolling update stops the next node once this passes, so a standby must stream unless the caller asks for another state. */
 function isReady(view: NodeView, asked: HealthQuery): boolean {
-  const query: HealthQuery = { ...asked, replicationState: asked.replicationState ?? "streaming" };
+  // After a restart, a delayed standby streams only once it has replayed its own WAL.
+  const isSpare = ownMember(view)?.tags.delayed && !view.syncSet?.members.includes(view.self.id);
+  const query: HealthQuery = { ...asked, replicationState: asked.replicationState ?? (isSpare ? null : "streaming") };
   if (query.lagBytes === null || query.mode !== "write") return isReplica(view, query);
   // Measure the lag of received WAL, which excludes WAL that awaits replay.
   return isReplica(view, { ...query, lagBytes: query.lagBytes + unappliedBytes(view) });

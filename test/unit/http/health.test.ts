@@ -126,6 +126,14 @@ test("readiness fails on a standby that does not stream, whatever its lag", asyn
   });
 });
 
+test("a delayed standby is ready before it streams, unless commits depend on it", async () => {
+  const view = standbyView({ self: { state: "in recovery", replayDelayMs: 3_600_000 } });
+  await expectCodes(view, { "/readiness": 503 });
+  const members = view.members.map((one) => ({ ...one, tags: { ...one.tags, delayed: true as const } }));
+  await expectCodes({ ...view, members }, { "/readiness": 200, "/readiness?replication_state=streaming": 503 });
+  await expectCodes({ ...view, members, syncSet: { members: [1, 2], acks: 1 } }, { "/readiness": 503 });
+});
+
 test("replication_state=streaming refuses a replica that does not stream", async () => {
   await expectCodes(standbyView(), { "/replica?replication_state=streaming": 200 });
   await expectCodes(standbyView({ self: { state: "in recovery" } }), {
