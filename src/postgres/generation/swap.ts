@@ -78,7 +78,8 @@ export async function swapData({ pgdata, stateDir, endLsn }: SwapOptions, step: 
   enter("move-in");
   forgetTablespaceRecords(stateDir);
   install(pgdata, layout, names, step);
-  replaceFileDurably(swapFile(pgdata), `${JSON.stringify({ layout })}\n`);
+  // Without the phase, release 0.4.0 could not delete the replaced data after a downgrade.
+  replaceFileDurably(swapFile(pgdata), `${JSON.stringify({ phase: "done", layout })}\n`);
   step("noted");
   removeJournal(stateDir);
   step("done");

@@ -81,6 +81,14 @@ for (const [phase, killAt] of Object.entries({ retire: "phase:move-out", "move-i
     killAtEachStep((node) => beginAsReleased(node, phase, killAt)));
 }
 
+test("a finished swap leaves the same file as in release 0.4.0", async () => {
+  const node = stagedNode();
+  const layout = layoutOf(node);
+  begin(node);
+  await swapData(node);
+  assert.deepEqual(JSON.parse(readFileSync(swapFile(node.pgdata), "utf8")), { phase: "done", layout });
+});
+
 test("a journal that has outlasted the staged data swaps nothing", async () => {
   const node = stagedNode();
   begin(node);
