@@ -302,7 +302,7 @@ export class Components implements NodeContext {
     this.configuration = null;
     this.restartProbes = undefined;
     this.readiness = this.#createReadiness();
-    for (const part of [this.reconciler, this.exitNotice, this.inPlace, this.restartSchedule, this.hold])
+    for (const part of [this.reconciler, this.exitNotice, this.inPlace, this.restartSchedule, this.hold, this.volumes])
       part.serverDetached();
     if (modeOf(this.config()).isHeld) {
       // The hold may rest on a peer's word about a generation that this node's log does not have yet.

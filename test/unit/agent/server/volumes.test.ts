@@ -26,6 +26,7 @@ class Node {
   readonly clock = new SteppedClock();
   readonly heard = new Map<number, { receivedAtMs: number; gossip: Gossip }>();
   observe = async (): Promise<VolumeObservation[]> => [mounted];
+  fixed: VolumeObservation[] = [];
   stored: readonly VolumeRecord[] = [];
   monitor = this.#newMonitor();
 
@@ -60,7 +61,7 @@ class Node {
       reconciler: { observation: { inRecovery: true } },
       members: { keepRecord: () => undefined },
       volumeProbes: {
-        observe: async () => ({ fixed: [], tablespaces: await this.observe() }),
+        observe: async () => ({ fixed: this.fixed, tablespaces: await this.observe() }),
         serverStartMs: async () => 2000,
         readRecords: async () => this.stored,
         writeRecords: async (records) => {
@@ -165,6 +166,15 @@ test("a vote-only agent gossips the last records without looking", async () => {
   await node.start("rejoin");
   assert.deepEqual(node.monitor.gossip(), lacking);
   assert.equal(node.stored[0]?.condition, "exposed");
+});
+
+test("an agent that detaches its server forgets a lost WAL volume, but not a lost tablespace", async () => {
+  const node = await withoutVolume();
+  node.fixed = [{ ...unmounted, id: "pg_wal" }];
+  await node.run(2);
+  assert.deepEqual(node.monitor.gossip(), { missingVolumes: ["pg_wal", "7"] });
+  node.monitor.serverDetached();
+  assert.deepEqual(node.monitor.gossip(), lacking);
 });
 
 test("a hung volume delays the start only briefly, and is reported after the unresponsive timeout", async () => {
