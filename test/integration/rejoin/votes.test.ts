@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { findAgent } from "../../../src/cli/client/agent-client.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
 import { own } from "../../harness/installation.js";
@@ -44,6 +45,15 @@ function voterOf(cluster: DemoCluster, name: string): number | null {
 async function votesMeanwhile(cluster: DemoCluster, name: string): Promise<boolean> {
   const { quorum, members } = await cluster.node(name).view();
   return quorum && members.some((member) => member.name === name && member.rejoinPercent !== undefined);
+}
+
+/** An agent that is running a task declines to serve `prepare`. Its only task here is this check, which then rests for ten minutes. */
+async function finishCopyCheck(cluster: DemoCluster, name: string): Promise<void> {
+  const agent = await findAgent({ socket: cluster.node(name).socketPath });
+  await waitFor(`${name} to pass its copy check`, async () => {
+    const findings = await agent.call("check", {});
+    return findings.find(({ check }) => check === "copy" || check === "node")?.problem ?? true;
+  });
 }
 
 /** Asks for a new copy of each, and resolves when all of them are being made and all nodes vote. */
@@ -125,10 +135,10 @@ function argumentsOf(pid: string): readonly string[] {
 underLoad("writes continue while both standbys are re-cloned", async (cluster, load) => {
   const before = await standing(cluster);
   const standbys = standbysOf(cluster, before);
+  for (const name of standbys) await finishCopyCheck(cluster, name);
   const agents = standbys.map((name) => voterOf(cluster, name));
   const kept = () => standbys.filter((name, at) => voterOf(cluster, name) === agents[at]);
   await copyAnew(cluster, before, standbys);
-  // An agent that happens to be running a task declines.
   assert.notDeepEqual(kept(), [], "the agent that outlives its server serves prepare");
   await waitForWrites(cluster, load, before, standbys);
   expectNoGap(load, before);
