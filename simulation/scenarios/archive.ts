@@ -1,4 +1,6 @@
+import { walGuard } from "../../src/control/retention/slot-rules.js";
 import { tokensEqual } from "../../src/control/values/token.js";
+import { shortageMs } from "../world/cluster/retention.js";
 import { segmentSize } from "../world/postgres/slots.js";
 import { fromLsn } from "../world/postgres/wal.js";
 import type { Scenario } from "./script.js";
@@ -53,5 +55,26 @@ export const archiveAheadOfSuccessor: Scenario = {
     script.switchOn(first.id);
     script.reconnect();
     await script.successorOf(second);
+  },
+};
+
+export const restartAfterShortage: Scenario = {
+  name: "restart-after-shortage",
+  text: "A standby that gave up WAL for lack of space, and was then down for long, has time to retain it again.",
+  knobs: { retention: true },
+  async run(script) {
+    const [, standby] = await script.pair();
+    const { slots } = standby.retained;
+    await script.until("the standby to retain WAL", () => standby.retained.isGuarded);
+    await script.sleep(script.leaseMs);
+    script.cluster.retention.isArchiveDown = true;
+    script.cluster.retention.areConsumersDown = true;
+    standby.retained.shortUntilMs = Number.POSITIVE_INFINITY;
+    await script.until("the standby to give up that WAL", () => !slots.has(walGuard));
+    standby.retained.shortUntilMs = script.world.nowMs;
+    script.crashMachine(standby.id, 2 * shortageMs);
+    await script.until("the standby to stream again", () => standby.upstream);
+    script.freezeAgent(standby.id, shortageMs / 3);
+    await script.sleep(2 * shortageMs);
   },
 };

@@ -1,6 +1,6 @@
 /** Every scenario. The unit tests run each with several seeds. */
 
-import { archiveAheadOfSuccessor, timelineBetweenTenures } from "./archive.js";
+import { archiveAheadOfSuccessor, restartAfterShortage, timelineBetweenTenures } from "./archive.js";
 import { backupAfterFailover, backupOutlivesAgent } from "./backups.js";
 import { crashBeforeReload, missedValidation } from "./configuration.js";
 import { shortDrains } from "./drains.js";
@@ -66,6 +66,8 @@ import {
   handoverTakenBack,
   handoverToThirdCluster,
   handoverUsedOnce,
+  leadersBeforeRewind,
+  lostUpstreamRecord,
   promotionDuringUpstreamFailover,
   reinitAfterDemotion,
   replacedUpstreams,
@@ -98,6 +100,9 @@ export const scenarios: readonly Scenario[] = [
   remoteSiteLost,
   ...adviceUnderRules,
   ...replacedUpstreams,
+  lostUpstreamRecord,
+  ...leadersBeforeRewind,
+  restartAfterShortage,
   promotionDuringUpstreamFailover,
   streamsWaitForStandbys,
   upstreamReusesTimeline,

@@ -216,6 +216,88 @@ export const replacedUpstreams: Scenario[] = Object.entries({
   },
 }));
 
+export const lostUpstreamRecord: Scenario = {
+  name: "lost-upstream-record",
+  text: "A standby cluster follows its upstream's failover although its first proposal to record that upstream was lost.",
+  knobs: { swaps: quiet },
+  async run(script) {
+    const { remote } = script.cluster;
+    script.swaps.isScripted = true;
+    await following(script);
+    const leader = script.host(script.state.standby!.leader!);
+    const other = script.hosts.find((host) => host !== leader)!;
+    // The pause keeps the leader in its role while it is cut off.
+    script.agent(other.id).command("pause", {});
+    await script.until("the pause", () => script.state.paused);
+    await script.lead(other.id);
+    const first = remote.primary!;
+    const second = remote.servers.find((server) => server !== first)!;
+    remote.stop(second, 60_000);
+    first.commit();
+    await script.sleep(script.leaseMs);
+    script.agent(other.id).command("setUpstream", { upstream: remoteDsn });
+    await script.until("the new upstream", () => script.agent(leader.id).state?.standby?.timeline === undefined);
+    script.cutAgents(leader.id);
+    await script.sleep(script.leaseMs);
+    remote.stop(first, 60_000);
+    script.reconnect();
+    await script.sleep(6000);
+
+    second.phase = "recovery";
+    remote.promote(1);
+    script.agent(other.id).command("resume", {});
+    await following(script);
+  },
+};
+
+export const leadersBeforeRewind: Scenario[] = Object.entries({
+  accepted: "rewinds to the upstream that its predecessor followed",
+  restored: "keeps its data if the upstream has been restored since",
+}).map(([upstream, result]) => ({
+  name: `leader-before-rewind-${upstream}`,
+  text: `After a forced demotion to plain PostgreSQL, a new standby leader with commits of its own ${result}.`,
+  knobs: { swaps: { ...quiet, startsAsStandby: false } },
+  async run(script) {
+    const { remote } = script.cluster;
+    script.swaps.isScripted = true;
+    const [primary, one, other] = await script.trio();
+    await script.sleep(script.leaseMs);
+    remote.replicate();
+    remote.isPlain = remote.isSplit = true;
+    remote.promote(100_000);
+    await script.sleep(script.leaseMs);
+    script.cutReplication(other.id);
+    script.crashMachine(other.id, never);
+    script.agent(primary.id).command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });
+    const first = remote.primary!;
+    const haveFollowed = () => [primary, one].every((host) => host.branch === first.branch && host.upstream !== null);
+    await script.until("two nodes to follow the upstream", haveFollowed);
+    if (upstream === "restored") {
+      const backup = remote.servers.find((server) => server !== first)!;
+      remote.stop(backup, 60_000);
+      first.commit();
+      await script.sleep(script.leaseMs);
+      remote.stop(first, 60_000);
+      backup.phase = "recovery";
+      remote.promote(1);
+      await script.sleep(10_000);
+    }
+
+    const { branch } = other;
+    script.switchOn(other.id);
+    for (const { id } of [primary, one]) await script.tag(id, { nofailover: true });
+    await script.until("the third node to lead", () => script.state.standby?.leader === other.id);
+    script.expect(other.branch === branch, "the new leader to have its own commits");
+    script.reconnect();
+    if (upstream === "restored") {
+      await script.sleep(10_000);
+      script.expect(other.branch === branch && one.branch === first.branch, "the nodes to keep their data");
+      script.agent(one.id).command("setUpstream", { upstream: remoteDsn });
+    }
+    await following(script);
+  },
+}));
+
 export const promotionDuringUpstreamFailover: Scenario = {
   name: "promotion-during-upstream-failover",
   text: "A forced promotion is refused while the upstream is electing a primary.",

@@ -60,6 +60,8 @@ export class RemoteSite {
   isCutOff = false;
   /** A scenario changes this to model a restore or a new cluster. */
   identity = { clusterId: remoteClusterId, generation: 1 };
+  /** A scenario sets this to model servers without pg_replica. */
+  isPlain = false;
   /** The position of the simulated cluster's slot, or null if there is none. */
   slotAt: number | null = null;
   /** The last write that this site acknowledged before it handed over. */
@@ -98,7 +100,11 @@ export class RemoteSite {
       ...handoverFields(handedOver, true),
       standbyLeader: role === "standby" ? standbyLeader : null,
     };
-    return { name: `n${server.id}:5432`, inRecovery: server.phase !== "primary", cluster };
+    return {
+      name: `n${server.id}:5432`,
+      inRecovery: server.phase !== "primary",
+      cluster: this.isPlain ? null : cluster,
+    };
   }
 
   /** Brings the standbys level with this site's primary, or with the simulated cluster. */

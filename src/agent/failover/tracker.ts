@@ -341,8 +341,9 @@ export class Tracker {
     stage.isOutdated = best.dsn !== stage.source?.dsn;
     if (!best.isWritable) return;
     // A server that is not being followed yet must neither be trusted nor use up the operator's consent.
-    if (!stage.isOutdated && this.#parts.watch.isStreaming) void this.#recordFollowed(since, best);
-    else if (state().standby?.timeline !== undefined) void this.#recordFollowed(since, { ...best, cluster: null });
+    const isOnItsTimeline = [timeline, stage.source?.history.timeline].includes(best.history.timeline);
+    if (!stage.isOutdated && this.#parts.watch.isStreaming && isOnItsTimeline) void this.#recordFollowed(since, best);
+    else if (state().standby?.followed !== undefined) void this.#recordFollowed(since, { ...best, cluster: null });
     const position = slotPosition(
       { state: state(), gossip, now: clock.now() },
       best.history,
@@ -361,8 +362,9 @@ export class Tracker {
     const command = { type: "upstreamTimeline", since, timeline } as const;
     if (cluster !== null && addsIdentity(known?.followed, cluster)) {
       const { clusterId, generation } = cluster;
-      // This is refused while a member is too old.
-      if ((await submit({ ...command, followed: { clusterId, ...(generation && { generation }) } })).ok) return;
+      const outcome = await submit({ ...command, followed: { clusterId, ...(generation && { generation }) } });
+      // The timeline alone ends the operator's consent without saying whose failovers to accept.
+      if (outcome.ok || outcome.code !== "old-member") return;
     }
     if (timeline > (known?.timeline ?? 0)) await submit(command);
   }

@@ -2,7 +2,7 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
-import { describeLoss, mayDiscardFor } from "../../control/standby/consent.js";
+import { describeLoss, hasUnusedConsent, mayDiscardFor } from "../../control/standby/consent.js";
 import { comparePoints, type WalPoint } from "../../control/standby/history.js";
 import {
   chooseSource,
@@ -77,7 +77,10 @@ export async function planFromUpstream(situation: Situation, upstream: Upstream,
   if (judged.verdict.kind !== "follow" && !source.isWritable) return waiting(judged.verdict.why);
   const { failedOverAt, cluster } = source;
   const partsAtFailover = Boolean(failedOverAt && judged.shared && comparePoints(failedOverAt, judged.shared) === 0);
-  const isAccepted = mayDiscardFor(state.standby, cluster, partsAtFailover) || leaderOn === source.history.timeline;
+  const isAccepted =
+    mayDiscardFor(state.standby, cluster, partsAtFailover) ||
+    hasUnusedConsent(state.standby, situation.pointedAt, [source.history.timeline, failedOverAt?.timeline]) ||
+    leaderOn === source.history.timeline;
   if (judged.loss && judged.verdict.kind !== "wait" && !isAccepted)
     return waiting(`${source.name} lacks ${judged.loss}, and is not known to have lost them in a failover`);
   return planOf(situation, judged, source, hostsOf(upstream));

@@ -6,6 +6,7 @@
 import type { StandbyCluster } from "../state/standby.js";
 import type { UpstreamIdentity } from "../types.js";
 import { lsnDifference } from "../values/lsn.js";
+import { compareTokens, type Token } from "../values/token.js";
 import type { WalPoint } from "./history.js";
 
 /** True if `seen` may be recorded, because it completes what is known and contradicts nothing. */
@@ -40,6 +41,22 @@ export function mayDiscardFor(
   if (awaitedSuccessor(standby)) return isSameCluster && ((seen.generation ?? 1) === 1 || partsAtFailover);
   if (standby?.timeline === undefined) return true;
   return standby.followed === undefined ? partsAtFailover : isSameCluster;
+}
+
+/**
+ * The consent also covers a node that becomes the leader before it has rewound. An upstream without a recorded identity is
+ * recognized by the timeline that an earlier leader followed.
+ *
+ * @param timelines the server's timeline, and the one from which it is known to have failed over
+ */
+export function hasUnusedConsent(
+  standby: StandbyCluster | undefined,
+  pointedAt: Token | null,
+  timelines: ReadonlyArray<number | undefined>,
+): boolean {
+  if (standby?.timeline === undefined || standby.followed !== undefined) return false;
+  if (standby.handedOver !== undefined && standby.began === undefined) return false;
+  return timelines.includes(standby.timeline) && (pointedAt === null || compareTokens(pointedAt, standby.since) < 0);
 }
 
 /** Names the WAL that a node would discard to follow a server with which it shares `shared`. Null if there is none. */

@@ -343,10 +343,12 @@ describe("the leader's checks of the upstream", () => {
     assert.deepEqual([node.problem, node.steps], ["", []]);
   });
 
-  test("a newer timeline of the same server is recorded", async () => {
+  test("a newer timeline of the same server is recorded once the leader is on it", async () => {
     const node = await leader().attached();
     node.upstream.servers = { e1: primary(forkedLater) };
     await node.run(5000);
+    assert.equal(node.cluster.state.standby?.timeline, 2);
+    await node.run(5000, { timeline: 3 });
     assert.equal(node.cluster.state.standby?.timeline, 3);
   });
 
