@@ -145,6 +145,7 @@ export class Agent implements Owner {
 
   lineDisabled(line: DisabledLine): void {
     this.notes.lineDisabled(this.#config.nodeId, line);
+    this.#components?.periodic.wake();
   }
 
   configChanged(given: AgentConfig): void {
@@ -195,6 +196,7 @@ export class Agent implements Owner {
     this.#env.endpoints?.reloadCredentials();
     this.#components?.readiness.reloaded();
     this.#components?.attached?.reloaded();
+    this.#components?.periodic.wake();
   }
 
   get isMissed(): boolean {

@@ -13,6 +13,7 @@ import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
 import { askMember } from "./peers/rpc.js";
 import { Problems } from "./runtime/logger.js";
 import { modeOf } from "./runtime/mode.js";
+import type { JobOwner } from "./runtime/scheduler.js";
 import { sendGossip, viewOf } from "./self-report.js";
 
 export class Jobs implements Drive {
@@ -89,6 +90,7 @@ export class Jobs implements Drive {
   applied(): void {
     // Peers can deliver entries while the agent is still opening its ports.
     if (!this.#isStarted) return;
+    this.#node.periodic.wake();
     this.#retime();
     this.#node.connectPeers([]);
     this.#node.lease.stateChanged();
@@ -161,32 +163,34 @@ export class Jobs implements Drive {
         (await askMember(this.#node.network, { name, address: `${bracketed(host)}:${port}` }, "view", {})) as Claim,
       stepDown: (why) => agent.superseded(why),
     });
-    const onServer = (everyMs: number, job: () => void) => periodic.every(everyMs, this.#withServer(job));
-    const routinelyOnServer = (everyMs: number, job: () => void) => periodic.routinely(everyMs, this.#withServer(job));
+    const onServer = (everyMs: number, job: () => void, owner?: JobOwner) =>
+      periodic.every(everyMs, this.#withServer(job), owner);
+    const routinelyOnServer = (everyMs: number, job: () => void, owner?: JobOwner) =>
+      periodic.routinely(everyMs, this.#withServer(job), owner);
     onServer(1000, () => this.#node.health.regularMeasure());
     onServer(1000, () => this.#node.volumes.tick());
-    onServer(250, () => this.#node.attached?.applier.poll());
+    onServer(250, () => this.#node.attached?.applier.poll(), this.#node.attached?.applier);
     routinelyOnServer(1000, () => this.#node.attached?.drift.poll());
-    routinelyOnServer(500, () => this.#node.attached?.nodeSaver.tick());
+    routinelyOnServer(500, () => this.#node.attached?.nodeSaver.tick(), this.#node.attached?.nodeSaver);
     routinelyOnServer(1000, () => this.#node.attached?.files.poll());
     onServer(1000, () => void this.#node.attached?.database.poll());
     onServer(2000, () => this.#node.attached?.smartStop.look());
     onServer(3000, () => this.#node.slots.regularRound());
-    onServer(1000, () => this.#node.attached?.successors.tick());
+    onServer(1000, () => this.#node.attached?.successors.tick(), this.#node.attached?.successors);
     onServer(2000, () => this.#node.retention.tick());
-    onServer(2000, () => this.#node.attached?.archivePermit.update());
+    onServer(2000, () => this.#node.attached?.archivePermit.update(), this.#node.attached?.archivePermit);
     routinelyOnServer(2000, divergedWalPruner(this.#node));
-    onServer(1000, () => this.#node.staging.poll());
+    onServer(1000, () => this.#node.staging.poll(), this.#node.staging);
     routinelyOnServer(3000, () => this.#node.attached?.stalls.tick());
-    periodic.every(500, () => switchovers.look());
-    periodic.every(500, () => this.#node.operations.poll());
-    periodic.every(500, () => void agent.notes.flush(submit));
+    periodic.every(500, () => switchovers.look(), switchovers);
+    periodic.every(500, () => this.#node.operations.poll(), this.#node.operations);
+    periodic.every(500, () => void agent.notes.flush(submit), agent.notes);
     periodic.every(1000, () => this.#node.latency.check());
     periodic.routinely(1000, () => this.#node.reachability.tick());
     periodic.routinely(1000, () => this.#node.storageWatch.tick());
     periodic.every(1000, () => this.#node.readiness.tick(periodic.isPaused));
     // Runs several times while the first primary after force-quorum waits out the old lease.
-    periodic.every(1000, () => splitBrain.look());
+    periodic.every(1000, () => splitBrain.look(), splitBrain);
     periodic.every(2000, () => {
       if (!this.#votesOnly) this.#node.members.keepRecord();
       if (agent.hasServer) this.#node.members.keepSettings();

@@ -99,6 +99,10 @@ export class ScheduledSwitchovers {
     this.#options = options;
   }
 
+  get hasWork(): boolean {
+    return this.#options.driver.state.scheduled !== undefined;
+  }
+
   look(wallMs: number = this.#options.clock.wallMs()): void {
     const { driver } = this.#options;
     if (this.#submitting || driver.status().role !== "leader") return;

@@ -92,6 +92,14 @@ export class ConfigApplier {
     return self === undefined ? null : { self, peers };
   }
 
+  get hasWork(): boolean {
+    const { config } = this.#context.state();
+    if (config === undefined) return false;
+    return (
+      this.#isRunning || this.#mayBeEdited || this.#attempt.error !== null || this.#attempt.version !== config.version
+    );
+  }
+
   reloaded(): void {
     this.#mayBeEdited = true;
     this.poll();

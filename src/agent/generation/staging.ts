@@ -25,6 +25,7 @@ export interface StagingOptions extends NodeContext {
   readonly store: Pick<StateStore, "readFile" | "writeFile" | "writeMeta">;
   readonly identity: Pick<Identity, "meta">;
   readonly dataDirectory: DataDirectory | undefined;
+  readonly periodic: { wake(): void };
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly tasks: Pick<NodeTasks, "runAfterwards">;
   readonly inPlace: Pick<RestartInPlace, "expect">;
@@ -93,6 +94,10 @@ export class Staging {
     if (!modeOf(config()).isHeld || current === null) throw new Error("this node's server has not stopped");
     // As in any rejoin, the node no longer vouches for WAL that it has acknowledged.
     await reconciler.record.saveRejoin(current);
+  }
+
+  get hasWork(): boolean {
+    return this.#work !== null;
   }
 
   /** Call regularly while the server runs. A swap has to wait for the held agent. */
@@ -192,5 +197,6 @@ export class Staging {
   async #save(work: Work | null): Promise<void> {
     await this.#options.store.writeFile(workFile, work === null ? "" : `${JSON.stringify(work)}\n`);
     this.#work = work;
+    this.#options.periodic.wake();
   }
 }

@@ -15,6 +15,7 @@ export interface NodeSaverOptions extends NodeContext {
 const retryMs = 60_000;
 
 export class NodeSaver {
+  hasWork = true;
   readonly #options: NodeSaverOptions;
   /** Everything that the saved copy depends on, apart from the files. Empty if those may have changed. */
   #savedFor = "";
@@ -33,6 +34,7 @@ export class NodeSaver {
   readonly tick = singleFlight(async () => {
     const { saveNode, state, config, selfName, volumes, clock, log } = this.#options;
     const { clusterId, members, phase } = state();
+    this.hasWork = true;
     if (saveNode === undefined || phase.kind !== "steady" || clock.now() < this.#retryAtMs) return;
     const peers = config().peers.map(({ name, host, port }) => ({ name, address: `${bracketed(host)}:${port}` }));
     const others = [...members, ...peers].filter(({ name }) => name !== selfName);
@@ -42,7 +44,8 @@ export class NodeSaver {
       lostPaths: volumes.records.filter(isLost).map(({ path }) => path),
     };
     const key = JSON.stringify([facts, volumes.records.map(({ path }) => path)]);
-    if (key === this.#savedFor) return;
+    this.hasWork = key !== this.#savedFor;
+    if (!this.hasWork) return;
     this.#savedFor = key;
     try {
       await saveNode(facts);

@@ -37,10 +37,15 @@ export class SplitBrainDetector {
     this.#options = options;
   }
 
+  get hasWork(): boolean {
+    const { superseded, members } = this.#options.state();
+    return superseded.length > 0 || members.length === 1;
+  }
+
   look(): void {
     const { state, isLeader, peers } = this.#options;
-    const { superseded, members } = state();
-    if ((superseded.length === 0 && members.length !== 1) || !isLeader()) return;
+    const { members } = state();
+    if (!this.hasWork || !isLeader()) return;
     for (const peer of peers()) {
       if (members.some(({ name }) => name === peer.name) || this.#asked.has(peer.name)) continue;
       this.#asked.add(peer.name);

@@ -26,6 +26,10 @@ export class OperationRunner {
     this.#call = call;
   }
 
+  get hasWork(): boolean {
+    return activeOperation(this.#options.state()) !== undefined;
+  }
+
   /** Call after every change of the state or of the leader. */
   poll(): void {
     if (this.#isBusy || this.#due() === undefined) return;

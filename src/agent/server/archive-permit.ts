@@ -3,14 +3,14 @@
  * so the archive never gets two timelines with one number, and a restore never prefers an abandoned promotion.
  */
 import { describeError } from "../../control/errors.js";
-import { promotionOf } from "../../control/state/queries.js";
+import { currentHolder, promotionOf } from "../../control/state/queries.js";
 import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import { Problems } from "../runtime/logger.js";
 
-export interface ArchivePermitOptions extends Pick<NodeContext, "state" | "log" | "clock"> {
+export interface ArchivePermitOptions extends Pick<NodeContext, "selfId" | "state" | "log" | "clock"> {
   readonly server: Pick<LocalServer, "chooseTimeline">;
   readonly lease: { readonly token: Token | null };
 }
@@ -23,6 +23,10 @@ export class ArchivePermit {
   constructor(options: ArchivePermitOptions) {
     this.#options = options;
     this.#problems = new Problems(options.log, options.clock.now);
+  }
+
+  get hasWork(): boolean {
+    return currentHolder(this.#options.state()) === this.#options.selfId;
   }
 
   /** Call this when the state changes, and periodically. */

@@ -21,6 +21,10 @@ export class HistoryNotes {
     if (this.#pending.length < maxPending) this.#pending.push(`Node ${node} ${what}.`);
   }
 
+  get hasWork(): boolean {
+    return this.#pending.length > 0;
+  }
+
   /** Call this periodically. A note stays pending while there is no leader, or while a member runs 0.1.0. */
   async flush(submit: (command: CommandBody) => Promise<Outcome>): Promise<void> {
     if (this.#isSubmitting) return;

@@ -37,6 +37,7 @@ export interface SuccessorKeeperOptions extends NodeContext {
 }
 
 export class SuccessorKeeper {
+  hasWork = true;
   readonly #options: SuccessorKeeperOptions;
   #pursuits = new Map<NodeId, Pursuit>();
   #findings: readonly Finding[] = [];
@@ -64,6 +65,7 @@ export class SuccessorKeeper {
 
   readonly #update = singleFlight(async () => {
     const { link, log, state, selfId } = this.#options;
+    this.hasWork = currentHolder(state()) === selfId;
     if (state().lastGranted?.holder !== selfId) this.#reliedOnAtMs = null;
     const input = this.#input();
     if (input === null) {

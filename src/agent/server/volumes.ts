@@ -44,6 +44,7 @@ export interface VolumeMonitorOptions extends NodeContext {
   readonly volumeProbes: VolumeProbes | undefined;
   readonly loop: { readonly activeMs: number };
   readonly reconciler: { readonly observation: { readonly inRecovery: boolean | null } | null };
+  readonly periodic: { wake(): void };
   readonly members: { keepRecord(): void };
 }
 
@@ -192,6 +193,7 @@ export class VolumeMonitor {
         await sleep(clock, confirmMs);
         records = await this.#judge(probes);
       }
+      if (!hasSameVolumes(this.#records, records)) this.#options.periodic.wake();
       this.#records = records;
       this.#hasLooked = true;
       this.#save();
@@ -229,4 +231,12 @@ export class VolumeMonitor {
     for (const line of lines) if (!this.#logged.has(line)) this.#options.log.warning(line);
     this.#logged = lines;
   }
+}
+
+/** Compares what `NodeSaver` saves. */
+function hasSameVolumes(before: readonly VolumeRecord[], now: readonly VolumeRecord[]): boolean {
+  return (
+    before.length === now.length &&
+    before.every((old, at) => old.path === now[at]!.path && isLost(old) === isLost(now[at]!))
+  );
 }

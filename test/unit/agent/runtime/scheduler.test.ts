@@ -65,3 +65,17 @@ test("urgent work pauses only the routine jobs, for 2 s however long it takes", 
 test("urgent work that begins again and again does not starve the routine jobs", () => {
   assert.deepEqual(runsWhile((nowMs) => nowMs % 1000 === 0).routine, [3000, 3500, 4500, 7000, 7500]);
 });
+
+test("a job without work sleeps until it is woken, and then keeps its rhythm", () => {
+  let nowMs = 0;
+  const scheduler = new Scheduler(() => nowMs);
+  const owner = { hasWork: false };
+  const runs: number[] = [];
+  scheduler.every(300, () => runs.push(nowMs), owner);
+  for (nowMs = 100; nowMs <= 3000; nowMs += 100) {
+    owner.hasWork = nowMs >= 1100 && nowMs < 1700;
+    if (nowMs === 1100 || nowMs === 2500) scheduler.wake();
+    scheduler.tick(100);
+  }
+  assert.deepEqual(runs, [300, 1200, 1500, 1800, 2700]);
+});

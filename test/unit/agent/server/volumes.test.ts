@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Scheduler } from "../../../../src/agent/runtime/scheduler.js";
 import { VolumeMonitor } from "../../../../src/agent/server/volumes.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import type { VolumeObservation, VolumeRecord } from "../../../../src/control/server/volumes/condition.js";
@@ -50,6 +51,7 @@ class Node {
 
   #newMonitor(standsInFor?: "rejoin"): VolumeMonitor {
     return new VolumeMonitor({
+      periodic: new Scheduler(() => 0),
       ...nodeContext,
       selfId: 2,
       selfName: "b",
