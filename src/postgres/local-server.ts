@@ -134,7 +134,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     },
     slotAccess: createSlotAccess(access, common),
     upstreamAccess: createUpstreamAccess(context, options, () => startupProcess.disturbed()),
-    stallProbes: new ServerStallProbes(access, pgdata, damage),
+    stallProbes: new ServerStallProbes({ sql: access.sql, status: observer.status }, pgdata, damage),
     keepLogicalSlots: (wish) => keepLogicalSlots(context, wish),
     probeCommit: async () => {
       await access.flushRecord();

@@ -38,14 +38,19 @@ export function readBytesSync(path: string, limit = maxFileBytes): Buffer {
 export async function readBytes(path: string, limit = maxFileBytes): Promise<Buffer> {
   const handle = await open(path);
   try {
-    return await readOpenFile(handle, path, limit);
+    return await readOpenFile(handle, path, (await handle.stat()).size, limit);
   } finally {
     await handle.close();
   }
 }
 
-export async function readOpenFile(handle: FileHandle, path: string, limit = maxFileBytes): Promise<Buffer> {
-  const reading = fill(path, (await handle.stat()).size, limit);
+export async function readOpenFile(
+  handle: FileHandle,
+  path: string,
+  size: number,
+  limit = maxFileBytes,
+): Promise<Buffer> {
+  const reading = fill(path, size, limit);
   let step = reading.next();
   while (!step.done) step = reading.next((await handle.read(step.value, 0, step.value.length, null)).bytesRead);
   return step.value;
@@ -57,6 +62,15 @@ export function readTextSync(path: string, encoding: BufferEncoding = "utf8"): s
 
 export async function readText(path: string, encoding: BufferEncoding = "utf8"): Promise<string> {
   return (await readBytes(path)).toString(encoding);
+}
+
+/** For /proc and /sys, which never wait for a disk. Returns "" if the file cannot be read. */
+export function readKernelFile(path: string): string {
+  try {
+    return readTextSync(path);
+  } catch {
+    return "";
+  }
 }
 
 /** Reads standard input or another stream. `name` stands for it in the error. */

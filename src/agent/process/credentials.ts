@@ -213,8 +213,9 @@ async function readPrivate(config: AgentConfig, setting: string, file: string): 
     throw unreadable(path, setting, error);
   });
   try {
-    requirePrivate(await handle.stat(), path, setting);
-    return await readOpenFile(handle, path).catch((error: unknown) => {
+    const status = await handle.stat();
+    requirePrivate(status, path, setting);
+    return await readOpenFile(handle, path, status.size).catch((error: unknown) => {
       throw unreadable(path, setting, error);
     });
   } finally {

@@ -9,6 +9,8 @@ const v8Major = Number.parseInt(process.versions.v8, 10);
 export function favorSmallSize(): void {
   // The agent has no hot loops. The baseline compiler alone would take over 2 MB, for no measurable CPU time.
   for (const flag of ["--no-opt", "--no-maglev", "--no-sparkplug"]) setFlagsFromString(flag);
+  // The young generation is so small that waking a helper thread costs more than the help saves.
+  for (const flag of ["--no-parallel-scavenge", "--no-concurrent-array-buffer-sweeping"]) setFlagsFromString(flag);
   // The settings from extension/supervisor/agent_process.c would slow down tasks, hooks and PostgreSQL's programs.
   const tuned = { PG_REPLICA_TUNED_MALLOC: "GLIBC_TUNABLES", PG_REPLICA_TUNED_NODE: "NODE_OPTIONS" };
   for (const [marker, variable] of Object.entries(tuned)) {

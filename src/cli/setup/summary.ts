@@ -64,7 +64,7 @@ function formatRows(rows: Readonly<Record<string, string | false | undefined>>):
 
 async function describeMemory({ memorySizing, role, set }: Plan): Promise<string[]> {
   if (memorySizing === false) return ["not sized for this machine"];
-  const limit = await memoryLimit();
+  const limit = memoryLimit();
   const sized = Object.entries(sizeMemory(limit, Number(set.max_connections) || undefined));
   const condition = role === "first" ? "" : ", if the primary's is and nothing overrides it";
   return [

@@ -1,9 +1,11 @@
 /** Runs the checks of one node's configuration and files, for both the agent and `config check`. */
+
 import { join } from "node:path";
 import { type CheckName, type Finding, skipped } from "../../control/values/findings.js";
 import type { Inspect } from "../access/types.js";
 import { checkPastRepairs } from "../config/past-repairs.js";
 import { type Installation, readStartSettings, type StartSettings } from "../config/start-settings.js";
+import { readConfigTree } from "../config/tree.js";
 import { memoryLimit } from "../os/memory.js";
 import { runProgram } from "../os/system.js";
 import { checkDebianFiles } from "./debian.js";
@@ -48,7 +50,7 @@ export class LocalChecks {
     const installation = this.#installation;
     const server = this.#server;
     const inspect = server?.inspect ?? null;
-    const settings = await readStartSettings(installation);
+    const { settings, repairs } = await readConfiguration(installation);
     const { values, fingerprint } = settings;
     const hba = await readAuthFile("hba", installation, settings);
     const ident = await readAuthFile("ident", installation, settings);
@@ -69,10 +71,10 @@ export class LocalChecks {
       ["restart", () => startup.checkListenAddresses(values)],
       ["restart", () => startup.checkMemory(values)],
       ["restart", () => checkServerTls(installation, values)],
-      ["memory", async () => checkMemoryLimit(values, await memoryLimit())],
+      ["memory", async () => checkMemoryLimit(values, memoryLimit())],
       ["debian", () => checkDebianFiles(installation)],
       ["indexes", () => checkStaleIndexes(installation.pgdata)],
-      ["repair", () => checkPastRepairs(installation)],
+      ["repair", async () => repairs],
       ["hooks", () => checkHooks(hooks, installation.pgdata)],
       [
         "configuration",
@@ -120,4 +122,11 @@ export class LocalChecks {
     this.#libdir = libdir;
     return libdir;
   }
+}
+
+/** Reads each file once. Its lines are not kept during the other checks, or they would reach the heap's old generation. */
+async function readConfiguration(installation: Installation): Promise<{ settings: StartSettings; repairs: Finding[] }> {
+  const tree = await readConfigTree([installation.configFile, join(installation.pgdata, "postgresql.auto.conf")]);
+  const repairs = await checkPastRepairs(tree).catch((error: unknown) => [skipped("repair", error)]);
+  return { settings: await readStartSettings(installation, tree.texts), repairs };
 }

@@ -4,7 +4,7 @@ import { createServer, isIP } from "node:net";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import { type Finding, restartBlocker } from "../../control/values/findings.js";
 import { errorCode } from "../../storage/errors.js";
-import { readText } from "../../storage/limited-read.js";
+import { readKernelFile, readTextSync } from "../../storage/limited-read.js";
 import {
   type Installation,
   parseBoolean,
@@ -133,9 +133,11 @@ export async function checkLibraries(
 export async function checkPrograms({ pgdata, bindir }: Installation, values: Values): Promise<Finding[]> {
   const findings: Finding[] = [];
   const node = values.get("pg_replica.node_path") ?? "node";
-  const problem = await programProblem(node, pgdata, `${process.env.PATH ?? ""}:/usr/bin:/usr/local/bin`);
   const isPrivate = node === "node" && (await pathProblem(privateRuntime(bindir), "executable")) === null;
-  if (problem !== null && !isPrivate) {
+  const problem = isPrivate
+    ? null
+    : await programProblem(node, pgdata, `${process.env.PATH ?? ""}:/usr/bin:/usr/local/bin`);
+  if (problem !== null) {
     findings.push(
       blocker(
         "pg_replica.node_path",
@@ -221,20 +223,16 @@ export async function checkSocketDirectories({ pgdata }: Installation, values: V
 
 /** Reports only requests that the kernel is certain to refuse. */
 export async function checkMemory(values: Values): Promise<Finding[]> {
-  const meminfo = await readText("/proc/meminfo");
+  const meminfo = readTextSync("/proc/meminfo");
   const bytes = (field: string) => 1024 * Number(new RegExp(`^${field}: +(\\d+)`, "m").exec(meminfo)?.[1]);
-  const kernelSetting = async (name: string) => Number(await readText(`/proc/sys/vm/${name}`).catch(() => "0"));
+  const kernelSetting = (name: string) => Number(readKernelFile(`/proc/sys/vm/${name}`));
   const wanted = parseBytes(values.get("shared_buffers") ?? "128MB", 8192);
-  if (wanted > bytes("MemTotal") + bytes("SwapTotal") && (await kernelSetting("overcommit_memory")) !== 1) {
+  if (wanted > bytes("MemTotal") + bytes("SwapTotal") && kernelSetting("overcommit_memory") !== 1) {
     return [
       blocker("shared_buffers", "shared_buffers exceeds this host's memory and swap space", "Reduce shared_buffers."),
     ];
   }
-  if (
-    isOn(values, "huge_pages") &&
-    wanted > bytes("Hugetlb") &&
-    (await kernelSetting("nr_overcommit_hugepages")) === 0
-  ) {
+  if (isOn(values, "huge_pages") && wanted > bytes("Hugetlb") && kernelSetting("nr_overcommit_hugepages") === 0) {
     return [
       blocker(
         "huge_pages",

@@ -21,9 +21,12 @@ export function readBytes(path: string): Promise<string> {
   return readText(path, "latin1").catch((error: unknown) => (isMissing(error) ? "" : Promise.reject(error)));
 }
 
-export async function ruleFiles(installation: ConfigPaths): Promise<{ pg_hba: string; pg_ident: string }> {
+export async function ruleFiles(
+  installation: ConfigPaths,
+  texts?: ReadonlyMap<string, string>,
+): Promise<{ pg_hba: string; pg_ident: string }> {
   const { pgdata, configFile } = installation;
-  const { values } = await readStartSettings(installation);
+  const { values } = await readStartSettings(installation, texts);
   const path = (kind: string) =>
     resolve(pgdata, values.get(`${kind}_file`) ?? join(dirname(configFile), `pg_${kind}.conf`));
   return { pg_hba: path("hba"), pg_ident: path("ident") };

@@ -55,7 +55,7 @@ export async function resize(paths: ConfigPaths): Promise<string[]> {
   const file = join(paths.pgdata, memoryFileName);
   if (!existsSync(file)) return [];
   const connections = parseInteger((await readStartSettings(paths)).values.get("max_connections") ?? "");
-  const settings = sizeMemory(await memoryLimit(), connections > 0 ? connections : defaultConnections);
+  const settings = sizeMemory(memoryLimit(), connections > 0 ? connections : defaultConnections);
   if (!editRawFile(file, () => changeSettings(head, settings))) return [];
   const { locations } = await readStartSettings(paths);
   return Object.entries(settings).flatMap(([name, value]) =>

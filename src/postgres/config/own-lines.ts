@@ -35,9 +35,14 @@ export async function restoreOwnLines(options: OwnLinesOptions): Promise<void> {
   const tree = await readConfigTree([configFile, join(pgdata, "postgresql.auto.conf")]);
   const enabled = tree.lines.findLast(({ directive }) => directive?.name === "pg_replica.enabled")?.directive?.value;
   if (parseBoolean(enabled ?? own.get("pg_replica.enabled") ?? "on") === false) return;
-  await restoreNodeInclude(options, own, tree);
-  // The restored settings may name another file.
-  const { pg_hba } = await ruleFiles(options);
+  const texts = new Map(tree.texts);
+  const onRepair = (message: string) => {
+    // The restored settings may name another hba_file.
+    texts.clear();
+    options.onRepair(message);
+  };
+  await restoreNodeInclude({ ...options, onRepair }, own, tree);
+  const { pg_hba } = await ruleFiles(options, texts);
   if (!(await isRecent(pg_hba, quietForMs))) await keepMemberRules(pg_hba, dirname(configFile), options.onRepair);
 }
 

@@ -1,19 +1,16 @@
 /** Finds the repairs of rejected configuration that the operator must review, including the faulty ones of release 0.3.0. */
 import { stat } from "node:fs/promises";
-import { join } from "node:path";
 import { isSensitive } from "../../control/config/secrets.js";
 import { type Finding, warning } from "../../control/values/findings.js";
 import { directiveOfLine } from "../formats/config-file.js";
 import { locationSettings, mentions } from "./lost-values.js";
 import { disabledPrefix, keptSuffix, movedPrefix } from "./rejected-lines.js";
-import type { Installation } from "./start-settings.js";
-import { type ConfigLine, readConfigTree } from "./tree.js";
+import type { ConfigLine, ConfigTree } from "./tree.js";
 
 const check = "repair";
 const restore = 'Correct and restore the line, delete the lines marked "kept by pg_replica" below it, and reload.';
 
-export async function checkPastRepairs({ pgdata, configFile }: Installation): Promise<Finding[]> {
-  const { lines } = await readConfigTree([configFile, join(pgdata, "postgresql.auto.conf")]);
+export async function checkPastRepairs({ lines }: ConfigTree): Promise<Finding[]> {
   const findings: Finding[] = [];
   for (const [index, line] of lines.entries()) {
     if (line.text.startsWith(movedPrefix)) findings.push(movedFile(line));

@@ -16,6 +16,8 @@ export interface ConfigLine {
 export interface ConfigTree {
   /** The files that could be read, including empty ones. */
   readonly files: ReadonlySet<string>;
+  /** Their contents as UTF-8, so that `readStartSettings` need not read them again. */
+  readonly texts: ReadonlyMap<string, string>;
   /** In the order in which PostgreSQL applies them. */
   readonly lines: readonly ConfigLine[];
   /** The include directives that lead back to a file that is being read. */
@@ -32,7 +34,7 @@ export interface Omissions {
 const maxIncludeDepth = 10;
 
 export async function readConfigTree(roots: readonly string[], omit: Omissions = {}): Promise<ConfigTree> {
-  const files = new Set<string>();
+  const texts = new Map<string, string>();
   const lines: ConfigLine[] = [];
   const cycles: ConfigLine[] = [];
 
@@ -46,7 +48,7 @@ export async function readConfigTree(roots: readonly string[], omit: Omissions =
     if (parents.length > maxIncludeDepth || omit.paths?.has(file)) return;
     const raw = await readText(file, "latin1").catch(() => null);
     if (raw === null) return;
-    files.add(file);
+    texts.set(file, Buffer.from(raw, "latin1").toString());
     const open = [...parents, file];
     for (const [index, text] of raw.split("\n").entries()) {
       const line = { file, number: index + 1, text, directive: directiveOfLine(text) };
@@ -61,7 +63,7 @@ export async function readConfigTree(roots: readonly string[], omit: Omissions =
   }
 
   for (const root of roots) await read(root, []);
-  return { files, lines, cycles };
+  return { files: new Set(texts.keys()), texts, lines, cycles };
 }
 
 export function isInclude(name: string): boolean {

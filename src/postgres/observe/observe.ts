@@ -38,6 +38,7 @@ export class Observer {
   /** The slot through which the server last streamed. It differs for each primary. */
   #streamedBy: string | null = null;
   #caughtUpAtMs = 0;
+  #justAsked: Promise<ServerStatus> | null = null;
 
   constructor(options: ObserverOptions) {
     this.#options = options;
@@ -66,9 +67,16 @@ export class Observer {
     return !seen.reachable && isRunningAsPrimary(pgdata) ? { ...seen, inRecovery: false } : seen;
   }
 
+  /** Shares the sample of an observation that began on the same tick. An earlier one would show a fault later. */
+  readonly status = (): Promise<ServerStatus> => this.#justAsked ?? this.#options.access.status();
+
   async #read(isRoutine: boolean, expectedMarker?: ExpectedMarker): Promise<ServerObservation> {
     const { access, marker } = this.#options;
-    const status = await access.status();
+    this.#justAsked = access.status();
+    void Promise.resolve().then(() => {
+      this.#justAsked = null;
+    });
+    const status = await this.#justAsked;
     if (!status.acceptsConnections) return unreachable("the database system is starting up", rejectingState);
     const markerToken = await marker.find(status, expectedMarker);
     await this.#details.refresh(status.reloadedAtUs, isRoutine);

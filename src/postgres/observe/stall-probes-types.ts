@@ -13,6 +13,6 @@ export interface StallProbes {
   recoveryConflict(): Promise<RecoveryConflict>;
   /** Tells the WAL receiver to exit. PostgreSQL starts another when replay needs more WAL. */
   endReceiver(pid: number): void;
-  /** Resolves with null, and runs no query, if no file is waiting to be archived. */
+  /** Resolves with null if no file is waiting to be archived. Only the first such call runs a query. */
   archiver(inRecovery: boolean): Promise<ArchiverSample | null>;
 }

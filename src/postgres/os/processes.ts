@@ -41,14 +41,8 @@ export function startTimeOf(pid: number): string | null {
 }
 
 /** What it has used so far, of its own and of the kernel's time; null when it is gone. */
-export function processorTicksOf(pid: number): number | null {
-  const fields = statFields(pid);
+export function processorTicksOf(pid: number, fields = statFields(pid)): number | null {
   return fields === null ? null : Number(fields[11]) + Number(fields[12]);
-}
-
-/** The letter that `ps` shows for the state of a process; null when it is gone. */
-export function stateOf(pid: number): string | null {
-  return statFields(pid)?.[0] ?? null;
 }
 
 /** Fields of /proc/PID/stat after the name, which may itself contain blanks and parentheses. */

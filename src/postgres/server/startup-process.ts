@@ -3,7 +3,7 @@ import type { ProcessSample } from "../../control/server/stalls/standby-sample.j
 import type { Lsn } from "../../control/values/lsn.js";
 import { isConsistentAt } from "../formats/control-file.js";
 import type { ServerObservation } from "../observation.js";
-import { processorTicksOf, serversIn, stateOf, titleOf } from "../os/processes.js";
+import { processorTicksOf, serversIn, statFields, titleOf } from "../os/processes.js";
 import { isAsleep } from "./postmaster.js";
 
 /** The CPU ticks that an idle startup process can use between polls. It checks for more WAL twice a second. */
@@ -74,8 +74,9 @@ const processStates: Readonly<Record<string, ProcessSample["state"]>> = { T: "st
 
 /** Returns null if the process is gone. */
 export function sampleProcess(pid: number): ProcessSample | null {
-  const cpuTicks = processorTicksOf(pid);
-  return cpuTicks === null ? null : { state: processStates[stateOf(pid) ?? ""] ?? "other", cpuTicks };
+  const fields = statFields(pid);
+  const cpuTicks = processorTicksOf(pid, fields);
+  return cpuTicks === null ? null : { state: processStates[fields?.[0] ?? ""] ?? "other", cpuTicks };
 }
 
 /** "postgres: main: startup recovering 00000002000000000000001A" */

@@ -1,5 +1,6 @@
 // A repair of rejected configuration changes no other value, before or after a restart, and exposes none.
 // @postgres 14 16
+
 import assert from "node:assert/strict";
 import {
   appendFileSync,
@@ -21,7 +22,7 @@ import { createWorkerAccess } from "../../../src/postgres/access/worker-access.j
 import { Configurator } from "../../../src/postgres/config/configure.js";
 import { checkPastRepairs } from "../../../src/postgres/config/past-repairs.js";
 import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
-import { bindir } from "../../harness/installation.js";
+import { readConfigTree } from "../../../src/postgres/config/tree.js";
 import { waitFor } from "../../harness/wait.js";
 import { withLibrary } from "./library.js";
 import { type ControlledServer, ServerGroup } from "./servers.js";
@@ -116,7 +117,9 @@ function exposedFiles(): string[] {
 }
 
 const problems = async () =>
-  (await checkPastRepairs({ pgdata: server.pgdata, bindir, configFile })).map(({ problem }) => problem).join("\n");
+  (await checkPastRepairs(await readConfigTree([configFile, join(server.pgdata, "postgresql.auto.conf")])))
+    .map(({ problem }) => problem)
+    .join("\n");
 
 const damages: ReadonlyArray<readonly [what: string, damage: () => void, warning: RegExp, kind?: string]> = [
   ["a new unreadable file in an include_dir", () => write("conf.d/30-new.conf", "work_mem = 8MB\n", 0), /renamed it/],

@@ -43,16 +43,16 @@ function tree(t: TestContext, files: Record<string, string>): string {
 
 const pathsIn = (pgdata: string) => ({ pgdata, configFile: join(pgdata, "postgresql.conf") });
 
-test("the memory limit is the lowest of the machine and the cgroup's ancestors", async (t) => {
+test("the memory limit is the lowest of the machine and the cgroup's ancestors", (t) => {
   const limit = (files: Record<string, string>) => memoryLimit(tree(t, files), 1000);
   const v2 = { "proc/self/cgroup": "0::/a/b\n", "sys/fs/cgroup/a/b/memory.max": "max\n" };
-  assert.equal(await limit({}), 1000);
-  assert.equal(await limit(v2), 1000);
-  assert.equal(await limit({ ...v2, "sys/fs/cgroup/a/memory.max": "600\n", "sys/fs/cgroup/memory.max": "700\n" }), 600);
-  assert.equal(await limit({ ...v2, "sys/fs/cgroup/a/b/memory.high": "500\n" }), 500);
+  assert.equal(limit({}), 1000);
+  assert.equal(limit(v2), 1000);
+  assert.equal(limit({ ...v2, "sys/fs/cgroup/a/memory.max": "600\n", "sys/fs/cgroup/memory.max": "700\n" }), 600);
+  assert.equal(limit({ ...v2, "sys/fs/cgroup/a/b/memory.high": "500\n" }), 500);
   const v1 = { "proc/self/cgroup": "4:memory:/docker/1\n0::/\n" };
-  assert.equal(await limit({ ...v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "400\n" }), 400);
-  assert.equal(await limit({ ...v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n" }), 1000);
+  assert.equal(limit({ ...v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "400\n" }), 400);
+  assert.equal(limit({ ...v1, "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n" }), 1000);
 });
 
 test("the memory settings fit small and large machines", () => {
@@ -69,7 +69,7 @@ test("a clone from another machine is sized again, but an operator's value stays
   const inForce = async (name: string) => (await readStartSettings(paths)).values.get(name);
   assert.deepEqual(await resize(paths), []);
   await startSizing(paths.pgdata);
-  const own = sizeMemory(await memoryLimit()).shared_buffers;
+  const own = sizeMemory(memoryLimit()).shared_buffers;
   write(paths.pgdata, { [memoryFileName]: "shared_buffers = 1TB\n" });
   assert.match(
     (await resize(paths)).join(),
