@@ -75,12 +75,13 @@ import {
   witnessLeadsStandbyCluster,
 } from "./standby.js";
 import { consumerAheadOfSuccessor, streamsWaitForStandbys } from "./streams.js";
-import { bypassedTimeline, unmarkedTimeline } from "./timelines.js";
+import { abandonedSwitch, bypassedTimeline, unmarkedTimeline } from "./timelines.js";
 import { walHandovers } from "./wal-handover.js";
 
 export const scenarios: readonly Scenario[] = [
   timelineBetweenTenures,
   bypassedTimeline,
+  abandonedSwitch,
   exitBeforePromotion,
   ...walHandovers,
   undialedLeader,

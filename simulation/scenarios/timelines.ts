@@ -28,6 +28,40 @@ export const bypassedTimeline: Scenario = {
   },
 };
 
+export const abandonedSwitch: Scenario = {
+  name: "abandoned-switch",
+  text: "A standby at the switch point of an abandoned timeline is restarted when the primary refuses that timeline.",
+  nodes: 5,
+  knobs: { segmentRecords: 1000 },
+  async run(script) {
+    const [first, standby] = await script.pair();
+    const { files } = standby;
+    if (!files) return script.expect(false, "history files");
+    await script.tag(standby.id, { nofailover: true });
+    await script.sleep(script.leaseMs);
+    await script.until("level standbys", () => script.hosts.every(({ replayed }) => replayed === first.written));
+    script.cutReplication(standby.id);
+    script.crashMachine(first.id, Number.POSITIVE_INFINITY);
+    const second = await script.successorOf(first);
+    await script.sleep(script.leaseMs);
+
+    // A short-lived primary began another timeline at the same position, and only its history file arrived.
+    const abandoned = files.copy();
+    abandoned.reserve(second.timeline);
+    abandoned.promoted(new Branch(standby.branch, standby.written, second.timeline + 1, 0));
+    files.fetchHistories(abandoned);
+    files.retarget(standby.written);
+    for (const host of script.hosts) if (host !== first) host.files?.reserve(second.timeline + 1);
+    script.crashMachine(second.id, Number.POSITIVE_INFINITY);
+    const third = await script.successorOf(second);
+
+    const { life } = standby;
+    script.reconnect();
+    await script.until("the standby to reach the newest timeline", () => standby.timeline === third.timeline);
+    script.expect(standby.life !== life, "a restart");
+  },
+};
+
 export const unmarkedTimeline: Scenario = {
   name: "unmarked-timeline",
   text: "A former primary is rewound if its WAL ends between its successor's first, unmarked promotion and the second.",

@@ -34,7 +34,12 @@ import { DivergedWal } from "./wal/diverged-wal.js";
 import { HandedWal } from "./wal/handed-wal.js";
 import { countCommits } from "./wal/lost-commits.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
-import { forgetBypassedTimelines, leftTimelineAt, reserveTimelines } from "./wal/timeline-history.js";
+import {
+  forgetBypassedTimelines,
+  isAtAbandonedSwitch,
+  leftTimelineAt,
+  reserveTimelines,
+} from "./wal/timeline-history.js";
 
 export interface LocalServerOptions {
   readonly socketDirectory: string;
@@ -88,6 +93,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
         ...seen,
         ...(idle.isIdle ? { checkpointTimeoutMs: null } : {}),
         ...(damage.awaitedLsn(seen) === null ? {} : { isRefetching: true }),
+        ...(isAtAbandonedSwitch(pgdata, seen) && { isAtAbandonedSwitch: true }),
         usesLogin: workers === undefined,
       };
     },

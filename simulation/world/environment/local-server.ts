@@ -236,6 +236,11 @@ function observe(host: AgentHost): ServerObservation {
     inRecovery,
     timeline,
     replayDone,
+    isAtAbandonedSwitch:
+      replayDone &&
+      waiting === null &&
+      host.conninfo !== 0 &&
+      host.files?.isAtAbandonedSwitch(timeline, host.replayed) === true,
     hasHandedWal: hasHandedWal(host),
     primaryConninfo,
     primarySlotName: host.primarySlotName,

@@ -133,6 +133,8 @@ function turnsTo(cluster: ReplicationNetwork, standby: Peer, upstream: Peer, pos
     return false;
   }
   standby.receiverWaitsSinceMs = null;
+  // The sender refuses a timeline that is not in its history, and the receiver exits.
+  if (files.timelineAfter(position) > next.timeline) return false;
   files.turnTo(next, position);
   return true;
 }

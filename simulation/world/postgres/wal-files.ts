@@ -5,7 +5,12 @@
 
 import { historyForks, segmentName, timelineName, timelineOf } from "../../../src/postgres/formats/wal-chain.js";
 import { forkSegments } from "../../../src/postgres/wal/switch-segment.js";
-import { isBypassed, placeholderHistory, withoutUnreached } from "../../../src/postgres/wal/timeline-history.js";
+import {
+  hasAbandonedSwitch,
+  isBypassed,
+  placeholderHistory,
+  withoutUnreached,
+} from "../../../src/postgres/wal/timeline-history.js";
 import { type Branch, toLsn } from "./wal.js";
 
 export class WalFiles {
@@ -80,6 +85,11 @@ export class WalFiles {
     for (const [later, history] of this.#histories) {
       if (isBypassed(history, timeline, BigInt(position))) this.#histories.set(later, unreached);
     }
+  }
+
+  /** Models `isAtAbandonedSwitch`. */
+  isAtAbandonedSwitch(timeline: number, position: number): boolean {
+    return hasAbandonedSwitch((later) => this.historyOf(later), timeline, BigInt(position));
   }
 
   /** Models `reserveTimelines`, which keeps a promotion from reusing a number up to `newest`. */

@@ -330,6 +330,7 @@ export class Reconciler {
         followsUnknown: this.#upstream.isUnknown,
         streaming: this.#watch.isStreaming,
         receiverWaitsForMs: this.#watch.receiverWaitsForMs,
+        isAtAbandonedSwitch: seen?.isAtAbandonedSwitch ?? false,
         standsStillForMs: this.#watch.standsStillForMs,
         upstreamLacksWal: this.#upstream.lacksWal(),
         replayDone: seen?.replayDone ?? false,

@@ -146,7 +146,7 @@ export class Tracker {
     // A copy that needed WAL from its source to become consistent can finish its rejoin only now.
     const hasRejoined = standby !== undefined && seen.reachable && record.rejoinUnder(null) !== null;
     const isStalled = this.#isStalled(stage, seen);
-    this.#isStranded = isStalled && watch.receiverWaitsForMs >= stalledMs / 2;
+    this.#isStranded = isStalled && (watch.receiverWaitsForMs >= stalledMs / 2 || seen.isAtAbandonedSwitch === true);
     if (stage.isOutdated || rejoiner.rebuildAsked || hasRejoined || isStalled) return this.#detach(action, seen);
     if (action.source !== null || !standby?.upstream.dsn) return;
     // The receiver reconnects by itself, even if its source has been rewound and promoted again meanwhile.

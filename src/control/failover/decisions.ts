@@ -119,6 +119,8 @@ export interface NodeInput {
     readonly streaming: boolean;
     /** How long the WAL receiver has been waiting at the end of a fully replayed timeline. */
     readonly receiverWaitsForMs?: Millis;
+    /** `ServerObservation.isAtAbandonedSwitch`. */
+    readonly isAtAbandonedSwitch?: boolean;
     /** How long replay has made no progress. */
     readonly standsStillForMs?: Millis;
     /** True if streaming and replay have stalled and the primary no longer has the WAL that this server needs next. */

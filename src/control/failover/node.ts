@@ -368,12 +368,17 @@ function turnMs(leaseMs: Millis): Millis {
 
 /** After this long, a starting server or a WAL receiver at the end of a timeline is considered stuck. */
 const startPatienceMs = 3000;
+/** Longer than it takes to find that the primary lacks WAL, which a restart would not cure. */
+const refusedPatienceMs = 10_000;
 
 /**
  * True if the standby is stuck at a switch point. PostgreSQL targets the newest timeline that it has seen, and keeps
  * that target until a restart even if the timeline has been abandoned.
  */
-function isStranded({ receiverWaitsForMs = 0 }: NodeInput["server"]): boolean {
+function isStranded(server: NodeInput["server"]): boolean {
+  const { receiverWaitsForMs = 0, standsStillForMs = 0 } = server;
+  // The primary refuses a request for that timeline, so the receiver exits instead of waiting.
+  if (server.isAtAbandonedSwitch && !server.upstreamLacksWal && standsStillForMs >= refusedPatienceMs) return true;
   return receiverWaitsForMs >= startPatienceMs;
 }
 

@@ -73,6 +73,33 @@ export function isBypassed(history: string, timeline: number, lsn: bigint): bool
 }
 
 /**
+ * True if a standby at `lsn` may be asking for a timeline that the newest history does not continue with.
+ * @param historyOf returns an empty string for a missing file, which ends the search as it does in PostgreSQL
+ */
+export function hasAbandonedSwitch(historyOf: (timeline: number) => string, timeline: number, lsn: bigint): boolean {
+  const next: number[] = [];
+  for (let later = timeline + 1; ; later += 1) {
+    const history = historyOf(later);
+    if (history === "") break;
+    if (forkOf(history, timeline) !== null)
+      next.push(historyForks(history).find((fork) => fork.lsn > lsn)?.timeline ?? later);
+  }
+  return next.some((one) => one > timeline && one !== next.at(-1));
+}
+
+/** Reads files only while the standby has an upstream and gets no WAL. */
+export function isAtAbandonedSwitch(pgdata: string, seen: ServerObservation): boolean {
+  const { timeline, replayLsn, replayDone, primaryConninfo } = seen;
+  if (!seen.reachable || !replayDone || !primaryConninfo || timeline === null || replayLsn === null) return false;
+  try {
+    return hasAbandonedSwitch((later) => readHistory(pgdata, later), timeline, parseLsn(replayLsn));
+  } catch {
+    // A lost volume must not fail the observation.
+    return false;
+  }
+}
+
+/**
  * Records the timelines that a standby has bypassed as never reached, before a promotion copies one of their histories.
  * @param reached a timeline that the standby is known to have reached; it is observed only if it knows a later one
  * @param askReplay for a server that cannot be observed, such as one that rejects connections while it is being promoted

@@ -3,8 +3,10 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { unreachable } from "../../../../src/postgres/observe/observe.js";
 import {
   forgetBypassedTimelines,
+  isAtAbandonedSwitch,
   placeholderHistory,
   readHistory,
 } from "../../../../src/postgres/wal/timeline-history.js";
@@ -26,4 +28,24 @@ test("a standby that knows a later timeline is promoted only if its replay posit
   assert.equal(readHistory(pgdata, 2), history);
   await forgetAt("0/3000008");
   assert.equal(readHistory(pgdata, 2), placeholderHistory("", 1));
+});
+
+test("a switch point counts as abandoned once a standby has reached it and the newest history goes elsewhere", (t) => {
+  const pgdata = mkdtempSync(join(tmpdir(), "pg_replica-history-"));
+  t.after(() => rmSync(pgdata, { recursive: true }));
+  mkdirSync(join(pgdata, "pg_wal"));
+  const write = (timeline: number, text: string) =>
+    writeFileSync(join(pgdata, "pg_wal", `0000000${timeline}.history`), text);
+  const seen = { ...unreachable(""), reachable: true, primaryConninfo: "host=a", timeline: 1 };
+  const isAt = (replayLsn: string, replayDone = true) =>
+    isAtAbandonedSwitch(pgdata, { ...seen, replayLsn, replayDone });
+  const first = "1\t0/300\tpromoted\n";
+
+  assert.equal(isAt("0/300"), false);
+  write(2, first);
+  write(3, placeholderHistory(first, 2));
+  write(4, `${first}\n2\t0/400\tpromoted\n`);
+  assert.equal(isAt("0/300"), false);
+  write(3, first);
+  assert.deepEqual([isAt("0/300"), isAt("0/2F8"), isAt("0/300", false)], [true, false, false]);
 });
