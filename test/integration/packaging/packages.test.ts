@@ -165,7 +165,7 @@ test("the Compose file gives each node a valid environment and its own volume, a
   const manual = readFileSync("docs/reference/containers.md", "utf8");
   const nodes = Object.entries<ComposeService>(services).map(([name, { environment, hostname, volumes, build }]) => {
     assert.equal(hostname, name);
-    assert.deepEqual(volumes, [`${name}:/var/lib/postgresql/data`]);
+    assert.deepEqual(volumes, [{ type: "volume", source: name, target: "/var/lib/postgresql/data" }]);
     assert(existsSync(join("packaging/container", build.context, build.dockerfile)));
     for (const variable of Object.keys(environment)) assert(manual.includes(`| \`${variable}\``), variable);
     return readContainer({ ...environment, PG_REPLICA_NODE_ID: hostname, PGDATA: "/data/node" }, bindir);
@@ -183,6 +183,6 @@ test("the Compose file gives each node a valid environment and its own volume, a
 interface ComposeService {
   readonly environment: Record<string, string>;
   readonly hostname: string;
-  readonly volumes: string[];
+  readonly volumes: unknown[];
   readonly build: { readonly context: string; readonly dockerfile: string };
 }
