@@ -9,6 +9,7 @@ import { planRestore, planUpgrade } from "../faults/cluster/generations.js";
 import type { AgentProcess } from "../world/agent/agent-process.js";
 import type { AgentHost } from "../world/agent/host.js";
 import type { WalPosition } from "../world/cluster/retention.js";
+import { newMember } from "../world/conditions/initial-state.js";
 import type { Scenario, Script } from "./script.js";
 
 const timeoutMs = 20_000;
@@ -133,6 +134,23 @@ export const leftOutOfUpgrade: Scenario = {
     await script.until("the upgraded standby to be promoted", () => script.state.lastGranted?.holder !== primary.id);
     absent.staged.lacksBinaries = false;
     await script.acknowledged();
+  },
+};
+
+export const joinMissesUpgrade: Scenario = {
+  name: "join-misses-upgrade",
+  text: "A node that was copied before an upgrade and first reaches its peers afterwards is refused, and can join again.",
+  async run(script) {
+    const { primary, target } = await withHistory(script);
+    const plan = upgrade.plan(script, primary, target);
+    script.agent(primary.id).reserveId(newMember(100, "data"));
+    const joining = await script.until("the new machine", () => script.cluster.servers[4]);
+    script.cutAgents(joining.id);
+    await script.until("its copy", () => joining.reachable);
+    await succeed(script, plan, primary);
+    script.reconnect();
+    await script.until("its agent to refuse", () => joining.machine.halted);
+    await script.until("its replacement to vote", () => script.cluster.voters.includes(5));
   },
 };
 

@@ -17,6 +17,7 @@ import {
 } from "./firewalls.js";
 import {
   earlyCommit,
+  joinMissesUpgrade,
   lateCommit,
   leftOutOfUpgrade,
   lostOnlyCopy,
@@ -123,6 +124,7 @@ export const scenarios: readonly Scenario[] = [
   staleRestorePlan,
   missedRestores,
   missedUpgrade,
+  joinMissesUpgrade,
   leftOutOfUpgrade,
   lostUpgradedCopy,
   outdatedStandbyRuns,

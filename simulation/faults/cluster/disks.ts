@@ -100,7 +100,7 @@ export class Disks {
     const server = servers[id] as Server;
     marks.agentHalted++;
     if (server.mayWrite()) marks.primaryWithoutAgent++;
-    const isLost = why === "lost" && this.#cluster.random.chance(knobs.dataLostShare);
+    const isLost = why === "outdated" || (why === "lost" && this.#cluster.random.chance(knobs.dataLostShare));
     if (isLost && !server.absent) marks.dataLost++;
     if (isLost || server.absent || member === undefined) server.retire();
     // The member has already been removed.

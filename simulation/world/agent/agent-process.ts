@@ -14,7 +14,7 @@ import type { CommandBody } from "../../../src/control/state/entries.js";
 import type { Member } from "../../../src/control/state/member.js";
 import type { TransportEvents } from "../../../src/transport/types.js";
 import { system } from "../conditions/initial-state.js";
-import { crash } from "../machines/lifecycle.js";
+import { crash, halt } from "../machines/lifecycle.js";
 import type { AgentHost } from "./host.js";
 import { Process } from "./process.js";
 
@@ -71,7 +71,15 @@ export class AgentProcess extends Process {
     if (this.#wrongSettings === null) {
       const note = agent.hasServer ? host.rejoinNote : null;
       if (this.#claims) host.primaryStart.beforeClaim(true);
-      await agent.start();
+      try {
+        await agent.start();
+      } catch (error) {
+        if (!this.#missedUpgradeWhileJoining(error)) throw error;
+        // The operator follows the error's hint, and joins again with an empty data directory.
+        machine.die();
+        world.layer.runner?.nodeCrashed(machine, "agent");
+        return halt(world, machine, "outdated", "it was copied before a major upgrade");
+      }
       if (this.#claims) await host.primaryStart.claim(agent);
       const isIntact = note !== null && note.ending !== "complete" && note.unfinished === null;
       return this.require(
@@ -85,6 +93,12 @@ export class AgentProcess extends Process {
       crash(world, machine, "agent");
     });
     await agent.start().catch((error: unknown) => error instanceof AgentError || world.fail(error));
+  }
+
+  #missedUpgradeWhileJoining(error: unknown): boolean {
+    const { meta, branch, cluster } = this.host;
+    const isRefused = error instanceof AgentError && error.code === "wrong-system";
+    return isRefused && !meta?.raftId && branch.database.major < cluster.truth.serverMajor;
   }
 
   /** Delivers what the supervisor or `prepare` would tell this process about the server. */

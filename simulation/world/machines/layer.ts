@@ -6,7 +6,7 @@ import type { Scope } from "../../engine/scope.js";
 import type { SimulatedNode } from "./simulated-node.js";
 
 /** Why a node never runs again. */
-export type Halt = "lost" | "damaged" | "rolled back";
+export type Halt = "lost" | "damaged" | "rolled back" | "outdated";
 
 export interface Layer {
   /** Present if real agents drive the Raft cores and change the membership. Otherwise the world does both. */
