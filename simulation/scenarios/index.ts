@@ -75,7 +75,7 @@ import {
   upstreamReusesTimeline,
   witnessLeadsStandbyCluster,
 } from "./standby.js";
-import { consumerAheadOfSuccessor, streamsWaitForStandbys } from "./streams.js";
+import { consumerAheadOfSuccessor, restartEndsReader, streamsWaitForStandbys } from "./streams.js";
 import { abandonedSwitch, bypassedTimeline, unmarkedTimeline } from "./timelines.js";
 import { walHandovers } from "./wal-handover.js";
 
@@ -107,6 +107,7 @@ export const scenarios: readonly Scenario[] = [
   restartAfterShortage,
   promotionDuringUpstreamFailover,
   streamsWaitForStandbys,
+  restartEndsReader,
   upstreamReusesTimeline,
   handoverUsedOnce,
   handoverAfterForcedPromotion,

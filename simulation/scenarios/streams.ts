@@ -35,3 +35,15 @@ export const consumerAheadOfSuccessor: Scenario = {
     script.expect(!standby.retained.slots.has(name), `slot ${name} to be dropped`);
   },
 };
+
+export const restartEndsReader: Scenario = {
+  name: "restart-ends-reader",
+  text: "A transaction on a standby ends with its server, however soon that starts again.",
+  knobs: { retention: true },
+  async run(script) {
+    const [, standby] = await script.pair();
+    await script.until("an open transaction", () => standby.retained.readerHorizon !== null);
+    script.crashMachine(standby.id);
+    script.expect(standby.retained.readerHorizon === null, "the transaction to have ended");
+  },
+};

@@ -530,6 +530,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     for (const session of [...this.downstreams.values()]) endSession(cluster, session);
     this.phase = "down";
     this.life++;
+    this.retained.readerHorizon = null;
     this.conninfo = 0;
     this.rejectingSinceMs = null;
     this.hungUntilMs = 0;
