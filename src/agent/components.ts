@@ -226,7 +226,7 @@ export class Components implements NodeContext {
     this.lease = new LeaseKeeper(this);
     this.hooks = new Hooks(this);
     this.access = env.access;
-    this.features = new RunningFeatures(this, (problem) => agent.fail(problem));
+    this.features = new RunningFeatures(this);
     this.poolers = this.features;
     this.connectionHold = new ConnectionHold(this);
     this.reconciler = new Reconciler(this);

@@ -20,6 +20,8 @@ import type { Kind } from "./steps/step.js";
 
 /** The small part that is always loaded. */
 export interface AgentFeature {
+  /** For messages. */
+  readonly name: string;
   /** A request for one of these commands starts the feature. */
   readonly commands: readonly string[];
   /** The kind of operation whose steps it has. */
@@ -54,9 +56,11 @@ export interface FeatureCode<Node = unknown> {
 export interface Running<Node = unknown> {
   /** Passed to the handlers of its commands. */
   readonly node: Node;
-  /** Called after each change of the state, and at the interval of `pollEveryMs` unless that is null. */
+  /** Called after each change of the state, and at the interval of `pollEveryMs` while it has work. */
   poll?(): void;
-  pollEveryMs?(): number | null;
+  readonly pollEveryMs?: number;
+  /** Only a change of the state or one of its commands may make this true. */
+  hasWork?(): boolean;
   /** Called whenever this node announces its condition. */
   announced?(): void;
   /** Renews the findings, for `doctor`. */
@@ -95,5 +99,9 @@ export function featureWithCommand(name: string): AgentFeature | undefined {
 /** Each import() takes real time. With this, the simulator can get that over with before its first schedule. */
 export function once<T>(load: () => Promise<T>): () => Promise<T> {
   let loaded: Promise<T> | undefined;
-  return () => (loaded ??= load());
+  return () =>
+    (loaded ??= load().catch((error: unknown) => {
+      loaded = undefined;
+      throw error;
+    }));
 }

@@ -4,7 +4,7 @@ import { describeError } from "../control/errors.js";
 import type { Gossip } from "../control/peers/gossip.js";
 import type { CommandBody } from "../control/state/entries.js";
 import type { Member } from "../control/state/member.js";
-import type { Finding } from "../control/values/findings.js";
+import { type Finding, warning } from "../control/values/findings.js";
 import type { Token } from "../control/values/token.js";
 import type { NodeView } from "../control/view/node-view.js";
 import type { DrainParticipants } from "./failover/switchover.js";
@@ -13,22 +13,23 @@ import { execute } from "./requests/command.js";
 import type { Args, CommandContext } from "./requests/context.js";
 import type { Scheduler } from "./runtime/scheduler.js";
 
-type Options = FeatureMember & { readonly periodic: Pick<Scheduler, "every"> };
+type Options = FeatureMember & { readonly periodic: Pick<Scheduler, "every" | "wake"> };
+
+const retryAfterMs = 1000;
 
 export class RunningFeatures implements DrainParticipants {
   /** In the order of the list of features. */
   running: readonly Running[] = [];
   readonly #member: Options;
-  readonly #fail: (problem: string) => void;
   readonly #starts = new Map<AgentFeature, Promise<Running>>();
   readonly #started = new Map<AgentFeature, Running>();
   /** The token under which each feature last looked for leftovers. */
   readonly #lookedUnder = new Map<AgentFeature, Token | null>();
-  readonly #stopJobs = new Map<Running, () => void>();
+  /** Why the last start failed. The agent carries on, because its exit could cost the cluster its primary. */
+  readonly #failures = new Map<AgentFeature, { readonly problem: string; readonly atMs: number }>();
 
-  constructor(member: Options, fail: (problem: string) => void) {
+  constructor(member: Options) {
     this.#member = member;
-    this.#fail = fail;
   }
 
   stateChanged(): void {
@@ -47,7 +48,11 @@ export class RunningFeatures implements DrainParticipants {
   }
 
   get findings(): Finding[] {
-    return this.running.flatMap((running) => running.findings?.() ?? []);
+    const fix = "The agent keeps trying. If its files are damaged, reinstall pg_replica and restart this node.";
+    return [
+      ...[...this.#failures].map(([{ name }, { problem }]) => warning("feature", name, problem, fix)),
+      ...this.running.flatMap((running) => running.findings?.() ?? []),
+    ];
   }
 
   gossip(): Partial<Gossip> {
@@ -79,26 +84,23 @@ export class RunningFeatures implements DrainParticipants {
     const feature = featureWithCommand(name);
     const entry = (await feature?.load())?.commands[name];
     if (feature === undefined || entry === undefined) throw new Error(`no feature has the command "${name}"`);
-    return execute(name, entry, input, context, (await this.#start(feature)).node);
+    try {
+      return await execute(name, entry, input, context, (await this.#start(feature)).node);
+    } finally {
+      if (this.#started.get(feature)?.hasWork?.()) this.#member.periodic.wake();
+    }
   }
 
   #update(): void {
     for (const feature of agentFeatures.parts) if (!this.#starts.has(feature)) this.#startIfNeeded(feature);
-    for (const running of this.running) {
-      const everyMs = running.pollEveryMs?.() ?? null;
-      if (everyMs === null) {
-        this.#stopJobs.get(running)?.();
-        this.#stopJobs.delete(running);
-      } else if (!this.#stopJobs.has(running)) {
-        this.#stopJobs.set(
-          running,
-          this.#member.periodic.every(everyMs, () => running.poll?.()),
-        );
-      }
-    }
   }
 
   #startIfNeeded(feature: AgentFeature): void {
+    const failure = this.#failures.get(feature);
+    if (failure !== undefined) {
+      if (this.#member.clock.now() - failure.atMs >= retryAfterMs) void this.#start(feature);
+      return;
+    }
     const state = this.#member.state();
     if (feature.isInUse?.(state)) {
       void this.#start(feature);
@@ -119,18 +121,32 @@ export class RunningFeatures implements DrainParticipants {
     let start = this.#starts.get(feature);
     if (start === undefined) {
       start = this.#load(feature);
-      start.catch((error: unknown) => this.#fail(`could not start a part of the agent: ${describeError(error)}`));
+      start.catch((error: unknown) => this.#noteFailure(feature, error));
       this.#starts.set(feature, start);
     }
     return start;
   }
 
+  #noteFailure(feature: AgentFeature, error: unknown): void {
+    const problem = `the agent could not load its support for ${feature.name}: ${describeError(error)}`;
+    if (this.#failures.get(feature)?.problem !== problem) this.#member.log.warning(problem);
+    this.#failures.set(feature, { problem, atMs: this.#member.clock.now() });
+    this.#starts.delete(feature);
+  }
+
   async #load(feature: AgentFeature): Promise<Running> {
     const running = await (await feature.load()).start(this.#member);
+    running.poll?.();
+    this.#failures.delete(feature);
     this.#started.set(feature, running);
     this.running = agentFeatures.parts.flatMap((one) => this.#started.get(one) ?? []);
-    running.poll?.();
-    this.#update();
+    if (running.pollEveryMs !== undefined) {
+      this.#member.periodic.every(running.pollEveryMs, () => running.poll?.(), {
+        get hasWork() {
+          return running.hasWork?.() ?? true;
+        },
+      });
+    }
     return running;
   }
 }

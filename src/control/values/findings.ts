@@ -22,6 +22,7 @@ export type CheckName =
   | "drift"
   | "failover"
   | "fallback"
+  | "feature"
   | "generation"
   | "hba"
   | "hooks"

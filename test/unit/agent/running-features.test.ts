@@ -1,27 +1,36 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
-import { type AgentFeature, agentFeatures, type FeatureMember } from "../../../src/agent/features.js";
+import { type AgentFeature, agentFeatures, once } from "../../../src/agent/features.js";
 import { RunningFeatures } from "../../../src/agent/running-features.js";
+import { Scheduler } from "../../../src/agent/runtime/scheduler.js";
 import { steadyCluster } from "../control/fixtures.js";
 
 const listed = agentFeatures.parts;
 
 function agentWith(rules: Pick<AgentFeature, "isInUse" | "hasLeftovers">) {
-  const seen = { loads: 0, jobs: 0, isActive: true };
-  const running = { node: {}, pollEveryMs: () => (seen.isActive ? 500 : null) };
-  const load = async () => {
+  const seen = { loads: 0, polls: 0, isActive: true, isBroken: false, warnings: 0 };
+  const running = { node: {}, poll: () => seen.polls++, pollEveryMs: 500, hasWork: () => seen.isActive };
+  const load = once(async () => {
     seen.loads++;
+    if (seen.isBroken) throw new Error("too many open files");
     return { commands: {}, start: async () => running };
-  };
-  agentFeatures.fill([{ commands: [], load, ...rules }]);
+  });
+  agentFeatures.fill([{ name: "backups", commands: [], load, ...rules }]);
   const { state } = steadyCluster();
-  const every = () => {
-    seen.jobs++;
-    return () => seen.jobs--;
+  let nowMs = 0;
+  const clock = { now: () => nowMs };
+  const periodic = new Scheduler(clock.now);
+  const log = { warning: () => seen.warnings++ };
+  const features = new RunningFeatures({ state: () => state, clock, periodic, log } as never);
+  const pass = async (ms: number) => {
+    for (const endMs = nowMs + ms; nowMs < endMs; await settle()) {
+      nowMs += 500;
+      periodic.tick(500);
+      features.announced();
+    }
   };
-  const member = { state: () => state } as FeatureMember;
-  return { seen, features: new RunningFeatures({ ...member, periodic: { every } }, assert.fail) };
+  return { seen, features, pass };
 }
 
 test("each feature declares exactly the commands and the steps that it loads", async () => {
@@ -39,18 +48,31 @@ test("an unused feature is not loaded, and looks for leftovers only once", async
   features.stateChanged();
   features.announced();
   await settle();
-  assert.deepEqual([seen.loads, seen.jobs, looks], [0, 0, 1]);
+  assert.deepEqual([seen.loads, seen.polls, looks], [0, 0, 1]);
 });
 
 test("a drain waits for a feature that is loading, whose job then lasts only while it has work", async () => {
-  const { seen, features } = agentWith({ isInUse: () => true });
+  const { seen, features, pass } = agentWith({ isInUse: () => true });
   features.stateChanged();
   assert.equal(features.areKnown, false);
   await settle();
-  assert.deepEqual([seen.loads, seen.jobs, features.areKnown], [1, 1, true]);
+  assert.deepEqual([seen.loads, seen.polls, features.areKnown], [1, 1, true]);
+  await pass(1000);
+  assert.equal(seen.polls, 3);
   seen.isActive = false;
-  features.announced();
-  assert.deepEqual([seen.loads, seen.jobs], [1, 0]);
+  await pass(5000);
+  assert.deepEqual([seen.loads, seen.polls], [1, 4]);
+});
+
+test("a feature that fails to load is reported once, blocks no switchover, and starts when it can", async () => {
+  const { seen, features, pass } = agentWith({ hasLeftovers: async () => true });
+  seen.isBroken = true;
+  await pass(3000);
+  assert.deepEqual([seen.loads, seen.warnings, features.areKnown], [3, 1, true]);
+  assert.match(features.findings[0]?.problem ?? "", /backups: too many open files/);
+  seen.isBroken = false;
+  await pass(1000);
+  assert.deepEqual([features.findings, features.running.length], [[], 1]);
 });
 
 test("a feature starts if it has leftovers, or cannot tell", async () => {

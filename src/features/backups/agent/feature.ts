@@ -11,6 +11,7 @@ declare module "../../../agent/environment.js" {
 }
 
 export const backupsAgent: AgentFeature = {
+  name: "backups",
   commands: [
     "inspectArchiving",
     "probeRepository",

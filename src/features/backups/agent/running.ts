@@ -41,7 +41,8 @@ export const code: FeatureCode<BackupCommandNode> = {
     return {
       node: { ...node, requests: new LongPoll(member.clock, { waitMs: 3000, keptMs: 60_000 }) },
       poll: () => keeper.poll(),
-      pollEveryMs: () => (keeper.isActive ? 1000 : null),
+      pollEveryMs: 1000,
+      hasWork: () => keeper.isActive,
       findings: () => keeper.findings,
       gossip() {
         const backup = keeper.gossip();

@@ -11,6 +11,7 @@ declare module "../../../agent/environment.js" {
 }
 
 export const restoreAgent: AgentFeature = {
+  name: "restores",
   commands: ["planRestore", "archiveWal", "ownRoles"],
   operation: "restore",
   load: once(async () => (await import("./running.js")).code),

@@ -16,6 +16,7 @@ declare module "../../../agent/environment.js" {
 }
 
 export const rotationAgent: AgentFeature = {
+  name: "rotations",
   commands: [
     "rotationStatus",
     "rotationStep",

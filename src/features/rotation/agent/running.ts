@@ -41,7 +41,8 @@ export const code: FeatureCode<RotationNode> = {
     return {
       node: { ...member, credentials, credentialKeeper: keeper, poolers: { byKey } },
       poll: () => keeper.poll(),
-      pollEveryMs: () => (keeper.isActive ? 500 : null),
+      pollEveryMs: 500,
+      hasWork: () => keeper.isActive,
     };
   },
 };

@@ -11,6 +11,7 @@ declare module "../../../agent/environment.js" {
 }
 
 export const upgradeAgent: AgentFeature = {
+  name: "major upgrades",
   commands: ["checkUpgrade", "upgradeParcel"],
   operation: "majorUpgrade",
   load: once(async () => (await import("./running.js")).code),
