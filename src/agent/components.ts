@@ -22,6 +22,7 @@ import { AttachedServer } from "./attached-server.js";
 import type { ConfigContext } from "./config/applier.js";
 import type { ChangedSettings } from "./config/changed-settings.js";
 import { refusalOf } from "./consensus/command-gate.js";
+import { earlyElection } from "./consensus/early-election.js";
 import type { idleOf } from "./consensus/idle.js";
 import { Proposer } from "./consensus/proposer.js";
 import { RaftDriver } from "./consensus/raft-driver.js";
@@ -280,6 +281,13 @@ export class Components implements NodeContext {
     this.leader.evaluate();
   };
 
+  readonly seekLeader: () => void = earlyElection(this);
+
+  /** No log entry announces this, and a standby that finds no slot pauses before it tries again. */
+  serverReached(): void {
+    this.slots.maintainIfPromoted();
+  }
+
   start(): void {
     const { votesOnly, isHeld } = modeOf(this.config());
     if (votesOnly) this.reconciler.serverDied();
@@ -302,7 +310,7 @@ export class Components implements NodeContext {
     this.configuration = null;
     this.restartProbes = undefined;
     this.readiness = this.#createReadiness();
-    for (const part of [this.reconciler, this.exitNotice, this.inPlace, this.restartSchedule, this.hold, this.volumes])
+    for (const part of [this.reconciler, this.exitNotice, this.inPlace, this.restartSchedule, this.volumes])
       part.serverDetached();
     if (modeOf(this.config()).isHeld) {
       // The hold may rest on a peer's word about a generation that this node's log does not have yet.
@@ -394,7 +402,7 @@ export class Components implements NodeContext {
         onConnect: (peer) => {
           this.driver.reportReachable(peer);
           this.router.connected(peer);
-          this.hold.seekLeader();
+          this.seekLeader();
         },
         onDisconnect: (peer) => this.driver.reportUnreachable(peer),
         onProblem: (text) => this.log.warning(text),

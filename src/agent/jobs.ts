@@ -4,6 +4,7 @@ import type { ViewWithFacts } from "../control/api/rehearsal.js";
 import { bracketed } from "../control/api/view.js";
 import { describeError } from "../control/errors.js";
 import { leaseTimings } from "../control/failover/lease.js";
+import type { AttachedServer } from "./attached-server.js";
 import { ScheduledSwitchovers } from "./commands/schedule.js";
 import type { Components, Drive, Owner } from "./components.js";
 import { idleOf, isChangingPrimary } from "./consensus/idle.js";
@@ -38,8 +39,9 @@ export class Jobs implements Drive {
   start(): void {
     this.#isStarted = true;
     this.#node.driver.start();
-    this.#node.hold.seekLeader();
+    this.#node.seekLeader();
     this.#scheduleLeaseJobs();
+    if (this.#node.attached !== null) this.#scheduleServerJobs(this.#node.attached);
     this.#scheduleFixedJobs();
     this.applied();
   }
@@ -77,8 +79,6 @@ export class Jobs implements Drive {
     this.#node.noteRole();
     if (this.#votesOnly && this.#node.quorumStatus.isDismissed) this.#agent.terminate();
     this.#node.readBarrier.ask();
-    // No log entry announces the first sight of the server, and a standby that finds no slot pauses before it tries again.
-    if (this.#node.hold.restartsAllAgents) this.#node.slots.maintainIfPromoted();
     this.#node.leader.evaluate();
     // The first message of a failover ends an idle period, and would find most jobs due.
     this.#node.periodic.setUrgent(isChangingPrimary(this.#node.state(), this.#node.gossip));
@@ -163,25 +163,6 @@ export class Jobs implements Drive {
         (await askMember(this.#node.network, { name, address: `${bracketed(host)}:${port}` }, "view", {})) as Claim,
       stepDown: (why) => agent.superseded(why),
     });
-    const onServer = (everyMs: number, job: () => void, owner?: JobOwner) =>
-      periodic.every(everyMs, this.#withServer(job), owner);
-    const routinelyOnServer = (everyMs: number, job: () => void, owner?: JobOwner) =>
-      periodic.routinely(everyMs, this.#withServer(job), owner);
-    onServer(1000, () => this.#node.health.regularMeasure());
-    onServer(1000, () => this.#node.volumes.tick());
-    onServer(250, () => this.#node.attached?.applier.poll(), this.#node.attached?.applier);
-    routinelyOnServer(1000, () => this.#node.attached?.drift.poll());
-    routinelyOnServer(500, () => this.#node.attached?.nodeSaver.tick(), this.#node.attached?.nodeSaver);
-    routinelyOnServer(1000, () => this.#node.attached?.files.poll());
-    onServer(1000, () => void this.#node.attached?.database.poll());
-    onServer(2000, () => this.#node.attached?.smartStop.look());
-    onServer(3000, () => this.#node.slots.regularRound());
-    onServer(1000, () => this.#node.attached?.successors.tick(), this.#node.attached?.successors);
-    onServer(2000, () => this.#node.retention.tick());
-    onServer(2000, () => this.#node.attached?.archivePermit.update(), this.#node.attached?.archivePermit);
-    routinelyOnServer(2000, divergedWalPruner(this.#node));
-    onServer(1000, () => this.#node.staging.poll(), this.#node.staging);
-    routinelyOnServer(3000, () => this.#node.attached?.stalls.tick());
     periodic.every(500, () => switchovers.look(), switchovers);
     periodic.every(500, () => this.#node.operations.poll(), this.#node.operations);
     periodic.every(500, () => void agent.notes.flush(submit), agent.notes);
@@ -195,6 +176,29 @@ export class Jobs implements Drive {
       if (!this.#votesOnly) this.#node.members.keepRecord();
       if (agent.hasServer) this.#node.members.keepSettings();
     });
+  }
+
+  #scheduleServerJobs(attached: AttachedServer): void {
+    const { periodic } = this.#node;
+    const onServer = (everyMs: number, job: () => void, owner?: JobOwner) =>
+      periodic.every(everyMs, this.#withServer(job), owner);
+    const routinelyOnServer = (everyMs: number, job: () => void, owner?: JobOwner) =>
+      periodic.routinely(everyMs, this.#withServer(job), owner);
+    onServer(1000, () => this.#node.health.regularMeasure());
+    onServer(1000, () => this.#node.volumes.tick());
+    onServer(250, () => attached.applier.poll(), attached.applier);
+    routinelyOnServer(1000, () => attached.drift.poll());
+    routinelyOnServer(500, () => attached.nodeSaver.tick(), attached.nodeSaver);
+    routinelyOnServer(1000, () => attached.files.poll());
+    onServer(1000, () => void attached.database.poll());
+    onServer(2000, () => attached.smartStop.look());
+    onServer(3000, () => this.#node.slots.regularRound());
+    onServer(1000, () => attached.successors.tick(), attached.successors);
+    onServer(2000, () => this.#node.retention.tick());
+    onServer(2000, () => attached.archivePermit.update(), attached.archivePermit);
+    routinelyOnServer(2000, divergedWalPruner(this.#node));
+    onServer(1000, () => this.#node.staging.poll(), this.#node.staging);
+    routinelyOnServer(3000, () => attached.stalls.tick());
   }
 
   /** Skips `job` without a running server. Unreadable server files must not stop the agent, which a failover needs. */

@@ -426,6 +426,7 @@ export class Reconciler {
   }
 
   serverDetached(): void {
+    this.#watch.lastMarker = undefined;
     this.#shutdown.serverDetached();
     this.tracker.reset();
     this.#action = "none";
@@ -481,6 +482,10 @@ export class Reconciler {
   /** When the server was last observed or a step last completed. */
   get progressAtMs(): number {
     return Math.max(this.#steppedAtMs, this.#watch.observedAtMs);
+  }
+
+  get lastMarker(): ServerMonitor["lastMarker"] {
+    return this.#watch.lastMarker;
   }
 
   get observation(): ServerObservation | null {

@@ -7,14 +7,12 @@ import { describeError } from "../../control/errors.js";
 import { finalLsn, hasStoppedWriting, holdText, isOutdated } from "../../control/generation/rules.js";
 import { activeOperation } from "../../control/operations/progress.js";
 import type { ClusterStop } from "../../control/state/generation.js";
-import { definitionOf } from "../../control/state/operations/kinds.js";
 import { currentHolder } from "../../control/state/queries.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { newerToken } from "../../control/values/token.js";
 import { holdFile } from "../../postgres/start-orders.js";
 import type { LocalServer } from "../../postgres/types.js";
-import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
 import type { Reconciler } from "../failover/reconciler.js";
@@ -26,13 +24,12 @@ import type { RestartInPlace } from "../server/restart-in-place.js";
 
 export interface HoldOptions extends NodeContext {
   readonly store: Pick<StateStore, "readFile" | "writeFile">;
-  readonly driver: Pick<RaftDriver, "status" | "campaign">;
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly server: Pick<LocalServer, "terminateReaders">;
   readonly inPlace: Pick<RestartInPlace, "plan">;
   readonly reconciler: Pick<
     Reconciler,
-    "record" | "observation" | "serverGone" | "leaving" | "switchover" | "restartServer" | "kick"
+    "record" | "lastMarker" | "observation" | "serverGone" | "leaving" | "switchover" | "restartServer" | "kick"
   >;
 }
 
@@ -49,10 +46,6 @@ export class Hold {
   readonly #problems: Problems;
   /** The content of the file; null if there is none. */
   #text: string | null = null;
-  /** A later Raft term means that an election is under way. */
-  #firstTerm: number | undefined;
-  /** The server's marker as last read; undefined until it has been. A login can fail while the server serves others. */
-  #marker: Token | null | undefined;
 
   constructor(options: HoldOptions, terminate: () => void) {
     this.#options = options;
@@ -68,10 +61,6 @@ export class Hold {
     return this.#text !== null;
   }
 
-  serverDetached(): void {
-    this.#marker = undefined;
-  }
-
   /** The first token of the newest generation. One peer's word suffices, so a node without a majority learns it too. */
   get generation(): Token | undefined {
     const { state, gossip } = this.#options;
@@ -83,40 +72,21 @@ export class Hold {
   /** True unless this node's data is known to belong to the newest generation. */
   get mayBeOutdated(): boolean {
     const { reconciler, config } = this.#options;
-    const { record, observation } = reconciler;
-    if (observation?.reachable || observation?.replayDone) this.#marker = observation.markerToken;
-    return modeOf(config()).hasData && isOutdated(this.generation, record, observation?.markerToken ?? this.#marker);
+    const { record, lastMarker, observation } = reconciler;
+    return modeOf(config()).hasData && isOutdated(this.generation, record, observation?.markerToken ?? lastMarker);
   }
 
   /** True if this node's data is known to belong to an earlier generation. */
   get isOutdated(): boolean {
-    const { record, serverGone } = this.#options.reconciler;
+    const { record, lastMarker, serverGone } = this.#options.reconciler;
     // Only the marker can tell for a node that has never followed a primary.
     const hasRecord = record.pointedAt !== null || record.promotedUnder !== null;
-    return this.mayBeOutdated && (hasRecord || serverGone || this.#marker !== undefined);
+    return this.mayBeOutdated && (hasRecord || serverGone || lastMarker !== undefined);
   }
 
   /** Call regularly, and after every change of the state. */
   poll(): void {
     if (this.#text !== null || this.#stop !== undefined || this.isOutdated) this.#act();
-  }
-
-  /** True during an operation in which all agents restart together. */
-  get restartsAllAgents(): boolean {
-    const operation = activeOperation(this.#options.state());
-    return operation !== undefined && definitionOf(operation.plan).stagesData === true;
-  }
-
-  /**
-   * Call at the start, and when a peer connects. Such a restart leaves no Raft leader, and clients would wait for an election
-   * timeout. A pre-vote disturbs no live leader.
-   */
-  seekLeader(): void {
-    const { readBarrier, driver } = this.#options;
-    if (readBarrier.caughtUp || !this.restartsAllAgents) return;
-    const { leader, role, term } = driver.status();
-    this.#firstTerm ??= term;
-    if (leader === 0 && role !== "candidate" && term === this.#firstTerm) driver.campaign();
   }
 
   /** Makes the file state the present reason. */

@@ -17,6 +17,7 @@ import type { NodeRecord } from "./node-record.js";
 export interface ServerMonitorOptions extends NodeContext {
   readonly server: Pick<LocalServer, "observe">;
   readonly lease: { readonly open: boolean };
+  serverReached?(): void;
 }
 
 /** A standby that receives more than this between polls is polled at every interval, to keep its position current. */
@@ -28,6 +29,8 @@ export class ServerMonitor {
   readonly #problems: Problems;
   #last: ServerObservation | null = null;
   observedAtMs: number;
+  /** The server's marker as last read; undefined until it has been. A login can fail while the server serves others. */
+  lastMarker: Token | null | undefined;
   #isGone: boolean;
   /** True if the server was observed during the current poll interval. */
   #isSeen = false;
@@ -155,13 +158,16 @@ export class ServerMonitor {
     const seen = this.#withMarker(await this.#options.server.observe(isRoutine, this.expectedMarker));
     if (this.#isGone || look !== this.#looks) return seen;
     this.#followsQuietly = followsQuietly(this.#last, seen);
+    const isFirstSight = seen.reachable && !this.#last?.reachable;
     this.#last = seen;
+    if (seen.reachable || seen.replayDone) this.lastMarker = seen.markerToken;
     this.#isSeen = true;
     this.#isDoubtful = false;
     if (seen.refusing) this.#problems.tell(`the agent cannot log in to the local server: ${seen.why}`);
     this.#noteTimes(seen);
     if (seen.reachable) await this.#record.forgetRejoin(seen.markerToken);
     this.#noteReceiver(seen);
+    if (isFirstSight) this.#options.serverReached?.();
     this.observedAtMs = this.#options.clock.now();
     return seen;
   }
