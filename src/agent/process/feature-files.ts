@@ -35,7 +35,10 @@ export function openFeatureFiles(
   }
 
   return async (name, module) => {
-    loaded[name] ??= load(name);
+    loaded[name] ??= load(name).catch((error: unknown) => {
+      delete loaded[name];
+      throw error;
+    });
     return (await loaded[name])[module];
   };
 }
