@@ -14,11 +14,9 @@ const defaultTimeoutMs = 3000;
 
 export const sizes: readonly Point[] = [3, 5, 7, 9].map((nodes) => ({ nodes, failoverTimeoutMs: defaultTimeoutMs }));
 
-/** The limit for the ratio of the slowest size's median to the fastest size's, after a postmaster kill. */
-const flatLimit = 1.2;
-
 export interface Flatness {
   readonly ratio: number;
+  /** Bare PostgreSQL's own ratio. */
   readonly limit: number;
   readonly held: boolean;
 }
@@ -44,6 +42,8 @@ export function shareOfHost(processors: number): number {
 /** Null when no postmaster was killed. */
 export function flatness(results: readonly FailoverResult[]): Flatness | null {
   const medians = results.flatMap(({ postmasterKilledMs }) => postmasterKilledMs ?? []);
-  const ratio = Math.max(...medians) / Math.min(...medians);
-  return medians.length === 0 ? null : { ratio: round(ratio, 3), limit: flatLimit, held: ratio <= flatLimit };
+  if (medians.length === 0) return null;
+  const spread = (values: readonly number[]) => round(Math.max(...values) / Math.min(...values), 3);
+  const [ratio, limit] = [spread(medians), spread(results.flatMap(({ barePromoteMs }) => barePromoteMs ?? []))];
+  return { ratio, limit, held: ratio <= limit };
 }
