@@ -89,7 +89,7 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
     },
     endBackends: () => 0,
     readControlFile: async () => ({ redoLsn: toLsn(host.flushed), walSegmentBytes: 1 << 24 }),
-    redoLsn: () => toLsn(host.replayed),
+    redoLsn: async () => toLsn(host.replayed),
     walFreeBytes: async () => host.retained.freeBytes,
     oldestWalLsn: async () => toLsn(0),
     ...modelWalReader(process),

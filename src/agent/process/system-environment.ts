@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { splitAddress } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
 import { createServerConfiguration } from "../../postgres/cluster-config/server-configuration.js";
-import { hasCrashed, pollControlFile, readControlFile } from "../../postgres/formats/control-file.js";
+import { hasCrashed, pollControlFile } from "../../postgres/formats/control-file.js";
 import { createLocalServer } from "../../postgres/local-server.js";
 import { whyNoPrimary } from "../../postgres/prepare/source.js";
 import * as postmaster from "../../postgres/server/postmaster.js";
@@ -159,7 +159,7 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     shutdownProgress: () => readShutdownProgress(pgdata, postmasterPid),
     endBackends: (pids) => postmaster.endBackends(pgdata, pids),
     readControlFile: () => pollControlFile(pgdata),
-    redoLsn: () => readControlFile(pgdata).redoLsn,
+    redoLsn: async () => (await pollControlFile(pgdata))?.redoLsn ?? null,
     walFreeBytes: () => walVolumeFreeBytes(pgdata),
     oldestWalLsn: () => oldestWalLsn(pgdata),
     probeWalWrite: () => probeWrite(join(pgdata, "pg_wal")),

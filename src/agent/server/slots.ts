@@ -41,6 +41,7 @@ const claimLimitMs = 3_600_000;
 export class SlotKeeper {
   readonly #options: SlotKeeperOptions;
   #oldestLsn: Lsn | null = null;
+  #redoLsn: Lsn | null = null;
   #found: SlotsFound = { hasFailoverSlots: false, foreign: [] };
   #lastToken: Token | null = null;
   /** When each member was first found to be neither the primary nor streaming. */
@@ -73,6 +74,7 @@ export class SlotKeeper {
     if (this.#wasSettled && this.#isSettled() && ++this.#roundsLeftOut < settledRoundEvery) return;
     this.#roundsLeftOut = 0;
     this.#noteOldestWal();
+    if (this.#options.reconciler.observation?.inRecovery) this.#noteRestartPoint();
     void this.maintain();
   }
 
@@ -115,6 +117,13 @@ export class SlotKeeper {
       },
       (error: unknown) => log.warning(`could not read pg_wal: ${describeError(error)}`),
     );
+  });
+
+  readonly #noteRestartPoint = singleFlight(async () => {
+    const before = this.#redoLsn;
+    this.#redoLsn = await this.#options.postmaster.redoLsn().catch(() => null);
+    // The round that began with this read has used the previous position.
+    if (this.#redoLsn !== before) this.#roundsLeftOut = settledRoundEvery;
   });
 
   /** Runs a round at once if the slot names have changed, because standbys cannot stream without their slots. */
@@ -292,20 +301,13 @@ export class SlotKeeper {
    * primary's position is this node's restart point.
    */
   #confirmedLsn(id: NodeId, token: Token): Lsn | null {
-    const { gossip, postmaster, log } = this.#options;
+    const { gossip } = this.#options;
     const said = gossip.get(id)?.gossip;
     // A standby cluster has no markers of its own.
     if (this.#options.state().standby !== undefined) {
       return said?.timeline === this.#options.reconciler.observation?.timeline ? (said?.replayLsn ?? null) : null;
     }
     if (said === undefined || !tokensEqual(said.token, token)) return null;
-    if (said.role !== "primary") return said.replayLsn;
-    try {
-      return postmaster.redoLsn();
-    } catch (error) {
-      // The read can be torn. The next round advances the slot.
-      log.debug(`pg_control: ${describeError(error)}`);
-      return null;
-    }
+    return said.role === "primary" ? this.#redoLsn : said.replayLsn;
   }
 }

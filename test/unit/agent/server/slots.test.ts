@@ -52,7 +52,7 @@ class Keeper {
       config: () => ({ connectionWaitMs: this.connectionWaitMs }) as ReturnType<typeof nodeContext.config>,
       postmaster: {
         oldestWalLsn: async () => null,
-        redoLsn: () => this.redoLsn ?? assert.fail("pg_control is unreadable"),
+        redoLsn: async () => this.redoLsn ?? assert.fail("pg_control is unreadable"),
       },
       state: () => cluster.state,
       gossip: this.said,
@@ -419,14 +419,17 @@ test("a node leaves its slots alone until it has applied its own addition to the
   assert.equal(node.slots.length, 1);
 });
 
-test("the primary's slot on a standby stays at the restart point, or where it is if that cannot be read", () => {
+test("the primary's slot on a standby stays at the restart point, or where it is if that cannot be read", async () => {
   const cluster = steadyCluster();
   const node = new Keeper(cluster, cluster.first);
   node.says(1, { token: cluster.first, role: "primary", state: "running", replayLsn: null, writeLsn: "0/900" });
-  for (node.redoLsn of ["0/150", null]) node.keeper.maintain();
+  for (node.redoLsn of ["0/150", null, null]) {
+    node.keeper.regularRound();
+    await settle();
+  }
   assert.deepEqual(
     node.slots.map(({ members }) => members[0]?.confirmedLsn),
-    ["0/150", null],
+    [null, "0/150", null],
   );
 });
 
