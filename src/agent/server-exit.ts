@@ -113,7 +113,7 @@ async function nobodyWrites(
   if (wasStopping()) {
     const shutdownLsn = await postmaster.waitForShutdownCheckpoint(200).catch(() => null);
     if (shutdownLsn !== null) {
-      return { shutdownLsn, text: `${nodeName} was shut down cleanly at ${shutdownLsn}.` };
+      return { shutdownLsn, text: `Node ${nodeName} was shut down cleanly.` };
     }
   }
   // After a backend crash the postmaster also kills the supervisor, so no report arrives.
@@ -121,7 +121,7 @@ async function nobodyWrites(
   if (!(await provenEnd(clock, haveEnded, leaseRemainingMs))) return null;
   return {
     shutdownLsn: null,
-    text: `The server of ${nodeName} died, and all of its backends have stopped.`,
+    text: `The server of node ${nodeName} crashed or was killed.`,
   };
 }
 

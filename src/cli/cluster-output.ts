@@ -4,6 +4,7 @@ import type { Colors } from "picocolors/types.js";
 import { historyRow } from "../agent/commands/history-row.js";
 import { type Diagnosis, diagnose } from "../control/api/diagnosis.js";
 import { describeOutlook, failoverOutlook } from "../control/api/outlook.js";
+import { describeUnfinishedSwitchover } from "../control/api/switchover-timeline.js";
 import { bracketed } from "../control/api/view.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";
 import { describeUpstream, healthyPrimary, leadingMember, standbyLeaderOf } from "../control/view/progress.js";
@@ -230,7 +231,7 @@ function footer(view: NodeView, colors: Colors): string[] {
     );
   }
   if (view.phase !== "steady" && view.phase !== "empty") {
-    lines.push(colors.yellow(` A failover is in progress (${view.phase})`));
+    lines.push(colors.yellow(` A failover is in progress: ${describeUnfinishedSwitchover(view)}`));
   }
   if (view.standbyCluster) lines.push(` Standby cluster of ${printable(describeUpstream(view))}`);
   for (const line of cliFeatures.parts.flatMap((feature) => feature.list?.(view)?.lines ?? []))

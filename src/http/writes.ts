@@ -5,6 +5,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
+import { describeUnfinishedSwitchover } from "../control/api/switchover-timeline.js";
 import type { NodeView } from "../control/view/node-view.js";
 import { cancellation, hasNewPrimary } from "../control/view/progress.js";
 import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js";
@@ -232,10 +233,7 @@ async function result(
       return text(200, `Successfully ${verb} over to "${now.primary}"${instead}`);
     }
     if (performance.now() >= untilMs) {
-      return text(
-        503,
-        `the ${kind} has not finished: phase ${now.phase}, primary ${now.primary ?? "none"}; see /history`,
-      );
+      return text(503, `the ${kind} has not finished: ${describeUnfinishedSwitchover(now)}; see /history`);
     }
   }
 }

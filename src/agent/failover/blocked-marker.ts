@@ -11,7 +11,7 @@ const reasons: ReadonlyMap<string, string> = new Map([
   ],
   [
     "55P03",
-    "a lock on a system catalog blocks the promotion marker. Connect to that node as a superuser and find the holder " +
+    "a lock on a system catalog blocks the promotion. Connect to that node as a superuser and find the holder " +
       "in pg_locks and pg_prepared_xacts. Finish a prepared transaction with COMMIT PREPARED or ROLLBACK PREPARED, " +
       "or terminate the session. The node then opens automatically.",
   ],

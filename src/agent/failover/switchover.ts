@@ -186,7 +186,7 @@ export class Switchover {
     if (shutdownLsn === null) return;
     exitNotice.ended(token, shutdownLsn);
     await exitNotice.answered();
-    const text = `${selfName} shut down at ${shutdownLsn} for the switchover`;
+    const text = `Node ${selfName} shut down for the switchover.`;
     await reconciler.propose({ type: "release", token, shutdownLsn, text });
   }
 

@@ -7,7 +7,6 @@ import { describeFinding, isProblem } from "../../control/values/findings.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { describeUpstream, healthyPrimary, standbyLeaderOf } from "../../control/view/progress.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
-import { tokenText } from "../cluster-output.js";
 import { slotsLeftBehind } from "../manage/failover.js";
 import { describeClosedNodes, findClosedNodes, findFailedNodes } from "../node/hba-check.js";
 import { formatted, parseFormat, printable } from "../output/formats.js";
@@ -95,13 +94,11 @@ function now(view: NodeView): string {
     return `${self.name} has not heard from a majority of the members within a lease (${view.leaseMs} ms). Without a majority, no node can be promoted and a primary rejects writes.`;
   }
   const primary = healthyPrimary(view);
-  if (primary !== undefined) {
-    return `${primary.name} is the primary under token ${tokenText(view.token) ?? "?"}; it renews a lease of ${view.leaseMs} ms through the Raft leader ${view.leader ?? "?"}.`;
-  }
+  if (primary !== undefined) return `${primary.name} is the primary.`;
   if (view.standbyCluster !== undefined) {
     return `This is a standby cluster of ${describeUpstream(view)}, so no node accepts writes. Its standby leader is ${standbyLeaderOf(view)?.name ?? "not running"}.`;
   }
-  return `No node is known to accept writes (phase ${view.phase}).`;
+  return "No node is known to accept writes.";
 }
 
 function why(view: NodeView): string {
@@ -110,23 +107,23 @@ function why(view: NodeView): string {
     case "empty":
       return "The cluster has not had a primary yet: it is waiting for its first node.";
     case "recruit":
-      return `A failover is under way: the lease of the last primary is no longer renewed, and the nodes are reporting their WAL positions. ${lastText(view, "begin")}`;
+      return `A failover is under way: the nodes are finding out which has the most recent data. ${lastText(view, "begin")}`;
     case "promoted":
-      return `${view.primary ?? "A node"} was chosen and is waiting for any earlier lease to expire. ${lastText(view, "promote")}`;
+      return `${view.primary ?? "A node"} was chosen and is waiting until the old primary can no longer accept writes. ${lastText(view, "promote")}`;
     case "granted":
-      return `${view.primary ?? "A node"} may write as soon as its server is promoted and its marker is written. ${lastText(view, "grant")}`;
+      return `${view.primary ?? "A node"} is being promoted, and will then accept writes.`;
     case "steady":
       if (!view.quorum) {
         return "This node cannot start one without a majority. The other members may already have a new primary: ask one of them.";
       }
       if (view.standbyCluster !== undefined)
         return 'None will start in a standby cluster. "pg_replica promote-cluster" gives it a primary.';
-      if (primary !== undefined) return "None is under way: the primary is renewing its lease.";
+      if (primary !== undefined) return "None is under way: the primary is in contact with a majority.";
       if (view.paused) {
         return `None will start because automatic failover is paused; the cluster is waiting for ${view.primary ?? "the last primary"}. Run "pg_replica resume", or fail over now with "pg_replica failover --candidate NODE".`;
       }
       if (view.waitingFor !== null) return `None has begun: ${view.waitingFor}`;
-      return `None has begun yet: the lease of ${view.primary ?? "the last primary"} must expire first (at most ${view.leaseMs} ms after its last renewal).`;
+      return `None has begun yet: ${view.primary ?? "the last primary"} has up to ${view.leaseMs} ms to respond.`;
   }
 }
 

@@ -18,7 +18,6 @@ import {
 import { type AgentClient, memberNamed, readInformedView, readView } from "../client/agent-client.js";
 import { dryRun } from "../client/preflight.js";
 import { propose } from "../client/propose.js";
-import { tokenText } from "../cluster-output.js";
 import { CliError, exitCodes } from "../errors.js";
 import { switchoverProgress } from "../output/switchover-progress.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
@@ -45,7 +44,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   const what = `${options.kind} from ${before.primary ?? "no primary"} to ${options.candidate ?? "the most advanced standby"}${options.allowDataLoss ? ", accepting the loss of data" : ""}`;
   warnOfSlots(before, options.candidate, terminal);
   if (planned) await warnOfUnloggedData(agent, terminal);
-  const place = ` (in cluster ${before.clusterId ?? "?"}${planned ? "" : `, token ${tokenText(before.token) ?? "-"}`})`;
+  const place = ` (in cluster ${before.clusterId ?? "?"})`;
   const args = {
     target: options.candidate,
     // The primary may have changed during the prompt, or through an earlier attempt of this request.
@@ -62,7 +61,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   const after = await waitForPrimary(agent, before, options.deadlineMs, terminal);
   // After a failure, the operator needs the reasons for the choice, which only the history's own words give.
   for (const line of (planned ? switchoverTimeline : timelineAfter)(after, lastIndex(before))) terminal.print(line);
-  terminal.print(`${after.primary} is the primary${planned ? "" : ` (token ${tokenText(after.token)})`}`);
+  terminal.print(`${after.primary} is the primary`);
 }
 
 export function warnOfSlots(view: NodeView, candidate: string | null, terminal: Terminal): void {

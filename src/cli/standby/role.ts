@@ -67,8 +67,8 @@ const promote: Run = (agent, flags, terminal) =>
     args: { target: flags.candidate, allow_data_loss: flags.allowDataLoss, force: flags.force },
     describe: ({ node, lsn, lossless }) =>
       `promote ${node} at ${lsn}, ${lossless ? "losing nothing" : "accepting the loss of data"}`,
-    progress: (before, view) => hasNewPrimary(before, view) || (view.waitingFor ?? `phase ${view.phase}`),
-    result: (_, view) => `${view.primary} is the primary (token ${tokenText(view.token)})`,
+    progress: (before, view) => hasNewPrimary(before, view) || (view.waitingFor ?? "no node accepts writes yet"),
+    result: (_, view) => `${view.primary} is the primary`,
   });
 
 const setUpstream: Run = (agent, flags, terminal) =>

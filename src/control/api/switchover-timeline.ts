@@ -1,4 +1,4 @@
-/** Tells the course of a switchover in an operator's words. The history keeps the protocol's own. */
+/** Summarizes the course of a switchover. The history has every step. */
 
 import type { HistoryEntry } from "../state/control-state.js";
 import type { NodeView } from "../view/node-view.js";
@@ -41,7 +41,7 @@ function describeLoss(loss: HistoryEntry["loss"]): string {
   return ', which may lack the last transactions; see "pg_replica history"';
 }
 
-/** What a switchover that has not finished is waiting for. */
+/** What a switchover or failover that has not finished is waiting for. */
 export function describeUnfinishedSwitchover({ phase, primary, switchover }: NodeView): string {
   if (phase === "steady") return switchover ?? `${primary ?? "the old primary"} has not handed over yet`;
   return phase === "recruit" ? "no new primary has been chosen yet" : "the new primary does not accept writes yet";

@@ -207,7 +207,7 @@ function bootstrap(state: ControlState, command: CommandOf<"bootstrap">, place: 
   };
   const { upstream } = command;
   const founded = upstream === undefined ? next : asStandbyCluster(next, place, upstream);
-  const text = `Node ${command.member.name} founded the ${upstream ? "standby " : ""}cluster ${command.clusterId}.`;
+  const text = `Node ${command.member.name} created the ${upstream ? "standby " : ""}cluster ${command.clusterId}.`;
   return accept(note(founded, command, place, null, command.member.name, text), { ok: true, nodeId: id });
 }
 
@@ -221,13 +221,12 @@ function addMember(state: ControlState, command: CommandOf<"addMember">, place: 
   if (known !== undefined) return accept(state, { ok: true, nodeId: known.id });
   const id = state.nextNodeId;
   const former = state.members.filter(({ name }) => name === member.name);
-  const earlier = former.map((old) => old.id);
   const added = withMaintenanceOf(former.at(-1), { id, ...member });
   const next: ControlState = { ...state, nextNodeId: id + 1, members: [...state.members, added] };
   const text =
-    earlier.length === 0
-      ? `Node ${member.name} joined as a ${member.kind === "data" ? "data node" : "witness"} with id ${id}.`
-      : `Node ${member.name} came back with a new disk: it gets id ${id} and replaces id ${earlier.join(", ")}.`;
+    former.length === 0
+      ? `Node ${member.name} joined as a ${member.kind === "data" ? "data node" : "witness"}.`
+      : `Node ${member.name} joined again with a new disk.`;
   return accept(note(next, command, place, null, member.name, text), { ok: true, nodeId: id });
 }
 
@@ -294,7 +293,7 @@ function removeMember(state: ControlState, command: CommandOf<"removeMember">, p
   if (state.durability.members.includes(command.id) && !isReplaced(state, command.id)) {
     if (state.leaving.includes(command.id)) return accept(state);
     const leaving = [...state.leaving, command.id].sort((a, b) => a - b);
-    const text = `Node ${member.name} (id ${command.id}) is to be removed as soon as no commit waits for it any more.`;
+    const text = `Node ${member.name} will be removed when commits no longer wait for it.`;
     return accept(note({ ...state, leaving }, command, place, null, member.name, text));
   }
   const next: ControlState = {
@@ -303,13 +302,16 @@ function removeMember(state: ControlState, command: CommandOf<"removeMember">, p
     leaving: state.leaving.filter((id) => id !== command.id),
     handover: state.handover?.target === command.id ? null : state.handover,
   };
-  return accept(note(next, command, place, null, member.name, `Node ${member.name} (id ${command.id}) was removed.`));
+  const text = isReplaced(state, command.id)
+    ? `The record of the former disk of node ${member.name} was removed.`
+    : `Node ${member.name} was removed.`;
+  return accept(note(next, command, place, null, member.name, text));
 }
 
 function begin(state: ControlState, command: CommandOf<"begin">, place: Place): Applied {
   if (!tokensEqual(command.from, state.current)) return refuseToken(state, "begin", command.from);
   if (state.phase.kind === "recruit") {
-    return refuse(state, "wrong-phase", `a failover is already under way under token ${showToken(state.current)}`);
+    return refuse(state, "wrong-phase", "a failover is already under way");
   }
   if (command.target !== null && !isElectable(memberById(state, command.target))) {
     return refuseTarget(state, command.target);
@@ -345,7 +347,7 @@ function promote(state: ControlState, command: CommandOf<"promote">, place: Plac
   const before = set !== undefined && hasSet(state.durability) ? changingTo(state.durability, set) : state.durability;
   const durability = promotedIn(before, node, state.phase.allowDataLoss);
   if (durability === null) {
-    const message = `${nodeName(state, node)} is not in the durability set: it may lack acknowledged commits`;
+    const message = `${nodeName(state, node)} is not in the synchronous set: it may lack acknowledged commits`;
     return refuse(state, "not-in-set", message);
   }
   const promotion = {
@@ -381,7 +383,7 @@ function grant(state: ControlState, command: CommandOf<"grant">, place: Place): 
     // The new holder applies this entry, and with it every setting before it, before it can renew.
     leaseCeilingMs: state.leaseMs,
   };
-  const text = `Node ${nodeName(state, holder)} may hold the lease of ${formatToken(token)}: no earlier lease is running.`;
+  const text = `No other node can accept writes, so node ${nodeName(state, holder)} can safely take over.`;
   return accept(note(next, command, place, token, nodeName(state, holder), text), { ok: true, token });
 }
 
@@ -394,12 +396,12 @@ function marked(state: ControlState, command: CommandOf<"marked">, place: Place)
   const promotions = forked(state, command);
   if (promotions === state.promotions) return accept(state, { ok: true, token });
   const name = nodeName(state, state.phase.holder);
-  const text = `Node ${name} was promoted under token ${formatToken(token)}, on timeline ${timeline} from ${forkLsn}.`;
+  const text = `Node ${name} was promoted at WAL position ${forkLsn}, on timeline ${timeline}.`;
   return accept(note({ ...state, promotions }, command, place, token, name, text), { ok: true, token });
 }
 
 function opened(state: ControlState, command: CommandOf<"opened">, place: Place): Applied {
-  const { token, timeline, forkLsn } = command;
+  const { token, timeline } = command;
   if (!tokensEqual(token, state.current)) return refuseToken(state, "opened", token);
   // A restarted agent repeats the command.
   if (state.phase.kind === "steady") return accept(state, { ok: true, token });
@@ -409,7 +411,7 @@ function opened(state: ControlState, command: CommandOf<"opened">, place: Place)
     tokensEqual(promotion.token, token) ? { ...promotion, hasOpened: true } : promotion,
   );
   const next = followSchedule({ ...state, phase: { kind: "steady" }, promotions });
-  const text = `Node ${name} is the primary under token ${formatToken(token)}, on timeline ${timeline} from ${forkLsn}.`;
+  const text = `Node ${name} is the primary and accepts writes, on timeline ${timeline}.`;
   return accept(note(next.state, command, place, token, name, text + next.dropped), { ok: true, token });
 }
 
@@ -460,14 +462,14 @@ function handover(state: ControlState, command: CommandOf<"handover">, place: Pl
   const to = target === null ? "the most advanced node" : nodeName(state, target);
   const text =
     command.why === undefined
-      ? `Switchover from ${name} to ${to} was asked for.`
+      ? `A switchover from ${name} to ${to} was requested.`
       : `Node ${name} hands over to ${to}: ${command.why}.`;
   return accept(note(next, command, place, from, name, text), { ok: true, token: from });
 }
 
 function cancelHandover(state: ControlState, command: CommandOf<"cancelHandover">, place: Place): Applied {
   if (state.handover === null || !tokensEqual(state.handover.from, command.from)) {
-    return refuse(state, "stale-token", `no switchover from ${formatToken(command.from)} is in progress`);
+    return refuse(state, "stale-token", "that switchover is no longer in progress");
   }
   if (isGivenBack(state))
     return refuse(state, "wrong-phase", "the primary has already shut down; the switchover continues");
@@ -481,8 +483,8 @@ function isGivenBack(state: ControlState): boolean {
 function pause(state: ControlState, command: CommandOf<"pause">, place: Place): Applied {
   if (state.paused === command.paused) return accept(state);
   const text = command.paused
-    ? `Automatic failover was paused, as asked on node ${command.by}.`
-    : `Automatic failover was resumed, as asked on node ${command.by}.`;
+    ? `Automatic failover was paused by a command on node ${command.by}.`
+    : `Automatic failover was resumed by a command on node ${command.by}.`;
   return accept(note({ ...state, paused: command.paused }, command, place, null, null, text));
 }
 

@@ -102,8 +102,8 @@ export function durabilityMode(state: ControlState, command: CommandOf<"durabili
   };
   const text =
     mode === "async"
-      ? `Asynchronous mode was asked for by ${command.by}: commits acknowledged from here on may be lost in a failover.`
-      : `Quorum mode was asked for by ${command.by}: it is in force when a set of nodes has been proven.`;
+      ? `Asynchronous mode was requested by ${command.by}. Commits acknowledged from now on may be lost in a failover.`
+      : `Quorum mode was requested by ${command.by}. It takes effect when the standbys have caught up.`;
   return accept(note(next, command, place, null, null, text));
 }
 
@@ -133,7 +133,7 @@ export function settleSetChange(state: ControlState, command: CommandOf<"settleS
   const { durability } = state;
   const { target } = durability;
   if (target === null) {
-    return refuse(state, "no-set-change", "settleSetChange: no change of the durability set is under way");
+    return refuse(state, "no-set-change", "settleSetChange: no change of the synchronous set is under way");
   }
   const { members, acks } = target;
   const inForce = durability.inForce ?? { token, lsn };
@@ -141,7 +141,7 @@ export function settleSetChange(state: ControlState, command: CommandOf<"settleS
     ...state,
     durability: { ...durability, version: durability.version + 1, members, acks, target: null, inForce },
   };
-  const begins = durability.inForce === null ? ` Quorum mode is in force from ${lsn} on.` : "";
+  const begins = durability.inForce === null ? " Quorum mode is in force from now on." : "";
   const text = `Commits wait for ${describeSet(state, target)}.${begins}`;
   return accept(note(next, command, place, token, null, text), { ok: true, token });
 }
@@ -156,7 +156,7 @@ function unfitMoment(
   if (state.phase.kind !== "granted" && state.phase.kind !== "steady") return wrongPhase(state, type);
   if (durability.mode !== "quorum") return refusal("wrong-mode", `${type}: the cluster is in asynchronous mode`);
   if (durability.version !== version) {
-    const message = `${type} is for version ${version} of the durability set, which is at ${durability.version}`;
+    const message = `${type} is for version ${version} of the synchronous set, which is at ${durability.version}`;
     return refusal("stale-version", message);
   }
   return null;
@@ -165,16 +165,16 @@ function unfitMoment(
 function unfitSet(state: ControlState, { members, acks, despiteTags }: CommandOf<"beginSetChange">): Refusal | null {
   const holder = currentHolder(state);
   if (holder === null || !members.includes(holder)) {
-    return refusal("bad-set", "the primary must be in the durability set");
+    return refusal("bad-set", "the primary must be in the synchronous set");
   }
   if (members.some((id, at) => at > 0 && id <= (members[at - 1] as number))) {
-    return refusal("bad-set", `the ids of the durability set must be in ascending order: ${members.join(", ")}`);
+    return refusal("bad-set", `the ids of the synchronous set must be in ascending order: ${members.join(", ")}`);
   }
   const mayEnter = (member: Member | undefined) => (despiteTags ? member?.kind === "data" : canSync(member));
   const unfit = members.find((id) => id !== holder && !mayEnter(memberById(state, id)));
   if (unfit !== undefined) {
     const cause = whyNotElectable(memberById(state, unfit)) ?? "is tagged nosync";
-    return refusal("bad-set", `${nodeName(state, unfit)} cannot be in the durability set: it ${cause}`);
+    return refusal("bad-set", `${nodeName(state, unfit)} cannot be in the synchronous set: it ${cause}`);
   }
   const isFit = members.length === 1 ? acks === 0 : acks >= 1 && acks < members.length;
   return isFit ? null : refusal("bad-set", `${acks} acknowledgements do not fit a set of ${members.length}`);

@@ -48,7 +48,10 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
   const end = input.mayGrant.ok ? lastCommitOf(input) : null;
   if (end !== null && hasReached(chosen.report, lastGranted.token, end)) return nothingAtRisk;
   const lacks = end === null ? `may lack commits of ${holder.name}` : `lacks commits of ${holder.name} up to ${end}`;
-  const giveUp = (why: string): CrashVerdict => ({ waits: false, remark: `It ${lacks}, ${why}.` });
+  const giveUp = (why: string): CrashVerdict => ({
+    waits: false,
+    remark: `Node ${chosen.member.name} ${lacks}, ${why}.`,
+  });
   if (holder.id !== input.selfId && input.now - heard.receivedAtMs > silenceLimitMs(heard.gossip, leaseMs))
     return heard.gossip.role === "stopped" ? giveUp("whose agent no longer answers") : nothingAtRisk;
   if (recruit.allowDataLoss) return giveUp("and an operator accepted their loss");

@@ -7,13 +7,12 @@ import type { Millis, NodeId } from "../../raft/types.js";
 import { hasSet } from "../durability/rules.js";
 import type { ControlState } from "../state/control-state.js";
 import type { Member } from "../state/member.js";
-import type { FailoverReason, Loss } from "../state/promotion.js";
+import type { Loss } from "../state/promotion.js";
 import {
   byPreference,
   describeUnelectable,
   isElectable,
   memberById,
-  showToken,
   unopenedPromotions,
   whyNotElectable,
 } from "../state/queries.js";
@@ -104,8 +103,8 @@ function electWithLoss(input: LeaderInput, recruit: Recruit, missing: string): C
   const why = stragglers(input, everybody);
   if (why !== null) return notYet(why);
   const best = preferred(input, recruit, withOrigin(input.state, recruit, electable));
-  const loss = `an operator accepted the loss of acknowledged commits that only ${absent(input)} may have`;
-  return { best, text: describeChoice(input, recruit, best, electable.length, loss) };
+  const loss = `An operator accepted the loss of acknowledged commits that only ${absent(input)} may have.`;
+  return { best, text: describeChoice(input, recruit, best, electable, loss) };
 }
 
 /** Ranks candidates by their proven positions. History and the log still record whose WAL the chosen node continues. */
@@ -139,8 +138,8 @@ function chooseOfSet(
   if (recruit.allowDataLoss && electable.length > 0) {
     const chosen = preferred(input, recruit, electable);
     const isBehind = comparePositions(chosen.report, first.report) < 0;
-    const loss = isBehind ? `an operator accepted the loss of commits that ${first.member.name} has` : "";
-    return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, loss) };
+    const loss = isBehind ? `An operator accepted the loss of commits that ${first.member.name} has.` : "";
+    return { best: chosen, text: describeChoice(input, recruit, chosen, found, loss) };
   }
   const level = electable.filter(({ report }) => comparePositions(report, first.report) === 0);
   const usual = level.length === 0 ? undefined : preferred(input, recruit, level);
@@ -157,8 +156,8 @@ function chooseOfSet(
     return notYet(`${member.name} has the best position but ${whyNotElectable(member)}; ${remedy} or allow data loss`);
   }
   const isBehind = comparePositions(chosen.report, first.report) < 0;
-  const remark = isBehind ? `${first.member.name} has more WAL, but no further acknowledged commit` : "";
-  return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, remark) };
+  const remark = isBehind ? `Node ${first.member.name} has more WAL, but no further acknowledged commit.` : "";
+  return { best: chosen, text: describeChoice(input, recruit, chosen, found, remark) };
 }
 
 /** Orders nodes by their prospects as the primary, whatever their positions. One failed promotion is forgiven. */
@@ -231,12 +230,11 @@ function choose(input: LeaderInput, recruit: Recruit, found: readonly Candidate[
   const untried = insteadOf(input, recruit, first, eligible);
   const chosen = untried ?? fitterThan(input, recruit, first, eligible) ?? first;
   const lag = lagOf(input, recruit, chosen);
-  const behind = lag.tooFar ? `the best node, ${chosen.member.name}, ${lag.text}` : lag.text;
-  if (lag.tooFar && !recruit.allowDataLoss) return notYet(behind);
+  if (lag.tooFar && !recruit.allowDataLoss) return notYet(`the best node, ${chosen.member.name}, ${lag.text}`);
+  const behind = lag.text === "" ? "" : `It ${lag.text}.`;
   const flaw = untried === null ? "a problem that doctor reports" : "was promoted twice and never became writable";
-  const passedOver = chosen === first ? "" : `${first.member.name} has more WAL, but ${flaw}`;
-  const remark = [behind, passedOver].filter((text) => text !== "").join("; ");
-  return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, remark) };
+  const passedOver = chosen === first ? "" : `Node ${first.member.name} has more WAL, but ${flaw}.`;
+  return { best: chosen, text: describeChoice(input, recruit, chosen, found, behind, passedOver) };
 }
 
 /**
@@ -326,32 +324,20 @@ function endOf(input: LeaderInput, recruit: Recruit): PrimaryEnd {
   return primaryEnd(input, heardOf, [recruit.waitLsn, lastCommitOf(input)]);
 }
 
-const reasonTexts: Readonly<Record<FailoverReason, string>> = {
-  bootstrap: "the cluster has no primary yet",
-  "lease-expired": "the old primary did not renew its lease",
-  released: "the old primary released its lease",
-  switchover: "a switchover was requested",
-  operator: "an operator asked for a failover",
-  "open-timeout": "the last promoted node did not become writable in time",
-  "not-renewed": "the last promoted node could not be reached",
-};
-
+/** The preceding `begin` entry gives the reason for the failover. Each remark is a sentence, or empty. */
 function describeChoice(
-  input: LeaderInput,
+  { state }: LeaderInput,
   recruit: Recruit,
   { member, report }: Candidate,
-  reports: number,
-  remark: string,
+  compared: readonly Candidate[],
+  ...remarks: readonly string[]
 ): string {
-  const others = input.state.members.length === 1 ? "the only node" : `the best of ${reports} reports`;
-  const target: Member | undefined | null =
-    recruit.target !== null && recruit.target !== member.id ? memberById(input.state, recruit.target) : null;
-  const notes = [
-    `${others} at (${showToken(report.token)}, ${report.lsn})`,
-    ...(remark === "" ? [] : [remark]),
-    ...(target ? [`the requested node ${target.name} has not received all WAL`] : []),
-  ];
-  return `Node ${member.name} is promoted because ${reasonTexts[recruit.reason]}: ${notes.join("; ")}.`;
+  const isNewest = compared.length > 1 && comparePositions(report, best(compared).report) >= 0;
+  const merit = isNewest ? ", which has the most recent data of the available nodes" : "";
+  const target =
+    recruit.target === null || recruit.target === member.id ? undefined : memberById(state, recruit.target);
+  const passedOver = target === undefined ? "" : `The requested node ${target.name} has not received all WAL.`;
+  return [`Promoting node ${member.name}${merit}.`, ...remarks, passedOver].filter((text) => text !== "").join(" ");
 }
 
 /**

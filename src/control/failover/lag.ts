@@ -95,14 +95,15 @@ export interface LagVerdict {
 }
 
 export function judgeLag(limits: LagLimits, end: PrimaryEnd, lsn: Lsn): LagVerdict {
-  if (end.lsn === null) return { tooFar: false, text: "the last position of the old primary is not known" };
+  if (end.lsn === null)
+    return { tooFar: false, text: "may be behind the old primary, whose last position is not known" };
   const bytes = lsnDifference(end.lsn, lsn);
   if (bytes <= 0) return { tooFar: false, text: "" };
   const { maximumLagOnFailover: limit, maximumLagTimeMs: limitMs = -1 } = limits;
-  const behind = `${bytes} bytes behind the old primary's last known ${end.history ? "commit" : "position"}`;
+  const behind = `is ${bytes} bytes behind the old primary's last known ${end.history ? "commit" : "position"}`;
   const tooFar = (text: string): LagVerdict => ({ tooFar: true, text });
   if (limit >= 0 && bytes > limit)
-    return tooFar(`is ${behind} ${end.lsn}, more than pg_replica.maximum_lag_on_failover (${limit}) allows`);
+    return tooFar(`${behind} ${end.lsn}, more than pg_replica.maximum_lag_on_failover (${limit}) allows`);
   if (limitMs < 0) return { tooFar: false, text: behind };
   const setting = `pg_replica.maximum_lag_time_on_failover (${limitMs / 1000} s)`;
   const { leastMs, mostMs } = end.history ? ageOfMissing(end.history, lsn) : unknownAge;
@@ -112,7 +113,7 @@ export function judgeLag(limits: LagLimits, end: PrimaryEnd, lsn: Lsn): LagVerdi
   }
   // If the age cannot be told, the size decides.
   if (mostMs > limitMs && limit < 0 && bytes > defaultLagBytes)
-    return tooFar(`is ${behind} ${end.lsn}, and may lack older commits than ${setting} allows`);
+    return tooFar(`${behind} ${end.lsn}, and may lack older commits than ${setting} allows`);
   return { tooFar: false, text: behind };
 }
 

@@ -81,7 +81,7 @@ export const failoverTable: readonly FailoverRow[] = [
     phases: ["empty"],
     when: "a data node is registered",
     act: (input) =>
-      input.state.members.some(isElectable) ? begin(input, "bootstrap", "The cluster gets its first primary.") : null,
+      input.state.members.some(isElectable) ? begin(input, "bootstrap", "Choosing the first primary.") : null,
   },
   {
     name: "switchover",
@@ -121,7 +121,11 @@ export const failoverTable: readonly FailoverRow[] = [
     when: "the holder has released its lease",
     act: (input) =>
       isReleased(input.state)
-        ? automatic(input, "released", `Node ${holderName(input)} released its lease; choosing a new primary.`)
+        ? automatic(
+            input,
+            "released",
+            `Node ${holderName(input)} has stopped accepting writes. Choosing a new primary.`,
+          )
         : null,
   },
   {
@@ -137,7 +141,7 @@ export const failoverTable: readonly FailoverRow[] = [
         ? automatic(
             input,
             "lease-expired",
-            `Node ${holderName(input)} has not renewed its lease; choosing a new primary.`,
+            `Node ${holderName(input)} has stopped responding as the primary. Choosing a new primary.`,
           )
         : null,
   },
@@ -180,7 +184,7 @@ export const failoverTable: readonly FailoverRow[] = [
         ? automatic(
             input,
             "not-renewed",
-            `Node ${holderName(input)} was promoted but cannot be reached; choosing again.`,
+            `Node ${holderName(input)} was promoted but cannot be reached. Choosing again.`,
           )
         : null,
   },
@@ -190,11 +194,7 @@ export const failoverTable: readonly FailoverRow[] = [
     when: "the promoted node gave its lease back before it opened, and the retry delay has passed",
     act: (input) =>
       isReleased(input.state) && !isJustGranted(input)
-        ? automatic(
-            input,
-            "released",
-            `Node ${holderName(input)} released its lease before it became writable; choosing again.`,
-          )
+        ? automatic(input, "released", `Node ${holderName(input)} gave up its promotion. Choosing again.`)
         : null,
   },
   {
@@ -204,7 +204,7 @@ export const failoverTable: readonly FailoverRow[] = [
     act: (input) => {
       const overdueMs = input.now - openTimeoutStartMs(input) - openTimeoutMs(input);
       if (overdueMs <= 0 || hasDeclined(input) || isBeingCopied(input)) return null;
-      const text = `Node ${holderName(input)} was promoted but did not become writable in time; choosing again.`;
+      const text = `Node ${holderName(input)} was promoted but did not become writable in time. Choosing again.`;
       return giveWayAfterAttempts(input, overdueMs) ?? automatic(input, "open-timeout", text);
     },
   },
@@ -312,7 +312,7 @@ function beginSwitchover(input: LeaderInput): LeaderAction {
   const target = asked !== null && isElectable(memberById(state, asked)) ? asked : null;
   const waitLsn = state.released?.shutdownLsn ?? null;
   const to = target === null ? "the most advanced node" : nodeName(state, target);
-  const text = `Node ${holderName(input)} has shut down for the switchover to ${to}.`;
+  const text = `Continuing the switchover from ${holderName(input)} to ${to}.`;
   return propose({
     type: "begin",
     from: state.current,

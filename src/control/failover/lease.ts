@@ -145,16 +145,15 @@ export class LeaseGrantor {
   mayGrant(state: ControlState, now: Millis): GrantAnswer {
     if (this.#leadership === null) return { ok: false, why: "this node is not the Raft leader" };
     if (state.lastGranted === null) return { ok: true, why: "no lease was ever granted" };
-    const token = formatToken(state.lastGranted.token);
-    if (isReleased(state)) return { ok: true, why: `the lease of ${token} was released by its holder` };
+    if (isReleased(state)) return { ok: true, why: "the last lease was released by its holder" };
     // A holder that has not yet applied a shorter lease still uses the longer one.
     const { waitOutMs } = leaseTimings(longestLeaseMs(state));
     const { electedAtMs, electionElapsedMs } = this.#leadership;
     const holdUntilMs = electedAtMs + Math.max(0, waitOutMs - electionElapsedMs);
     const waitUntilMs = Math.max(holdUntilMs, (this.#lastAcceptedMs ?? Number.NEGATIVE_INFINITY) + waitOutMs);
-    if (now > waitUntilMs) return { ok: true, why: `every lease of ${token} has run out` };
+    if (now > waitUntilMs) return { ok: true, why: "every earlier lease has run out" };
     const leftMs = waitUntilMs - now;
-    const why = `a lease of ${token} may run for another ${Math.ceil(leftMs)} ms`;
+    const why = `the old primary may accept writes for another ${Math.ceil(leftMs)} ms`;
     return { ok: false, why, againInMs: Math.floor(leftMs) + 1 };
   }
 

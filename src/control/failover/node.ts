@@ -136,7 +136,7 @@ function releasing({ state, selfId, promotedElsewhere }: NodeInput, token: Token
       `waiting until the lease of ${formatToken(token)} is over: it was held before this machine was started`,
     );
   }
-  const text = `Node ${nodeName(state, selfId)} was restarted and is in recovery: it releases the lease of ${formatToken(token)}.`;
+  const text = `Node ${nodeName(state, selfId)} has restarted as a standby, and is no longer the primary.`;
   return { type: "release", token, text };
 }
 

@@ -13,7 +13,7 @@ import {
   refuseToken,
 } from "../state/outcome.js";
 import { currentHolder, isElectable, memberById, nodeName, promotionOf } from "../state/queries.js";
-import { formatToken, tokensEqual } from "../values/token.js";
+import { tokensEqual } from "../values/token.js";
 
 /** A scheduled operation that is overdue by more than this is dropped, because its maintenance window may have ended. */
 export const latestStartMs = 60_000;
@@ -44,7 +44,7 @@ export function scheduleSwitchover(state: ControlState, command: CommandOf<"sche
 export function cancelSchedule(state: ControlState, command: CommandOf<"unschedule">, place: Place): Applied {
   const { scheduled } = state;
   if (scheduled === undefined) return refuse(state, "not-scheduled", "no switchover is scheduled");
-  const text = `The switchover that was scheduled for ${scheduled.due} was taken back by ${command.by}.`;
+  const text = `The switchover that was scheduled for ${scheduled.due} was canceled by ${command.by}.`;
   return accept(note(withoutSchedule(state), command, place, scheduled.from, null, text));
 }
 
@@ -58,7 +58,7 @@ export function startScheduled(
   const { scheduled } = state;
   const { from, missed, atMs, by } = command;
   if (scheduled === undefined || !tokensEqual(scheduled.from, from)) {
-    return refuse(state, "not-scheduled", `no switchover from ${formatToken(from)} is scheduled`);
+    return refuse(state, "not-scheduled", "that switchover is no longer scheduled");
   }
   const cleared = withoutSchedule(state);
   const drop = (why: string) => {

@@ -47,8 +47,7 @@ function tooFewOfSet(input: LeaderInput, found: readonly Candidate[]): string | 
   if (missing <= 0) return null;
   const isAsked = lastGranted !== null && positionOf(input, lastGranted.holder) === null;
   const alone = !isAsked ? "" : `, or ${nodeName(input.state, lastGranted.holder)} alone, the last primary`;
-  const set = `the durability set has ${durability.members.length} nodes and ${durability.acks} acknowledgements`;
-  return `need ${missing} more of ${absent(input)}${alone} (${set})`;
+  return `to keep every acknowledged commit, a failover would need ${missing} more of ${absent(input)}${alone}`;
 }
 
 /** Whether the node may have confirmed commits in WAL that is now damaged, and that none of `found` has. */

@@ -23,13 +23,13 @@ export function whyNotOpen(input: LeaderInput): string {
   const { state } = input;
   const name = holderName(input);
   if (!isReleased(state)) {
-    return reportedWait(input) ?? `waiting for ${name} to open as the new primary${acknowledgers(input)}`;
+    return reportedWait(input) ?? `waiting for ${name} to accept writes${acknowledgers(input)}`;
   }
   const next = state.paused
     ? "automatic failover is paused"
     : `promotion is retried at intervals of ${retryDelayMs(input) / 1000} s`;
   const cause = state.history.findLast(({ kind }) => kind === "release")?.text ?? "";
-  return `${name} released its lease without opening; ${next}. ${cause}`;
+  return `${name} gave up its promotion; ${next}. ${cause}`;
 }
 
 export function whyPrimaryIsAwaited(input: LeaderInput): string | null {
@@ -37,14 +37,15 @@ export function whyPrimaryIsAwaited(input: LeaderInput): string | null {
   if (input.state.paused && isHolderBack(input) && !mayHolderResume(input)) {
     return `${name} has restarted as a standby and is tagged nofailover or in maintenance; automatic failover is paused`;
   }
-  if (isReleased(input.state)) return `${name} has released its lease; waiting for it: automatic failover is paused`;
+  if (isReleased(input.state))
+    return `${name} has stopped accepting writes; waiting for it: automatic failover is paused`;
   if (isRestarting(input)) return `waiting for ${name} to restart`;
   if (unclaimedPermit(input.state) !== null && (input.state.paused || !hasAlternative(input))) {
     return `${name} has shut down; waiting for it: ${whyNobodyElse(input)}`;
   }
   if (input.now < input.suspectAtMs || mayRenewYet(input)) return reportedWait(input);
   if (isHandingOver(input)) return `waiting for ${name} to shut down for the switchover`;
-  return `${name} is not renewing its lease; waiting for it: ${whyNobodyElse(input)}`;
+  return `${name} is not responding as the primary; waiting for it: ${whyNobodyElse(input)}`;
 }
 
 /** Describes the wait that the holder currently reports, if any. */
@@ -53,7 +54,7 @@ function reportedWait(input: LeaderInput): string | null {
   const reported = heardFromHolder(input)?.gossip.promotionWait;
   if (reported === undefined || !tokensEqual(reported.token, state.current)) return null;
   if (!heardWithin(input, currentHolder(state), longestLeaseMs(state))) return null;
-  return `${holderName(input)} holds the lease but cannot open as primary yet: ${reported.reason}`;
+  return `${holderName(input)} was chosen as the primary, but cannot accept writes yet: ${reported.reason}`;
 }
 
 function whyNobodyElse(input: LeaderInput): string {
@@ -61,7 +62,7 @@ function whyNobodyElse(input: LeaderInput): string {
   const needed = neededPositions(input.state.durability);
   const alive = aliveElectors(input);
   if (alive.length < needed) {
-    return `${alive.length} other nodes of the durability set are alive, a new primary needs ${needed}`;
+    return `a failover needs ${needed} of the synchronous standbys, and can reach ${alive.length}`;
   }
   return alive.length === 0 ? "no other data node is available" : describeUnelectable(alive);
 }
@@ -69,5 +70,5 @@ function whyNobodyElse(input: LeaderInput): string {
 function acknowledgers({ state }: LeaderInput): string {
   const { durability, current } = state;
   if (!hasSet(durability) || promotionOf(state, current)?.forkLsn === null) return "";
-  return `: its marker has to reach ${describeSet(state, durability.target ?? durability)}`;
+  return `: its first commit has to reach ${describeSet(state, durability.target ?? durability)}`;
 }

@@ -34,8 +34,8 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
   }
   const gone = state.members.filter(({ id }) => id !== selfId).map(({ name }) => name);
   const text =
-    `An operator made a new cluster of node ${own.name} alone, out of cluster ${state.clusterId}: its majority was given up ` +
-    `(${gone.join(", ")}), with whatever only those nodes had.`;
+    `An operator ran force-quorum on node ${own.name}, which replaced cluster ${state.clusterId} with a new one. ` +
+    `Commits that only the other nodes (${gone.join(", ")}) had are lost.`;
   // The lost majority may have committed a claim that this node has not seen.
   const { restartPermit: _, ...kept } = stateFeatures.parts.reduce(
     (next, feature) => feature.afterForceQuorum?.(next, options.revokesPoolerKeys === true) ?? next,

@@ -23,8 +23,8 @@ export function maintenance(state: ControlState, command: CommandOf<"maintenance
   const changed: Member = on ? { ...rest, maintenance: { sinceMs: command.atMs } } : rest;
   const next = { ...state, members: state.members.map((one) => (one.id === id ? changed : one)) };
   const text = on
-    ? `Node ${member.name} was taken out for maintenance, as asked on node ${command.by}.`
-    : `The maintenance of node ${member.name} was ended, as asked on node ${command.by}.`;
+    ? `Node ${member.name} was taken out for maintenance by a command on node ${command.by}.`
+    : `The maintenance of node ${member.name} was ended by a command on node ${command.by}.`;
   return accept(note(next, command, place, null, member.name, text));
 }
 

@@ -25,7 +25,7 @@ export function permitRestart(state: ControlState, command: CommandOf<"permitRes
     return accept(state);
   }
   const name = holderName(state);
-  const text = `Node ${name} shut down cleanly at ${shutdownLsn} and may restart as the primary.`;
+  const text = `Node ${name} shut down cleanly and may restart as the primary.`;
   const next = { ...state, restartPermit: { token, shutdownLsn, claim: null } };
   return accept(note(next, command, place, token, name, text));
 }

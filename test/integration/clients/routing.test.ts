@@ -84,7 +84,7 @@ scenario("config check and explain report no problem on a healthy cluster", asyn
       const ran = await pgReplica(cluster, node.name, "explain");
       return /^If the primary fails now: (?!No node).* takes over/m.test(ran.out) ? ran : ran.out + ran.err;
     });
-    assert.match(explained.out, new RegExp(`^Now: ${primary} is the primary under token`), explained.err);
+    assert.match(explained.out, new RegExp(`^Now: ${primary} is the primary\\.`), explained.err);
   }
   const broken = await command(cluster, "config", "check", "-D", join(cluster.directory, "nothing"));
   assert.equal(broken.code, 2);

@@ -52,7 +52,7 @@ underLoad(
     cluster.node(before.primary).startHost();
     const exact = await lossOf(cluster, "loss", after.token);
     assert(Number(exact.lost_bytes) >= Number(estimate.lost_bytes), JSON.stringify({ estimate, exact }));
-    assert.match(exact.description, new RegExp(`Node ${before.primary}, .*: they are lost`));
+    assert.match(exact.description, new RegExp(`Node ${before.primary}, .* The failover lost \\d+ of its committed`));
     const ran = await pgReplica(cluster, after.primary, "history", "-f", "json");
     const shown = (JSON.parse(ran.out) as Array<Record<string, unknown>>).find(({ kind }) => kind === "loss");
     assert.deepEqual(

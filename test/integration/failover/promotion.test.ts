@@ -68,7 +68,8 @@ scenario(
     await ask(cluster, primary, "BEGIN; LOCK pg_description IN SHARE MODE; PREPARE TRANSACTION 'forgotten'");
     await ask(cluster, primary, "SELECT pg_replica.failover()");
     const standbys = names(cluster).filter((name) => name !== primary);
-    const blocked = /(\w+) holds the lease but cannot open.*lock on a system catalog.*ROLLBACK PREPARED/;
+    const blocked =
+      /(\w+) was chosen as the primary, but cannot accept writes.*lock on a system catalog.*ROLLBACK PREPARED/;
     const holder = await explained(cluster, standbys[0] as string, blocked);
     const other = standbys.find((name) => name !== holder) as string;
     await assert.rejects(ask(cluster, other, "ROLLBACK PREPARED 'forgotten'"), /during recovery|read-only/);

@@ -48,7 +48,7 @@ underLoad("a third node is promoted if the chosen one dies before it accepts wri
   );
   const rows = await ask<{ description: string }>(cluster, primary, "SELECT description FROM pg_replica.history()");
   const told = rows.map(({ description }) => description);
-  assert(told.includes(`Node ${caught} was promoted but cannot be reached; choosing again.`), told.join("\n"));
+  assert(told.includes(`Node ${caught} was promoted but cannot be reached. Choosing again.`), told.join("\n"));
   for (const name of [before.primary, caught]) cluster.node(name).startHost();
   await settle(load, "none");
 });

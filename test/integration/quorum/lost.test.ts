@@ -27,7 +27,7 @@ underLoad(
         receivers.end();
       }
       const why = new RegExp(
-        `no new primary yet: need 1 more of ${[before.primary, `${other} \\(.*pledge.*\\)`].sort().join(", ")}, or ${before.primary} alone`,
+        `no new primary yet: .* need 1 more of ${[before.primary, `${other} \\(.*pledge.*\\)`].sort().join(", ")}, or ${before.primary} alone`,
       );
       await waitFor(
         `${left} to say whom it needs`,
@@ -60,7 +60,7 @@ underLoad(
         `history: ${text}`,
       );
     told(/An operator asked for .*accepting the loss of data/);
-    told(new RegExp(`an operator accepted the loss of acknowledged commits that only .*${before.primary}.* may have`));
+    told(new RegExp(`An operator accepted the loss of acknowledged commits that only .*${before.primary}.* may have`));
     cluster.node(before.primary).startHost();
     await settle(load, "unreplicated");
   },

@@ -473,7 +473,7 @@ scenario(
       primary,
       "SELECT description FROM pg_replica.history() WHERE kind = 'begin' ORDER BY index DESC LIMIT 1",
     );
-    assert.match(failover?.description ?? "", /released its lease/);
+    assert.match(failover?.description ?? "", /has stopped accepting writes/);
     flood.kill("SIGKILL");
     flood = null;
   },

@@ -93,7 +93,7 @@ underLoad(
       assert.doesNotMatch(ran.out + ran.err, /token|lease|raft|timeline|pledge|\w+\/[0-9A-F]+/i);
       const { history } = await cluster.node(candidate).view();
       const release = history.findLast(({ kind }) => kind === "release");
-      assert.match(release?.text ?? "", new RegExp(`${primary} shut down at .* for the switchover`));
+      assert.match(release?.text ?? "", new RegExp(`${primary} shut down for the switchover`));
     }).finally(() => receiver.kill("SIGKILL"));
     assert.equal(after.primary, candidate);
   },

@@ -44,8 +44,8 @@ const about = (view: Parameters<typeof explain>[0], what: RegExp) =>
     .join("\n");
 
 test("explain: a healthy cluster, and which node would take over", () => {
-  assert.match(about(primaryView(), /^Now/), /a is the primary under token 4\.17/);
-  assert.match(about(primaryView(), /^Failover/), /the primary is renewing its lease/);
+  assert.match(about(primaryView(), /^Now/), /a is the primary\./);
+  assert.match(about(primaryView(), /^Failover/), /the primary is in contact with a majority/);
   assert.match(about(primaryView(), /fails now/), /b or c, whichever has the most WAL, takes over.*asynchronous/);
   assert.match(about(primaryView({ synchronous: "quorum" }), /fails now/), /no acknowledged commit is lost/);
 });

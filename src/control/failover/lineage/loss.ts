@@ -117,22 +117,21 @@ function whereKept({ history }: ControlState, name: string, fromLsn: Lsn): strin
   const notice = history.findLast(
     ({ kind, text }) => kind === "notice" && text.startsWith(`Node ${name} `) && text.includes(` ${walPast(fromLsn)} `),
   );
-  const usual = `From version 0.4.0 on, a node with enough space keeps such WAL in ${divergedWalDirectory} in its state directory.`;
+  const usual = `If the node could keep that WAL, it is in ${divergedWalDirectory} in its state directory.`;
   return notice?.text ?? usual;
 }
 
 function describeLoss(
   name: string,
-  { token, fromLsn, endLsn }: CommandOf<"loss">,
+  { fromLsn, endLsn }: CommandOf<"loss">,
   { bytes, transactions }: Loss,
   promised: boolean,
 ): string {
-  const back = `Node ${name}, the primary before ${formatToken(token)}, is back`;
-  if (bytes === 0) return `${back}: nothing that it had written was lost.`;
-  const where = `${back}: it had written ${bytes} bytes of WAL past ${fromLsn}, up to ${endLsn}`;
-  if (transactions === 0) return `${where}, with no committed transaction in them: none was lost.`;
-  const counted =
-    transactions === null ? "the transactions in them were not counted" : `${transactions} committed transactions`;
-  const fate = promised ? "none of them was acknowledged, by the promise of quorum mode" : "they are lost";
-  return transactions === null ? `${where}; ${counted}, ${fate}.` : `${where}, with ${counted}: ${fate}.`;
+  const back = `Node ${name}, a former primary, is back.`;
+  if (bytes === 0) return `${back} Nothing that it had written was lost.`;
+  const wal = `The ${bytes} bytes of WAL from ${fromLsn} to ${endLsn} did not reach its successor.`;
+  if (transactions === 0) return `${back} No committed transaction was lost. ${wal}`;
+  if (promised) return `${back} No acknowledged commit was lost, because quorum mode was in force. ${wal}`;
+  if (transactions === null) return `${back} Committed transactions may have been lost; they were not counted. ${wal}`;
+  return `${back} The failover lost ${transactions} of its committed transactions. ${wal}`;
 }

@@ -456,7 +456,7 @@ test("a wait with a countdown is logged once", (t) => {
   t.mock.method(performance, "now", () => nowMs);
   t.mock.timers.enable({ apis: ["setTimeout"] });
   for (let tick = 0; tick < 5; tick++, nowMs += 100) loop.evaluate();
-  assert.equal(info.mock.calls.filter((call) => /may run for another/.test(call.arguments[0])).length, 1);
+  assert.equal(info.mock.calls.filter((call) => /may accept writes for another/.test(call.arguments[0])).length, 1);
 });
 
 /** A driver whose proposals stay in the log until the test commits or rejects them. */
@@ -832,10 +832,7 @@ test("only rejected proposals are logged, by their text or else their type", asy
   cluster.promote(1, null);
   await tickAfter(0);
   await retryDelayAfter("lost");
-  assert.match(
-    log.lines.slice(1).join("\n"),
-    /^info: The cluster gets its first primary.*refused\ninfo: grant: refused$/,
-  );
+  assert.match(log.lines.slice(1).join("\n"), /^info: Choosing the first primary.*refused\ninfo: grant: refused$/);
 });
 
 test("a new leader's wait for its own log is reported but not logged", async () => {
@@ -855,6 +852,6 @@ test("a wait that ends and recurs is logged again", async () => {
     await clock.advance(1000);
     loop.evaluate();
   }
-  const line = "info: a is not renewing its lease; waiting for it: automatic failover is paused";
+  const line = "info: a is not responding as the primary; waiting for it: automatic failover is paused";
   assert.deepEqual(log.lines.slice(1), [line, line]);
 });

@@ -35,7 +35,7 @@ test("problems are listed below the table", () => {
     showCluster(primaryView(changes), { format: "pretty", colors: plain });
   assert.match(show({ paused: true }), /Paused: no automatic failover$/);
   assert.match(show({ quorum: false }), /a cannot reach a majority of the members/);
-  assert.match(show({ phase: "recruit" }), /A failover is in progress \(recruit\)/);
+  assert.match(show({ phase: "recruit" }), /A failover is in progress: no new primary has been chosen yet/);
   const members = [fakeMember(1, "a"), fakeMember(2, "b", { problem: "sorts text by libc 2.31" })];
   assert.match(show({ members }), /\n b sorts text by libc 2\.31$/);
   assert.doesNotMatch(show({}), /Paused|majority|progress|sorts/);

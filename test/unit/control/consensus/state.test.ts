@@ -121,7 +121,7 @@ test("history distinguishes an automatic switchover, with its reason, from a req
     cluster.apply({ type: "handover", from: cluster.first, target: 2, ...why });
     return cluster.state.history.at(-1)?.text;
   };
-  assert.equal(told({}), "Switchover from a to b was asked for.");
+  assert.equal(told({}), "A switchover from a to b was requested.");
   assert.equal(told({ why: "the WAL volume is full" }), "Node a hands over to b: the WAL volume is full.");
 });
 
@@ -475,7 +475,7 @@ test("history names the primary that a failover replaces and the target that an 
   cluster.grant();
   cluster.opened(2, "0/100");
   cluster.apply({ type: "handover", from: token, target: null });
-  assert.equal(last()?.text, "Switchover from a to the most advanced node was asked for.");
+  assert.equal(last()?.text, "A switchover from a to the most advanced node was requested.");
   cluster.begin();
   assert.equal(last()?.node, "a");
 });

@@ -55,7 +55,7 @@ function decide({ cluster = steadyCluster(), lastCommit, silentMs = 10, outageMs
       : "";
 }
 
-const promotedAtOnce = /^Node b is promoted because [^.]*\(\d+\.\d+, 0\/300\)[^.]*\.$/;
+const promotedAtOnce = /^Promoting node b[^.]*\.( It [^.]*behind[^.]*\.)?$/;
 
 test("a standby that has the crashed primary's last commit is promoted at once", () => {
   assert.match(decide({ lastCommit: "0/300" }), promotedAtOnce);
@@ -77,7 +77,7 @@ test("a crashed primary that is the leader never counts itself as lost", () => {
 });
 
 test("the recovered primary is chosen again", () => {
-  assert.match(decide({ lastCommit: "0/308", ownLsn: "0/308" }), /^Node a is promoted/);
+  assert.match(decide({ lastCommit: "0/308", ownLsn: "0/308" }), /^Promoting node a/);
 });
 
 test("history says why commits on a running host were given up", () => {
@@ -85,16 +85,16 @@ test("history says why commits on a running host were given up", () => {
   assert.match(decide({ lastCommit, outageMs: 30_000 }), /waiting for a/);
   assert.match(
     decide({ lastCommit, outageMs: 30_001 }),
-    /^Node b .* up to 0\/308, which did not recover within .*30 s/,
+    /^Promoting node b\b.* up to 0\/308, which did not recover within .*30 s/,
   );
-  assert.match(decide({ lastCommit, allowDataLoss: true }), /^Node b .*an operator accepted their loss/);
-  assert.match(decide({ lastCommit, said: { crashWaitMs: 0 } }), /^Node b .*whose storage has failed/);
+  assert.match(decide({ lastCommit, allowDataLoss: true }), /^Promoting node b\b.*an operator accepted their loss/);
+  assert.match(decide({ lastCommit, said: { crashWaitMs: 0 } }), /^Promoting node b\b.*whose storage has failed/);
   assert.match(decide({ lastCommit, silentMs: 10_000 }), /waiting for a/);
-  assert.match(decide({ lastCommit, silentMs: 10_001 }), /^Node b .*whose agent no longer answers/);
+  assert.match(decide({ lastCommit, silentMs: 10_001 }), /^Promoting node b\b.*whose agent no longer answers/);
   const cluster = steadyCluster();
   const member = { ...(cluster.state.members[0] as Member), tags: { ...tags, nofailover: true } };
   cluster.apply({ type: "updateMember", member });
-  assert.match(decide({ cluster, lastCommit }), /^Node b .*which cannot be promoted again/);
+  assert.match(decide({ cluster, lastCommit }), /^Promoting node b\b.*which cannot be promoted again/);
 });
 
 test("a host that was lost with its lease does not delay the election, but a live one does", () => {
@@ -167,7 +167,7 @@ test("a primary that has reported its position is ranked instead of awaited", ()
 });
 
 test("a primary that is being rewound or copied is not awaited", () => {
-  assert.match(decide({ said: { state: "rejoining" } }), /^Node b .*which cannot be promoted again/);
+  assert.match(decide({ said: { state: "rejoining" } }), /^Promoting node b\b.*which cannot be promoted again/);
 });
 
 test("a primary that was removed is not awaited", () => {

@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hear } from "../../../../src/control/peers/heard.js";
 import type { Token } from "../../../../src/control/values/token.js";
-import { formatToken } from "../../../../src/control/values/token.js";
 import { beginSet, gossip, newCluster, position, quorumCluster, steadyCluster } from "../fixtures.js";
 import {
   decide,
@@ -31,7 +30,7 @@ test("a promotion records the chosen position, the estimated loss and the reason
     parent: first,
     lsn: "0/200",
     loss: { bytes: 0, transactions: null, exact: false },
-    text: `Node c is promoted because an operator asked for a failover: the best of 2 reports at (${formatToken(first)}, 0/200).`,
+    text: "Promoting node c, which has the most recent data of the available nodes.",
   });
 });
 
@@ -42,7 +41,7 @@ test("the loss is estimated from the highest position that any node knows of the
   const gossip = heard({ 1: { role: "primary", writeLsn: "0/210" } });
   const { loss, text } = promotion(cluster, { 2: knowing("0/300"), 3: knowing("0/220") }, { gossip });
   assert.equal(loss?.bytes, 256);
-  assert.match(text, /; 256 bytes behind the old primary's last known position\.$/);
+  assert.match(text, / It is 256 bytes behind the old primary's last known position\.$/);
 });
 
 test("no loss is recorded if no node has ever held the lease", () => {
@@ -93,7 +92,7 @@ test("in quorum mode, history mentions an accepted loss only if the chosen node 
   const cluster = quorumCluster();
   cluster.begin({ reason: "operator", target: 2, allowDataLoss: true });
   const textWith = (lsn: string) => promotion(cluster, { 2: at(cluster.first), 3: at(cluster.first, lsn) }).text;
-  assert.match(textWith("0/300"), /^Node b .*accepted the loss of commits that c has/);
+  assert.match(textWith("0/300"), /^Promoting node b\b.*accepted the loss of commits that c has/);
   assert.doesNotMatch(textWith("0/200"), /loss/);
 });
 

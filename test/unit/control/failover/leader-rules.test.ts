@@ -34,7 +34,7 @@ test("a pause does not restart the promotion of a node that is still in recovery
   grantTo(cluster, 2, cluster.first);
   pause(cluster);
   const gossip = heard({ 2: { role: "promoting" } });
-  assert.equal(decide(cluster, { phaseSinceMs: now - 5000, gossip }), "waiting for b to open as the new primary");
+  assert.equal(decide(cluster, { phaseSinceMs: now - 5000, gossip }), "waiting for b to accept writes");
 });
 
 test("the leader reports that it waits for a requested restart", () => {
@@ -53,7 +53,7 @@ test("the leader reports a primary that has shut down only if no failover will f
 test("the leader names the tags that keep it from replacing a silent primary", () => {
   const cluster = steadyCluster(["a", "b", "w"]);
   retag(cluster, 2, { nofailover: true });
-  assert.equal(decide(cluster, silent), "a is not renewing its lease; waiting for it: b is tagged nofailover");
+  assert.equal(decide(cluster, silent), "a is not responding as the primary; waiting for it: b is tagged nofailover");
 });
 
 test("a late switchover is not canceled once the primary has stopped renewing", () => {
@@ -61,7 +61,7 @@ test("a late switchover is not canceled once the primary has stopped renewing", 
   cluster.apply({ type: "handover", from: cluster.first, target: 2 });
   pause(cluster);
   assert.equal(decide(cluster, { handoverSinceMs: 0 }), "cancelHandover");
-  assert.match(decide(cluster, { handoverSinceMs: 0, ...silent }), /^a is not renewing its lease/);
+  assert.match(decide(cluster, { handoverSinceMs: 0, ...silent }), /^a is not responding as the primary/);
 });
 
 test("a leader that is shutting down for a switchover does not suspect itself", () => {
@@ -73,8 +73,8 @@ test("a leader that is shutting down for a switchover does not suspect itself", 
 
 test("history names the target of a switchover", () => {
   for (const [target, expected] of [
-    [3, /switchover to c\.$/],
-    [null, /switchover to the most advanced node\.$/],
+    [3, /switchover from a to c\.$/],
+    [null, /switchover from a to the most advanced node\.$/],
   ] as const) {
     const cluster = steadyCluster();
     cluster.apply({ type: "handover", from: cluster.first, target });
@@ -98,7 +98,7 @@ test("the open timeout is suspended only while another live node is being copied
   grantTo(cluster, 2, cluster.first);
   const copied = (id: number, agoMs?: number) => heard({ [id]: { state: "rejoining" } }, agoMs);
   const late = (change: Change) => decide(cluster, { phaseSinceMs: 0, selfId: 2, raft: responding(), ...change });
-  assert.match(late({ gossip: copied(1), raft: responding(1) }), /^waiting for b to open/);
+  assert.match(late({ gossip: copied(1), raft: responding(1) }), /^waiting for b to accept writes/);
   assert.equal(late({ gossip: copied(1), selfId: 1 }), "begin open-timeout", "the holder is dead");
   assert.equal(late({ gossip: copied(1, 10_001) }), "begin open-timeout", "the standby died during the copy");
   assert.equal(late({ gossip: copied(2) }), "begin open-timeout", "the holder itself is being copied");
@@ -111,8 +111,8 @@ test("a holder's reason for not opening is shown only if it is recent and for th
   const shown = (under: typeof token, agoMs: number) =>
     decide(cluster, { gossip: heard({ 2: { promotionWait: { token: under, reason: "run VACUUM" } } }, agoMs) });
   assert.match(shown(token, 1000), /run VACUUM$/);
-  assert.equal(shown(token, 1001), "waiting for b to open as the new primary");
-  assert.equal(shown(cluster.first, 0), "waiting for b to open as the new primary");
+  assert.equal(shown(token, 1001), "waiting for b to accept writes");
+  assert.equal(shown(cluster.first, 0), "waiting for b to accept writes");
 });
 
 test("the cause of a refused promotion is still shown after later events", () => {
@@ -120,16 +120,13 @@ test("the cause of a refused promotion is still shown after later events", () =>
   grantTo(cluster, 2, cluster.first);
   release(cluster, null, "The hook refused.");
   pause(cluster);
-  assert.equal(
-    decide(cluster),
-    "b released its lease without opening; automatic failover is paused. The hook refused.",
-  );
+  assert.equal(decide(cluster), "b gave up its promotion; automatic failover is paused. The hook refused.");
 });
 
 test("in quorum mode, the leader names the standbys that a written marker has to reach", () => {
-  const waiting = "waiting for b to open as the new primary";
+  const waiting = "waiting for b to accept writes";
   for (const [cluster, detail] of [
-    [quorumCluster(), ": its marker has to reach 1 of a, c besides the primary b"],
+    [quorumCluster(), ": its first commit has to reach 1 of a, c besides the primary b"],
     [steadyCluster(), ""],
   ] as const) {
     const token = grantTo(cluster, 2, cluster.first);
@@ -168,10 +165,10 @@ test("leadership is not transferred to a primary that is silent, handing over or
   pause(cluster);
   const open = (change: Change = {}) => decide(cluster, { selfId: 2, phaseSinceMs: 0, ...change });
   assert.equal(open(), "transfer to 1");
-  assert.match(open(silent), /^a is not renewing its lease/);
+  assert.match(open(silent), /^a is not responding as the primary/);
   cluster.apply({ type: "handover", from: cluster.first, target: 2 });
   assert.equal(open({ handoverSinceMs: now }), "");
   cluster.apply({ type: "cancelHandover", from: cluster.first, text: "" });
   release(cluster);
-  assert.match(open(), /^a has released its lease/);
+  assert.match(open(), /^a has stopped accepting writes/);
 });

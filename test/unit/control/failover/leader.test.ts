@@ -142,7 +142,7 @@ for (const without of ["rejoining", "stopped"] as const) {
     assert.equal(begins(decideLeader(leaderInput(state, { ...suspect, gossip: voting }))), "lease-expired");
     // Two positions are needed there.
     const promised = leaderInput(quorumCluster().state, { ...suspect, gossip: voting });
-    waits(decideLeader(promised), /1 other nodes of the durability set are alive, a new primary needs 2/);
+    waits(decideLeader(promised), /needs 2 of the synchronous standbys, and can reach 1/);
   });
 }
 
@@ -180,10 +180,10 @@ test("promoted or granted: a node that is silent for 0.9 D is replaced, unless f
     if (isGranted) silent.cluster.grant();
     assert.equal(begins(silent.decide()), "not-renewed");
     silent.cluster.apply({ type: "pause", paused: true });
-    waits(silent.decide(), /as soon as it is safe|open as the new primary/);
+    waits(silent.decide(), /as soon as it is safe|to accept writes/);
     const early = promotedSilent(100_000 - 899, { lastAcceptedMs: null });
     if (isGranted) early.cluster.grant();
-    waits(early.decide(), /as soon as it is safe|open as the new primary/);
+    waits(early.decide(), /as soon as it is safe|to accept writes/);
   }
 });
 
@@ -191,7 +191,7 @@ test("promoted or granted: any sign of life counts: a renewal, gossip, an answer
   const waitsFor = (change: Parameters<typeof leaderInput>[1]) => {
     const silent = promotedSilent(90_000, { lastAcceptedMs: null, ...change });
     silent.cluster.grant();
-    waits(silent.decide(), /open as the new primary/);
+    waits(silent.decide(), /to accept writes/);
   };
   waitsFor({ lastAcceptedMs: 99_101 });
   waitsFor({ gossip: new Map([[2, { receivedAtMs: 99_101, gossip: gossip(2) }]]) });
@@ -204,7 +204,7 @@ test("promoted or granted: the leader waits for a silent node if there is no oth
   const alone = [1, 2, 3].map((id) => ({ id, match: 50, recentActive: false }));
   const silent = promotedSilent(95_000, { lastAcceptedMs: null, selfId: 4, raft: { progress: alone } });
   silent.cluster.grant();
-  waits(silent.decide(), /open as the new primary/);
+  waits(silent.decide(), /to accept writes/);
 });
 
 test("promoted or granted: a longer lease that may still be in use extends the silence timeout", () => {
@@ -221,11 +221,11 @@ test("granted: a timed-out promotion is retried with twice the timeout, unless f
   const at = (phaseSinceMs: number, openAttempts: number) =>
     decideLeader(leaderInput(cluster.state, { phaseSinceMs, openAttempts }));
   assert.equal(begins(at(89_999, 0)), "open-timeout");
-  waits(at(90_000, 0), /open as the new primary/);
-  waits(at(89_999, 1), /open as the new primary/);
+  waits(at(90_000, 0), /to accept writes/);
+  waits(at(89_999, 1), /to accept writes/);
   assert.equal(begins(at(79_999, 1)), "open-timeout");
   cluster.apply({ type: "pause", paused: true });
-  waits(at(79_999, 1), /open as the new primary/);
+  waits(at(79_999, 1), /to accept writes/);
 });
 
 test("granted: a node is not replaced while its only standbys are being copied from it", () => {
@@ -238,7 +238,7 @@ test("granted: a node is not replaced while its only standbys are being copied f
   );
   const at = (others: typeof copied) =>
     decideLeader(leaderInput(cluster.state, { phaseSinceMs: 50_000, gossip: new Map(others) }));
-  waits(at(copied), /open as the new primary/);
+  waits(at(copied), /to accept writes/);
   assert.equal(begins(at(copied.slice(1))), "open-timeout");
 });
 
@@ -255,8 +255,8 @@ test("granted: the promotion timeout restarts when the awaited copy finishes", (
     const input = { selfId: 2, phaseSinceMs: 50_000, gossip: all, raft: { progress } };
     return decideLeader(leaderInput(cluster.state, input));
   };
-  waits(at(90_000, null), /open as the new primary/);
-  waits(at(90_000, token), /open as the new primary/);
+  waits(at(90_000, null), /to accept writes/);
+  waits(at(90_000, token), /to accept writes/);
   assert.equal(begins(at(89_999, token)), "open-timeout");
   assert.equal(begins(at(99_000, cluster.first)), "open-timeout");
 });
@@ -267,7 +267,7 @@ test("granted: a release before the opening begins again, at most once a lease",
   const token = cluster.promote(2, cluster.first);
   cluster.grant();
   release(cluster, token);
-  waits(decideLeader(leaderInput(cluster.state, { phaseSinceMs: 99_001 })), /open/);
+  waits(decideLeader(leaderInput(cluster.state, { phaseSinceMs: 99_001 })), /gave up its promotion/);
   assert.equal(begins(decideLeader(leaderInput(cluster.state, { phaseSinceMs: 99_000 }))), "released");
 });
 
@@ -411,7 +411,7 @@ test("an operator's target is honoured unless it is behind; with allowDataLoss a
   assert.equal(promotes(asked.elect({ 2: at(asked.first, "0/200"), 3: at(asked.first, "0/200") })), 3);
   const behind = asked.elect({ 2: at(asked.first, "0/300"), 3: at(asked.first, "0/200") });
   assert.equal(promotes(behind), 2);
-  assert.match((proposed(behind) as Extract<CommandBody, { type: "promote" }>).text, /the requested node c/);
+  assert.match((proposed(behind) as Extract<CommandBody, { type: "promote" }>).text, /The requested node c/);
   const lossy = recruiting({ reason: "operator", target: 3, allowDataLoss: true });
   assert.equal(promotes(lossy.elect({ 2: at(lossy.first, "0/300"), 3: at(lossy.first, "0/200") })), 3);
 });
@@ -475,7 +475,7 @@ test("after two failed promotions the next node is chosen, unless it lags too fa
   assert.equal(promotes(choose("0/4FF0")), 3);
   assert.match(
     JSON.stringify(choose("0/4FF0")),
-    /16 bytes behind .*; b has more WAL, but was promoted twice and never became writable/,
+    /16 bytes behind .*\. Node b has more WAL, but was promoted twice and never became writable/,
   );
   assert.equal(promotes(choose("0/3000")), 2);
   assert.equal(promotes(choose("0/4FF0", { term: 0, index: 1 })), 2);
@@ -591,7 +591,7 @@ test("a node that is restarted while paused, before it has opened, is promoted a
     [2, { receivedAtMs: 100_000, gossip: gossip(2, { role: "promoting", state: "in recovery" }) }],
   ]);
   const at = (phaseSinceMs: number) => decideLeader(leaderInput(cluster.state, { phaseSinceMs, gossip: back }));
-  waits(at(99_001), /without opening/);
+  waits(at(99_001), /gave up its promotion/);
   const command = proposed(at(99_000));
   assert.ok(command.type === "begin" && command.reason === "released" && command.target === 2);
 });

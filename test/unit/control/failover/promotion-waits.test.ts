@@ -43,10 +43,7 @@ function waitHeardAt(token: Token, atMs: number): Map<number, Heard> {
 test("a holder that reports a wait for the current token does not time out", () => {
   const cluster = steadyCluster();
   const token = grant(cluster, 2);
-  assert.match(
-    decide(cluster, { phaseSinceMs: 0, gossip: waitHeardAt(token, 99_900) }),
-    /^b holds the lease.*run VACUUM/,
-  );
+  assert.match(decide(cluster, { phaseSinceMs: 0, gossip: waitHeardAt(token, 99_900) }), /^b was chosen.*run VACUUM/);
   assert.equal(decide(cluster, { phaseSinceMs: 0, gossip: waitHeardAt(cluster.first, 99_900) }), "begin open-timeout");
 });
 
@@ -55,7 +52,7 @@ test("the open timeout restarts when the wait ends", () => {
   const token = grant(cluster, 2);
   const endedAt = (atMs: number) =>
     decide(cluster, { phaseSinceMs: 0, gossip: new Map([[2, hear(gossip(2), 2, waitHeardAt(token, atMs), 99_900)]]) });
-  assert.match(endedAt(90_000), /waiting for b to open/);
+  assert.match(endedAt(90_000), /waiting for b to accept writes/);
   assert.equal(endedAt(89_999), "begin open-timeout");
 });
 
@@ -88,7 +85,7 @@ test("the leader says why a silent primary is not replaced in asynchronous mode"
   assert.match(decide(steadyCluster(["a", "w1", "w2"]), { suspectAtMs: 0 }), /no other data node is available/);
   const cluster = steadyCluster();
   cluster.apply({ type: "pause", paused: true });
-  assert.match(decide(cluster, { suspectAtMs: 0 }), /is not renewing.*paused/);
+  assert.match(decide(cluster, { suspectAtMs: 0 }), /is not responding.*paused/);
 });
 
 const priorityZero = { ...tags, failoverPriority: 0 };

@@ -43,10 +43,7 @@ test("N - k positions of the set decide; with one fewer, the leader keeps waitin
   const at = (lsn: string) => position({ token, lsn });
   const two = { 2: at("0/200"), 3: at("0/300") };
   const why = elects(cluster, two, { now: 1e9 });
-  assert.match(
-    String(why),
-    /need 1 more of a, d, e, or a alone, the last primary \(.* 5 nodes and 2 acknowledgements\)/,
-  );
+  assert.match(String(why), /need 1 more of a, d, e, or a alone, the last primary$/);
   assert.equal(elects(cluster, { ...two, 4: at("0/100") }), 3);
 });
 
@@ -69,7 +66,7 @@ test("a last primary with a restored disk is incomplete if others reported more 
   const restored = position({ token, lsn: "0/100", wasHolder: true });
   const heard = new Map([[2, { receivedAtMs: 0, gossip: gossip(2, { token, replayLsn: "0/300" }) }]]);
   const why = elects(cluster, { 1: restored }, { gossip: heard });
-  assert.match(String(why), /need 2 more of a \(its disk was restored to an earlier state\), b, c \(/);
+  assert.match(String(why), /need 2 more of a \(its disk was restored to an earlier state\), b, c$/);
   const b = position({ token, lsn: "0/300" });
   // What a and c acknowledged may be on c alone.
   assert.match(String(elects(cluster, { 1: restored, 2: b })), /need 1 more of a \(.*\), c/);
@@ -183,7 +180,7 @@ test("in a set of one, no other node is promoted and the primary's silence start
   const suspect = leaderInput(cluster.state, { selfId: 3, suspectAtMs: 100_000 });
   const action = decideLeader(suspect);
   assert.ok(action.type === "wait");
-  assert.match(action.text, /a is not renewing its lease; waiting for it: 0 other nodes .* needs 1/);
+  assert.match(action.text, /a is not responding as the primary; waiting for it: .* needs 1 .* can reach 0/);
   const paused = decideLeader({ ...suspect, state: { ...cluster.state, paused: true } });
   assert.ok(paused.type === "wait");
   assert.match(paused.text, /waiting for it: automatic failover is paused$/);
@@ -199,7 +196,7 @@ test("a failover is begun for silence only when the living nodes of the set coul
     leaderInput(cluster.state, { selfId: 2, suspectAtMs: 0, raft: { progress: progress(active) } });
   assert.equal(decideLeader(input([2, 3, 4])).type, "propose");
   const action = decideLeader(input([2, 3]));
-  assert.match(action.type === "wait" ? action.text : "", /2 other nodes .* needs 3/);
+  assert.match(action.type === "wait" ? action.text : "", /needs 3 .* can reach 2/);
 });
 
 test("(token, LSN) ranks; the lag limit is for asynchronous mode", () => {

@@ -32,7 +32,7 @@ test("force-quorum keeps tokens and leases, drops the other members and the guar
   );
   assert.equal(forced.durability.version, state.durability.version + 1);
   assert.deepEqual([forced.current, forced.lastGranted, forced.nextNodeId], [state.current, state.lastGranted, 4]);
-  assert.match(forced.history.at(-1)?.text ?? "", /a new cluster of node b alone, out of cluster cluster: .*\(a, c\)/);
+  assert.match(forced.history.at(-1)?.text ?? "", /on node b, which replaced cluster cluster .*\(a, c\)/);
 });
 
 test("force-quorum keeps the pooler keys, unless the operator revokes them", () => {

@@ -30,7 +30,7 @@ test("maintenance persists across member updates and rejoins until it is ended",
   assert.deepEqual(cluster.state.members[1]?.maintenance, { sinceMs: 1 });
   assert.match(
     cluster.state.history.at(-1)?.text ?? "",
-    /^Node b was taken out for maintenance, as asked on node a\.$/,
+    /^Node b was taken out for maintenance by a command on node a\.$/,
   );
   cluster.apply({ type: "updateMember", member: { id: 2, ...newMember("b", { dsn: "host=elsewhere" }) } });
   cluster.add(newMember("b", { incarnation: "new-disk" }));
@@ -39,7 +39,10 @@ test("maintenance persists across member updates and rejoins until it is ended",
   cluster.apply(off(2));
   cluster.apply(off(4));
   assert.deepEqual(marked(cluster), []);
-  assert.match(cluster.state.history.at(-1)?.text ?? "", /^The maintenance of node b was ended, as asked on node a\.$/);
+  assert.match(
+    cluster.state.history.at(-1)?.text ?? "",
+    /^The maintenance of node b was ended by a command on node a\.$/,
+  );
   const { length } = cluster.state.history;
   cluster.apply(off(2));
   assert.equal(cluster.state.history.length, length, "said again it changes nothing");

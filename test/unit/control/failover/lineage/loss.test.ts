@@ -92,7 +92,7 @@ test("the old primary reports the end of its WAL before it is rewound", () => {
   assert.deepEqual([entry?.kind, entry?.node, entry?.loss], ["loss", "a", loss]);
   assert.match(
     entry?.text ?? "",
-    /Node a, .* 336 bytes of WAL past 0\/200, up to 0\/350, with 3 committed transactions: they are lost\./,
+    /Node a, .* lost 3 of its committed transactions\. The 336 bytes of WAL from 0\/200 to 0\/350 /,
   );
   const again = oldPrimaryBack(cluster, "0/350");
   assert.equal(again.type === "rejoin" ? again.loss : "", null, "said once");
@@ -114,10 +114,10 @@ test("the loss event names where the old primary keeps the WAL, or the usual pla
     });
     return cluster.state.history.at(-1)?.text ?? "";
   };
-  assert.match(lossAfter({ path: "/x", isComplete: true }), /are lost\. Node a keeps its WAL past 0\/200 in "\/x"\.$/);
+  assert.match(lossAfter({ path: "/x", isComplete: true }), /successor\. Node a keeps its WAL past 0\/200 in "\/x"\.$/);
   assert.match(lossAfter({ path: "/x", isComplete: false }), /keeps part of its WAL/);
   assert.match(lossAfter("no space"), /could not keep its WAL past 0\/200 .*no space\.$/);
-  assert.match(lossAfter(null), /keeps such WAL in pgsql_tmp\.diverged in its state directory\.$/);
+  assert.match(lossAfter(null), /it is in pgsql_tmp\.diverged in its state directory\.$/);
 });
 
 test("a fully replicated old primary reports no loss and follows", () => {
@@ -135,7 +135,7 @@ test("a fully replicated old primary reports no loss and follows", () => {
     endLsn: "0/200",
     transactions: 0,
   });
-  assert.match(cluster.state.history.at(-1)?.text ?? "", /nothing that it had written was lost/);
+  assert.match(cluster.state.history.at(-1)?.text ?? "", /Nothing that it had written was lost/);
 });
 
 test("a promotion whose marker no other node has is lost from its switch point onward", () => {
@@ -189,8 +189,8 @@ test("in quorum mode what is lost had not been acknowledged, unless an operator 
     cluster.apply({ type: "loss", ...told });
     return cluster.state.history.at(-1)?.text ?? "";
   };
-  assert.match(measured(false), /2 committed transactions: none of them was acknowledged/);
-  assert.match(measured(true), /2 committed transactions: they are lost/);
+  assert.match(measured(false), /No acknowledged commit was lost/);
+  assert.match(measured(true), /lost 2 of its committed transactions/);
 });
 
 test("only the former primary reports a loss, for a later promotion, and the first report is kept", () => {

@@ -254,7 +254,7 @@ test("a required second site overrides the tags of its standbys once every membe
   };
   assert.deepEqual(change(2).members, [1, 2]);
   const { despiteTags: _, ...unflagged } = change(3);
-  assert.throws(() => cluster.apply(unflagged), /c cannot be in the durability set: it is tagged nosync/);
+  assert.throws(() => cluster.apply(unflagged), /c cannot be in the synchronous set: it is tagged nosync/);
   cluster.apply(change(3));
   assert.deepEqual(cluster.state.durability.target, { members: [1, 3, 4], acks: 1 });
   assert.equal(setChange(leaderInput(cluster.state)), null);
