@@ -5,7 +5,7 @@ import { splitHostPort } from "../client/address.js";
 import { type CliCredentials, type CredentialFlags, readCredentials } from "../client/credentials.js";
 import { CliError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
-import { askPeers, emptyNodeCode, type PeerAnswer } from "./existing-cluster.js";
+import { askPeers, emptyNodeCode, emptyNodeMessage, type PeerAnswer } from "./existing-cluster.js";
 import { normalizePeers, parsePeers } from "./peers.js";
 
 export interface DiscoverFlags extends CredentialFlags {
@@ -59,7 +59,7 @@ export function emptyNodeListener(
   { secret, tls }: CliCredentials,
 ): Transport {
   const credentials = { secrets: secret === null ? [] : [secret], tls };
-  const message = `node "${flags.nodeId}" has no data and is waiting for a cluster`;
+  const message = emptyNodeMessage(flags.nodeId);
   const ignore = (): void => undefined;
   return createTransport({
     self: { clusterId: "", id: 0, name: flags.nodeId, incarnation: "" },

@@ -10,6 +10,8 @@ import type { Peer } from "./peers.js";
 
 /** The reply of a node that has no data and is running `discover`. An agent never gives it. */
 export const emptyNodeCode = "empty-node";
+/** Other releases compare this text. */
+export const emptyNodeMessage = (name: string): string => `node "${name}" has no data and is waiting for a cluster`;
 
 export interface PeerAnswer {
   readonly name: string;
@@ -34,7 +36,10 @@ async function askPeer({ name, host, port }: Peer, credentials: CliCredentials, 
     const target = { host, port, ...credentials, timeoutMs: askTimeoutMs, name: self };
     const response = await guestRequest(target, { kind: "clusterInfo" });
     // An agent listens only once it has an identity, so even one that knows no members yet belongs to a cluster.
-    return answer(!response.ok && response.code === emptyNodeCode ? "empty" : "member");
+    if (response.ok || response.code !== emptyNodeCode) return answer("member");
+    // A cached name can lead to another node that has been given the same IP address. A bare address names no node.
+    const isMeant = name === address || response.message === emptyNodeMessage(name);
+    return isMeant ? answer("empty") : answer("silent", `another node answers at ${address}`);
   } catch (error) {
     // Nodes start in any order, and the first one does not listen until it has created the cluster.
     if (errorCode(error) === "TRANSPORT_REFUSED") return answer("silent", `not ready yet at ${address}`);

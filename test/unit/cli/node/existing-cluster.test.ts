@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { test } from "node:test";
-import { runDiscover } from "../../../../src/cli/node/discover.js";
+import { emptyNodeListener, runDiscover } from "../../../../src/cli/node/discover.js";
 import { askPeers, refuseSecondCluster } from "../../../../src/cli/node/existing-cluster.js";
 import { realTerminal } from "../../../../src/cli/output/terminal.js";
 import { refuseFormerMember } from "../../../../src/cli/setup/former-cluster.js";
@@ -65,6 +65,15 @@ test("discover lets the first node create a cluster only when every other node i
   await startNode(t, 1, { port: ports.a });
   await waitFor("b and c to find the cluster", () => b.isDone && c.isDone);
   assert.deepEqual([b.printed, c.printed], [[`${host}:${ports.a}`], [`${host}:${ports.a}`]]);
+});
+
+test("a peer does not count as empty if another empty node answers at its address", async (t) => {
+  const raftPort = await freePort();
+  const listener = emptyNodeListener({ nodeId: "c", listenAddresses: host, raftPort }, { secret, tls: null });
+  await listener.start();
+  t.after(() => listener.stop());
+  const [answer] = await ask(raftPort);
+  assert.deepEqual([answer?.kind, answer?.detail], ["silent", `another node answers at ${host}:${raftPort}`]);
 });
 
 test("setup refuses to create a cluster on a machine that a member still dials", async (t) => {
