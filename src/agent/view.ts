@@ -310,6 +310,8 @@ function serverState(sources: ViewSources): ServerState {
 }
 
 function raftRole(raft: Status): string {
+  // A removed node may never receive the configuration that omits it.
+  if (raft.removedAt > 0) return "none";
   if (raft.role !== "follower") return raft.role;
   if (raft.config.voters.includes(raft.id)) return "follower";
   return raft.config.learners.includes(raft.id) ? "learner" : "none";

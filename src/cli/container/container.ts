@@ -22,6 +22,7 @@ import { compareVariables } from "./changed-variables.js";
 import { type Container, readContainer } from "./environment.js";
 import { findCluster } from "./find-cluster.js";
 import { createDatabase, discardUnfinished, finishDatabase, requirePassword } from "./new-database.js";
+import { readmitIfRemoved } from "./readmit.js";
 import { formatArguments, includeArguments, writeArguments } from "./server-arguments.js";
 
 const noCertificates = { ca: null, caKey: null, cert: null, key: null };
@@ -99,6 +100,7 @@ async function updateNode(container: Container, terminal: Terminal): Promise<voi
   const { settings, notes } = compareVariables(container, stored, hasGeneratedCredentials);
   for (const note of notes) terminal.note(note);
   if (Object.keys(settings).length > 0) changeSettingsFile(join(pgdata, "pg_replica.conf"), settings);
+  if (hasGeneratedCredentials && container.readmits) await readmitIfRemoved(pgdata, terminal);
   if (hasGeneratedCredentials) await keepCredentials(container, terminal);
 }
 

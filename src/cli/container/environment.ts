@@ -21,6 +21,8 @@ export interface Container {
   /** Null only without other nodes. */
   readonly joinSecret: string | null;
   readonly database: NewDatabase;
+  /** Join again after a removal. */
+  readonly readmits: boolean;
 }
 
 export interface NewDatabase {
@@ -75,6 +77,7 @@ export function readContainer(environment: Environment, bindir: string): Contain
       authMethod: read("POSTGRES_HOST_AUTH_METHOD", "", oneLine),
       initdbArguments: [...localeArguments(environment, initdbArguments), ...initdbArguments],
     },
+    readmits: read("PG_REPLICA_READMIT", "off", onOrOff),
   };
 }
 

@@ -94,6 +94,12 @@ function addSetup(program: Command, terminal: Terminal): void {
     .action(async (args: string[], { scriptRunner }: { readonly scriptRunner: string }) =>
       (await import("../container/container.js")).runContainerNode(args, scriptRunner, terminal),
     );
+  program
+    .command("container-stop <pgdata> [staying...]", { hidden: true })
+    .description("switch over, and leave unless this node is among those that stay (started by the Helm chart)")
+    .action(async (pgdata: string, staying: string[]) =>
+      (await import("../container/stop.js")).runContainerStop(pgdata, staying, terminal),
+    );
 }
 
 function clusterName(name: string): string {

@@ -56,7 +56,7 @@ async function waitForSource(node: Node, terminal: Terminal): Promise<Copy | nul
   const credentials = await credentialsOf(node);
   const untilMs = performance.now() + waitLimitMs;
   for (let said = ""; isEmptied(node); await sleep(retryMs)) {
-    const verdicts = await Promise.all(node.addresses.map((address) => ask(node, address, credentials)));
+    const verdicts = await Promise.all(node.addresses.map((address) => askMember(node, address, credentials)));
     const copy = verdicts.find((verdict) => verdict.kind === "copy");
     if (copy !== undefined) {
       const lost = lostByRefill(node.pgdata, node.layout);
@@ -95,7 +95,11 @@ function credentialsOf({ pgdata, files, credentials }: Node): Promise<CliCredent
   return readCredentials(credentials);
 }
 
-async function ask(node: Node, address: string, credentials: CliCredentials): Promise<RecloneVerdict> {
+export async function askMember(
+  node: SavedNode,
+  address: string,
+  credentials: CliCredentials,
+): Promise<RecloneVerdict> {
   const { guestRequest } = await import("../../transport/index.js");
   try {
     const target = { ...splitAddress(address), ...credentials, timeoutMs: askTimeoutMs, name: node.name };

@@ -1,13 +1,14 @@
 // A cluster grows from one node to five and shrinks to one, under continuous load.
 
 import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOneWriterAtATime, expectRows, standing } from "../../support/checks.js";
-import { pgReplica } from "../../support/commands.js";
+import { command, pgReplica } from "../../support/commands.js";
 import type { Load } from "../../support/load.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
 
@@ -110,7 +111,7 @@ underLoad(
     assert.deepEqual(await raftIds(cluster), first.set("e", 6));
     expectNoFailure(load, "a");
 
-    const over = await pgReplica(cluster, "c", "switchover", "--candidate", "b", "--yes");
+    const over = await command(cluster, "container-stop", cluster.node("a").pgdata, "a", "b");
     assert.equal(over.code, 0, over.err);
     await cluster.waitForHealthy(deadlineMs, ["a", "b", "c", "e"]);
     const sinceMs = performance.now();
@@ -118,8 +119,13 @@ underLoad(
     const { breaks } = load.session("b");
     for (const name of ["a", "e", "c"]) {
       const log = await watchLog(cluster, name);
-      const removed = await pgReplica(cluster, "b", "remove", name, "--yes");
+      const { pgdata } = cluster.node(name);
+      const leavesByItself = name === "e";
+      const removed = leavesByItself
+        ? await command(cluster, "container-stop", pgdata, "b", "c")
+        : await pgReplica(cluster, "b", "remove", name, "--yes");
       assert.equal(removed.code, 0, removed.err);
+      assert.equal(existsSync(`${pgdata}.left`), leavesByItself);
       await expectLeft(cluster, name, log);
     }
     assert.deepEqual(await members(cluster, "b"), ["b"]);

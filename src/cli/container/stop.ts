@@ -1,0 +1,67 @@
+/** The hidden command `container-stop`: hands over the primary's role, and leaves a cluster that is being made smaller. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { markDurably } from "../../storage/durable-file.js";
+import { findAgent, readInformedView } from "../client/agent-client.js";
+import { CliError, describeError, exitCodes } from "../errors.js";
+import { runFailover } from "../manage/failover.js";
+import { drainingAgentOf } from "../options/drain.js";
+import type { Terminal } from "../output/terminal.js";
+import { leftMark } from "./readmit.js";
+import { nextStopStep } from "./stop-plan.js";
+
+const limitMs = 120_000;
+/** Outlasts a DNS cache that sends a pooler to the candidate's former address. */
+const unforcedMs = 45_000;
+/** Outlasts the restart of a server. A node that is cloning has no agent. */
+const agentWaitMs = 15_000;
+const retryMs = 500;
+
+/** @param staying see `nextStopStep` @throws CliError if the node is still needed when the time is up */
+export async function runContainerStop(pgdata: string, staying: readonly string[], terminal: Terminal): Promise<void> {
+  const startedMs = performance.now();
+  let answeredMs = startedMs;
+  let switchovers = 0;
+  let said = "";
+
+  /** Returns what remains to be done, or null. */
+  const advance = async (): Promise<string | null> => {
+    const agent = await findAgent({ pgdata });
+    const view = await readInformedView(agent);
+    answeredMs = performance.now();
+    const step = nextStopStep(view, staying);
+    switch (step.kind) {
+      case "stop":
+        if (view.self.state === "removed") markDurably(leftMark(pgdata));
+        return null;
+      case "wait":
+        return step.why;
+      case "leave":
+        return agent.call("remove", { node: view.self.name });
+      case "switchover": {
+        // The stop would end the sessions anyway, and each drain holds up all clients.
+        const force = said.includes("drain timed out") || answeredMs - startedMs > unforcedMs;
+        const candidate = step.candidates[switchovers++ % step.candidates.length] ?? null;
+        const options = { candidate, allowDataLoss: false, deadlineMs: 30_000, yes: true, dryRun: false };
+        await runFailover(
+          await drainingAgentOf({ pgdata, force }),
+          { ...options, kind: "switchover" },
+          terminal,
+        ).finally(() => {
+          answeredMs = performance.now();
+        });
+        return "this node is becoming a standby";
+      }
+    }
+  };
+
+  for (; ; await sleep(retryMs)) {
+    const remaining = await advance().catch(describeError);
+    if (remaining === null) return;
+    if (performance.now() > Math.min(startedMs + limitMs, answeredMs + agentWaitMs)) {
+      const hint = 'If this node is not to return, run "pg_replica remove" for it on another node.';
+      throw new CliError("timeout", `could not prepare this node to stop: ${remaining}`, hint, exitCodes.failed);
+    }
+    if (remaining !== said) terminal.note(`before stopping: ${remaining}`);
+    said = remaining;
+  }
+}
