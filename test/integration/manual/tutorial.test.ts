@@ -1,42 +1,75 @@
-// Types the commands of docs/setup/install.md into terminals on three machines. Only TOKEN is substituted.
+// Types the commands of docs/tutorial.md into terminals on four machines, and checks the output that it shows.
+// PG_REPLICA_TRANSCRIPT=1 logs the whole output, from which to update the page.
 // @postgres installed
 // @long
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import { parseJoinToken } from "../../../src/transport/join-token.js";
-import { bindir } from "../../harness/installation.js";
+import { bindir, temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
+import { commandsOf, expectSample } from "./tutorial.js";
 
 const names = ["db1", "db2", "db3"];
 const password = "the application's password";
 const answers = [
   [/\[y\/N\]/, "y"],
-  [/Enter (password for new role|it again): /, password],
+  [/Enter (password for new role|it again): |Password for user app: /, password],
 ] as const;
 
-/** Returns the commands of the numbered sections. Each block begins with a comment that names its machines. */
-function guideCommands(): Array<{ host: string; command: string }> {
-  const sections = readFileSync("docs/setup/install.md", "utf8").split(/^## /m);
-  const steps = sections.filter((section) => /^\d\./.test(section)).join("");
-  return [...steps.matchAll(/^```sh\n(.*?)\n```/gms)].flatMap(([, block = ""]) => {
-    const [comment = "", ...commands] = block.split("\n");
-    const hosts = comment.match(/db\d/g) ?? assert.fail(`the block names no machine: ${block}`);
-    return hosts.flatMap((host) => commands.map((command) => ({ host, command })));
-  });
-}
+/** These change nothing, so a reader repeats them until the cluster has settled. */
+const inquiry = /^(curl|pg_replica (list|doctor|explain|backup list))\b/;
 
-withMachines("the installation guide", () => {
+/** The machines have no systemd, so this starts the programs of the pooler's units. Debian's PgBouncer never started. */
+const systemctl = `systemctl() {
+  [ $1 = enable ] || return 0
+  for unit in /etc/systemd/system/$3{,-follow}.service; do
+    start=$(sed -n 's/^ExecStart=//p' $unit)
+    setsid -f runuser -u $(sed -n 's/^User=//p' $unit) -- sh -c "$start" < /dev/null &>> /var/log/pg_replica.log
+  done
+}`;
+
+withMachines("the tutorial", () => {
+  const shared = temporaryDirectory();
   const machines = new Map<string, Machine>();
   const on = (name: string) => machines.get(name) ?? assert.fail(`no machine ${name}`);
   let network: Network;
   let token = "";
   let uri = "";
+  let exported = "export PSQL_PAGER=cat";
+
+  const type = (host: string, command: string): Promise<string> =>
+    command.startsWith("systemctl ")
+      ? on(host).run(`${systemctl}\n${command}`)
+      : on(host).run(`${exported}\n${command.replace("TOKEN", token)}`, { answers });
+
+  /** Runs the commands of one step, and returns their output. */
+  async function follow(heading: string): Promise<string> {
+    let transcript = "";
+    for (const { host, command, sample } of commandsOf(heading)) {
+      if (command.startsWith("export ")) exported += `\n${command}`;
+      if (command.startsWith("psql ")) await waitForPooler();
+      const attempt = async () => {
+        const output = await type(host, command);
+        expectSample(output, sample);
+        return { output };
+      };
+      const { output } = await (inquiry.test(command) ? waitFor(command, attempt, 120_000, 1000) : attempt());
+      if (command === "pg_replica setup") token = tokenIn(output);
+      transcript += `${output}\n`;
+    }
+    return transcript;
+  }
+
+  async function waitForPooler(): Promise<void> {
+    const isWritable = () => type("app", `psql "$DATABASE_URL" -c "SELECT txid_current()"`).then(() => true);
+    await waitFor("a pooler to reach the primary", isWritable, 120_000, 500);
+  }
 
   async function asApplication(statement: string): Promise<string> {
     const env = { PGPASSWORD: password };
@@ -52,10 +85,12 @@ withMachines("the installation guide", () => {
   after(() => {
     for (const machine of machines.values()) machine.destroy();
     network?.close();
+    rmSync(shared, { recursive: true, force: true, maxRetries: 10 });
   });
 
-  test("has at most ten commands, none of which is compound or edits a file", () => {
-    const commands = guideCommands();
+  test("admits an application after at most ten commands, none of which is compound or edits a file", () => {
+    const steps = ["Create the cluster", "Admit the application"];
+    const commands = steps.flatMap(commandsOf).filter(({ command }) => !inquiry.test(command));
     assert(commands.length <= 10, `${commands.length} commands`);
     for (const { command } of commands) {
       assert.match(command, /^(apt-get install|pg_replica|runuser -u postgres -- create(user|db)) [^;&|<>$`]+$/);
@@ -63,14 +98,10 @@ withMachines("the installation guide", () => {
   });
 
   test("builds a cluster that is ready to fail over", async () => {
-    network = await Network.create(names);
-    for (const name of names) machines.set(name, await Machine.boot(network, name));
-    let transcript = "";
-    for (const { host, command } of guideCommands()) {
-      const output = await on(host).run(command.replace("TOKEN", token), { answers });
-      if (command === "pg_replica setup") token = tokenIn(output);
-      transcript += `${output}\n`;
-    }
+    network = await Network.create([...names, "app"]);
+    for (const name of [...names, "app"]) machines.set(name, await Machine.boot(network, name, shared));
+    for (const name of names) await on(name).run(`mount --bind ${shared} /mnt; install -d -o postgres /mnt/backups`);
+    const transcript = (await follow("Create the cluster")) + (await follow("Admit the application"));
     uri = /postgresql:\/\/app@\S+/.exec(transcript)?.[0] ?? "";
     assert.match(transcript, /Failover would work now.*in the background.*postgresql:\/\/.*config allow/s);
     assert.doesNotMatch(transcript, /ERROR/);
@@ -107,12 +138,26 @@ withMachines("the installation guide", () => {
     assert.deepEqual(found.split("\n"), ["./ca.key", "./cluster.secret", "./node.key", "./pgpass"]);
   });
 
+  test("adds poolers, backups and monitoring, and switches over", async () => {
+    assert.notEqual(uri, "", "the cluster was not built");
+    await follow("Add poolers");
+    await on("db1").waitForCommand("pg_replica doctor --strict");
+    await follow("Set up backups");
+    await follow("Monitor the cluster");
+    await on("db1").waitForCommand("pg_replica switchover --candidate db1 --dry-run");
+    await follow("Switch over");
+    await expectEncryptedStandbys(on("db1"));
+    await on("db1").waitForCommand("pg_replica doctor --strict");
+  });
+
   test("the application still connects after a failover with a rewind", async () => {
     assert.notEqual(uri, "", "the cluster was not built");
     const db1 = on("db1");
     const key = await db1.run("sha256sum /var/lib/pg_replica/node.key");
     for (const name of names) await on(name).waitForRows("TABLE notes", "before", "app");
-    const heal = await network.cut(["db2", "db3"].flatMap((name) => [["db1", name] as const, [name, "db1"] as const]));
+    const heal = await network.cut(
+      ["db2", "db3", "app"].flatMap((name) => [["db1", name] as const, [name, "db1"] as const]),
+    );
     // Writes WAL that the others never get, whether or not the lease has expired yet.
     await db1.sql("CHECKPOINT");
     const findSuccessor = async () => {
@@ -120,7 +165,9 @@ withMachines("the installation guide", () => {
       return [on("db2"), on("db3")].find((machine) => machine.address === address);
     };
     const successor = await waitFor("the application to reach a new primary", findSuccessor, 120_000, 500);
+    await follow("Rehearse a failover");
     await heal();
+    await follow("Bring the machine back");
     await expectEncryptedStandbys(successor);
     assert.match(await db1.log(), /rewound/);
     await asApplication("INSERT INTO notes VALUES ('after')");
