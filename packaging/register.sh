@@ -10,6 +10,8 @@ share="@AGENT_DIR@"
 unit_dir=/usr/lib/systemd/system
 units="pg_replica.service pg_replica-witness.service"
 marker="# Copied from $share and replaced at each upgrade. Use \"systemctl edit\" to make changes."
+version=${bindir%/bin}
+listing=/etc/postgresql/${version##*/}/pg_replica/postgresql.conf
 umask 022
 
 has_systemd() { [ -d /run/systemd/system ]; }
@@ -31,6 +33,7 @@ add() {
     { echo "$marker"; cat "$share/$unit"; } >"$unit_dir/.$unit"
     mv "$unit_dir/.$unit" "$unit_dir/$unit"
   done
+  if [ ! -e "$listing" ]; then rename_listing "$listing.unlisted" "$listing"; fi
 }
 
 # A service cannot survive the removal of its programs, so stop it cleanly while its unit still exists.
@@ -42,16 +45,13 @@ stop_if_ours() {
 }
 
 # A purge of PostgreSQL's package, which can only follow the removal of this one, drops every cluster that Debian lists.
-unlist_node() {
-  version=${bindir%/bin}
-  listing=/etc/postgresql/${version##*/}/pg_replica
-  if grep -qs "^# Written by pg_replica for pg_lsclusters" "$listing/postgresql.conf"; then
-    runuser -u postgres -- rm -r "$listing" || true
-  fi
+# The node's entry therefore has another name while this package is not installed.
+rename_listing() {
+  if grep -qs "^# Written by pg_replica for pg_lsclusters" "$1"; then runuser -u postgres -- mv -f "$1" "$2" || true; fi
 }
 
 remove() {
-  unlist_node
+  rename_listing "$listing" "$listing.unlisted"
   rm -f "$share/launcher.cache"
   update-alternatives --remove pg_replica "$bindir/pg_replica"
   for unit in $units; do

@@ -1,6 +1,7 @@
 /** Finds what would make Debian's tools mislead an operator, or delete the node. */
 
-import { join } from "node:path";
+import { readdir, realpath } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { type Finding, warning } from "../../control/values/findings.js";
 import { readText } from "../../storage/limited-read.js";
 import { activeSuffix } from "../config/active-file.js";
@@ -11,7 +12,7 @@ import {
   listingDirectory,
   listingMarker,
 } from "../config/debian-listing.js";
-import type { ConfigPaths } from "../config/start-settings.js";
+import { authFileKinds, authFilePath, type ConfigPaths, readStartSettings } from "../config/start-settings.js";
 import { parseSettings } from "../formats/config-file.js";
 
 export async function checkDebianFiles(
@@ -36,7 +37,31 @@ export async function checkDebianFiles(
   const settings = parseSettings(text);
   if (!text.startsWith(listingMarker) || settings.get("data_directory") !== pgdata) return [];
   for (const listed of listedSettings) settings.delete(listed);
-  if (settings.size === 0) return [];
+  const ignored = await findIgnoredFiles(dirname(file), { pgdata, configFile });
+  if (settings.size === 0) return ignored;
   const problem = `"${file}" sets ${[...settings.keys()].join(", ")}, but the server does not read that file`;
-  return [warning("debian", file, problem, 'Delete those lines, and use "pg_replica config set".')];
+  return [warning("debian", file, problem, 'Delete those lines, and use "pg_replica config set".'), ...ignored];
+}
+
+/** The entry has links to the real access rules, but "sed -i" and configuration management replace a link with a file. */
+async function findIgnoredFiles(entry: string, paths: ConfigPaths): Promise<Finding[]> {
+  const found = await readdir(entry, { withFileTypes: true });
+  const replaced = authFileKinds.filter((kind) => found.some((one) => one.isFile() && one.name === `pg_${kind}.conf`));
+  const added = found.some(({ name }) => name === "conf.d") ? await readdir(join(entry, "conf.d")) : [];
+  if (replaced.length + added.length === 0) return [];
+  const { values, fingerprint } = await readStartSettings(paths);
+  const findings: Finding[] = [];
+  const report = (file: string, fix: string) =>
+    findings.push(warning("debian", file, `the server does not read "${file}"`, fix));
+  for (const kind of replaced) {
+    const [file, real] = [join(entry, `pg_${kind}.conf`), authFilePath(kind, paths, values)];
+    if ((await realpath(real).catch(() => real)) === (await realpath(file))) continue;
+    const forAll = kind === "hba" ? ' "pg_replica config allow" adds a rule on all nodes.' : "";
+    report(file, `Move your lines to "${real}", delete this file, and reload.${forAll}`);
+  }
+  for (const file of added.map((name) => join(entry, "conf.d", name))) {
+    if (file.endsWith(".conf") && !fingerprint.includes(`file "${file}"`))
+      report(file, 'Delete it, and use "pg_replica config set".');
+  }
+  return findings;
 }

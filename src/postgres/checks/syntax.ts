@@ -4,11 +4,11 @@
  */
 
 import { realpath } from "node:fs/promises";
-import { dirname, join, resolve } from "node:path";
+import { dirname, join } from "node:path";
 import { type Finding, restartBlocker, warning } from "../../control/values/findings.js";
 import { readText } from "../../storage/limited-read.js";
 import type { Inspect } from "../access/types.js";
-import { contentLines, type Installation, type StartSettings } from "../config/start-settings.js";
+import { authFilePath, contentLines, type Installation, type StartSettings } from "../config/start-settings.js";
 import { pathProblem, runProgram } from "../os/system.js";
 
 const plainMessages = [
@@ -105,7 +105,7 @@ export async function readAuthFile(
   { pgdata, configFile }: Installation,
   { values }: StartSettings,
 ): Promise<AuthFile> {
-  const path = resolve(pgdata, values.get(`${kind}_file`) ?? join(dirname(configFile), `pg_${kind}.conf`));
+  const path = authFilePath(kind, { pgdata, configFile }, values);
   return { path, text: await readText(path).catch(() => null) };
 }
 

@@ -6,18 +6,20 @@
 import {
   copyFileSync,
   existsSync,
+  lstatSync,
   mkdirSync,
   readdirSync,
   readlinkSync,
   renameSync,
   rmdirSync,
+  rmSync,
   symlinkSync,
 } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
 import { fsyncDirectory, readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { changeSettings, changeSettingsFile, parseSettings } from "../formats/config-file.js";
 import { activeSuffix } from "./active-file.js";
-import { type ConfigPaths, parseList, readStartSettings } from "./start-settings.js";
+import { authFileKinds, authFilePath, type ConfigPaths, parseList, readStartSettings } from "./start-settings.js";
 
 export const debianConfigRoot = "/etc/postgresql";
 /** Not "main", which scripts drop in the belief that it is the empty cluster of a new installation. */
@@ -56,6 +58,14 @@ export async function refreshListing(paths: ConfigPaths, major: number, root = d
     // pg_dropcluster deletes a server that it does not see running. A socket is better, because every user can probe it.
     external_pid_file: sockets === undefined ? join(paths.pgdata, "postmaster.pid") : null,
   });
+  // Debian's users look for these files here. One that they have put in the link's place is left for doctor to report.
+  for (const kind of authFileKinds) {
+    const [link, target] = [join(wanted, `pg_${kind}.conf`), authFilePath(kind, paths, values)];
+    const entry = lstatSync(link, { throwIfNoEntry: false });
+    if (link === target || (entry && (!entry.isSymbolicLink() || readlinkSync(link) === target))) continue;
+    rmSync(link, { force: true });
+    symlinkSync(target, link);
+  }
 }
 
 /** The version under which Debian's tools find the cluster with this configuration file, or null if they do not. */

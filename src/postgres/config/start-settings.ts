@@ -79,6 +79,16 @@ export function contentLines(text: string): Array<{ line: string; number: number
   return text.split("\n").flatMap((line, index) => (/^\s*(#|$)/.test(line) ? [] : [{ line, number: index + 1 }]));
 }
 
+export const authFileKinds = ["hba", "ident"] as const;
+
+export function authFilePath(
+  kind: "hba" | "ident",
+  { pgdata, configFile }: ConfigPaths,
+  values: StartSettings["values"],
+): string {
+  return resolve(pgdata, values.get(`${kind}_file`) ?? join(dirname(configFile), `pg_${kind}.conf`));
+}
+
 function parseAssignment(line: string): [name: string, value: string] {
   const [, name = "", value = ""] = assignment.exec(line) ?? [];
   return [name.toLowerCase(), unquoteSetting(value)];

@@ -112,6 +112,23 @@ test("a node's entry for Debian follows its major version and port, and no other
   assert.match((await checkDebianFiles(paths, root))[0]?.problem ?? "", /sets work_mem, but the server does not read/);
 });
 
+test("Debian's entry links to the access rules, and files there that the server does not read cause warnings", async (t) => {
+  const paths = pathsIn(tree(t, { PG_VERSION: "15\n", "pg_hba.conf": "real" }));
+  const root = tree(t, { "15/pg_replica/postgresql.conf": `${listingMarker}\ndata_directory = '${paths.pgdata}'\n` });
+  const entry = join(root, "15/pg_replica");
+  const hba = join(entry, "pg_hba.conf");
+  const look = async () => {
+    await refreshListing(paths, 15, root);
+    return [readFileSync(hba, "utf8"), ...(await checkDebianFiles(paths, root)).map(({ subject }) => subject)];
+  };
+  assert.deepEqual(await look(), ["real"]);
+  rmSync(hba);
+  write(entry, { "pg_hba.conf": "own", "conf.d/a.conf": "work_mem = 1GB\n" });
+  assert.deepEqual(await look(), ["own", hba, join(entry, "conf.d/a.conf")]);
+  write(paths.pgdata, { "postgresql.conf": `hba_file = '${hba}'\ninclude_dir = '${entry}/conf.d'\n` });
+  assert.deepEqual(await look(), ["own"]);
+});
+
 test("Debian's entry names a socket that its tools can probe, or else the server's PID file", async (t) => {
   const paths = pathsIn(tree(t, { PG_VERSION: "15\n" }));
   const file = "15/pg_replica/postgresql.conf";
