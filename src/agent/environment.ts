@@ -114,6 +114,8 @@ export interface StateStore {
   lock(waitMs: number): Promise<{ readonly wanted: boolean }>;
   /** Makes every later `lock` fail with this reason. */
   markSuperseded(why: string): Promise<void>;
+  /** Whether an earlier agent has learned of the node's removal. No decision depends on it. */
+  readonly removal?: { isNoted(): boolean; note(isRemoved: boolean): Promise<void> };
   readMeta(): Promise<Meta | null>;
   format(meta: Meta): Promise<void>;
   writeMeta(meta: Meta): Promise<void>;

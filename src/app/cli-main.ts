@@ -4,11 +4,12 @@ import { taskWord } from "../agent/process/tasks/protocol.js";
 
 async function runCommand(): Promise<void> {
   const { realTerminal } = await import("../cli/output/terminal.js");
-  const { withMachineDefaults } = await import("../cli/program/machine.js");
+  const { localAdviser, withMachineDefaults } = await import("../cli/program/machine.js");
   const { buildProgram } = await import("../cli/program.js");
   const { runToEnd } = await import("../cli/run.js");
   await (await import("./cli-features.js")).joinFeaturesWithCli();
-  runToEnd(withMachineDefaults(buildProgram(realTerminal())), process.argv);
+  const program = withMachineDefaults(buildProgram(realTerminal()));
+  runToEnd(program, process.argv, localAdviser(program));
 }
 
 // No top-level await: the self-contained program is CommonJS.

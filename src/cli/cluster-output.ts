@@ -224,8 +224,7 @@ function footer(view: NodeView, colors: Colors): string[] {
   const lines: string[] = [];
   if (view.self.state === "removed") {
     lines.push(colors.red(` ${printable(view.self.name)} was removed from this cluster; this is its last known state`));
-  }
-  if (!view.quorum) {
+  } else if (!view.quorum) {
     lines.push(
       colors.red(` ${printable(view.self.name)} cannot reach a majority of the members; this list may be out of date`),
     );

@@ -29,20 +29,23 @@ export function lastingProgram(): string[] {
   return standalone ? [process.execPath] : [process.execPath, ...process.execArgv, process.argv[1] ?? ""];
 }
 
-export async function runProgram(program: Command, argv: readonly string[]): Promise<number> {
+/** Returns the error to print in place of the given one. */
+export type Adviser = (error: unknown) => Promise<unknown>;
+
+export async function runProgram(program: Command, argv: readonly string[], advise?: Adviser): Promise<number> {
   try {
     await program.parseAsync([...argv]);
     return Number(process.exitCode ?? exitCodes.done);
   } catch (error) {
     // Commander has printed its own message and hint.
     if (error instanceof CommanderError) return error.exitCode === 0 ? exitCodes.done : exitCodes.refused;
-    process.stderr.write(errorLines(error));
+    process.stderr.write(errorLines((await advise?.(error).catch(() => null)) ?? error));
     return exitCodeOf(error);
   }
 }
 
 /** Runs a command line and sets the exit status of the process. */
-export function runToEnd(program: Command, argv: readonly string[]): void {
+export function runToEnd(program: Command, argv: readonly string[], advise?: Adviser): void {
   const unfinished = () => {
     process.stderr.write(
       "error: the command ended unexpectedly\nhint: This is a bug in pg_replica. Please report it.\n",
@@ -58,7 +61,7 @@ export function runToEnd(program: Command, argv: readonly string[]): void {
   });
   // A rejoin or a witness must keep running even if its log cannot be written.
   process.stderr.on("error", () => undefined);
-  void runProgram(program, argv).then((code) => {
+  void runProgram(program, argv, advise).then((code) => {
     process.off("beforeExit", unfinished);
     process.exitCode = code;
   });

@@ -9,6 +9,7 @@ import {
   applicantSchema,
   grantSchema,
   inheritedConfigSchema,
+  standingSchema,
   tokenRowSchema,
 } from "../requests/provisioning-messages.js";
 import { checkedByHandler, noArgs, nodeArg, noResult, onlyNode } from "../requests/schemas.js";
@@ -66,7 +67,7 @@ export const revokeToken = command({
 
 export const enroll = command({
   args: applicantSchema,
-  result: v.nullable(grantSchema),
+  result: v.nullable(v.union([grantSchema, standingSchema])),
   permission: "joinToken",
   runsOn: "receiver",
   protocol: 2,

@@ -1,14 +1,17 @@
 /** Tracks whether this node can reach a majority and is still a member. Each change is logged once. */
 
+import { describeError } from "../../control/errors.js";
 import { isFormerMember } from "../../control/state/queries.js";
 import { isVoter } from "../../raft/index.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
+import type { StateStore } from "../environment.js";
 import type { GossipTable } from "./gossip.js";
 
 export interface QuorumStatusOptions extends NodeContext {
   readonly driver: Pick<RaftDriver, "status" | "state">;
   readonly peerStatus: Pick<GossipTable, "isAlive">;
+  readonly store?: Pick<StateStore, "removal">;
 }
 
 export class QuorumStatus {
@@ -18,10 +21,12 @@ export class QuorumStatus {
   #ledSinceMs: number | null = null;
   #isMajorityLost = false;
   #isRemovalSaid = false;
+  #isRemovalNoted: boolean;
 
   constructor(options: QuorumStatusOptions) {
     this.#options = options;
     this.#sinceMs = options.clock.now();
+    this.#isRemovalNoted = options.store?.removal?.isNoted() ?? false;
   }
 
   /** The time since this node last knew a Raft leader. */
@@ -40,7 +45,7 @@ export class QuorumStatus {
 
   get isRemoved(): boolean {
     const { driver, selfId } = this.#options;
-    return driver.status().removedAt > 0 || isFormerMember(driver.state, selfId);
+    return this.#isRemovalNoted || driver.status().removedAt > 0 || isFormerMember(driver.state, selfId);
   }
 
   /** True once a removed node may stop. Until the leader has changed the Raft configuration, a majority may need its vote. */
@@ -56,12 +61,25 @@ export class QuorumStatus {
     const isLed = driver.status().leader !== 0;
     if (isLed) this.#leaderSeenAtMs = clock.now();
     this.#ledSinceMs = isLed ? (this.#ledSinceMs ?? clock.now()) : null;
+    // A leader contacts only members.
+    this.#noteRemoval(this.isDismissed || (this.#isRemovalNoted && !isLed));
     this.#noteMajority(isLed);
-    if (this.#isRemovalSaid || !this.isDismissed) return;
+    if (this.#isRemovalSaid || !this.#isRemovalNoted) return;
     this.#isRemovalSaid = true;
     log.error(
-      `this node was removed from the cluster and no longer votes or follows a primary. Stop its server. To join again as a new member, also move its state directory ${config().stateDir} aside and start the server`,
+      `this node was removed from the cluster and no longer votes or follows a primary. Stop its server. To join again as a new member, run "pg_replica setup --join" with a new token, or after a manual setup, move its state directory ${config().stateDir} aside and start the server`,
     );
+  }
+
+  #noteRemoval(isRemoved: boolean): void {
+    if (isRemoved === this.#isRemovalNoted) return;
+    this.#isRemovalNoted = isRemoved;
+    const { store, log } = this.#options;
+    store?.removal
+      ?.note(isRemoved)
+      .catch((error: unknown) =>
+        log.warning(`could not record whether this node is a member: ${describeError(error)}`),
+      );
   }
 
   #noteMajority(isLed: boolean): void {
@@ -69,7 +87,7 @@ export class QuorumStatus {
     const leaseMs = this.#options.leaseMs();
     const isLost = !isLed && clock.now() - Math.max(this.#leaderSeenAtMs, this.#sinceMs) > leaseMs;
     if (isLed && this.#isMajorityLost) log.info("a majority of the members is reachable again");
-    if (isLost && !this.#isMajorityLost && !this.isDismissed) {
+    if (isLost && !this.#isMajorityLost && !this.#isRemovalNoted) {
       const silent = driver.state.members.filter(({ id }) => id !== selfId && !peerStatus.isAlive(id));
       log.warning(
         `no majority of the members has been reachable for ${leaseMs} ms (no contact with: ${silent.map(({ name }) => name).join(", ") || "none"}); promotions and writes are blocked until a majority returns`,

@@ -109,14 +109,14 @@ export class Reachability {
     const closed = this.servers.flatMap(({ id, name }): Finding[] => {
       if (!this.isClosed(id)) return [];
       const problem = `cannot connect to the server of ${name}: ${this.#ports.get(id)?.cause}`;
-      const fix = `Check that listen_addresses on ${name} and the firewall admit this node.`;
+      const fix = `Check that pg_replica.advertise_dsn on ${name} has its current address and port, and that its listen_addresses and the firewall admit this node.`;
       const blocks = ["replication", "connection"];
       return [{ check: "login", level: "error", subject: name, blocks, peer: id, problem, fix }];
     });
     const undialed = state().members.flatMap(({ id, name }): Finding[] => {
       if (clock.now() - (this.#undialed.get(id) ?? Number.POSITIVE_INFINITY) < linkPatienceMs) return [];
       const problem = `cannot connect to the agent of ${name}, which is running: ${transport.failure(id) ?? "no answer"}`;
-      const fix = `Check that pg_replica.listen_addresses on ${name} and the firewall admit this node to pg_replica.raft_port.`;
+      const fix = `Check that pg_replica.peers on ${name} has its current address and port, and that its pg_replica.listen_addresses and the firewall admit this node to pg_replica.raft_port.`;
       return [warning("link", name, problem, fix)];
     });
     return [...closed, ...undialed];

@@ -16,6 +16,7 @@ import { checkExpiry } from "./certificate-expiry.js";
 import { loadCredentials, loadHttpConfigToken, loadHttpTls, loadHttpToken } from "./credentials.js";
 import { isProvisioned } from "./provisioning/files.js";
 import { checkJoinSecret } from "./provisioning/join-secret.js";
+import { checkPlace } from "./provisioning/place.js";
 import { createResourceProbe } from "./resource-probe.js";
 import type { RunTask } from "./tasks/protocol.js";
 
@@ -39,7 +40,7 @@ export function createProbes(
       const own = [...checkIdentity(config(), setting), ...(await checkCredentials(config(), setting))];
       const shares = await checkShares();
       return {
-        findings: [...findings, ...own, ...shares],
+        findings: [...findings, ...own, ...shares, ...(await checkPlace(config()))],
         hbaText,
         hasPriorityTag: /failover_priority/i.test(setting("tags")),
       };
@@ -57,7 +58,7 @@ export function createWitnessProbes(config: () => AgentConfig): ReadinessProbes 
   return {
     local: async () => {
       const findings = checkExpiry((await loadCredentials(config())).tls, isProvisioned(config()), Date.now());
-      return { findings, hbaText: null, hasPriorityTag: true };
+      return { findings: [...findings, ...(await checkPlace(config()))], hbaText: null, hasPriorityTag: true };
     },
     copy: async () => [],
     login: async () => [],

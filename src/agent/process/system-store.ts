@@ -5,6 +5,7 @@ import type { AgentConfig } from "../../control/config/agent-config.js";
 import { forgetRejoinNote, readRejoinNote, withdrawIntent } from "../../postgres/prepare/index.js";
 import * as storage from "../../storage/index.js";
 import { readText } from "../../storage/limited-read.js";
+import { isNotedAsRemoved, noteRemoval } from "../../storage/removal.js";
 import type { OnCall } from "../../storage/state-dir-lock.js";
 import { compactEvery } from "../consensus/raft-settings.js";
 import type { StateStore } from "../environment.js";
@@ -23,6 +24,7 @@ export function systemStore({ stateDir, server }: AgentConfig, onCall?: OnCall):
       return lock;
     },
     markSuperseded: (why) => storage.writeSuperseded(stateDir, why),
+    removal: { isNoted: () => isNotedAsRemoved(stateDir), note: (isRemoved) => noteRemoval(stateDir, isRemoved) },
     readMeta: () => storage.refuseCopy(stateDir).then(() => storage.readMeta(stateDir)),
     format: (meta) => storage.formatStateDir(stateDir, meta),
     writeMeta: (meta) => storage.writeMeta(stateDir, meta),

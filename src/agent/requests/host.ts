@@ -2,7 +2,7 @@
 
 import type { Candidate } from "../../postgres/client/remote-server.js";
 import type { CommandContext } from "./context.js";
-import type { Applicant, Grant, InheritedConfig, TokenRow } from "./provisioning-messages.js";
+import type { Applicant, Grant, InheritedConfig, Standing, TokenRow } from "./provisioning-messages.js";
 
 export interface Host {
   /** Called once for each `add`. */
@@ -29,7 +29,7 @@ export interface DirectoryProbes {
 export interface Provisioner {
   createToken(context: CommandContext, limits: { readonly uses: number; readonly ttl: number }): Promise<string>;
   listTokens(context: CommandContext): Promise<TokenRow[]>;
-  enroll(context: CommandContext, applicant: Applicant): Promise<Grant | null>;
+  enroll(context: CommandContext, applicant: Applicant): Promise<Grant | Standing | null>;
   signCertificate(context: CommandContext, node: unknown, request: string): Promise<string>;
   /** Resolves with the new expiry time. */
   renewCertificate(): Promise<string>;

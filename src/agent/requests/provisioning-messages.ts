@@ -14,10 +14,15 @@ export const applicantSchema = v.object({
   server: v.nullable(v.object({ major: v.number(), systemIdentifier: v.nullable(v.string()) })),
   /** For a node that has missed a rotation: the ID of its cluster. The grant repeats it. */
   memberOf: v.optional(v.string()),
+  /** With `memberOf` and `dryRun`: the ID that the node had. The result is then a `Standing`. */
+  memberId: v.optional(v.number()),
   /** Run the checks, but neither use the token nor grant anything. */
   dryRun: v.optional(v.boolean()),
 });
 export type Applicant = v.InferOutput<typeof applicantSchema>;
+
+export const standingSchema = v.object({ isRemoved: v.boolean() });
+export type Standing = v.InferOutput<typeof standingSchema>;
 
 export const clusterFactsSchema = v.object({
   replicationUser: v.string(),

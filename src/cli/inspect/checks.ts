@@ -6,7 +6,10 @@ import type { CheckName } from "../../control/values/findings.js";
 type Description = readonly [section: string, verifies: string];
 
 const descriptions: Readonly<Record<CheckName, Description>> = {
-  address: ["operating/nodes.md#addresses-and-identity", "Each node has an address of its own."],
+  address: [
+    "operating/nodes.md#addresses-and-identity",
+    "Each node has an address of its own. After `setup`, it advertises the address and ports that it has.",
+  ],
   archive: ["operating/archiving.md#gaps-in-the-archive", "A change of primary would keep all unarchived WAL."],
   archiver: ["reference/checks.md#stalls", "Archiving advances."],
   backup: [
@@ -36,7 +39,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   ],
   debian: [
     "setup/debian.md",
-    "Debian's tools list the node under its own version, and their entry has no settings that the server would ignore.",
+    "Debian's tools list the node under its own version, and their entry has no settings or files that the server would ignore.",
   ],
   drift: ["operating/parameters.md#drift", "Parameters and access rules match the primary's."],
   failover: [

@@ -1,5 +1,6 @@
 /** `pg_replica explain`: describes the cluster's state and why it did or did not fail over. */
 
+import { readmissionHint } from "../../control/api/exclusion.js";
 import { failoverOutlook } from "../../control/api/outlook.js";
 import { wayOutOfCommitWait, wayOutOfOutage } from "../../control/api/way-out.js";
 import type { HistoryEntry } from "../../control/state/control-state.js";
@@ -85,7 +86,7 @@ async function admission({ self, members }: NodeView): Promise<Finding[]> {
 }
 
 function removed(name: string): string {
-  return `${name} was removed from this cluster and no longer replicates; ask another node for the cluster's state. Stop its server. To join again, also move its state directory (PGDATA/pg_replica) aside and start the server.`;
+  return `${name} was removed from this cluster and no longer replicates; ask another node for the cluster's state. Stop its server. ${readmissionHint}`;
 }
 
 function now(view: NodeView): string {

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseDocument } from "../../control/config/input.js";
 import { maxTokenLifetimeSeconds, maxTokenUses } from "../../control/membership/join-tokens.js";
-import { describeError } from "../errors.js";
+import { CliError, describeError } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { withInitdbOptions } from "../node/initdb-options.js";
 import { setting } from "../node/node-options.js";
@@ -13,6 +13,7 @@ import { agentOf, type TargetFlags, withChange, withFormat, withTarget } from ".
 import { absolutePath } from "../options/paths.js";
 import { copyRate, seconds, wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
+import type { Adviser } from "../run.js";
 import type { SetupFlags } from "../setup/flags.js";
 
 export function addMachineCommands(program: Command, terminal: Terminal): void {
@@ -32,6 +33,20 @@ export function withMachineDefaults(program: Command): Command {
     if (command.options.length + command.commands.length === 0 || !existsSync("/etc/pg_replica/setup.json")) return;
     (await import("../setup/defaults.js")).applyMachineDefaults(command, program.args.slice(1));
   });
+}
+
+/** Explains the failure of any command that asks a local agent by the state of its node. */
+export function localAdviser(program: Command): Adviser {
+  let command = program;
+  program.hook("preAction", (_, leaf) => {
+    command = leaf;
+  });
+  return async (error) => {
+    const target = command.opts<TargetFlags>();
+    const isLocal = target.host === undefined && command.options.some(({ long }) => long === "--socket");
+    if (!isLocal || !(error instanceof CliError)) return error;
+    return (await import("../setup/local-node.js")).withLocalAdvice(error, target);
+  };
 }
 
 function addSetup(program: Command, terminal: Terminal): void {
@@ -77,7 +92,7 @@ function addSetup(program: Command, terminal: Terminal): void {
     .option("--tls-key-file <file>", "private key for --tls-cert-file")
     .addHelpText(
       "after",
-      '\nRun "pg_replica setup" as root on the first machine. It prints the command for the others.',
+      '\nRun "pg_replica setup" as root on the first machine. It prints the command for the others.\nOn an existing node, --address and the port options move it, and --join adds it again after a removal.',
     );
   for (const feature of cliFeatures.parts) feature.setupOptions?.(setup);
   withInitdbOptions(setup).action(async (flags: SetupFlags) =>

@@ -1,13 +1,12 @@
 /** Fills the credentials directory, by generating a new cluster's credentials or by redeeming a join token. */
 import { createHmac, randomBytes } from "node:crypto";
-import { join } from "node:path";
 import * as v from "valibot";
 import { credentialFiles as files, rotationFiles } from "../../agent/process/provisioning/files.js";
-import { type Applicant, type Grant, grantSchema } from "../../agent/requests/provisioning-messages.js";
+import { type Applicant, type Grant, grantSchema, standingSchema } from "../../agent/requests/provisioning-messages.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
-import { readSavedNode } from "../../postgres/prepare/saved-node.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
-import { readMeta } from "../../storage/index.js";
+import { type Meta, readMeta } from "../../storage/index.js";
 import { requestEnrollment } from "../../transport/enrollment.js";
 import { TransportError } from "../../transport/errors.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";
@@ -23,6 +22,7 @@ import { CliError, describeError, exitCodes } from "../errors.js";
 import { serverMajor } from "../node/preconditions.js";
 import type { OwnCertificates } from "./inputs.js";
 import { type Plan, serverUser } from "./layout.js";
+import { readLocalNode } from "./local-node.js";
 
 const randomHex = (bytes: number) => randomBytes(bytes).toString("hex");
 
@@ -66,11 +66,27 @@ export async function redeemToken(plan: Plan, own: OwnCertificates, token: Token
 
 /** After a rotation, only its ID shows that a token is from the node's own cluster. */
 async function ownClusterId(plan: Plan): Promise<string> {
-  const { role, pgdata } = plan;
-  const stateDir = role === "witness" ? pgdata : (readSavedNode(pgdata)?.stateDir ?? join(pgdata, "pg_replica"));
-  const clusterId = (await readMeta(stateDir))?.clusterId;
+  const clusterId = (await ownMeta(plan))?.clusterId;
   if (!clusterId) throw inOtherCluster(plan);
   return clusterId;
+}
+
+async function ownMeta({ role, pgdata }: Plan): Promise<Meta | null> {
+  return readMeta(role === "witness" ? pgdata : (await readLocalNode(pgdata)).stateDir);
+}
+
+/** Returns null if the node has no identity, or the cluster is older than 0.5.0. Does not use up the token. */
+export async function askIfRemoved(plan: Plan, own: OwnCertificates, token: TokenContents): Promise<boolean | null> {
+  const meta = await ownMeta(plan);
+  if (meta === null || meta.raftId === 0) return null;
+  const { result } = await enrollWithAnyNode(token, {
+    ...(await identify(plan, token, nodeKey(own))),
+    memberOf: meta.clusterId,
+    memberId: meta.raftId,
+    certificateRequest: own.cert === null ? "" : null,
+    dryRun: true,
+  });
+  return v.parse(v.nullable(standingSchema), result)?.isRemoved ?? null;
 }
 
 function inOtherCluster({ nodeId }: Plan): CliError {
@@ -89,13 +105,15 @@ function nodeKey(own: OwnCertificates): string {
 }
 
 async function identify(plan: Plan, { secret }: TokenContents, key: string) {
+  // The plan does not follow a major upgrade.
+  const major = plan.isCreated ? dataMajor(plan.pgdata) : null;
   const systemIdentifier = plan.adopt ? readControlFile(plan.pgdata).systemIdentifier : null;
   return {
     secret,
     machine: createHmac("sha256", key).update(secret).digest("hex"),
     name: plan.nodeId,
     host: plan.address,
-    server: plan.role === "witness" ? null : { major: await serverMajor(plan.bindir), systemIdentifier },
+    server: plan.role === "witness" ? null : { major: major ?? (await serverMajor(plan.bindir)), systemIdentifier },
   };
 }
 

@@ -17,6 +17,7 @@ import type { SetupFlags } from "./flags.js";
 import { refuseFormerMember } from "./former-cluster.js";
 import { defaultAddress, defaultNodeId, requireOwnAddress, serverAccount } from "./host.js";
 import { nodeEnvironmentFile, type Plan, witnessDirectory, witnessEnvironmentFile } from "./layout.js";
+import { emptyHint, readLocalNode } from "./local-node.js";
 import { isManagedSetting } from "./node-flags.js";
 import { requireUsableWalDirectory } from "./wal-directory.js";
 
@@ -27,12 +28,10 @@ export async function makePlan(flags: SetupFlags, token: TokenContents | null, s
   if (saved === null) return planNode(flags, token, null);
   if (isFinal(saved)) {
     requireSameNode(flags, saved);
-    return saved;
+    return saved.isCreated ? planPlace(flags, saved) : saved;
   }
   if (saved.isCreated && token === null) {
-    const hint =
-      'Mount its volume. To clone the primary again, start the service, or run "pg_replica setup --join" with a new token.';
-    throw new CliError("no-data", `the data directory "${saved.pgdata}" of node "${saved.nodeId}" is empty`, hint);
+    throw new CliError("no-data", `the data directory "${saved.pgdata}" of node "${saved.nodeId}" is empty`, emptyHint);
   }
   // The options of the interrupted run still apply unless they are given again.
   const { nodeId, address, raftPort, httpPort, pgdata, bindir, port, set, name } = saved;
@@ -47,6 +46,20 @@ export async function makePlan(flags: SetupFlags, token: TokenContents | null, s
   };
   const isNew = keepsServer && flags.adopt === undefined;
   return planNode({ ...earlier, ...flags, ...(isNew && databaseFlags(flags, token, saved)) }, token, saved);
+}
+
+/** An existing node's configuration says where it is, because the operator may have edited that. The options move it. */
+async function planPlace(flags: SetupFlags, saved: Plan): Promise<Plan> {
+  const node = await readLocalNode(saved.pgdata);
+  // The configuration is missing while an emptied data directory is being cloned.
+  const now = node.nodeId === "" ? saved : node;
+  const host = node.peers.find(({ name }) => name === saved.nodeId)?.host ?? saved.address;
+  const { address = host, port = now.port, raftPort = now.raftPort, httpPort = now.httpPort } = flags;
+  const plan = { ...saved, address, port, raftPort, httpPort };
+  if (address !== host) await requireIdentity(plan);
+  const held = [now, saved].flatMap((one) => [one.raftPort, one.httpPort, ...(node.isWitness ? [] : [one.port])]);
+  await requireFreePorts({ ...plan, debianCluster: undefined }, held);
+  return plan;
 }
 
 /** The options of initdb are repeated only as a whole, so that a mistaken one can be left out. */
@@ -151,7 +164,11 @@ function requireNoOtherNode(): void {
 function requireSameNode(flags: SetupFlags, saved: Plan): void {
   const refuse = (detail: string, hint = startOverHint) =>
     new CliError("is-node", `this machine is already set up as node "${saved.nodeId}", ${detail}`, hint);
-  for (const name of ["nodeId", "site", "address", "pgdata", "waldir", "port", "raftPort", "httpPort"] as const) {
+  const place = ["address", "port", "raftPort", "httpPort"] as const;
+  if (!saved.isCreated && place.some((name) => (flags[name] ?? saved[name]) !== saved[name]))
+    throw refuse("but has not been started", 'Run "pg_replica setup" without options, and then repeat this command.');
+  if (flags.port !== undefined && saved.role === "witness") throw refuse("which is a witness", "Omit --port.");
+  for (const name of ["nodeId", "site", "pgdata", "waldir"] as const) {
     const option = name.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`);
     if ((flags[name] ?? saved[name]) !== saved[name])
       throw refuse(name in saved ? `with --${option} ${saved[name]}` : `without --${option}`);
@@ -200,7 +217,8 @@ function displacedCluster({ port, role }: Plan): string | undefined {
   );
 }
 
-async function requireFreePorts(plan: Plan): Promise<void> {
+/** @param held the ports that the node itself may be using */
+async function requireFreePorts(plan: Plan, held: readonly number[] = []): Promise<void> {
   const serverPort = plan.role === "witness" ? 0 : plan.port;
   const options = { "--port": serverPort, "--raft-port": plan.raftPort, "--http-port": plan.httpPort };
   const willBeFreed = debianClusters().some(({ id, isRunning }) => id === plan.debianCluster && isRunning);
@@ -208,7 +226,7 @@ async function requireFreePorts(plan: Plan): Promise<void> {
   for (const [option, port] of Object.entries(options).filter(([, number]) => number !== 0)) {
     if (seen.has(port)) throw new CliError("bad-usage", `port ${port} is given twice`, `Choose another ${option}.`);
     seen.add(port);
-    if (port === serverPort && willBeFreed) continue;
+    if (held.includes(port) || (port === serverPort && willBeFreed)) continue;
     await requireFreePort({ addresses: "*", port, setting: "pg_replica.raft_port" }).catch(() => {
       throw new CliError("port-in-use", `port ${port} is in use`, `Stop what uses it, or choose another ${option}.`);
     });

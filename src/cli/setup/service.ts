@@ -8,6 +8,7 @@ import type { ClusterFacts } from "../../agent/requests/provisioning-messages.js
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { isLocked } from "../../storage/index.js";
+import { missingAfter } from "../client/wait-until.js";
 import { configOption } from "../node/node-options.js";
 import { ownProgram } from "../run.js";
 import { superviseLauncher } from "../service/supervise.js";
@@ -23,16 +24,21 @@ export interface Service {
   /** Tells the operator how the node runs. */
   readonly instructions: string;
   readonly logCommand: string;
+  readonly startCommand: string;
   readonly stopCommand: string;
   isActive(): boolean;
   /** Does nothing if the node is running. */
   start(): Promise<void>;
+  /** Resolves when the service has ended. */
+  stop(): Promise<void>;
   reload(): void;
 }
 
+type Node = Pick<Plan, "role" | "pgdata" | "bindir">;
+
 const pidFile = "/run/pg_replica.pid";
 
-export function serviceFor(plan: Plan): Service {
+export function serviceFor(plan: Node): Service {
   if (!existsSync("/run/systemd/system")) return backgroundProcess(plan, "systemd is not running");
   const unit = plan.role === "witness" ? "pg_replica-witness.service" : "pg_replica.service";
   const definition = queryProgram("systemctl", "cat", unit);
@@ -47,6 +53,7 @@ function systemdUnit(unit: string): Service {
     summary: `${unit}, started now and at boot`,
     instructions: `The node runs as ${unit} and starts at boot. For its log, run "journalctl -u ${unit}".`,
     logCommand: `journalctl -u ${unit}`,
+    startCommand: `systemctl start ${unit}`,
     stopCommand: `systemctl stop ${unit}`,
     isActive: () => /=(activ|reloading)/.test(queryProgram("systemctl", "show", "--property=ActiveState", unit) ?? ""),
     async start() {
@@ -54,11 +61,12 @@ function systemdUnit(unit: string): Service {
       // The unit has no start timeout, so the caller does the waiting.
       runSystemCommand("systemctl", "start", "--no-block", unit);
     },
+    stop: async () => runSystemCommand("systemctl", "stop", unit),
     reload: () => runSystemCommand("systemctl", "reload", unit),
   };
 }
 
-function backgroundProcess(plan: Plan, reason: string): Service {
+function backgroundProcess(plan: Node, reason: string): Service {
   const command = plan.role === "witness" ? "witness" : "supervise";
   const stopCommand = `kill $(cat ${pidFile})`;
   const runningPid = () => {
@@ -74,11 +82,17 @@ function backgroundProcess(plan: Plan, reason: string): Service {
       `It will not start at boot unless your service manager runs "pg_replica ${command}".`,
     ].join("\n"),
     logCommand: `tail ${logFile}`,
+    startCommand: "pg_replica setup",
     stopCommand,
     isActive: () => runningPid() !== null,
     async start() {
       const runsElsewhere = plan.role === "witness" ? await isLocked(plan.pgdata) : isServerRunning(plan.pgdata);
       if (runningPid() === null && !runsElsewhere) await spawnDetached(command, plan);
+    },
+    async stop() {
+      const pid = runningPid();
+      if (pid !== null) process.kill(pid, "SIGTERM");
+      await missingAfter(Number.POSITIVE_INFINITY, 100, () => runningPid() === null);
     },
     reload() {
       const pid = runningPid();
@@ -88,7 +102,7 @@ function backgroundProcess(plan: Plan, reason: string): Service {
 }
 
 /** The command takes its options from the environment file and gives up root by itself. */
-async function spawnDetached(command: string, { role, bindir }: Plan): Promise<void> {
+async function spawnDetached(command: string, { role, bindir }: Node): Promise<void> {
   const { uid, gid } = serverAccount();
   const [program = "", ...args] = [...(role === "witness" ? [] : superviseLauncher(bindir)), ...ownProgram()];
   const log = openSync(logFile, "a", 0o600);
@@ -104,7 +118,7 @@ async function spawnDetached(command: string, { role, bindir }: Plan): Promise<v
   }
 }
 
-function environmentFile({ role }: Plan): string {
+function environmentFile({ role }: Node): string {
   return role === "witness" ? witnessEnvironmentFile : nodeEnvironmentFile;
 }
 

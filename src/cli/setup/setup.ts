@@ -3,28 +3,28 @@
 import { once } from "node:events";
 import { existsSync, mkdirSync } from "node:fs";
 import { createServer } from "node:net";
-import { localSocketPath } from "../../agent/process/local-socket.js";
 import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
+import { lockoutHint } from "../../control/api/exclusion.js";
 import { isAgentAlive } from "../../control/api/outlook.js";
-import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { healthyPrimary } from "../../control/view/progress.js";
-import { sha256, type TokenContents } from "../../transport/join-token.js";
-import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { isNotedAsRemoved } from "../../storage/removal.js";
+import { findAgent, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
-import { CliError, describeError, exitCodes } from "../errors.js";
+import { CliError, exitCodes } from "../errors.js";
 import { freshFindings, runDoctor } from "../inspect/doctor.js";
 import { confirm, type Terminal } from "../output/terminal.js";
-import { needsNewCredentials } from "./catch-up.js";
 import { stopDebianCluster } from "./debian.js";
 import { connectDebianTools } from "./debian-habits.js";
+import { type Run as NodeRun, readOwnView, targetOf, updateNode } from "./existing-node.js";
 import type { SetupFlags } from "./flags.js";
 import { serverAccount } from "./host.js";
-import { type OwnCertificates, readOwnCertificates, readToken } from "./inputs.js";
+import { readOwnCertificates, readToken } from "./inputs.js";
 import { configDirectory, type Plan, readPlan, savePlan } from "./layout.js";
+import { conditionOf, describeCondition, readLocalNode } from "./local-node.js";
 import { isFinal, makePlan } from "./plan.js";
 import { loadSetupRestore } from "./restore.js";
 import { createServerDirectory } from "./server-directory.js";
-import { type Service, serviceFor, writeEnvironmentFile } from "./service.js";
+import { serviceFor, writeEnvironmentFile } from "./service.js";
 import { runAsServerUser } from "./steps.js";
 import { describeAccess, describeMissingNodes, describePlan } from "./summary.js";
 
@@ -32,14 +32,8 @@ const nodesForFailover = 3;
 const tokenLifetimeSeconds = 3600;
 const socketDirectory = "/var/run/postgresql";
 
-interface Run {
-  readonly flags: SetupFlags;
-  readonly token: TokenContents | null;
-  readonly own: OwnCertificates;
-  readonly plan: Plan;
+interface Run extends NodeRun {
   readonly restore: object | null;
-  readonly service: Service;
-  readonly terminal: Terminal;
 }
 
 export async function runSetup(flags: SetupFlags, terminal: Terminal): Promise<void> {
@@ -67,19 +61,25 @@ export async function runSetup(flags: SetupFlags, terminal: Terminal): Promise<v
   };
   const needsCredentials = saved === null || isCredentialChange(run, saved);
 
-  if (plan.isCreated) terminal.print(`This machine is already set up as node "${plan.nodeId}".`);
-  else terminal.print(await describePlan(plan, needsCredentials ? credentialSource(run) : "kept", run.service));
-  if (restore !== null) await runAsServerUser({ kind: "previewRestore", plan, restore });
-  if (flags.dryRun === true) {
-    if (!plan.isCreated)
-      await runAsServerUser({ kind: "check", plan, own: run.own, token: needsCredentials ? token : null });
+  if (plan.isCreated) {
+    const updated = await updateNode(run);
+    if (flags.dryRun !== true) await launch({ ...run, plan: updated });
     return;
   }
-  if (!plan.isCreated) await createNode(run, needsCredentials);
-  const ready = plan.isCreated ? await replaceStaleCredentials(run) : run;
-  await connectDebianTools(plan, run.service, terminal);
-  await startNode(ready);
-  await finish(ready);
+  terminal.print(await describePlan(plan, needsCredentials ? credentialSource(run) : "kept", run.service));
+  if (restore !== null) await runAsServerUser({ kind: "previewRestore", plan, restore });
+  // A setting that the server rejects must not cost a token.
+  if (flags.dryRun === true || (token !== null && flags.set !== undefined))
+    await runAsServerUser({ kind: "check", plan, own: run.own, token: needsCredentials ? token : null });
+  if (flags.dryRun === true) return;
+  await createNode(run, needsCredentials);
+  await launch(run);
+}
+
+async function launch(run: Run): Promise<void> {
+  await connectDebianTools(run.plan, run.service, run.terminal);
+  await startNode(run);
+  await finish(run);
 }
 
 /** An abstract socket, which the kernel releases however this process ends. */
@@ -142,50 +142,41 @@ async function createNode({ flags, plan, restore, own, token, service, terminal 
   savePlan({ ...plan, isCreated: true });
 }
 
-async function replaceStaleCredentials(run: Run): Promise<Run> {
-  const { plan, own, token, service, terminal } = run;
-  if (token === null || !(await needsNewCredentials(plan, token))) return run;
-  await runAsServerUser({ kind: "credentials", plan, own, token });
-  const renewed = { ...plan, tokenId: joinTokenId(sha256(token.secret)) };
-  terminal.note(`node "${plan.nodeId}" has received the cluster's current credentials`);
-  try {
-    if (service.isActive()) service.reload();
-  } catch (error) {
-    // systemd does not reload a node that is still in `prepare`.
-    terminal.note(`warning: ${describeError(error)}; if the node does not connect, restart it`);
-  }
-  savePlan(renewed);
-  return { ...run, plan: renewed };
-}
-
-function targetOf({ role, pgdata, raftPort }: Plan): TargetOptions {
-  return role === "witness" ? { socket: localSocketPath(pgdata, raftPort) } : { pgdata };
-}
-
 async function startNode({ flags, plan, service, terminal }: Run): Promise<void> {
   if (plan.role !== "witness" && !existsSync(socketDirectory))
     createServerDirectory(socketDirectory, 0o2775, serverAccount());
   await service.start();
   terminal.note(`waiting for node "${plan.nodeId}" (to see its log, run "${service.logCommand}")`);
+  const node = await readLocalNode(plan.pgdata);
   const problem = await missingAfter(flags.timeout * 1000, 250, async () => {
+    if (isNotedAsRemoved(node.stateDir)) return true;
     const { self, members, quorum, waitingFor } = await readView(await findAgent(targetOf(plan)));
     const member = members.find(({ id }) => id === self.id);
     if (!quorum || member === undefined) return "it is not connected to a majority of the cluster";
+    if (flags.address !== undefined && member.host !== plan.address) return "the cluster still has its old address";
     if (member.raftRole !== "voter" && member.raftRole !== "leader") return "it is not a voter yet";
     if (member.role === "witness" || self.writable || member.state === "streaming") return true;
     return waitingFor ?? `it is ${member.state}`;
   });
+  const condition = await conditionOf(node);
+  if (condition?.kind === "removed") throw new CliError("removed", condition.problem, condition.fix);
   if (problem === null) return;
+  const view = await readOwnView(plan);
+  const cause = (view && lockoutHint(view)) ?? (condition && describeCondition(condition));
   throw new CliError(
     "timeout",
     `node "${plan.nodeId}" was not ready after ${flags.timeout} s: ${problem}`,
-    `It keeps trying. See "${service.logCommand}", check that the nodes reach each other's ports, and run setup again.`,
+    cause ??
+      `It keeps trying. See "${service.logCommand}", check that it can reach the addresses in pg_replica.peers, and run setup again.`,
     exitCodes.failed,
   );
 }
 
-async function finish({ plan, service, terminal }: Run): Promise<void> {
+async function finish({ flags, plan, service, terminal }: Run): Promise<void> {
   const agent = await findAgent(targetOf(plan));
+  // A witness gets a certificate only for the address that the cluster knows.
+  if (plan.role === "witness" && plan.isCreated && flags.address && (await readClusterFacts()).issuesCertificates)
+    await agent.call("renewCertificate");
   if (plan.restored) await runAsServerUser({ kind: "handOver", plan });
   if (plan.name !== undefined) {
     await agent.call("configChange", { patch: { name: plan.name } });

@@ -21,6 +21,7 @@ import { checkPlan } from "./dry-run.js";
 import { becomeServerUser, cleanEnvironment } from "./host.js";
 import type { OwnCertificates } from "./inputs.js";
 import type { Plan } from "./layout.js";
+import { type Edits, editNode } from "./node-edits.js";
 import { loadSetupRestore } from "./restore.js";
 
 export type Step = { readonly plan: Plan } & (
@@ -28,6 +29,7 @@ export type Step = { readonly plan: Plan } & (
   | { readonly kind: "debian"; readonly advice: Advice }
   | ({ readonly kind: "data" } & DataSource)
   | { readonly kind: "previewRestore"; readonly restore: object }
+  | { readonly kind: "edit"; readonly edits: Edits; readonly isRemoved: boolean }
   | { readonly kind: "handOver" }
 );
 
@@ -87,6 +89,7 @@ export async function runStep(terminal: Terminal): Promise<void> {
 async function perform(step: Step, terminal: Terminal): Promise<void> {
   const { plan } = step;
   if (step.kind === "check") return checkPlan(plan, step.own, step.token);
+  if (step.kind === "edit") return editNode(plan, step.edits, step.isRemoved, terminal);
   if (step.kind === "debian") return writeDebianFiles(plan, step.advice, terminal);
   if (step.kind === "previewRestore") return (await loadSetupRestore())?.previewRestore(plan, step.restore, terminal);
   if (step.kind === "handOver") return (await loadSetupRestore())?.handOver(plan, terminal);

@@ -6,6 +6,7 @@ import { operationFindings } from "../operations/view.js";
 import { bySeverity, type Finding, skipped, warning } from "../values/findings.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { leadingMember } from "../view/progress.js";
+import { describeRemoval, lockoutHint, readmissionHint } from "./exclusion.js";
 import { failoverOutlook, isAgentAlive } from "./outlook.js";
 import { wayOutOfCommitWait, wayOutOfOutage, wayOutOfStoppedServer } from "./way-out.js";
 
@@ -34,6 +35,10 @@ export function diagnose(view: NodeView): Diagnosis[] {
       problem,
       fix,
     });
+  const { name, state } = view.self;
+  // A removed node knows only the cluster's past.
+  if (state === "removed")
+    return [on(name)({ ...warning("node", name, describeRemoval(name), readmissionHint), level: "error" })];
   return [
     ...[
       ...clusterFindings(view),
@@ -94,6 +99,14 @@ function topologyFindings({ policies = {}, members, synchronous, syncSet }: Node
   ];
 }
 
+/** A peer that knows that it has moved explains why it cannot be reached. */
+function withPeerFix(finding: Finding, { members }: NodeView): Finding {
+  if (finding.check !== "login" && finding.check !== "link") return finding;
+  const peer = members.findLast(({ name }) => name === finding.subject);
+  const move = peer?.findings?.find(({ check }) => check === "address");
+  return move === undefined ? finding : { ...finding, fix: move.fix };
+}
+
 function memberFindings(member: MemberView, view: NodeView): readonly Finding[] {
   const { name, state, maintenance } = member;
   const down = (problem: string, fix: string): Finding => ({
@@ -105,11 +118,14 @@ function memberFindings(member: MemberView, view: NodeView): readonly Finding[] 
     return [
       down(
         `the agent is unreachable${cause}`,
-        `Start the node and check its pg_replica.raft_port, or run "pg_replica remove ${name}".`,
+        lockoutHint({ ...view, members: [member] }) ??
+          `Start the node and check its pg_replica.raft_port, or run "pg_replica remove ${name}".`,
       ),
     ];
   }
-  const findings = [...(member.findings ?? [noResults]), ...(member.mismatches ?? [])];
+  const findings = [...(member.findings ?? [noResults]), ...(member.mismatches ?? [])].map((one) =>
+    withPeerFix(one, view),
+  );
   if (member.role === "stopped") {
     return [
       down(`the server is ${state === "running" ? "fenced" : state}`, wayOutOfStoppedServer(member, view)),

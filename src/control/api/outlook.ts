@@ -11,6 +11,7 @@ import { blockerOf, describeFinding } from "../values/findings.js";
 import { areLinked, linkedGroups } from "../view/linked-groups.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { leadingMember } from "../view/progress.js";
+import { describeRemoval } from "./exclusion.js";
 import { Rehearsal, type ViewWithFacts } from "./rehearsal.js";
 
 export type Outlook =
@@ -19,6 +20,7 @@ export type Outlook =
   | { readonly ready: false; readonly problem: string; readonly fix: string };
 
 export function failoverOutlook(view: ViewWithFacts): Outlook {
+  if (view.self.state === "removed") return notReady(describeRemoval(view.self.name), "Ask another node.");
   if (!view.quorum)
     return notReady(
       `${view.self.name} cannot reach a majority of the members`,

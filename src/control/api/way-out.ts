@@ -2,11 +2,12 @@
 
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { healthyPrimary, leadingMember, whyNotPromoted } from "../view/progress.js";
+import { lockoutHint } from "./exclusion.js";
 import { isAgentAlive } from "./outlook.js";
 
 /** Returns null if the cluster has a primary, is paused, or is not meant to have a primary. */
 export function wayOutOfOutage(view: NodeView): string | null {
-  if (!view.quorum) return withoutMajority(view);
+  if (!view.quorum) return lockoutHint(view) ?? withoutMajority(view);
   if (view.isStopped)
     return 'Wait for the operation that has stopped the cluster, or run "pg_replica operation cancel".';
   if (view.paused || view.standbyCluster !== undefined || healthyPrimary(view) !== undefined) return null;

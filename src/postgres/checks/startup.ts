@@ -254,7 +254,7 @@ export async function checkListenAddresses(values: Values): Promise<Finding[]> {
   ];
 }
 
-function isLocalAddress(host: string): Promise<boolean> {
+export function isLocalAddress(host: string): Promise<boolean> {
   return new Promise((done) => {
     const server = createServer((socket) => socket.destroy());
     server.on("error", (error) => done(errorCode(error) !== "EADDRNOTAVAIL"));

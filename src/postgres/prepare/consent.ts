@@ -5,6 +5,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { divergedWalDirectory } from "../../control/failover/lineage/loss.js";
+import { formerMembersName } from "../../storage/removal.js";
 import { formerStateName } from "../../storage/secrets.js";
 import type { Layout } from "../directory/layout.js";
 import { isSegmentName } from "../formats/wal-chain.js";
@@ -40,6 +41,7 @@ const dataInState: Readonly<Record<string, string>> = {
   [divergedWalDirectory]: "the WAL of commits that a failover discarded",
   "pgsql_tmp.unarchived": "the unarchived WAL",
   [formerStateName]: "the state from before force-quorum",
+  [formerMembersName]: "the state from before a removal",
 };
 
 /** Names the data that would be deleted with a state directory. */

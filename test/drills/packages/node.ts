@@ -1,4 +1,5 @@
 // Inspects the pg_replica node on a booted machine.
+import assert from "node:assert/strict";
 import { waitFor } from "../../harness/wait.js";
 import { type Machine, pollMs, timeoutMs } from "./machine.js";
 
@@ -9,6 +10,17 @@ export const sql = (machine: Machine, statement: string) =>
 export async function waitForRows(machine: Machine, statement: string, expected: string): Promise<void> {
   const matches = () => sql(machine, statement).then((rows) => rows === expected || rows);
   await waitFor(`"${statement}" to return "${expected}"`, matches, timeoutMs, pollMs);
+}
+
+/** Repeats a command until its output or its error matches. */
+export async function waitForOutput(machine: Machine, command: string, expected: RegExp): Promise<RegExpMatchArray> {
+  let output = "";
+  const matches = async () => {
+    output = await machine.run(`{ ${command}; } 2>&1 || true`);
+    return expected.test(output) || output;
+  };
+  await waitFor(`"${command}" to print ${expected}`, matches, timeoutMs, pollMs);
+  return output.match(expected) ?? assert.fail();
 }
 
 export const mainPid = (machine: Machine, unit = "pg_replica") =>

@@ -8,10 +8,11 @@ import { join } from "node:path";
 import { after, afterEach, before, it } from "node:test";
 import { trackLog } from "../../harness/logs.js";
 import { waitFor } from "../../harness/wait.js";
+import { ip } from "../../lab/namespaces.js";
 import { connectHost, createBridge } from "./bridge.js";
 import { bootableImage, type Release } from "./images.js";
 import { Machine, pollMs, timeoutMs } from "./machine.js";
-import { agentProgram, killAgent, mainPid, sql, waitForRows } from "./node.js";
+import { agentProgram, killAgent, mainPid, sql, waitForOutput, waitForRows } from "./node.js";
 
 export interface Scenario {
   readonly release: Release;
@@ -29,7 +30,7 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
   const runtime = `/usr/lib/postgresql/${release.major}/lib/pg_replica_runtime/bin/node`;
   const thirdUnit = witness ? "pg_replica-witness" : "pg_replica";
   let template: Machine, a: Machine, b: Machine, c: Machine;
-  let networkOfA: ChildProcess;
+  let networkOfA: ChildProcess, networkOfB: ChildProcess;
 
   let journals = "";
 
@@ -58,7 +59,8 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     [a, b, c] = [clone(), clone(), clone()];
     networkOfA = await connectHost(bridge, 1);
     await a.boot("a", networkOfA);
-    await b.boot("b", await connectHost(bridge, 2));
+    networkOfB = await connectHost(bridge, 2);
+    await b.boot("b", networkOfB);
     await c.boot("c", await connectHost(bridge, 3));
     for (const machine of [a, b, c]) await machine.run("systemctl is-system-running --wait || systemctl --failed");
   });
@@ -188,6 +190,82 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     await a.boot("a", networkOfA);
     await waitForRow(a, 3);
     await waitForHealthy();
+  });
+
+  it("the primary restarts in place, and the agent that outlives a standby's server votes during a new copy", async () => {
+    await a.run("pg_replica switchover --candidate a --yes");
+    await waitForHealthy();
+    await a.run("pg_replica restart a --in-place --yes");
+    await waitForHealthy();
+    // An agent that happens to be running a task leaves the duty to a new one.
+    const hasStayedUp = async () => {
+      await a.run("pg_replica reinit b --wait --yes");
+      await waitForHealthy();
+      return /stays up on port 7400, and votes until the rejoin/.test(await b.run("journalctl -u pg_replica -n 200"));
+    };
+    await waitFor("the agent of b to serve prepare", hasStayedUp, timeoutMs, pollMs);
+    await write([a], 4);
+    await waitForRow(b, 4);
+  });
+
+  it("a rule in Debian's pg_hba.conf takes effect, and doctor reports a file that replaces the link", async () => {
+    const file = `/etc/postgresql/${release.major}/pg_replica/pg_hba.conf`;
+    await b.run(`echo 'local all habit reject' >> ${file}`);
+    assert.equal(await sql(b, "SELECT count(*) FROM pg_hba_file_rules WHERE user_name = '{habit}'"), "1");
+    await b.run(`sed -i /habit/d ${file} ~postgres/pg_replica/pg_hba.conf`);
+    await waitForOutput(b, "pg_replica doctor", new RegExp(`does not read "${file}"\\s+Fix: +Move your lines`));
+    await b.run(`rm ${file}`);
+  });
+
+  it("after the package is removed and installed again, the node is listed and starts as advised", async () => {
+    await b.run(`dpkg --remove ${name}`);
+    assert.equal(await b.run("pg_lsclusters -h"), "");
+    await b.run("dpkg --install /packages/*.deb");
+    assert.match(await b.run("pg_lsclusters -h"), new RegExp(`^${listed} 5432 down`));
+    const [, start = ""] = await waitForOutput(b, "pg_replica list", /Node "b" is stopped\. Start it with "(.*?)"/);
+    await b.run(start);
+    await waitForHealthy();
+  });
+
+  it("after a change of address and port, doctor names the command that moves the node", async () => {
+    await sql(b, "ALTER SYSTEM SET port = 5433");
+    await b.run("systemctl stop pg_replica");
+    await ip(networkOfB, ["address del 10.77.0.2/24 dev eth0", "address add 10.77.0.12/24 dev eth0"]);
+    await b.run("systemctl start pg_replica");
+    const advice = /cannot connect to the server of b.*\s+Fix: +Run "(pg_replica setup .*)" on b/;
+    const [, move = ""] = await waitForOutput(a, "pg_replica doctor", advice);
+    await assert.rejects(b.run("pg_replica setup --yes --address 10.77.0.99"), /not an address of this machine/);
+    await b.run(`${move.replace("NEW_ADDRESS", "10.77.0.12")} --yes`);
+    assert.match(await b.run("pg_lsclusters -h"), / 5433 online/);
+    await waitForHealthy();
+    await waitForOutput(a, "pg_replica switchover --candidate b --yes && echo done", /^done$/m);
+    await write([b], 5);
+    await waitForRow(a, 5);
+    await waitForHealthy();
+  });
+
+  it("the first node, removed before a rotation, knows that and joins again with its data", async () => {
+    const inode = `stat -c %i ${await sql(a, "SHOW data_directory")}/PG_VERSION`;
+    const original = await a.run(inode);
+    await b.run("pg_replica remove a --yes");
+    await waitForOutput(a, "journalctl -u pg_replica -n 50", /no longer votes/);
+    await b.run("pg_replica rotate all --confirm --yes");
+    const advice = /"a" was removed from its cluster.*pg_replica setup --join TOKEN/s;
+    await a.run("systemctl stop pg_replica");
+    for (const command of ["list", "setup"]) await assert.rejects(a.run(`pg_replica ${command}`), advice);
+    await a.run("systemctl start pg_replica");
+    const { input = "" } = await waitForOutput(a, "pg_replica doctor", /Cause: node "a" was removed/);
+    assert.match(input, advice);
+    assert.doesNotMatch(input, /force-quorum|port/);
+
+    const joinCommand = `pg_replica setup --join ${await b.run("pg_replica token create")}`;
+    await assert.rejects(a.run(joinCommand), /Add --yes/);
+    assert.match(await b.run("pg_replica token list"), /valid/);
+    await a.run(`${joinCommand} --yes`);
+    await waitForHealthy();
+    await write([b], 6);
+    await waitForRow(a, 6);
+    assert.equal(await a.run(inode), original);
   });
 
   it("replacing the package restarts nothing, and the next agent uses the new runtime", async () => {

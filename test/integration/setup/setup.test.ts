@@ -128,6 +128,7 @@ withMachines("setup", () => {
         [expired, /has expired/],
         [revoked, /has been revoked/],
         [`${token} --node-id a`, /node "a" is already running/],
+        [`${token} --set work_mem=lots`, /work_mem/],
       ];
       for (const [bad, message] of cases)
         assert.match(await b.run(`pg_replica setup -y --join ${bad}`, refused), message);
@@ -220,6 +221,23 @@ withMachines("setup", () => {
       ];
       for (const step of steps) for (const machine of [b, c, w]) await machine.run(`cd /var/lib/pg_replica; ${step}`);
       await w.waitForCommand("pg_replica doctor --strict", /All checks passed/);
+    });
+
+    test("a witness that was down during its removal and a rotation joins again, on another port", async () => {
+      await w.run(stop);
+      assert.match(
+        await w.run("pg_replica list", { status: 1 }),
+        /Node "w" is stopped. Start it with "pg_replica setup"/,
+      );
+      await b.waitForCommand("pg_replica remove w --yes");
+      await b.run("pg_replica rotate secret --yes");
+      await w.run("pg_replica setup --timeout 1", { status: 1 });
+      await w.waitForCommand("pg_replica doctor || true", /credentials do not appear to match.*setup --join TOKEN/);
+      const join = `pg_replica setup --yes --join ${await b.run("pg_replica token create")} --address ${w.address}`;
+      assert.match(await w.run(`${join} --raft-port 8008`, refused), /port 8008 is given twice/);
+      assert.match(await w.run(`${join} --raft-port 7401`), /as a new member.*Node "w" is running/s);
+      await b.run(`pg_replica list --host ${w.address}:7401`);
+      assert.doesNotMatch(await w.run(`${join} --raft-port 7401`), /new member|restarted/);
     });
   });
 

@@ -3,6 +3,7 @@
 import { isAgentAlive } from "../../../control/api/outlook.js";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { joinTokenId, whyNotClaimable } from "../../../control/membership/join-tokens.js";
+import { isFormerMember } from "../../../control/state/queries.js";
 import { readBytes, readText } from "../../../storage/limited-read.js";
 import {
   formatJoinToken,
@@ -16,7 +17,7 @@ import { parseSecretFile } from "../../../transport/secret-text.js";
 import { submitWithNewerFields } from "../../commands/newer-fields.js";
 import { CommandError } from "../../errors.js";
 import { accepted, type CommandContext } from "../../requests/context.js";
-import type { Applicant, Grant, TokenRow } from "../../requests/provisioning-messages.js";
+import type { Applicant, Grant, Standing, TokenRow } from "../../requests/provisioning-messages.js";
 import { credentialFiles, readClusterFacts } from "./files.js";
 import { recordSeal, statusUnder } from "./token-status.js";
 
@@ -56,7 +57,7 @@ export async function enroll(
   context: CommandContext,
   config: AgentConfig,
   applicant: Applicant,
-): Promise<Grant | null> {
+): Promise<Grant | Standing | null> {
   const claim = { hash: sha256(applicant.secret), machine: sha256(applicant.machine), node: applicant.name };
   const refused = whyNotClaimable(context.state(), claim.hash, claim.machine, context.clock.wallMs());
   if (refused !== null) throw new CommandError(refused.code, refused.message);
@@ -66,14 +67,26 @@ export async function enroll(
       "the join token was revoked by a change of the cluster's secret or CA",
     );
   }
+  const standing = standingOf(context, applicant);
   requireCompatible(context, applicant);
   await requireCertificateSource(applicant);
-  if (applicant.dryRun) return null;
+  if (applicant.dryRun) return standing;
   // Prepared first, so that a failure does not use up the token.
   const grant = await prepareGrant(context, config, applicant);
   // This node's state may be stale. The log decides between competing claims and a revocation.
   accepted(context, await context.submit({ type: "claimJoinToken", ...claim }));
   return grant;
+}
+
+/** An ID is never used again, so even a stale state cannot take a member for a removed node. */
+function standingOf(context: CommandContext, { memberOf, memberId, server }: Applicant): Standing | null {
+  if (memberOf === undefined || memberId === undefined) return null;
+  const state = context.state();
+  const isRemoved =
+    memberOf === state.clusterId ? isFormerMember(state, memberId) : state.superseded.includes(memberOf);
+  if (isRemoved && server !== null && server.major !== state.serverMajor)
+    throw new CommandError("outdated-data", `the cluster now runs PostgreSQL ${state.serverMajor}`);
+  return { isRemoved };
 }
 
 function requireCompatible({ state, view }: CommandContext, { name, host, server, memberOf }: Applicant): void {

@@ -1,0 +1,146 @@
+/** `setup` on a machine that is a node already: it may have moved, missed a rotation, or been removed. */
+
+import { X509Certificate } from "node:crypto";
+import { localSocketPath } from "../../agent/process/local-socket.js";
+import { credentialFiles, readClusterFacts } from "../../agent/process/provisioning/files.js";
+import { findMove } from "../../agent/process/provisioning/place.js";
+import { describeRemoval } from "../../control/api/exclusion.js";
+import { joinTokenId } from "../../control/membership/join-tokens.js";
+import type { NodeView } from "../../control/view/node-view.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
+import { readJournal } from "../../postgres/prepare/journal.js";
+import { isHeld } from "../../postgres/prepare/state.js";
+import { readTextSync } from "../../storage/limited-read.js";
+import { sha256, type TokenContents } from "../../transport/join-token.js";
+import { coversHost } from "../../transport/pki.js";
+import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { CliError, describeError } from "../errors.js";
+import { parsePeers } from "../node/peers.js";
+import { confirm, type Terminal } from "../output/terminal.js";
+import { needsNewCredentials } from "./catch-up.js";
+import { askIfRemoved } from "./credentials.js";
+import type { SetupFlags } from "./flags.js";
+import type { OwnCertificates } from "./inputs.js";
+import { type Plan, savePlan } from "./layout.js";
+import { conditionOf, findDisplacement, isRunning, type LocalNode, readLocalNode } from "./local-node.js";
+import { type Edits, editWitness, moveEdits, readmissionEdits } from "./node-edits.js";
+import type { Service } from "./service.js";
+import { runAsServerUser } from "./steps.js";
+
+export interface Run {
+  readonly flags: SetupFlags;
+  readonly token: TokenContents | null;
+  readonly own: OwnCertificates;
+  readonly plan: Plan;
+  readonly service: Service;
+  readonly terminal: Terminal;
+}
+
+export function targetOf({ role, pgdata, raftPort }: Plan): TargetOptions {
+  return role === "witness" ? { socket: localSocketPath(pgdata, raftPort) } : { pgdata };
+}
+
+/** Returns null if no agent answers. */
+export function readOwnView(plan: Plan): Promise<NodeView | null> {
+  return findAgent(targetOf(plan))
+    .then(readView)
+    .catch(() => null);
+}
+
+/** Makes the node ready to start, and returns its plan. Every check comes before the token is used or the node is stopped. */
+export async function updateNode(run: Run): Promise<Plan> {
+  const { flags, plan, own, token, service, terminal } = run;
+  const node = await readLocalNode(plan.pgdata);
+  const view = await readOwnView({ ...plan, raftPort: node.raftPort });
+  const isRemoved = await findRemoval(run, node, view);
+  const moves = moveEdits(node, flags);
+  const isMoving = Object.keys(moves).length > 0;
+  const restarts = isRemoved || isMoving;
+  const displacement = await findDisplacement({ ...node, port: plan.port });
+  if (displacement !== null) throw new CliError("port-in-use", displacement.problem, displacement.fix);
+  if (restarts) await requireRestartable(run, node, moves, isRemoved);
+
+  if (isRemoved) terminal.print(describeReadmission(node));
+  else terminal.print(`This machine is already set up as node "${plan.nodeId}".`);
+  if (isMoving) terminal.print(describeMove(plan, view));
+  if (flags.dryRun === true) return plan;
+  if (restarts) await confirm(terminal, `${isRemoved ? "add" : "move"} node "${plan.nodeId}"`, flags.yes === true);
+
+  const enrolls = token !== null && (isRemoved || (await needsNewCredentials(plan, token)));
+  if (enrolls) {
+    await runAsServerUser({ kind: "credentials", plan, own, token });
+    terminal.note(`node "${plan.nodeId}" has received the cluster's current credentials`);
+  }
+  if (restarts) {
+    const edits = { ...moves, ...(isRemoved && (await readmissionEdits(plan))) };
+    await service.stop();
+    if (node.isWitness) editWitness(edits);
+    await runAsServerUser({ kind: "edit", plan, edits, isRemoved });
+  } else if (enrolls) reload(run);
+  const updated = enrolls ? { ...plan, tokenId: joinTokenId(sha256(token.secret)) } : plan;
+  savePlan(updated);
+  return updated;
+}
+
+/** Only the cluster knows of a removal during which the node was down. @throws CliError if a removed node cannot return */
+async function findRemoval(run: Run, node: LocalNode, view: NodeView | null): Promise<boolean> {
+  const { plan, own, token } = run;
+  const condition = await conditionOf(node);
+  const isKnown = condition?.kind === "removed";
+  if (isKnown && token === null) throw new CliError("removed", condition.problem, condition.fix);
+  if (token === null || (!isKnown && view?.quorum)) return false;
+  try {
+    return (await askIfRemoved(plan, own, token)) ?? isKnown;
+  } catch (error) {
+    if (error instanceof CliError && error.code === "outdated-data") throw mustClone(run, error.message);
+    if (isKnown) throw error;
+    // A member needs no valid token to repeat the command that created it.
+    return false;
+  }
+}
+
+function mustClone({ plan, service }: Run, why: string): CliError {
+  const hint = `Run "${service.stopCommand}", move "${plan.pgdata}" aside, and repeat this command to clone the primary. The token is still valid.`;
+  return new CliError("removed", `${describeRemoval(plan.nodeId)}, and cannot keep its data: ${why}`, hint);
+}
+
+async function requireRestartable(run: Run, node: LocalNode, edits: Edits, isRemoved: boolean): Promise<void> {
+  const { plan, own, service } = run;
+  const { isWitness, pgdata, stateDir } = node;
+  if (!service.isActive() && (await isRunning(node)))
+    throw new CliError("running", `node "${plan.nodeId}" is running outside its service`, "Stop it first.");
+  if (isRemoved && !isWitness && (dataMajor(pgdata) === null || isHeld(stateDir) || readJournal(stateDir) !== null))
+    throw mustClone(run, "a rejoin, restore or upgrade is unfinished");
+  const { "pg_replica.peers": peers, "pg_replica.advertise_dsn": advertiseDsn = node.advertiseDsn } = edits;
+  const left = await findMove({ ...plan, advertiseDsn, peers: peers === undefined ? node.peers : parsePeers(peers) });
+  if (left !== null) throw new CliError("bad-address", left.problem, `${left.fix} Keep your other options.`);
+  if ((await readClusterFacts()).issuesCertificates || (isRemoved && own.cert !== null)) return;
+  const { cert, key } = credentialFiles;
+  if (coversHost(new X509Certificate(readTextSync(cert)), plan.address)) return;
+  const message = `this node's certificate is not valid for "${plan.address}"`;
+  throw new CliError("bad-certificate", message, `Replace ${cert} and ${key} first.`);
+}
+
+function describeReadmission({ nodeId, isWitness }: LocalNode): string {
+  const data = " Its data is kept, and is rewound or cloned again if it cannot follow the primary.";
+  return `Node "${nodeId}" is no longer in the cluster, and will join it as a new member.${isWitness ? "" : data}`;
+}
+
+function describeMove({ role, nodeId, address, port, raftPort, httpPort }: Plan, view: NodeView | null): string {
+  const ports = `${role === "witness" ? "" : `${port} (PostgreSQL), `}${raftPort} (Raft) and ${httpPort} (HTTP)`;
+  const isPrimary = view?.primary === nodeId;
+  return [
+    `It will be restarted with address ${address} and ports ${ports}.`,
+    ...(isPrimary ? ["It is the primary, so running transactions end and another node may take over."] : []),
+    "Afterwards, update the URIs, load balancers and firewall rules that name it.",
+  ].join("\n");
+}
+
+function reload({ service, terminal }: Run): void {
+  try {
+    if (service.isActive()) service.reload();
+  } catch (error) {
+    // systemd does not reload a node that is still in `prepare`.
+    terminal.note(`warning: ${describeError(error)}; if the node does not connect, restart it`);
+  }
+}
