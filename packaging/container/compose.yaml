@@ -1,21 +1,31 @@
-# Three nodes on one machine, to try the image. Real clusters have their nodes on different machines.
+# Three nodes and a pooler on one machine, to try the image. Real clusters have their nodes on different machines.
 #   export POSTGRES_PASSWORD=... PG_REPLICA_JOIN_SECRET=$(openssl rand -hex 32)
 #   docker compose -f packaging/container/compose.yaml up --build
 # Keep both values, for example in a file named .env beside this one.
-x-node: &node
+x-common: &common
   build:
     context: ../..
     dockerfile: packaging/container/Dockerfile
+    args:
+      BASE: ${POSTGRES_IMAGE:-postgres:15-bookworm}
+      UPGRADE_FROM: ${UPGRADE_FROM:-}
   restart: unless-stopped
+
+x-cluster: &cluster
+  PG_REPLICA_JOIN_SECRET: ${PG_REPLICA_JOIN_SECRET:?}
+  PG_REPLICA_PEERS: a,b,c
+
+x-node: &node
+  <<: *common
   # Docker kills the server after this time, even during its shutdown checkpoint.
   stop_grace_period: 1h
   # The memory settings follow this limit. Without one, each node would count on the whole machine.
   mem_limit: 1g
   shm_size: 256m
   environment:
+    <<: *cluster
     POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?}
-    PG_REPLICA_JOIN_SECRET: ${PG_REPLICA_JOIN_SECRET:?}
-    PG_REPLICA_PEERS: a,b,c
+    PG_REPLICA_RESTORE: ${PG_REPLICA_RESTORE:-}
 
 # The volumes are in the long form, because Compose reads "a:/path" as a path on a Windows drive.
 services:
@@ -23,19 +33,27 @@ services:
     <<: *node
     hostname: a
     ports: ["127.0.0.1:5432:5432", "127.0.0.1:8008:8008"]
-    volumes: [{ type: volume, source: a, target: /var/lib/postgresql/data }]
+    volumes: [{ type: volume, source: a, target: /var/lib/postgresql/data }, "backups:/var/lib/pgbackrest"]
   b:
     <<: *node
     hostname: b
     ports: ["127.0.0.1:5433:5432", "127.0.0.1:8009:8008"]
-    volumes: [{ type: volume, source: b, target: /var/lib/postgresql/data }]
+    volumes: [{ type: volume, source: b, target: /var/lib/postgresql/data }, "backups:/var/lib/pgbackrest"]
   c:
     <<: *node
     hostname: c
     ports: ["127.0.0.1:5434:5432", "127.0.0.1:8010:8008"]
-    volumes: [{ type: volume, source: c, target: /var/lib/postgresql/data }]
+    volumes: [{ type: volume, source: c, target: /var/lib/postgresql/data }, "backups:/var/lib/pgbackrest"]
+  # This port always leads to the primary.
+  pooler:
+    <<: *common
+    hostname: pooler
+    command: [pooler]
+    environment: *cluster
+    ports: ["127.0.0.1:6432:6432"]
 
 volumes:
   a:
   b:
   c:
+  backups:

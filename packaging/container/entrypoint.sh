@@ -1,5 +1,5 @@
 #!/bin/sh
-# Creates the node if the volume has none, and then runs it. docs/reference/containers.md lists the variables.
+# Creates the node if the volume has none, and then runs it; or runs a pooler. docs/reference/containers.md lists the variables.
 set -eu
 
 die() {
@@ -9,7 +9,7 @@ die() {
 
 # Root reads these files, because the server's user may have no access to them.
 read_file_variables() {
-  for name in POSTGRES_PASSWORD POSTGRES_USER POSTGRES_DB POSTGRES_INITDB_ARGS PG_REPLICA_JOIN_SECRET; do
+  for name in POSTGRES_PASSWORD POSTGRES_USER POSTGRES_DB POSTGRES_INITDB_ARGS PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN; do
     file=$(printenv "${name}_FILE") || continue
     [ -n "$file" ] || continue
     [ -z "$(printenv "$name")" ] || die "$name and ${name}_FILE are both set; use only one"
@@ -19,12 +19,16 @@ read_file_variables() {
   done
 }
 
-become_postgres() {
+give_volume_to_postgres() {
   mkdir -p "$volume" /var/run/postgresql ${POSTGRES_INITDB_WALDIR:+"$POSTGRES_INITDB_WALDIR"}
   [ "$volume" = / ] || chown postgres "$volume"
   for path in "$PGDATA" "$PGDATA".* /var/run/postgresql ${POSTGRES_INITDB_WALDIR:+"$POSTGRES_INITDB_WALDIR"}; do
     [ ! -e "$path" ] || find "$path" ! -user postgres -exec chown -h postgres {} +
   done
+}
+
+become_postgres() {
+  if [ "$1" = pooler ]; then chown postgres /var/run/postgresql; else give_volume_to_postgres; fi
   HOME=$(getent passwd postgres | cut -d: -f6) exec setpriv --reuid=postgres --regid=postgres --init-groups "$0" "$@"
 }
 
@@ -35,6 +39,15 @@ name_user() {
   echo "postgres:x:$(id -u):$(id -g)::$volume:/bin/false" >"$NSS_WRAPPER_PASSWD"
   echo "postgres:x:$(id -g):" >"$NSS_WRAPPER_GROUP"
   export LD_PRELOAD="libnss_wrapper.so${LD_PRELOAD:+ $LD_PRELOAD}"
+}
+
+# Kubernetes makes all files writable for the pod's fsGroup, and PostgreSQL then refuses its directory and keys.
+# A directory comes after its files, so an interrupted run is repeated.
+make_private() {
+  for path in "$PGDATA" "$PGDATA".*; do
+    [ -e "$path" ] && [ -n "$(find "$path" -maxdepth 0 -user "$(id -u)" -perm -g+w)" ] || continue
+    find "$path" -depth ! -type l -user "$(id -u)" -exec chmod go=,g-s {} +
+  done
 }
 
 # The nodes name their credentials by a fixed path, which install.sh has linked to this one.
@@ -50,6 +63,15 @@ prepare_volume() {
   unset PGPASSWORD
   PG_REPLICA_SCRIPT_PASSWORD=$script_password pg_replica container-node --script-runner /usr/local/bin/pg_replica-init-scripts -- "$@"
 }
+
+run_witness() {
+  [ -z "$own_files" ] || die "a witness needs PG_REPLICA_JOIN_SECRET or PG_REPLICA_JOIN_TOKEN; with your own files, run \"pg_replica witness\""
+  pg_replica container-witness
+  forget_secrets
+  exec pg_replica witness "$@"
+}
+
+forget_secrets() { unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN; }
 
 # An empty directory may be a lost volume, so the peers decide whether this node joins or creates the cluster.
 create_node_from_own_files() {
@@ -74,8 +96,10 @@ use_own_files() {
   : "${PG_REPLICA_SECRET_FILE:?must name the file with the cluster secret}"
   : "${PG_REPLICA_PASSFILE:?must name the password file}"
   [ $# = 0 ] || echo "warning: server arguments are ignored together with PG_REPLICA_PASSFILE" >&2
-  # That release's default PGDATA was the volume itself.
-  if [ -e "$volume/PG_VERSION" ] || [ -e "$volume/pg_replica/meta" ]; then PGDATA=$volume; fi
+  # That release's default PGDATA was the volume itself, which leaves no lasting place for generated credentials.
+  if [ -e "$volume/PG_VERSION" ] || [ -e "$volume/pg_replica/meta" ]; then PGDATA=$volume
+  elif [ -w "$volume" ] && [ -w /var/run/postgresql ] && [ -L /var/lib/pg_replica ] && ! mountpoint -q "$PGDATA"; then link_credentials
+  fi
   # A member whose data directory was emptied has left PGDATA.node, and supervise clones it again.
   if [ ! -e "$PGDATA/PG_VERSION" ] && [ ! -e "$PGDATA/pg_replica/meta" ] && [ ! -e "$PGDATA.node" ]; then
     # The cluster may not have a primary yet.
@@ -84,10 +108,14 @@ use_own_files() {
 }
 
 case ${1:--} in -*) set -- postgres "$@" ;; esac
-[ "$1" = postgres ] || [ "$1" = pg_replica ] || exec "$@"
-for argument; do
-  case $argument in -\? | --help | -V | --version | --describe-config) exec "$@" ;; esac
-done
+case $1 in
+  postgres | pg_replica)
+    for argument; do
+      case $argument in -\? | --help | -V | --version | --describe-config) exec "$@" ;; esac
+    done ;;
+  pooler | witness) ;;
+  *) exec "$@" ;;
+esac
 
 PGDATA=$(realpath -ms -- "${PGDATA:?must name the data directory}")
 volume=$(dirname "$PGDATA")
@@ -95,11 +123,17 @@ own_files=${PG_REPLICA_PASSFILE:-}${PG_REPLICA_SECRET_FILE:-}
 read_file_variables
 [ "$(id -u)" != 0 ] || become_postgres "$@"
 name_user
-[ -n "$own_files" ] || link_credentials
-[ "$1" = postgres ] || exec "$@"
+command=$1
 shift
+[ "$command" != pooler ] || exec pg_replica-pooler "$@"
+make_private
+[ -n "$own_files" ] || link_credentials
+[ "$command" != pg_replica ] || exec pg_replica "$@"
+[ "$command" != witness ] || run_witness "$@"
 
 if [ -n "$own_files" ]; then use_own_files "$@"; else prepare_volume "$@"; fi
-unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET
+forget_secrets
+# The subshell leaves this process to tini, so that supervise has only children of its own.
+[ ! -e "$PGDATA.restored" ] || (pg_replica container-restored "$PGDATA" &)
 # Run supervise instead of postgres, so that the container survives a server crash and the agent can release its lease.
 exec pg_replica supervise -D "$PGDATA"

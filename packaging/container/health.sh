@@ -1,8 +1,14 @@
 #!/bin/bash
-# The container's health check: succeeds on the primary and on a streaming or delayed standby. It starts no Node.js, because it runs often.
+# The container's health check: succeeds on the primary, a streaming or delayed standby, a running witness and a listening pooler.
+# It starts no Node.js, because it runs often.
+pooler=(/var/run/postgresql/pooler/.s.PGSQL.*[0-9])
+[ ! -S "${pooler[0]}" ] || exit 0
+route=readiness
+[ ! -d "${PGDATA%/}.witness" ] || route=liveness
 port=${PG_REPLICA_HTTP_PORT:-8008}
+[ "$port $route" != "0 liveness" ] || exec test -S "${PGDATA%/}.witness/.s.pg_replica.${PG_REPLICA_RAFT_PORT:-7400}"
 [ "$port" != 0 ] || PGAPPNAME='pg_replica health' exec pg_isready -q -h 127.0.0.1 -U "${POSTGRES_USER:-postgres}" -d postgres
-request=$'GET /readiness HTTP/1.0\r\nHost: localhost\r\n\r\n'
+request="GET /$route"$' HTTP/1.0\r\nHost: localhost\r\n\r\n'
 exec 3<>"/dev/tcp/127.0.0.1/$port" || exit 1
 printf %s "$request" >&3
 # A port that does not answer in HTTP may use TLS.

@@ -1,65 +1,65 @@
 /** The hidden command `container-node`: makes a container's volume a node that can start. Every step can be repeated. */
-import { existsSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { credentialFiles } from "../../agent/process/provisioning/files.js";
 import { installJoinSecret } from "../../agent/process/provisioning/join-secret.js";
 import { readNodeSettings } from "../../postgres/config/settings.js";
 import { changeSettingsFile } from "../../postgres/formats/config-file.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { isHalfClone } from "../../postgres/prepare/journal.js";
 import { readSavedNode } from "../../postgres/prepare/saved-node.js";
 import { isMountPoint } from "../../postgres/volumes/mounts.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
-import type { TokenContents } from "../../transport/join-token.js";
-import { CliError, describeError, exitCodeOf, exitCodes } from "../errors.js";
-import { findBindir } from "../node/bindir.js";
-import { holdsServer } from "../node/preconditions.js";
+import { CliError } from "../errors.js";
+import { findNodeBindir } from "../node/bindir.js";
+import { holdsServer, serverMajor } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
-import { generateCredentials, redeemToken } from "../setup/credentials.js";
-import { createDataDirectory } from "../setup/data-directory.js";
+import { generateCredentials } from "../setup/credentials.js";
+import { createDataDirectory, hasDatabase } from "../setup/data-directory.js";
 import { requireUsableWalDirectory } from "../setup/wal-directory.js";
 import { compareVariables } from "./changed-variables.js";
+import { recordVariables } from "./creation-variables.js";
+import { enroll, keepCredentials, noCertificates } from "./credentials.js";
 import { type Container, readContainer } from "./environment.js";
 import { findCluster } from "./find-cluster.js";
 import { createDatabase, discardUnfinished, finishDatabase, requirePassword } from "./new-database.js";
 import { readmitIfRemoved } from "./readmit.js";
+import { planRestore } from "./restore.js";
+import { untilDone } from "./retry.js";
 import { formatArguments, includeArguments, writeArguments } from "./server-arguments.js";
+import { otherVersionHint } from "./versions.js";
+import { witnessDirectory } from "./witness.js";
 
-const noCertificates = { ca: null, caKey: null, cert: null, key: null };
-const longestRetryMs = 60_000;
-
-/** Exists while a database is being made a node, and says "adopt" or "join". */
+/** Exists while a database is being made a node, and says "adopt", "join" or "restore". */
 const progressFile = (pgdata: string) => `${pgdata}.progress`;
+const isRestoring = (pgdata: string) => readFileIfThere(progressFile(pgdata)) === "restore";
 
 export async function runContainerNode(args: readonly string[], scriptRunner: string, given: Terminal): Promise<void> {
   // What init and join print is advice on starting the node.
   const terminal = { ...given, print: () => undefined };
-  const container = readContainer(process.env, findBindir(undefined));
+  const container = readContainer(process.env, findNodeBindir(process.env.PGDATA ?? "", undefined));
   const { pgdata, port } = container.plan;
   requireOwnDirectory(pgdata);
   writeArguments(await formatArguments(args, port));
-  discardUnfinished(pgdata, terminal);
-  if (!existsSync(progressFile(pgdata)) && isNode(pgdata)) return updateNode(container, terminal);
-  for (let pauseMs = 2000; ; pauseMs = Math.min(2 * pauseMs, longestRetryMs)) {
-    const hasOwnDatabase = requireUsableVolume(container);
-    const hasCopy = !hasOwnDatabase && (holdsServer(pgdata) || isHalfClone(pgdata));
-    const token = await findCluster(container, hasCopy, terminal);
-    if (token === null) return createCluster(container, scriptRunner, terminal);
-    if (hasOwnDatabase) throw foreignDatabase(pgdata, "the other nodes already have a cluster");
-    try {
-      return await joinCluster(container, token, terminal);
-    } catch (error) {
-      if (exitCodeOf(error) === exitCodes.refused) throw error;
-      terminal.note(`${describeError(error)}; trying again`);
-      await sleep(pauseMs);
-    }
+  if (!isRestoring(pgdata)) discardUnfinished(pgdata, terminal);
+  const warnings = recordVariables(container, process.env);
+  if (!existsSync(progressFile(pgdata)) && isNode(pgdata)) {
+    for (const warning of warnings) terminal.note(warning);
+    return updateNode(container, terminal);
   }
+  if (await untilDone(terminal, () => joinCluster(container, terminal))) return;
+  if (isRestoring(pgdata) || container.restore.length > 0) await restoreCluster(container, terminal);
+  else await createCluster(container, scriptRunner, terminal);
 }
 
 /** The credentials and `PGDATA.node` are beside the data directory, and must be on the volume too. */
 function requireOwnDirectory(pgdata: string): void {
   if (isMountPoint(pgdata)) {
     throw new CliError("bad-usage", `PGDATA "${pgdata}" is a mount point`, "Set PGDATA to a subdirectory of it.");
+  }
+  if (existsSync(witnessDirectory(pgdata))) {
+    const hint = 'Start the container with the command "witness", or use an empty volume.';
+    throw new CliError("not-empty", "the volume belongs to a witness", hint);
   }
   if (!holdsServer(dirname(pgdata))) return;
   const hint = `To make that database the first node, move all of its files into "${pgdata}".`;
@@ -73,9 +73,9 @@ function isNode(pgdata: string): boolean {
 }
 
 /** @returns whether the volume has a database that does not come from the cluster @throws CliError */
-function requireUsableVolume({ plan: { pgdata, waldir }, isFirst, database }: Container): boolean {
+function requireUsableVolume({ plan: { pgdata, waldir }, isFirst, database, restore }: Container): boolean {
   const isJoining = readFileIfThere(progressFile(pgdata)) === "join";
-  if (holdsServer(pgdata) && !isJoining) {
+  if ((holdsServer(pgdata) && !isJoining) || isRestoring(pgdata)) {
     if (!isFirst) throw foreignDatabase(pgdata, "only the first node in PG_REPLICA_PEERS can bring one");
     return true;
   }
@@ -83,17 +83,21 @@ function requireUsableVolume({ plan: { pgdata, waldir }, isFirst, database }: Co
     throw new CliError("not-empty", `PGDATA "${pgdata}" is not empty, but has no database`, "Check the volume.");
   }
   if (waldir !== undefined) requireUsableWalDirectory(pgdata, waldir);
-  if (isFirst && !isJoining) requirePassword(database);
+  if (isFirst && !isJoining && restore.length === 0) requirePassword(database);
   return false;
 }
 
 function foreignDatabase(pgdata: string, why: string): CliError {
-  const hint = "Nothing was changed. To clone the cluster's database instead, use an empty volume.";
+  const hint = "Nothing was changed. To do without that database, use an empty volume.";
   return new CliError("not-empty", `"${pgdata}" has a database of its own, but ${why}`, hint);
 }
 
 async function updateNode(container: Container, terminal: Terminal): Promise<void> {
   const { pgdata } = container.plan;
+  const major = dataMajor(pgdata);
+  // This is no error, because a node that has missed an upgrade is cloned with the new version.
+  if (major !== null && major !== (await serverMajor(container.plan.bindir)))
+    terminal.note(`warning: this image lacks PostgreSQL ${major}, which wrote the data\nhint: ${otherVersionHint}`);
   const stored = readNodeSettings(pgdata);
   const certificate = stored.get("pg_replica.tls_cert_file") ?? readSavedNode(pgdata)?.credentials.tlsCertFile;
   const hasGeneratedCredentials = certificate === credentialFiles.cert;
@@ -104,25 +108,45 @@ async function updateNode(container: Container, terminal: Terminal): Promise<voi
   if (hasGeneratedCredentials) await keepCredentials(container, terminal);
 }
 
-/** A node that has lost its credentials, or missed their rotation, enrolls again and keeps its data. */
-async function keepCredentials(container: Container, terminal: Terminal): Promise<void> {
-  if (existsSync(credentialFiles.cluster)) return installJoinSecret(container.joinSecret, false);
-  terminal.note("this node has no credentials; asking the other nodes for them");
-  const token = await findCluster(container, true, terminal);
-  if (token !== null) await enroll(container, token);
-}
-
-async function enroll({ plan, joinSecret }: Container, token: TokenContents): Promise<void> {
-  await redeemToken(plan, noCertificates, token);
-  await installJoinSecret(joinSecret, true);
-}
-
-async function joinCluster(container: Container, token: TokenContents, terminal: Terminal): Promise<void> {
-  const { plan } = container;
-  await enroll(container, token);
-  replaceFileDurably(progressFile(plan.pgdata), "join");
+/** Returns false if there is no cluster, and this node is to create it. */
+async function joinCluster(container: Container, terminal: Terminal): Promise<boolean> {
+  const { pgdata } = container.plan;
+  const hasOwnDatabase = requireUsableVolume(container);
+  const hasCopy = !hasOwnDatabase && (holdsServer(pgdata) || isHalfClone(pgdata));
+  const token = await findCluster(container, hasCopy, terminal);
+  if (token === null) return false;
+  if (hasOwnDatabase) throw foreignDatabase(pgdata, "the other nodes already have a cluster");
+  const plan = await enroll(container, token);
+  replaceFileDurably(progressFile(pgdata), "join");
   await createDataDirectory(plan, {}, terminal);
-  removeFileDurably(progressFile(plan.pgdata));
+  includeArguments(pgdata);
+  removeFileDurably(progressFile(pgdata));
+  return true;
+}
+
+/** Another attempt fetches only what is missing. */
+async function restoreCluster(container: Container, terminal: Terminal): Promise<void> {
+  const first = { ...container.plan, role: "first", restored: true } as const;
+  const { pgdata } = first;
+  if (hasDatabase(pgdata)) {
+    if (!isRestoring(pgdata)) throw foreignDatabase(pgdata, "PG_REPLICA_RESTORE is set");
+    await createDataDirectory(first, {}, terminal);
+  } else {
+    if (container.restore.length === 0) {
+      const hint = "Set PG_REPLICA_RESTORE again, or use an empty volume.";
+      throw new CliError("bad-usage", "an earlier start began a restore", hint);
+    }
+    mkdirSync(pgdata, { recursive: true, mode: 0o700 });
+    const { plan, restore } = await planRestore(first, container.restore, terminal);
+    // An attempt to join may have left its lock file.
+    rmSync(join(pgdata, "pg_replica"), { recursive: true, force: true });
+    if (!isRestoring(pgdata)) await generateCredentials(plan, noCertificates);
+    replaceFileDurably(progressFile(pgdata), "restore");
+    await createDataDirectory(plan, { restore }, terminal);
+  }
+  await installJoinSecret(container.joinSecret, "proven");
+  includeArguments(pgdata);
+  removeFileDurably(progressFile(pgdata));
 }
 
 /** A new database is adopted like an existing one, so the settings that its init scripts made stay in force. */
@@ -142,7 +166,7 @@ async function createCluster(container: Container, scriptRunner: string, termina
   }
   // From here on, the database may have the replication role of these credentials.
   if (readFileIfThere(progressFile(pgdata)) !== "adopt") await generateCredentials(plan, noCertificates);
-  await installJoinSecret(container.joinSecret, true);
+  await installJoinSecret(container.joinSecret, "proven");
   replaceFileDurably(progressFile(pgdata), "adopt");
   includeArguments(pgdata);
   await createDataDirectory(plan, {}, terminal);

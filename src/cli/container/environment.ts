@@ -3,6 +3,7 @@ import { hostname } from "node:os";
 import { dirname, isAbsolute, resolve } from "node:path";
 import { databaseDefaults } from "../../postgres/bootstrap/init.js";
 import { parseBoolean } from "../../postgres/config/start-settings.js";
+import { parseJoinToken, type TokenContents } from "../../transport/join-token.js";
 import { isCertifiableHost, isCertifiableName } from "../../transport/pki.js";
 import { CliError } from "../errors.js";
 import { normalizePeers, type Peer, parsePeers, siteName } from "../node/peers.js";
@@ -18,8 +19,11 @@ export interface Container {
   readonly isFirst: boolean;
   /** Create it even if other nodes do not answer. */
   readonly forcesNewCluster: boolean;
-  /** Null only without other nodes. */
+  /** Null only without other nodes, or with a token. */
   readonly joinSecret: string | null;
+  readonly joinToken: TokenContents | null;
+  /** The options of `setup --restore`, if a new cluster is to come from a backup. */
+  readonly restore: readonly string[];
   readonly database: NewDatabase;
   /** Join again after a removal. */
   readonly readmits: boolean;
@@ -33,13 +37,13 @@ export interface NewDatabase {
   readonly initdbArguments: readonly string[];
 }
 
-type Environment = Readonly<Record<string, string | undefined>>;
+export type Environment = Readonly<Record<string, string | undefined>>;
 
 const minSecretBytes = 16;
 
-/** An empty variable counts as unset, as Compose passes on one that has no value. @throws CliError */
-export function readContainer(environment: Environment, bindir: string): Container {
-  const read = <T>(name: string, fallback: string, parse: (text: string) => T): T => {
+/** An empty variable counts as unset, as Compose passes on one that has no value. */
+function readerOf(environment: Environment) {
+  return <T>(name: string, fallback: string, parse: (text: string) => T): T => {
     try {
       return parse(environment[name] || fallback);
     } catch (error) {
@@ -47,6 +51,32 @@ export function readContainer(environment: Environment, bindir: string): Contain
       throw new CliError("bad-usage", `invalid ${name}: ${cause.replace(/^--peers: /, "")}`);
     }
   };
+}
+
+/** A container that uses the cluster without being a member. */
+export interface Visitor {
+  readonly peers: readonly Peer[];
+  readonly httpPort: number;
+  readonly joinSecret: string;
+}
+
+/** @throws CliError */
+export function readVisitor(environment: Environment): Visitor {
+  const read = readerOf(environment);
+  if (!environment.PG_REPLICA_PEERS)
+    throw new CliError("bad-peers", "PG_REPLICA_PEERS is not set", 'List the nodes, as in "a,b,c".');
+  const raftPort = read("PG_REPLICA_RAFT_PORT", "7400", wholeNumber(1, 65535));
+  return {
+    peers: read("PG_REPLICA_PEERS", "", (text) => peerList(text, raftPort)),
+    httpPort: read("PG_REPLICA_HTTP_PORT", "8008", wholeNumber(1, 65535)),
+    joinSecret: joinSecret(environment.PG_REPLICA_JOIN_SECRET?.trim() ?? "", true) ?? "",
+  };
+}
+
+/** @throws CliError */
+export function readContainer(environment: Environment, bindir: string): Container {
+  const read = readerOf(environment);
+  const joinToken = read("PG_REPLICA_JOIN_TOKEN", "", optionalToken);
   const nodeId = read("PG_REPLICA_NODE_ID", hostname().toLowerCase(), nodeName);
   const raftPort = read("PG_REPLICA_RAFT_PORT", "7400", wholeNumber(1, 65535));
   const alone = `${nodeId}=${environment.PG_REPLICA_HOST || hostname()}`;
@@ -67,9 +97,11 @@ export function readContainer(environment: Environment, bindir: string): Contain
       set: {},
     },
     peers: peers.filter((peer) => peer !== self),
-    isFirst: forcesNewCluster || peers[0] === self,
+    isFirst: joinToken === null && (forcesNewCluster || peers[0] === self),
     forcesNewCluster,
-    joinSecret: joinSecret(environment.PG_REPLICA_JOIN_SECRET?.trim() ?? "", peers.length > 1),
+    joinSecret: joinSecret(environment.PG_REPLICA_JOIN_SECRET?.trim() ?? "", peers.length > 1 && joinToken === null),
+    joinToken,
+    restore: read("PG_REPLICA_RESTORE", "", splitWords),
     database: {
       superuser,
       name: environment.POSTGRES_DB || superuser,
@@ -126,6 +158,12 @@ function joinSecret(secret: string, isNeeded: boolean): string | null {
     `PG_REPLICA_JOIN_SECRET is ${secret === "" ? "not set" : `shorter than ${minSecretBytes} bytes`}`,
     'Give all containers the same value, such as the output of "openssl rand -hex 32".',
   );
+}
+
+function optionalToken(text: string): TokenContents | null {
+  const token = parseJoinToken(text);
+  if (token === null && text !== "") throw new Error('copy the whole output of "pg_replica token create"');
+  return token;
 }
 
 function onOrOff(text: string): boolean {

@@ -17,15 +17,18 @@ const retryMs = 1000;
  * @returns a join token, or null if this node is to create the cluster
  */
 export async function findCluster(
-  { plan, peers, isFirst, forcesNewCluster, joinSecret }: Container,
+  { plan, peers, isFirst, forcesNewCluster, joinSecret, joinToken }: Container,
   holdsClusterData: boolean,
   terminal: Terminal,
 ): Promise<TokenContents | null> {
+  if (joinToken !== null && joinSecret === null) return joinToken;
   const mayCreate = isFirst && !holdsClusterData;
   const credentials = { secret: Buffer.from(joinSecret ?? ""), tls: null };
   // The first node stays silent. If two nodes took themselves for the first, neither would create a cluster.
   const listener =
-    isFirst || holdsClusterData ? null : emptyNodeListener({ ...plan, listenAddresses: "*" }, credentials);
+    isFirst || holdsClusterData || joinToken !== null
+      ? null
+      : emptyNodeListener({ ...plan, listenAddresses: "*" }, credentials);
   const ask = async (peer: Peer): Promise<TokenContents | Pick<PeerAnswer, "name" | "kind" | "detail">[]> => {
     const answer = await requestInvitation(`${bracketed(peer.host)}:${peer.port}`, joinSecret ?? "").catch(() => null);
     if (answer === null) return askPeers([peer], credentials, plan.nodeId);
@@ -41,6 +44,7 @@ export async function findCluster(
         if (!Array.isArray(answer)) return answer;
         obstacles.push(...answer.filter(({ kind }) => kind !== "empty" && !(forcesNewCluster && kind === "silent")));
       }
+      if (joinToken !== null) return joinToken;
       if (mayCreate && obstacles.length === 0) return null;
       const text = describeWait(mayCreate, obstacles);
       if (text !== said) terminal.note(text);

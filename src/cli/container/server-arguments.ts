@@ -91,7 +91,7 @@ export function writeArguments(text: string): void {
   editRawFile(argumentsFile, () => Buffer.from(text).toString("latin1"));
 }
 
-/** Call for the first node. Clones get both changes with their copy. */
+/** Call for each new node, because its data may come from a machine. */
 export function includeArguments(pgdata: string): void {
   const configFile = join(pgdata, "postgresql.conf");
   const include = `include_if_exists = '${includedName}'`;

@@ -59,7 +59,7 @@ function isBindir(directory: string): boolean {
   }
 }
 
-function debianDirectories(): string[] {
+export function debianDirectories(): string[] {
   try {
     const majors = readdirSync(debianRoot).filter((name) => /^\d+$/.test(name));
     return majors.sort((a, b) => Number(b) - Number(a)).map((major) => join(debianRoot, major, "bin"));

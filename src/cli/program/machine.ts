@@ -27,11 +27,14 @@ export function addMachineCommands(program: Command, terminal: Terminal): void {
   );
 }
 
-/** Makes the node that `setup` created, if there is one, the default target of the other commands. */
+/** Makes the node that `setup` or a container created, if there is one, the default target of the other commands. */
 export function withMachineDefaults(program: Command): Command {
   return program.hook("preSubcommand", async (_, command) => {
-    if (command.options.length + command.commands.length === 0 || !existsSync("/etc/pg_replica/setup.json")) return;
-    (await import("../setup/defaults.js")).applyMachineDefaults(command, program.args.slice(1));
+    if (command.options.length + command.commands.length === 0) return;
+    if (existsSync("/etc/pg_replica/setup.json"))
+      (await import("../setup/defaults.js")).applyMachineDefaults(command, program.args.slice(1));
+    else if (existsSync("/usr/local/bin/pg_replica-entrypoint"))
+      (await import("../container/defaults.js")).applyContainerDefaults(command);
   });
 }
 
@@ -102,6 +105,14 @@ function addSetup(program: Command, terminal: Terminal): void {
     .command("setup-step", { hidden: true })
     .description("run one step as the server's user (started by setup)")
     .action(async () => (await import("../setup/steps.js")).runStep(terminal));
+  program
+    .command("container-witness", { hidden: true })
+    .description("make a container's volume a witness (started by the image's entry point)")
+    .action(async () => (await import("../container/witness.js")).runContainerWitness(terminal));
+  program
+    .command("container-restored <pgdata>", { hidden: true })
+    .description("finish a container's restore once its server runs (started by the image's entry point)")
+    .action(async (pgdata: string) => (await import("../container/restore.js")).runContainerRestored(pgdata, terminal));
   program
     .command("container-node [arguments...]", { hidden: true })
     .description("make a container's volume a node (started by the image's entry point)")

@@ -52,13 +52,13 @@ function useNode(command: Command, { PGBIN, CONFIG_OPTION }: Readonly<Record<str
 }
 
 /** Any credential option means that the caller may be addressing another cluster. */
-function useCredentials(command: Command): void {
+export function useCredentials(command: Command): void {
   const { secret, cert, key, ca } = credentialFiles;
   const options = { secretFile: secret, tlsCertFile: cert, tlsKeyFile: key, tlsCaFile: ca };
   if (Object.keys(options).every((name) => command.getOptionValue(name) === undefined)) fill(command, options);
 }
 
-function fill(command: Command, values: Readonly<Record<string, string | undefined>>): void {
+export function fill(command: Command, values: Readonly<Record<string, string | undefined>>): void {
   for (const [name, value] of Object.entries(values)) {
     if (value && accepts(command, name)) command.setOptionValue(name, command.getOptionValue(name) ?? value);
   }

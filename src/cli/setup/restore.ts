@@ -12,7 +12,7 @@ export interface SetupRestore {
   /** Leaves a stopped database in `directory` that `init` can adopt. */
   restoreDatabase(plan: Plan, directory: string, request: object, terminal: Terminal): Promise<void>;
   /** Runs once the node is the primary. */
-  handOver(plan: Plan, terminal: Terminal): Promise<void>;
+  handOver(plan: Pick<Plan, "pgdata">, terminal: Terminal): Promise<void>;
 }
 
 export const setupRestores = new Seam<() => Promise<SetupRestore>>();

@@ -122,21 +122,25 @@ function environmentFile({ role }: Node): string {
   return role === "witness" ? witnessEnvironmentFile : nodeEnvironmentFile;
 }
 
+export function witnessVariables(plan: Plan, cluster: ClusterFacts): Record<string, string> {
+  return {
+    PG_REPLICA_STATE_DIR: plan.pgdata,
+    PG_REPLICA_NODE_ID: plan.nodeId,
+    ...(plan.site && { PG_REPLICA_SITE: plan.site }),
+    PG_REPLICA_PEERS: peerList(plan, cluster),
+    PG_REPLICA_RAFT_PORT: String(plan.raftPort),
+    PG_REPLICA_HTTP_PORT: String(plan.httpPort),
+    PG_REPLICA_SECRET_FILE: credentialFiles.secret,
+    PG_REPLICA_TLS_CERT_FILE: credentialFiles.cert,
+    PG_REPLICA_TLS_KEY_FILE: credentialFiles.key,
+    PG_REPLICA_TLS_CA_FILE: credentialFiles.ca,
+  };
+}
+
 export function writeEnvironmentFile(plan: Plan, cluster: ClusterFacts): void {
   const variables =
     plan.role === "witness"
-      ? {
-          PG_REPLICA_STATE_DIR: plan.pgdata,
-          PG_REPLICA_NODE_ID: plan.nodeId,
-          ...(plan.site && { PG_REPLICA_SITE: plan.site }),
-          PG_REPLICA_PEERS: peerList(plan, cluster),
-          PG_REPLICA_RAFT_PORT: String(plan.raftPort),
-          PG_REPLICA_HTTP_PORT: String(plan.httpPort),
-          PG_REPLICA_SECRET_FILE: credentialFiles.secret,
-          PG_REPLICA_TLS_CERT_FILE: credentialFiles.cert,
-          PG_REPLICA_TLS_KEY_FILE: credentialFiles.key,
-          PG_REPLICA_TLS_CA_FILE: credentialFiles.ca,
-        }
+      ? witnessVariables(plan, cluster)
       : {
           PGDATA: plan.pgdata,
           PGBIN: plan.bindir,

@@ -163,9 +163,13 @@ test("the Dockerfile pins its base, and runs scripts that exist", () => {
 test("the Compose file gives each node a valid environment and its own volume, and one may create the cluster", () => {
   const { services } = parse(readFileSync("packaging/container/compose.yaml", "utf8"), { merge: true });
   const manual = readFileSync("docs/reference/containers.md", "utf8");
-  const nodes = Object.entries<ComposeService>(services).map(([name, { environment, hostname, volumes, build }]) => {
+  const { pooler: _, ...members } = services;
+  const nodes = Object.entries<ComposeService>(members).map(([name, { environment, hostname, volumes, build }]) => {
     assert.equal(hostname, name);
-    assert.deepEqual(volumes, [{ type: "volume", source: name, target: "/var/lib/postgresql/data" }]);
+    assert.deepEqual(volumes, [
+      { type: "volume", source: name, target: "/var/lib/postgresql/data" },
+      "backups:/var/lib/pgbackrest",
+    ]);
     assert(existsSync(join("packaging/container", build.context, build.dockerfile)));
     for (const variable of Object.keys(environment)) assert(manual.includes(`| \`${variable}\``), variable);
     return readContainer({ ...environment, PG_REPLICA_NODE_ID: hostname, PGDATA: "/data/node" }, bindir);

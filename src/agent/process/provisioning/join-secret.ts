@@ -27,11 +27,18 @@ async function readRecord() {
   return success ? output : null;
 }
 
-/** @param isProven true if this secret has just obtained the credentials, or they have just been generated */
-export async function installJoinSecret(secret: string | null, isProven: boolean): Promise<void> {
+/**
+ * @param standing "proven" if this secret has just obtained the credentials, or they have just been generated; "refused" if
+ * it could not obtain them; "given" if the node already had them
+ */
+export async function installJoinSecret(
+  secret: string | null,
+  standing: "proven" | "refused" | "given",
+): Promise<void> {
   if (secret === null) return removeFileDurably(file);
-  if (!isProven && (await readRecord())?.secret === secret) return;
-  replaceFileDurably(file, `${JSON.stringify({ secret, seal: generateTokenSecret(await readIssuer()) })}\n`);
+  if (standing === "given" && (await readRecord())?.secret === secret) return;
+  const issuer = standing === "refused" ? { secrets: [Buffer.from(secret)], caHash: "" } : await readIssuer();
+  replaceFileDurably(file, `${JSON.stringify({ secret, seal: generateTokenSecret(issuer) })}\n`);
 }
 
 /** The caller is unauthenticated. It learns nothing about the cluster, and causes no work, unless it knows the secret. */

@@ -46,6 +46,7 @@ const pollArgs = v.object({
   state: lenient(v.picklist(["serving", "drained", "down"])),
   usesLookup: flag,
   canCheck: flag,
+  isReplaceable: flag,
   checked: lenient(v.object({ id: v.number(), problems: v.pipe(v.array(problemSchema), v.readonly()) })),
   isTrial: flag,
 });

@@ -47,6 +47,7 @@ interface Seen {
   readonly drainedFor: SwitchoverProgress | null;
   readonly usesLookup: boolean;
   readonly canCheck: boolean;
+  readonly isReplaceable: boolean;
 }
 
 export class Poolers {
@@ -127,7 +128,9 @@ export class Poolers {
   #missing(): Finding[] {
     const { clock, state } = this.#options;
     if (clock.now() - this.#startedAtMs < absenceMs) return [];
-    const lost = [...this.#lost].filter(([, { atMs }]) => clock.now() - atMs >= absenceMs);
+    const isReplaced = ({ isReplaceable, digest }: Seen) =>
+      isReplaceable && [...this.#seen.values()].some((other) => other.digest === digest);
+    const lost = [...this.#lost].filter(([, seen]) => clock.now() - seen.atMs >= absenceMs && !isReplaced(seen));
     const digests = [...this.#seen.values(), ...this.#lost.values()].map(({ digest }) => digest);
     const unused = (state().poolerKeys ?? []).filter((digest) => !digests.includes(digest)).map(poolerKeyId);
     const fix = "Check that PgBouncer and its follower are running, and see the follower's log.";
@@ -154,6 +157,7 @@ export class Poolers {
   async poll(report: PoolerPoll): Promise<Route> {
     const { digest, revision, state: reported, usesLookup = false, canCheck = false, checked } = report;
     const name = String(report.name);
+    const isReplaceable = report.isReplaceable === true;
     const { clock } = this.#options;
     this.#requireKey(digest);
     if (report.isTrial) return this.#route(name);
@@ -164,7 +168,7 @@ export class Poolers {
     const drainedFor =
       isCurrent && isDraining && reported === "drained" ? this.#options.reconciler.switchover.progress : null;
     if (reported === "down") this.#lose(name);
-    else this.#seen.set(name, { atMs: clock.now(), digest, drainedFor, usesLookup, canCheck });
+    else this.#seen.set(name, { atMs: clock.now(), digest, drainedFor, usesLookup, canCheck, isReplaceable });
     // A pooler has one request open at a time, so one that is still draining or checking must be free to report again.
     if (isCurrent && !(isDraining && reported === "serving") && this.#checkFor(name) === null) {
       const poll = new AbortController();

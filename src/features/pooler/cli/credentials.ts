@@ -94,19 +94,21 @@ async function tryLookupLogin(
   const tls = serverCa === undefined ? { sslmode: "prefer" } : { sslmode: "verify-full", sslrootcert: serverCa };
   let refusal: string | null = null;
   for (const dbname of databases.slice(0, maxTrialLogins)) {
-    const parameters = { host: primary.host, port: String(primary.port), user, password, dbname, ...tls };
-    try {
-      await withConnection(formatConninfo(new Map(Object.entries(parameters))), {}, async () => undefined);
-      return null;
-    } catch (error) {
-      if (!(error instanceof LoginError)) throw error;
-      if (error.reason === "not-installed") return null;
-      if (error.reason !== "hba") return `Role "${user}" could not log in from this host: ${describeError(error)}`;
-      refusal = `pg_hba.conf must admit the pooler's lookup role too. For a pooler on this host, run:
+    const error = await logIn(primary, { user, password, dbname, ...tls });
+    if (error === null || error.reason === "not-installed") return null;
+    if (error.reason !== "hba") return `Role "${user}" could not log in from this host: ${describeError(error)}`;
+    refusal = `pg_hba.conf must admit the pooler's lookup role too. For a pooler on this host, run:
   pg_replica config allow ${error.clientAddress ?? "ADDRESS"} --user ${user}${serverCa === undefined ? "" : " --ssl"}`;
-    }
   }
   return refusal;
+}
+
+/** Returns null if the login succeeds. */
+export function logIn({ host, port }: ServerAddress, login: Record<string, string>): Promise<LoginError | null> {
+  const conninfo = formatConninfo(new Map(Object.entries({ host, port: String(port), ...login })));
+  return withConnection(conninfo, {}, async () => null).catch((error: unknown) =>
+    error instanceof LoginError ? error : Promise.reject(error),
+  );
 }
 
 function isRunning(pidFile: string): boolean {

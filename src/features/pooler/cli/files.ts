@@ -27,6 +27,8 @@ const followerSchema = v.object({
   agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
   /** PEM text, if the agents use HTTPS with a private CA. */
   ca: v.optional(v.string()),
+  /** See `PoolerReport`. */
+  isReplaceable: v.optional(v.boolean()),
 });
 export type FollowerSettings = v.InferOutput<typeof followerSchema>;
 

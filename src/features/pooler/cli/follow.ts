@@ -60,7 +60,12 @@ class Follower {
     this.#pooler = new Pooler(directory, settings.port, log);
     this.#savedCa = settings.ca;
     const name = `${hostname()}:${settings.port}`;
-    this.#report = { name, revision: "", state: "serving", usesLookup: this.#usesLookup, canCheck: true };
+    const traits = {
+      usesLookup: this.#usesLookup,
+      canCheck: true,
+      ...(settings.isReplaceable && { isReplaceable: true }),
+    };
+    this.#report = { name, revision: "", state: "serving", ...traits };
     const trial = { ...this.#report, isTrial: true };
     this.#checker = new Checker(directory, settings.port, (agent) => pollRoute(agent, this.#settings, trial));
   }

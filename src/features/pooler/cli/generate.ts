@@ -12,10 +12,12 @@ import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-fi
 import { readTextSync } from "../../../storage/limited-read.js";
 import { poolerKeyDigest } from "../http/routes.js";
 import { poolerKeyId } from "../state/keys.js";
-import { obtainCredentials } from "./credentials.js";
+import type { ServerAddress } from "../state/route.js";
+import { type Credentials, obtainCredentials } from "./credentials.js";
 import {
   checkLayout,
   copiesSecrets,
+  type FollowerSettings,
   type PoolerLayout,
   parseFollowerSettings,
   pgbouncerIni,
@@ -35,41 +37,62 @@ export interface GenerateOptions
   readonly cacert?: string;
 }
 
-export async function runGenerate(agent: AgentClient, options: GenerateOptions, terminal: Terminal): Promise<void> {
-  const { port } = options;
+type Inputs = ReturnType<typeof readInputs>;
+
+/** Checks the options, and reads the files that they name. @throws CliError */
+export function readInputs(options: Omit<GenerateOptions, "user">, leaseMs: number) {
   const directory = resolve(options.directory);
   const paths = poolerPaths(directory);
-  requireOwnDirectory(directory);
-  const { primary, agents, leaseMs } = await readCluster(agent);
   const serverCa = readCertificate(options.serverCa, "--server-ca");
   const verifiesServers = serverCa !== undefined || existsSync(paths.serverCa);
-  const layout = { ...options, directory, leaseMs, verifiesServers };
+  const layout: PoolerLayout = { ...options, directory, leaseMs, verifiesServers };
   checkLayout(layout);
-  const target = primaryIni(primary);
   const tls = readKeyPair(options) ?? (existsSync(paths.cert) ? null : selfSignedKeyPair());
   const before = parseFollowerSettings(readFileIfThere(paths.follower));
-  const ca = readCertificate(options.cacert, "--cacert") ?? before?.ca;
-  const hadCopies = copiesSecrets(readFileIfThere(paths.config) ?? "");
-  createDirectory(directory);
-  const { key, lookupRole, userList, warnings } = await obtainCredentials(agent, {
-    directory,
-    users: options.user,
-    primary,
-    key: before?.key,
-    serverCa: verifiesServers ? resolve(options.serverCa ?? paths.serverCa) : undefined,
-  });
+  return { layout, serverCa, tls, before, ca: readCertificate(options.cacert, "--cacert") ?? before?.ca };
+}
 
-  replaceFileDurably(paths.follower, JSON.stringify({ port, key, agents, ca }));
+export function writeDirectory(
+  { layout, serverCa, tls, before, ca }: Inputs,
+  { key, lookupRole, userList }: Omit<Credentials, "warnings">,
+  { primary, ...follower }: { readonly primary: ServerAddress } & Pick<FollowerSettings, "agents" | "isReplaceable">,
+): void {
+  const paths = poolerPaths(layout.directory);
+  createDirectory(layout.directory);
+  replaceFileDurably(paths.follower, JSON.stringify({ port: layout.port, key, ...follower, ca }));
   replaceFileDurably(paths.users, userList);
   if (tls !== null) {
     replaceFileDurably(paths.key, tls.key);
     replaceFileDurably(paths.cert, tls.cert, 0o644);
   }
   if (serverCa !== undefined) replaceFileDurably(paths.serverCa, serverCa);
-  if (key !== before?.key || !existsSync(paths.primary)) replaceFileDurably(paths.primary, target);
+  if (key !== before?.key || !existsSync(paths.primary)) replaceFileDurably(paths.primary, primaryIni(primary));
   if (!existsSync(paths.version)) replaceFileDurably(paths.version, versionIni());
   if (!existsSync(paths.local)) replaceFileDurably(paths.local, "; Your own settings for the [pgbouncer] section.\n");
   replaceFileDurably(paths.config, pgbouncerIni(layout, lookupRole));
+}
+
+export async function runGenerate(agent: AgentClient, options: GenerateOptions, terminal: Terminal): Promise<void> {
+  const { port } = options;
+  const directory = resolve(options.directory);
+  const paths = poolerPaths(directory);
+  requireOwnDirectory(directory);
+  const { primary, agents, leaseMs } = await readCluster(agent);
+  const inputs = readInputs(options, leaseMs);
+  const { before, layout } = inputs;
+  const hadCopies = copiesSecrets(readFileIfThere(paths.config) ?? "");
+  // Either may fail, and must do so before a key is registered.
+  primaryIni(primary);
+  createDirectory(directory);
+  const credentials = await obtainCredentials(agent, {
+    directory,
+    users: options.user,
+    primary,
+    key: before?.key,
+    serverCa: layout.verifiesServers ? resolve(options.serverCa ?? paths.serverCa) : undefined,
+  });
+  const { key, lookupRole, warnings } = credentials;
+  writeDirectory(inputs, credentials, { primary, agents });
   const units = systemdUnits({
     directory,
     port,
@@ -149,7 +172,7 @@ function readCertificate(file: string | undefined, option: string): string | und
 
 type KeyPair = { readonly cert: string; readonly key: string };
 
-function readKeyPair(options: GenerateOptions): KeyPair | null {
+function readKeyPair(options: Pick<GenerateOptions, "cert" | "key">): KeyPair | null {
   const cert = readCertificate(options.cert, "--cert");
   if (cert === undefined && options.key === undefined) return null;
   if (cert === undefined || options.key === undefined) {

@@ -8,6 +8,7 @@ import type { Terminal } from "../../../cli/output/terminal.js";
 import type { ControlState } from "../../../control/state/control-state.js";
 import type { CliPart } from "../../feature.js";
 import { poolerKeyId } from "../state/keys.js";
+import type { ContainerOptions } from "./container.js";
 import type { GenerateOptions } from "./generate.js";
 
 export const cli: CliPart = {
@@ -27,13 +28,9 @@ export const cli: CliPart = {
   describeForceQuorum: describePoolerKeys,
 };
 
-function addPgbouncerCommands(program: Command, terminal: Terminal): void {
-  const pgbouncer = program.command("pgbouncer").description("set up a PgBouncer that hides switchovers from clients");
-  withTarget(pgbouncer.command("generate", { isDefault: true }))
-    .description("write the configuration and systemd units (default)")
-    .requiredOption("--directory <directory>", "directory for the pooler's files")
-    .requiredOption("-U, --user <roles...>", "roles that may connect through the pooler", collectList)
-    .option("--bind <address>", "address on which PgBouncer listens", (text) => collectList(text).join(), "127.0.0.1")
+function withPoolerOptions(command: Command, bind: string): Command {
+  return command
+    .option("--bind <address>", "address on which PgBouncer listens", (text) => collectList(text).join(), bind)
     .option("--port <port>", "port on which PgBouncer listens", wholeNumber(1, 65535), 6432)
     .addOption(keywordOption("--pool-mode <mode>", "pooling mode", ["transaction", "session"]))
     .option(
@@ -44,10 +41,24 @@ function addPgbouncerCommands(program: Command, terminal: Terminal): void {
     .option("--cert <file>", "certificate that PgBouncer shows to clients (default: self-signed)")
     .option("--key <file>", "private key for --cert")
     .option("--server-ca <file>", "require TLS to PostgreSQL, and verify the servers with this CA certificate")
-    .option("--cacert <file>", "CA certificate of the nodes' HTTPS endpoints")
-    .action(async (flags: TargetOptions & GenerateOptions) =>
-      (await import("./generate.js")).runGenerate(await agentOf(flags), flags, terminal),
-    );
+    .option("--cacert <file>", "CA certificate of the nodes' HTTPS endpoints");
+}
+
+function addPgbouncerCommands(program: Command, terminal: Terminal): void {
+  const pgbouncer = program.command("pgbouncer").description("set up a PgBouncer that hides switchovers from clients");
+  const generate = withTarget(pgbouncer.command("generate", { isDefault: true }))
+    .description("write the configuration and systemd units (default)")
+    .requiredOption("--directory <directory>", "directory for the pooler's files")
+    .requiredOption("-U, --user <roles...>", "roles that may connect through the pooler", collectList);
+  withPoolerOptions(generate, "127.0.0.1").action(async (flags: TargetOptions & GenerateOptions) =>
+    (await import("./generate.js")).runGenerate(await agentOf(flags), flags, terminal),
+  );
+  withPoolerOptions(pgbouncer.command("container", { hidden: true }), "*")
+    .description("write the configuration of a pooler container (started by the image's entry point)")
+    .requiredOption("--directory <directory>", "directory for the pooler's files")
+    .option("-U, --user <roles...>", "roles that may connect through the pooler (default: POSTGRES_USER)", collectList)
+    .option("--set <name=value...>", "PgBouncer settings")
+    .action(async (flags: ContainerOptions) => (await import("./container.js")).runContainerPooler(flags, terminal));
   pgbouncer
     .command("follow")
     .description("keep the PgBouncer on this host pointed at the primary; runs until stopped")

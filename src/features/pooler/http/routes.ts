@@ -12,6 +12,7 @@ const reportSchema = v.object({
   state: v.picklist(["serving", "drained", "down"]),
   usesLookup: v.optional(v.boolean()),
   canCheck: v.optional(v.boolean()),
+  isReplaceable: v.optional(v.boolean()),
   checked: v.optional(v.unknown()),
   isTrial: v.optional(v.boolean()),
 });

@@ -78,6 +78,8 @@ export interface PoolerReport {
   readonly usesLookup?: boolean;
   /** Followers before 0.5.0 ignore a `CheckRequest`. */
   readonly canCheck?: boolean;
+  /** True for a container, whose successor may have another name. It is not missed while its key has another pooler. */
+  readonly isReplaceable?: boolean;
   readonly checked?: CheckAnswer | undefined;
   /** The request only tests a new connection, and says nothing about the pooler. */
   readonly isTrial?: boolean;

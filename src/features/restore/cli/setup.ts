@@ -208,7 +208,7 @@ async function configure({ bindir, port }: Plan, directory: string): Promise<voi
 }
 
 /** Runs once the node is the primary. The schedule then takes a full backup. */
-export async function handOver({ pgdata }: Plan, terminal: Terminal): Promise<void> {
+export async function handOver({ pgdata }: Pick<Plan, "pgdata">, terminal: Terminal): Promise<void> {
   const path = join(pgdata, handoverFile);
   const text = readFileIfThere(path);
   if (text === null) return;

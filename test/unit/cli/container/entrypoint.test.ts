@@ -1,4 +1,4 @@
-// The entry point, with stand-ins for the programs that it calls. test/drills/containers runs the real ones.
+// The entry point, with stand-ins for the programs that it calls. test/integration/packaging/image.test.ts runs the real ones.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

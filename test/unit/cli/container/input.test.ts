@@ -7,6 +7,7 @@ import { parse } from "yaml";
 import { compareVariables } from "../../../../src/cli/container/changed-variables.js";
 import { readContainer, splitWords } from "../../../../src/cli/container/environment.js";
 import { formatArguments } from "../../../../src/cli/container/server-arguments.js";
+import { formatJoinToken, generateTokenSecret, sha256 } from "../../../../src/transport/join-token.js";
 
 const usual = {
   PGDATA: "/volume/node/",
@@ -29,12 +30,24 @@ test("a container finds its address in the list of peers, and only the first may
   assert.equal(read({ PG_REPLICA_NEW_CLUSTER: "" }).isFirst, false);
 });
 
+test("a container with a join token needs no join secret, and never creates a cluster", () => {
+  const token = formatJoinToken({
+    secret: generateTokenSecret({ secrets: [Buffer.from("one")], caHash: "" }),
+    caHash: sha256("two"),
+    addresses: ["db:7400"],
+  });
+  const variables = { PG_REPLICA_JOIN_TOKEN: token, PG_REPLICA_JOIN_SECRET: "", PG_REPLICA_NEW_CLUSTER: "on" };
+  assert.equal(read({ ...variables, PG_REPLICA_NODE_ID: "a" }).isFirst, false);
+});
+
 test("an invalid variable is refused by name", () => {
   const cases = {
     PG_REPLICA_NODE_ID: ["B", ".b"],
     PG_REPLICA_PEERS: ["a,c", "a,b,a", "a,b=b:7401"],
     PG_REPLICA_JOIN_SECRET: ["", "short"],
     PG_REPLICA_NEW_CLUSTER: ["perhaps"],
+    PG_REPLICA_JOIN_TOKEN: ["pgr1.cut"],
+    PG_REPLICA_RESTORE: ["--to 'noon"],
     PGDATA: ["", "node", "/node"],
     PGPORT: ["70000"],
     POSTGRES_HOST_AUTH_METHOD: ["md5\nlocal all all trust"],
@@ -142,8 +155,8 @@ test("a changed variable that does not take effect is reported by name", () => {
 
 test("the Compose file gives each node its own volume, in a form that cannot be read as a Windows path", () => {
   const { services, volumes } = parse(readFileSync("packaging/container/compose.yaml", "utf8"));
-  assert.deepEqual(Object.keys(volumes), Object.keys(services));
-  for (const source of Object.keys(services)) {
-    assert.deepEqual(services[source].volumes, [{ type: "volume", source, target: "/var/lib/postgresql/data" }]);
+  assert.deepEqual(Object.keys(volumes), ["a", "b", "c", "backups"]);
+  for (const source of ["a", "b", "c"]) {
+    assert.deepEqual(services[source].volumes[0], { type: "volume", source, target: "/var/lib/postgresql/data" });
   }
 });

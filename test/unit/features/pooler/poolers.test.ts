@@ -344,6 +344,15 @@ test("the primary warns of a key that no pooler uses, and of a pooler that has g
   assert.deepEqual(problems(), []);
 });
 
+test("a pooler container that has gone silent is not missed once another one has its key", async () => {
+  const { clock, poolers, ask } = agent();
+  await ask({ canCheck: true, isReplaceable: true });
+  await clock.advance(10_000);
+  assert.equal(poolers.findings.length, 1);
+  await ask({ name: "successor", canCheck: true, isReplaceable: true });
+  assert.deepEqual(poolers.findings, []);
+});
+
 test("only the primary drops the role of a revoked key", async () => {
   const droppedBy = async (selfId: number) => {
     const { clock, poolers, dropped } = agent(selfId);

@@ -1,0 +1,24 @@
+#!/bin/bash
+# Runs PgBouncer and its follower, as the two generated units do on a machine. Nothing here has to outlast the container.
+set -eu
+directory=/var/run/postgresql/pooler
+credentials=/var/run/postgresql/credentials
+
+# Registering the pooler takes a member's credentials, which PgBouncer must not be able to read.
+rm -rf "$directory" "$credentials"
+mkdir -m 700 "$credentials"
+trap 'exit 0' TERM INT
+pg_replica pgbouncer container --directory "$directory" "$@" &
+wait $!
+rm -r "$credentials"
+unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN
+# Its help ends with success too.
+[ -e "$directory" ] || exit 0
+
+ulimit -Sn 16384 2>/dev/null || true
+pgbouncer "$directory/pgbouncer.ini" &
+pooler=$!
+# SIGINT lets the running transactions finish. It is repeated, because the follower's RESUME cancels it.
+trap 'while kill -INT $pooler 2>/dev/null; do sleep 0.2; done; exit 0' TERM INT
+while :; do pg_replica pgbouncer follow --directory "$directory" || sleep 0.2; done &
+wait $pooler

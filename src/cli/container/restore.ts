@@ -1,0 +1,57 @@
+/** PG_REPLICA_RESTORE: creates the cluster from a backup repository, as `setup --restore` does. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { Command } from "commander";
+import { healthyPrimary } from "../../control/view/progress.js";
+import { markDurably, removeFileDurably } from "../../storage/durable-file.js";
+import { findAgent, readView } from "../client/agent-client.js";
+import { CliError, describeError } from "../errors.js";
+import { cliFeatures } from "../features.js";
+import type { Terminal } from "../output/terminal.js";
+import type { SetupFlags } from "../setup/flags.js";
+import type { Plan } from "../setup/layout.js";
+import { loadSetupRestore } from "../setup/restore.js";
+import { withAcceptedVersion } from "./versions.js";
+
+/** While this exists, the entry point runs `container-restored` beside the server. */
+const restoredMark = (pgdata: string) => `${pgdata}.restored`;
+
+/** Checks the options and the repository, and says what will be restored. @throws CliError */
+export async function planRestore(
+  plan: Plan,
+  words: readonly string[],
+  terminal: Terminal,
+): Promise<{ plan: Plan; restore: object }> {
+  const restorer = await loadSetupRestore();
+  const restore = await restorer?.readRestoreRequest(parseOptions(words), plan, false);
+  if (restorer === undefined || !restore) throw new CliError("bad-usage", "this build cannot restore backups");
+  const accepted = await withAcceptedVersion(plan, (one) => restorer.previewRestore(one, restore, terminal));
+  markDurably(restoredMark(plan.pgdata));
+  return { plan: accepted, restore };
+}
+
+function parseOptions(words: readonly string[]): SetupFlags {
+  const command = new Command().helpOption(false).exitOverride();
+  command.configureOutput({ writeErr: () => undefined });
+  for (const feature of cliFeatures.parts) feature.setupOptions?.(command);
+  try {
+    return command.parse(["--restore", ...words], { from: "user" }).opts<SetupFlags>();
+  } catch (error) {
+    const hint = 'Give the options of "setup --restore", such as "--repo /var/lib/pgbackrest".';
+    const cause = describeError(error).replace(/^error: /, "");
+    throw new CliError("bad-usage", `invalid PG_REPLICA_RESTORE: ${cause}`, hint);
+  }
+}
+
+/** The hidden command `container-restored`: gives the running cluster the old one's configuration and repository. */
+export async function runContainerRestored(pgdata: string, terminal: Terminal): Promise<void> {
+  const hasPrimary = async () => healthyPrimary(await readView(await findAgent({ pgdata }))) !== undefined;
+  for (; ; await sleep(5000)) {
+    while (!(await hasPrimary().catch(() => false))) await sleep(250);
+    try {
+      await (await loadSetupRestore())?.handOver({ pgdata }, terminal);
+      return removeFileDurably(restoredMark(pgdata));
+    } catch (error) {
+      terminal.note(`warning: could not restore the cluster configuration: ${describeError(error)}; trying again`);
+    }
+  }
+}
