@@ -20,4 +20,5 @@ plan_program debootstrap debootstrap
 plan_program eatmydata eatmydata
 plan_program systemd-nspawn systemd-container
 prepare_build
+[[ ${files[*]} != */image/* ]] || scripts/container-tools.sh >/dev/null
 exec node --test --enable-source-maps --test-concurrency="$(nproc)" "${files[@]}"

@@ -53,6 +53,7 @@ conda_program() {
 fetch_test_programs() {
   scripts/test-node.sh >/dev/null
   scripts/rclone.sh >/dev/null
+  scripts/container-tools.sh >/dev/null
   scripts/debian-programs.sh check_patroni vip-manager pgbouncer pgbackrest >/dev/null
 }
 

@@ -24,14 +24,17 @@ export function on({ suite }: Release): { readonly skip: string | false } {
 }
 
 /** `create` makes the directory at the path that it is given. An interrupted run leaves no partial entry. */
-async function cached(name: string, create: (path: string) => Promise<unknown>): Promise<string> {
+export async function cached(name: string, create: (path: string) => Promise<unknown>): Promise<string> {
   const path = join(cache, name);
   if (existsSync(path)) return path;
   mkdirSync(cache, { recursive: true });
   const work = mkdtempSync(join(cache, "partial-"));
   try {
     await create(join(work, name));
-    if (!existsSync(path)) renameSync(join(work, name), path);
+    renameSync(join(work, name), path);
+  } catch (error) {
+    // Another test file may have been quicker.
+    if (!existsSync(path)) throw error;
   } finally {
     rmSync(work, { recursive: true });
   }

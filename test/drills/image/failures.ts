@@ -1,36 +1,25 @@
-// The container image through failures and upgrades. first-start.ts has the part that CI runs.
+// First starts, and the loss of containers, volumes and addresses.
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { existsSync, readlinkSync, rmSync } from "node:fs";
 import { after, before, describe, it } from "node:test";
-import { localRelease as release, withLocalPackage } from "../packages/local-package.js";
-import { createMarks, joinSecret, psql, sql, waitForHealthy, writeFiles, writeMark } from "./cluster.js";
-import { type Container, type Options, Project } from "./container.js";
-import { type ContainerImage, currentImage, releasedImage } from "./image.js";
+import { createMarks, environment, sql, waitForHealthy, writeFiles, writeMark } from "../../containers/cluster.js";
+import { type Container, type Options, Project } from "../../containers/container.js";
+import type { Engine } from "../../containers/engine.js";
 
 const names = ["a", "b", "c"];
-const environment = { POSTGRES_PASSWORD: "password", PG_REPLICA_JOIN_SECRET: joinSecret, PG_REPLICA_PEERS: "a,b,c" };
 const waiting = /waiting for (the other nodes|a cluster)/;
 
-describe("the container image", withLocalPackage, () => {
-  if (release === undefined) return;
-  const debian = release;
-  let image: ContainerImage;
-  before(async () => {
-    image = await currentImage(debian);
-  });
-  after(() => image?.destroy());
-
+export function testFailures(engine: () => Engine): void {
   function addNodes(project: Project, scripts: Record<string, string>, more: Partial<Options> = {}) {
     const mounts = { "/docker-entrypoint-initdb.d": writeFiles(project, "scripts", scripts) };
-    const add = (name: string) => project.add(name, { image, environment, mounts, ...more });
+    const add = (name: string) => project.add(name, { environment, mounts, ...more });
     return [add("a"), add("b"), add("c")] as const;
   }
 
   // The others are interchangeable, and first-start.ts starts the first node between them.
   for (const order of ["abc", "bca"]) {
     it(`a first start in the order ${order} creates one cluster`, async (t) => {
-      const project = new Project();
+      const project = new Project(engine());
       t.after(() => project.destroy());
       const nodes = addNodes(project, { "1.sql": createMarks });
       for (const [at, name] of [...order].entries()) {
@@ -44,12 +33,15 @@ describe("the container image", withLocalPackage, () => {
   }
 
   describe("one cluster", () => {
-    const project = new Project();
+    let project: Project;
     let nodes: readonly [Container, Container, Container];
     let marks = 0;
     const mark = (on: readonly Container[] = nodes) => writeMark(on, ++marks);
     const others = (node: Container) => nodes.filter((other) => other !== node);
-    after(() => project.destroy());
+    before(() => {
+      project = new Project(engine());
+    });
+    after(() => project?.destroy());
 
     it("a container that is killed during the init scripts starts them again on a new database", async () => {
       const scripts = { "1.sql": `${createMarks} CREATE TABLE once AS SELECT 1`, "2.sh": "echo halfway; sleep 3600" };
@@ -145,7 +137,7 @@ describe("the container image", withLocalPackage, () => {
   });
 
   it("a database of the postgres image becomes the first node, and is refused on another", async (t) => {
-    const project = new Project();
+    const project = new Project(engine());
     t.after(() => project.destroy());
     const nodes = addNodes(project, { "1.sql": "SELECT 1 / 0" });
     const [a, b] = nodes;
@@ -155,7 +147,7 @@ describe("the container image", withLocalPackage, () => {
       node.options.command = ["bash", "-ec", create];
       await node.start();
       assert.equal(await node.exit(), 0);
-      node.options.command = image.command;
+      node.options.command = [];
     }
     await b.start();
     assert.equal(await b.exit(), 2);
@@ -169,9 +161,9 @@ describe("the container image", withLocalPackage, () => {
   });
 
   it("a single container needs only a password", async (t) => {
-    const project = new Project();
+    const project = new Project(engine());
     t.after(() => project.destroy());
-    const node = project.add("alone", { image, environment: {} });
+    const node = project.add("alone", { environment: {} });
     await node.start();
     assert.equal(await node.exit(), 2);
     assert.match(node.log(), /needs POSTGRES_PASSWORD/);
@@ -180,42 +172,4 @@ describe("the container image", withLocalPackage, () => {
     await waitForHealthy([node]);
     assert.equal(await sql(node, "SHOW shared_buffers"), "128MB");
   });
-
-  it("the image of release 0.3.0 is replaced on one node at a time, with the same variables", async (t) => {
-    const project = new Project();
-    const released = await releasedImage(debian);
-    t.after(() => project.destroy().finally(() => released.destroy()));
-    const texts = { secret: `${joinSecret}\n`, password: "password\n", passfile: "*:*:*:postgres:password\n" };
-    const files = writeFiles(project, "files", texts, 0o600);
-    const [, uid] =
-      /^postgres:x:(\d+)/m.exec(execFileSync("cat", [`${released.layers[1]}/etc/passwd`]).toString()) ?? [];
-    execFileSync("chown", ["-R", String(uid), files]);
-    const nodes = names.map((name) =>
-      project.add(name, {
-        image: released,
-        mounts: { "/files": files },
-        environment: {
-          PG_REPLICA_PEERS: "a=a:7400,b=b:7400,c=c:7400",
-          PG_REPLICA_SECRET_FILE: "/files/secret",
-          PG_REPLICA_PASSFILE: "/files/passfile",
-          PG_REPLICA_PWFILE: "/files/password",
-          PGPASSFILE: "/files/passfile",
-          ...(name !== "a" && { PG_REPLICA_JOIN: "a:7400" }),
-          // The last node keeps that release's default, the volume itself.
-          ...(name !== "c" && { PGDATA: "/var/lib/postgresql/data/node" }),
-        },
-      }),
-    );
-    for (const node of nodes) await node.start();
-    await sql(await waitForHealthy(nodes), createMarks);
-    for (const [at, node] of nodes.toReversed().entries()) {
-      assert.equal(await node.stop(), 0);
-      node.options.image = image;
-      await node.start();
-      await waitForHealthy(nodes);
-      await writeMark(nodes, at + 1);
-    }
-    const versions = psql("SELECT DISTINCT version <> '0.3.0' FROM pg_replica.members()");
-    await nodes[0]?.waitForOutput(versions, /^t$/);
-  });
-});
+}

@@ -1,26 +1,24 @@
-// The image's conventions, on one cluster. CI runs this; containers.test.ts has the longer drills.
+// The image's conventions, on one cluster.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { after, before, it } from "node:test";
+import { createMarks, joinSecret, sql, waitForHealthy, writeFiles, writeMark } from "../../containers/cluster.js";
+import { type Container, Project, restricted } from "../../containers/container.js";
+import type { Engine } from "../../containers/engine.js";
 import { bindir } from "../../harness/installation.js";
-import type { Release } from "../packages/images.js";
-import { createMarks, joinSecret, sql, waitForHealthy, writeFiles, writeMark } from "./cluster.js";
-import { type Container, Project } from "./container.js";
-import { type ContainerImage, currentImage } from "./image.js";
 
 const password = `it's "$secret"`;
 const ran = (name: string) => `INSERT INTO scripts VALUES ('${name}');`;
 const packed = (program: string, text: string) => execFileSync(program, ["-c"], { input: text });
 
 /** Declares the tests. Call it inside `describe`. */
-export function testFirstStart(release: Release): void {
-  let image: ContainerImage, project: Project;
+export function testFirstStart(engine: () => Engine): void {
+  let project: Project;
   let a: Container, b: Container, c: Container;
   const writeScripts = (files: Record<string, string | Buffer>) => writeFiles(project, "scripts", files);
 
-  before(async () => {
-    image = await currentImage(release);
-    project = new Project();
+  before(() => {
+    project = new Project(engine());
     const scripts = writeScripts({
       "1.sql": `${createMarks} CREATE TABLE scripts (name text); ALTER SYSTEM SET work_mem = '5MB'; ${ran("sql")}`,
       "2.sql.gz": packed("gzip", ran("gz")),
@@ -37,20 +35,16 @@ export function testFirstStart(release: Release): void {
     };
     const files = { POSTGRES_PASSWORD_FILE: "/secrets/password", PG_REPLICA_JOIN_SECRET_FILE: "/secrets/join" };
     const options = {
-      image,
       environment: { ...common, ...files },
       mounts: { "/docker-entrypoint-initdb.d": scripts, "/secrets": secrets },
       command: ["-c", "max_connections=42", "--wal-level=logical", "-c", "pg_replica.failover_timeout_ms=8000"],
     };
     const variables = { ...common, POSTGRES_PASSWORD: password, PG_REPLICA_JOIN_SECRET: joinSecret };
-    a = project.add("a", { ...options, environment: variables, uid: 12345 });
+    a = project.add("a", { ...options, environment: variables, flags: restricted });
     b = project.add("b", options);
     c = project.add("c", options);
   });
-  after(async () => {
-    await project?.destroy();
-    await image?.destroy();
-  });
+  after(() => project?.destroy());
 
   it("the first node waits for the others, and a failed init script leaves no cluster", async () => {
     await c.start();
@@ -59,7 +53,7 @@ export function testFirstStart(release: Release): void {
     await b.start();
     assert.equal(await a.exit(), 1);
     assert.match(a.log(), /running \S+4\.sh.*error: an init script/s);
-    await assert.rejects(b.exec(image.healthCheck.join(" ")));
+    await assert.rejects(b.checkHealth());
   });
 
   it("the next start creates the cluster, with the effect of each init script once", async () => {
@@ -100,8 +94,12 @@ export function testFirstStart(release: Release): void {
     assert.equal(await a.stop(), 0);
     assert.match(execFileSync(`${bindir}/pg_controldata`, [`${a.volume}/node`]).toString(), /state: +shut down\n/);
     await writeMark([b, c], 2);
+    // Kubernetes does this for a pod's fsGroup.
+    execFileSync("chmod", ["-R", "g+rwX", a.volume]);
+    a.options.environment = { ...a.options.environment, POSTGRES_PASSWORD: "another" };
     await a.start();
     await writeMark([a, b, c], 3);
+    assert.match(a.log(), /^warning: POSTGRES_PASSWORD has changed.*ALTER ROLE/m);
     assert.doesNotMatch(a.log(), /initdb\.d|cloning/);
   });
 

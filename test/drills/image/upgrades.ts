@@ -1,0 +1,121 @@
+// Replacing the image: with one of a newer release, and with one of another major version.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { it } from "node:test";
+import {
+  createMarks,
+  environment,
+  joinSecret,
+  psql,
+  sql,
+  waitForHealthy,
+  writeFiles,
+  writeMark,
+} from "../../containers/cluster.js";
+import { type Container, Project } from "../../containers/container.js";
+import { major, older } from "../../containers/downloads.js";
+import type { Engine } from "../../containers/engine.js";
+import { buildImage, extendImage, imageName, searchPath } from "../../containers/image.js";
+import { buildRelease } from "../../integration/upgrade/installation.js";
+
+const names = ["a", "b", "c"];
+
+/** Puts a release's programs and entry point in place of the present ones. */
+async function releasedImage(project: Project, commit: string, more = ""): Promise<string> {
+  const entrypoint = execFileSync("git", ["show", `${commit}:packaging/container/entrypoint.sh`]);
+  const scripts = writeFiles(project, "released", { "pg_replica-entrypoint*": entrypoint });
+  const replace = "rm -r /usr/share/postgresql/*/pg_replica/* && cp -r /out/usr / && cp /scripts/* /usr/local/bin";
+  const image = `localhost/pg_replica:${commit}`;
+  const mounts = { "/out": await buildRelease(commit), "/scripts": scripts };
+  await extendImage(project.engine, image, `RUN ${replace}\n${more}`, mounts);
+  return image;
+}
+
+async function replaceInTurn(nodes: readonly Container[], release: string): Promise<void> {
+  const isOld = psql(`SELECT DISTINCT version = '${release}' FROM pg_replica.members()`);
+  for (const node of nodes) await node.start();
+  await sql(await waitForHealthy(nodes), createMarks);
+  await nodes[0]?.waitForOutput(isOld, /^t$/);
+  for (const [at, node] of nodes.toReversed().entries()) {
+    assert.equal(await node.stop(), 0);
+    node.options.image = imageName;
+    await node.start();
+    await waitForHealthy(nodes);
+    await writeMark(nodes, at + 1);
+    assert.doesNotMatch(node.log(), /^warning|cloning/m);
+  }
+  await nodes[0]?.waitForOutput(isOld, /^f$/);
+}
+
+export function testUpgrades(engine: () => Engine): void {
+  it("the image of release 0.4.0 is replaced on one node at a time, with the same variables", async (t) => {
+    const project = new Project(engine());
+    t.after(() => project.destroy());
+    const image = await releasedImage(project, "f829121d");
+    await replaceInTurn(
+      names.map((name) => project.add(name, { image, environment })),
+      "0.4.0",
+    );
+  });
+
+  it("the image of release 0.3.0 is replaced on one node at a time, with the same variables", async (t) => {
+    const project = new Project(engine());
+    t.after(() => project.destroy());
+    const image = await releasedImage(project, "9c646805", "USER postgres\nENV PGDATA=/var/lib/postgresql/data");
+    const texts = { secret: `${joinSecret}\n`, password: "password\n", passfile: "*:*:*:postgres:password\n" };
+    const files = writeFiles(project, "files", texts, 0o600);
+    const nodes = names.map((name) =>
+      project.add(name, {
+        image,
+        mounts: { "/files": files },
+        environment: {
+          PG_REPLICA_PEERS: "a=a:7400,b=b:7400,c=c:7400",
+          PG_REPLICA_SECRET_FILE: "/files/secret",
+          PG_REPLICA_PASSFILE: "/files/passfile",
+          PG_REPLICA_PWFILE: "/files/password",
+          PGPASSFILE: "/files/passfile",
+          ...(name !== "a" && { PG_REPLICA_JOIN: "a:7400" }),
+          // The last node keeps that release's default, the volume itself.
+          ...(name !== "c" && { PGDATA: "/var/lib/postgresql/data/node" }),
+        },
+      }),
+    );
+    execFileSync("chown", ["-R", "999", files, ...nodes.map(({ volume }) => volume)]);
+    await replaceInTurn(nodes, "0.3.0");
+  });
+
+  it("an image with UPGRADE_FROM runs the old major version, and upgrades it for the plain image", async (t) => {
+    const project = new Project(engine());
+    t.after(() => project.destroy());
+    const image = "localhost/pg_replica:upgrade";
+    await buildImage(engine(), image, true);
+    // PATH makes the first node create an old cluster. The others must find its version themselves.
+    const a = project.add("a", { image, environment: { ...environment, PATH: searchPath(older.major) } });
+    const nodes = [a, project.add("b", { image, environment }), project.add("c", { image, environment })];
+    const restart = async (options: Container["options"]) => {
+      assert.equal(await a.stop(), 0);
+      Object.assign(a.options, options);
+      await a.start();
+    };
+    const expectVersion = async (version: number) => {
+      await waitForHealthy(nodes);
+      for (const node of nodes) assert.equal(Number.parseInt(await sql(node, "SHOW server_version"), 10), version);
+    };
+    for (const node of nodes) await node.start();
+    await sql(await waitForHealthy(nodes), createMarks);
+    await writeMark(nodes, 1);
+    await restart({ image: imageName, environment });
+    await a.waitForLog(/this image lacks PostgreSQL \d+.*\n.*UPGRADE_FROM/);
+    await a.stop("SIGKILL");
+    a.options.image = image;
+    await a.start();
+    await expectVersion(older.major);
+
+    await a.exec(`pg_replica upgrade --to ${major} --yes`);
+    await writeMark(nodes, 2);
+    await restart({ image: imageName, environment });
+    await expectVersion(major);
+    await writeMark(nodes, 3);
+    assert.doesNotMatch(a.log(), /cloning/);
+  });
+}

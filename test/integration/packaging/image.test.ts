@@ -1,0 +1,45 @@
+// Builds the Dockerfile with Podman, and runs the image with and without Compose. test/drills/image has the longer scenarios.
+// @postgres installed
+// @long
+import assert from "node:assert/strict";
+import { after, before, describe, it } from "node:test";
+import { waitForHealthy } from "../../containers/cluster.js";
+import { Compose } from "../../containers/compose.js";
+import { withEngine } from "../../containers/engine.js";
+import { useImage } from "../../containers/use-image.js";
+import { testFirstStart } from "./first-start.js";
+
+describe("the container image", withEngine, () => {
+  const engine = useImage();
+
+  describe("in Compose", () => {
+    let compose: Compose;
+    before(async () => {
+      compose = new Compose(engine());
+      await compose.up();
+    });
+    after(() => compose?.destroy());
+
+    it("the pooler's port leads to the primary, before and after a failover", async () => {
+      const { nodes, pooler } = compose;
+      await compose.query("CREATE TABLE IF NOT EXISTS marks AS SELECT 1 AS id");
+      const primary = await waitForHealthy(nodes);
+      for (const node of nodes) await node.waitForOutput("psql -U postgres -Atc 'TABLE marks'", /^1$/);
+      await primary.waitForOutput("pg_replica doctor --strict", /All checks passed/);
+      await pooler.checkHealth();
+
+      await compose.run("stop", "--timeout=0", primary.name);
+      const writer = await compose.query("UPDATE marks SET id = 2 RETURNING current_setting('pg_replica.node_id')");
+      assert.match(writer, /^[abc]$/);
+      assert.notEqual(writer, primary.name);
+    });
+
+    it("the pooler keeps no credentials of a member, and needs no new key after a restart", async () => {
+      await compose.pooler.exec("test ! -e /var/lib/pg_replica/");
+      await compose.run("restart", "pooler");
+      assert.equal(await compose.query("SELECT count(*) FROM pg_roles WHERE rolname ~ '^pgreplica_pooler_'"), "1");
+    });
+  });
+
+  describe("without Compose", () => testFirstStart(engine));
+});
