@@ -1,4 +1,4 @@
-// Runs packaging/container/compose.yaml with Docker's Compose client. Only the image, the logs and the control group are overridden.
+// Runs packaging/container/compose.yaml with Docker's Compose client. It overrides the image, lease, logs and control group.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { timeoutMs } from "../drills/packages/machine.js";
@@ -6,7 +6,7 @@ import { bindir } from "../harness/installation.js";
 import { trackLog } from "../harness/logs.js";
 import { waitFor } from "../harness/wait.js";
 import { joinSecret } from "./cluster.js";
-import { Handle, pollMs } from "./container.js";
+import { Handle, longLease, pollMs } from "./container.js";
 import { composeProgram, type Engine } from "./engine.js";
 import { imageName } from "./image.js";
 
@@ -26,7 +26,10 @@ export class Compose {
     const services = [...this.nodes, this.pooler].map(({ name }) => {
       trackLog(this.#logFile(name));
       const logging = { driver: "k8s-file", options: { path: this.#logFile(name) } };
-      return [name, { image: imageName, cgroup_parent: engine.cgroup, logging }];
+      return [
+        name,
+        { image: imageName, cgroup_parent: engine.cgroup, logging, ...(name !== "pooler" && { command: longLease }) },
+      ];
     });
     writeFileSync(this.#override, JSON.stringify({ services: Object.fromEntries(services) }));
   }

@@ -84,6 +84,9 @@ export const restricted = [
   ...["/var/run/postgresql", "/tmp", "/var/tmp"].map((path) => `--tmpfs=${path}:mode=777`),
 ];
 
+/** Server arguments with which a busy machine holds no elections. */
+export const longLease = ["-c", "pg_replica.failover_timeout_ms=8000"];
+
 const startMark = "--- the container starts ---\n";
 
 export class Container extends Handle {
@@ -124,7 +127,7 @@ export class Container extends Handle {
 
   async start(address = ++this.project.lastAddress): Promise<void> {
     const { engine, project, id, name } = this;
-    const { image = imageName, command = [], mounts = {}, flags = [], environment } = this.options;
+    const { image = imageName, command = longLease, mounts = {}, flags = [], environment } = this.options;
     await project.created;
     this.address = address;
     const log = openSync(this.#logFile, "a");

@@ -46,6 +46,12 @@ export class Engine {
     writeFileSync(join(directory, "containers.conf"), settings);
     const storage = `[storage]\ndriver = "overlay"\nrunroot = "/run/containers"\ngraphroot = "${engine.#images}"`;
     writeFileSync(join(directory, "storage.conf"), storage);
+    // By default, the whole cluster would get as much CPU time as one process of another test.
+    const cpu = "/sys/fs/cgroup/cpu";
+    if (existsSync(join(cpu, "cpu.shares"))) {
+      mkdirSync(join(cpu, engine.cgroup));
+      writeFileSync(join(cpu, engine.cgroup, "cpu.shares"), "8192");
+    }
     // Podman keeps a cache there, whatever its storage.
     await engine.run(["mount", "--mkdir", "-t", "tmpfs", "none", "/var/lib/containers"]);
     return engine;

@@ -67,6 +67,7 @@ export function testUpgrades(engine: () => Engine): void {
     const nodes = names.map((name) =>
       project.add(name, {
         image,
+        command: [],
         mounts: { "/files": files },
         environment: {
           PG_REPLICA_PEERS: "a=a:7400,b=b:7400,c=c:7400",

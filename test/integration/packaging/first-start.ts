@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { after, before, it } from "node:test";
 import { createMarks, joinSecret, sql, waitForHealthy, writeFiles, writeMark } from "../../containers/cluster.js";
-import { type Container, Project, restricted } from "../../containers/container.js";
+import { type Container, longLease, Project, restricted } from "../../containers/container.js";
 import type { Engine } from "../../containers/engine.js";
 import { bindir } from "../../harness/installation.js";
 
@@ -37,7 +37,7 @@ export function testFirstStart(engine: () => Engine): void {
     const options = {
       environment: { ...common, ...files },
       mounts: { "/docker-entrypoint-initdb.d": scripts, "/secrets": secrets },
-      command: ["-c", "max_connections=42", "--wal-level=logical", "-c", "pg_replica.failover_timeout_ms=8000"],
+      command: ["-c", "max_connections=42", "--wal-level=logical", ...longLease],
     };
     const variables = { ...common, POSTGRES_PASSWORD: password, PG_REPLICA_JOIN_SECRET: joinSecret };
     a = project.add("a", { ...options, environment: variables, flags: restricted });

@@ -23,15 +23,16 @@ describe("the container image", withEngine, () => {
     it("the pooler's port leads to the primary, before and after a failover", async () => {
       const { nodes, pooler } = compose;
       await compose.query("CREATE TABLE IF NOT EXISTS marks AS SELECT 1 AS id");
-      const primary = await waitForHealthy(nodes);
+      await waitForHealthy(nodes);
       for (const node of nodes) await node.waitForOutput("psql -U postgres -Atc 'TABLE marks'", /^1$/);
-      await primary.waitForOutput("pg_replica doctor --strict", /All checks passed/);
+      await nodes[0].waitForOutput("pg_replica doctor --strict", /All checks passed/);
       await pooler.checkHealth();
 
-      await compose.run("stop", "--timeout=0", primary.name);
+      const primary = await compose.query("SHOW pg_replica.node_id");
+      await compose.run("stop", "--timeout=0", primary);
       const writer = await compose.query("UPDATE marks SET id = 2 RETURNING current_setting('pg_replica.node_id')");
       assert.match(writer, /^[abc]$/);
-      assert.notEqual(writer, primary.name);
+      assert.notEqual(writer, primary);
     });
 
     it("the pooler keeps no credentials of a member, and needs no new key after a restart", async () => {
