@@ -4,6 +4,11 @@ set -eu
 directory=/var/run/postgresql/pooler
 credentials=/var/run/postgresql/credentials
 
+if [ -L "$credentials" ]; then
+  echo "error: a node uses /var/run/postgresql; give the pooler a directory of its own" >&2
+  exit 2
+fi
+
 # Registering the pooler takes a member's credentials, which PgBouncer must not be able to read.
 rm -rf "$directory" "$credentials"
 mkdir -m 700 "$credentials"

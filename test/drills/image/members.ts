@@ -40,7 +40,9 @@ export function testMembers(engine: () => Engine): void {
     const primary = await waitForHealthy([a, b]);
     const standby = primary === a ? b : a;
     await standby.stop();
-    await primary.exec(`pg_replica rotate all --skip ${standby.name} --confirm --yes`);
+    const rotate = `pg_replica rotate all --skip ${standby.name} --confirm`;
+    await primary.waitForOutput(`${rotate} --dry-run 2>&1`, /Skipped/);
+    await primary.exec(`${rotate} --yes`);
     const token = await primary.exec("pg_replica token create");
     standby.options.environment = { ...options.environment, PG_REPLICA_JOIN_TOKEN: token };
     await standby.start();
