@@ -59,7 +59,7 @@ const pureImports = new Set([
   ...["Queue", "ServerError", "isFullDisk", "checkMeta", "spokenProtocol", "parseFindings", "replayedAll"],
   ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo"],
   ...["ConninfoError", "describeConninfo", "isCertifiableHost", "isCertifiableName"],
-  ...["LoginError", "expandHosts", "serverName", "upstreamFile", "upstreamProblem"],
+  ...["LoginError", "expandHosts", "serverName", "upstreamFile", "upstreamDsn", "upstreamProblem"],
   ...["describeFiles", "isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
   ...["adoptionFile", "holdFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],
 ]);

@@ -26,7 +26,7 @@ import { lsnDifference } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { newerToken } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
-import { upstreamProblem } from "../../postgres/standby/input.js";
+import { upstreamDsn, upstreamProblem } from "../../postgres/standby/input.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
@@ -135,14 +135,15 @@ async function demote(context: CommandContext, args: DemoteArgs, node: StandbyNo
       'Use "pg_replica set-upstream" to change what it follows.',
     );
   }
-  const upstream = readUpstream(node, state, args);
+  const upstream = readUpstream(node, context, args);
   if (upstream.dsn === null)
     throw badUpstream("a demotion requires --upstream", "Name the servers of the cluster that takes over.");
-  const servers = await inspectUpstream(node, state, upstream);
+  const { servers, failures } = await inspectUpstream(node, state, upstream);
   const primary = chooseSource(state, servers);
   const { slots: recorded = [], native = [] } = state.slots ?? {};
   const slots = [...recorded.filter(({ logical }) => logical).map(({ name }) => name), ...native];
   const warnings = slots.length === 0 ? [] : [`these logical replication slots will be dropped: ${slots.join(", ")}`];
+  warnings.push(...failures.map((failure) => `could not use the server at ${failure}`));
   const lostSlots = slots.length === 0 ? "" : `The demotion loses these replication slots: ${slots.join(", ")}.`;
   if (primary?.isWritable) {
     if (args.allow_data_loss !== true) {
@@ -196,9 +197,9 @@ async function changeUpstream(context: CommandContext, args: UpstreamArgs, node:
   const from = requireToken(state, args);
   const standby = requireStandby(state);
   const before = standby.upstream;
-  const upstream = readUpstream(node, state, args);
+  const upstream = readUpstream(node, context, args);
   const { timeline, replayLsn: lsn } = await node.server.observe();
-  const servers = await inspectUpstream(node, state, upstream);
+  const { servers } = await inspectUpstream(node, state, upstream);
   const names = servers.map(({ name }) => name);
   const primary = servers.find(({ isWritable }) => isWritable);
   const compared = primary && timeline && lsn && compareWith(requireAccess(node), { timeline, lsn }, primary);
@@ -398,7 +399,8 @@ function requireAccess({ server }: StandbyNode): UpstreamAccess {
   throw new CommandError("no-server", "this node has no running server", "Run the command on a data node.");
 }
 
-function readUpstream({ network }: StandbyNode, state: ControlState, args: UpstreamArgs): Upstream {
+function readUpstream({ network }: StandbyNode, context: CommandContext, args: UpstreamArgs): Upstream {
+  const state = context.state();
   if (!network.isAuthenticated()) {
     const message = "an upstream cannot be set in a cluster without a secret";
     throw new CommandError("not-authenticated", message, "Set pg_replica.secret_file on every node first.");
@@ -410,24 +412,27 @@ function readUpstream({ network }: StandbyNode, state: ControlState, args: Upstr
   };
   const slot =
     text("slot") ?? state.standby?.upstream.slot ?? `standby_${state.clusterId.replace(/[^a-z0-9]/g, "").slice(0, 8)}`;
-  const upstream = { dsn: text("upstream"), slot, restoreCommand: text("restore_command") };
+  const given = text("upstream");
+  const dsn = given && upstreamDsn(given, memberById(state, context.selfId)?.dsn ?? "");
+  const upstream = { dsn, slot, restoreCommand: text("restore_command") };
   const problem = upstreamProblem(upstream, state.serverMajor);
   if (problem !== null) throw badUpstream(problem.message, problem.hint);
   return upstream;
 }
 
-/** Returns the servers that answer. @throws CommandError if none does, or one must not be followed */
+/** @throws CommandError if no server answers, or one must not be followed */
 async function inspectUpstream(
   node: StandbyNode,
   state: ControlState,
   { dsn }: Upstream,
-): Promise<readonly RemoteServer[]> {
-  const { servers, failures } = await survey(dsn, requireAccess(node).inspect);
+): Promise<Survey<RemoteServer>> {
+  const asked = await survey(dsn, requireAccess(node).inspect);
+  const { servers, failures } = asked;
   for (const server of servers) {
     const why = whyUnfit(state, server);
     if (why !== null) throw badUpstream(`cannot follow ${server.name}: ${why}`, "Correct --upstream or that server.");
   }
-  if (dsn === null || servers.length > 0) return servers;
+  if (dsn === null || servers.length > 0) return asked;
   const hint = "Check --upstream, the password file on this node and the upstream's pg_hba.conf.";
   throw new CommandError(
     "unreachable",

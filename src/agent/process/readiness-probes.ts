@@ -8,6 +8,7 @@ import { type Finding, restartBlocker, skipped, warning } from "../../control/va
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkPeerLogin } from "../../postgres/client/peer-login.js";
+import { checkWayBack } from "../../postgres/cluster-config/way-back.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { ReadinessProbes } from "../environment.js";
 import { hintOf } from "../errors.js";
@@ -47,7 +48,13 @@ export function createProbes(
     },
     copy: () => runTask("checkCopying", installation),
     login: checkLogins,
-    upstream: (request) => runTask("checkUpstream", { ...request, installation }),
+    upstream: async (request) => {
+      const self = state()?.members.findLast(({ name }) => name === config().nodeId);
+      const findings = await runTask("checkUpstream", { ...request, installation });
+      if (self === undefined || request.dsn === null) return findings;
+      const back = checkWayBack((text, values) => server.inspect(text, values), self, request.dsn);
+      return [...findings, ...(await back.catch((error: unknown) => [skipped("upstream", error)]))];
+    },
     archive: (request) => runTask("findUnfetchedWal", { ...request, pgdata: installation.pgdata }),
   };
 }

@@ -16,6 +16,8 @@ export const applicantSchema = v.object({
   memberOf: v.optional(v.string()),
   /** With `memberOf` and `dryRun`: the ID that the node had. The result is then a `Standing`. */
   memberId: v.optional(v.number()),
+  /** For a node of a standby cluster, which has no ID before its first start. */
+  follower: v.optional(v.object({ clusterId: v.nullable(v.string()) })),
   /** Run the checks, but neither use the token nor grant anything. */
   dryRun: v.optional(v.boolean()),
 });
@@ -23,25 +25,6 @@ export type Applicant = v.InferOutput<typeof applicantSchema>;
 
 export const standingSchema = v.object({ isRemoved: v.boolean() });
 export type Standing = v.InferOutput<typeof standingSchema>;
-
-export const clusterFactsSchema = v.object({
-  replicationUser: v.string(),
-  /** False if the operator supplies and renews each node's certificate. */
-  issuesCertificates: v.boolean(),
-  /** The other members at the time this node enrolled. */
-  peers: v.array(v.object({ name: v.string(), address: v.string() })),
-});
-export type ClusterFacts = v.InferOutput<typeof clusterFactsSchema>;
-
-export const grantSchema = v.object({
-  cluster: clusterFactsSchema,
-  secret: v.string(),
-  cert: v.nullable(v.string()),
-  caKey: v.nullable(v.string()),
-  passwords: v.nullable(v.string()),
-  memberOf: v.optional(v.string()),
-});
-export type Grant = v.InferOutput<typeof grantSchema>;
 
 export const inheritedConfigSchema = v.object({
   /** For pg_replica.conf. */
@@ -53,6 +36,28 @@ export const inheritedConfigSchema = v.object({
   ident: v.nullable(v.string()),
 });
 export type InheritedConfig = v.InferOutput<typeof inheritedConfigSchema>;
+
+export const clusterFactsSchema = v.object({
+  replicationUser: v.string(),
+  /** False if the operator supplies and renews each node's certificate. */
+  issuesCertificates: v.boolean(),
+  /** The other members at the time this node enrolled. */
+  peers: v.array(v.object({ name: v.string(), address: v.string() })),
+  /** What the first node of a standby cluster was created from. */
+  upstream: v.optional(v.object({ dsn: v.string(), inherited: inheritedConfigSchema })),
+});
+export type ClusterFacts = v.InferOutput<typeof clusterFactsSchema>;
+
+export const grantSchema = v.object({
+  cluster: clusterFactsSchema,
+  /** Empty for a standby cluster, which has its own. */
+  secret: v.string(),
+  cert: v.nullable(v.string()),
+  caKey: v.nullable(v.string()),
+  passwords: v.nullable(v.string()),
+  memberOf: v.optional(v.string()),
+});
+export type Grant = v.InferOutput<typeof grantSchema>;
 
 export const tokenRowSchema = v.object({
   id: v.string(),

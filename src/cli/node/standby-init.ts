@@ -1,4 +1,5 @@
 /** `init --upstream`: creates the first node of a standby cluster from a copy of the upstream. */
+
 import { createHash } from "node:crypto";
 import { chmodSync, existsSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -6,12 +7,13 @@ import { survey } from "../../agent/standby/compare.js";
 import { type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
 import type { Upstream } from "../../control/state/standby.js";
 import { clone, requireRoomToClone } from "../../postgres/bootstrap/clone.js";
+import { withParameters } from "../../postgres/client/conninfo.js";
 import { upstreamArchivePrefix } from "../../postgres/config/restore-command.js";
 import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { changeSettingsFile } from "../../postgres/formats/config-file.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { isHalfClone } from "../../postgres/prepare/journal.js";
-import { upstreamFile, upstreamProblem } from "../../postgres/standby/input.js";
+import { upstreamDsn, upstreamFile, upstreamProblem } from "../../postgres/standby/input.js";
 import { dropSlot, inspectServer, keepSlot } from "../../postgres/standby/remote.js";
 import { realDisk } from "../../storage/disk.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
@@ -24,10 +26,15 @@ import { useOwnPaths } from "./copied-paths.js";
 import { inheritedSettings } from "./inherited-settings.js";
 import { raiseLimits, requireUnusedState } from "./new-copy.js";
 import { hbaLines, type NodeFlags, nodeSettings, stateDirectory } from "./node-options.js";
-import { requireEmpty, requireValidSettings, serverMajor } from "./preconditions.js";
+import { holdsServer, requireEmpty, requireValidSettings, serverMajor } from "./preconditions.js";
 
 export type StandbyInitFlags = NodeFlags &
-  UpstreamFlags & { readonly cloneCommand?: string; readonly maxRate?: number };
+  UpstreamFlags & {
+    readonly cloneCommand?: string;
+    readonly maxRate?: number;
+    /** Lets `setup` add the configuration files that the copy lacks. It also continues with its own finished copy. */
+    readonly afterClone?: () => void;
+  };
 
 export function asksForStandbyCluster(flags: StandbyInitFlags): boolean {
   return [flags.upstream, flags.upstreamSlot, flags.restoreCommand, flags.cloneCommand, flags.maxRate].some(
@@ -44,16 +51,18 @@ export async function initStandbyCluster(
   const { pgdata, cloneCommand } = flags;
   const major = await serverMajor(bindir);
   const upstream = readUpstream(flags, major);
-  if (!isHalfClone(pgdata)) await requireEmpty(flags);
+  const isCopied = flags.afterClone !== undefined && holdsServer(pgdata) && !isHalfClone(pgdata);
+  if (!isCopied && !isHalfClone(pgdata)) await requireEmpty(flags);
   await requireUnusedState(flags);
   // Without `bootstrap`, a node that loses its state directory cannot found a cluster that accepts writes.
   const settings = nodeSettings(flags, false);
   await requireValidSettings(flags, { bindir, settings }, terminal);
   const rules = await hbaLines(flags);
   const source = upstream.dsn === null ? null : await findPrimary(upstream.dsn, major);
+  if (isCopied && readControlFile(pgdata).systemIdentifier !== source?.systemIdentifier) await requireEmpty(flags);
   // The copy checks again, and gives the warnings then.
   const log = (message: string) => (flags.dryRun === true ? terminal.note(message) : undefined);
-  await requireRoomToClone({ pgdata, sourceDsn: source?.dsn ?? "", command: cloneCommand, log });
+  if (!isCopied) await requireRoomToClone({ pgdata, sourceDsn: source?.dsn ?? "", command: cloneCommand, log });
   const what = cloneCommand === undefined ? `copy ${source?.name}` : "run the clone command";
   if (flags.dryRun === true) {
     terminal.print(`would do: ${what} to create ${pgdata} as node ${flags.nodeId} of a new standby cluster`);
@@ -62,9 +71,10 @@ export async function initStandbyCluster(
   const secret = describeSecret(flags);
   if (secret !== null) terminal.note(secret);
   makeSecret(flags);
-  const inherited = await withSlot(source, upstream.slot, () =>
-    copy(flags, { bindir, major, source, upstream }, terminal),
+  const inherited = await withSlot(source, upstream.slot, async () =>
+    isCopied ? new Map<string, string>() : copy(flags, { bindir, major, source, upstream }, terminal),
   );
+  flags.afterClone?.();
   // The upstream's standbys mean nothing to this cluster, whose commits would wait for them forever.
   for (const name of ["postgresql.conf", "postgresql.auto.conf"]) {
     changeSettingsFile(join(pgdata, name), { synchronous_standby_names: null });
@@ -93,7 +103,9 @@ function readUpstream(flags: StandbyInitFlags, major: number): Upstream {
   // The same options give the same name, so a repeated run reuses its slot.
   const hash = createHash("sha256").update([flags.nodeId, flags.peers, flags.advertiseDsn, flags.pgdata].join("\n"));
   const slot = flags.upstreamSlot ?? `standby_${hash.digest("hex").slice(0, 8)}`;
-  const upstream = { dsn: flags.upstream ?? null, slot, restoreCommand: flags.restoreCommand ?? null };
+  const login = withParameters(flags.advertiseDsn ?? "", flags.replicationUser ? { user: flags.replicationUser } : {});
+  const dsn = flags.upstream === undefined ? null : upstreamDsn(flags.upstream, login);
+  const upstream = { dsn, slot, restoreCommand: flags.restoreCommand ?? null };
   const problem = upstreamProblem(upstream, major);
   if (problem !== null) throw new CliError("bad-upstream", problem.message, problem.hint);
   if (upstream.dsn === null && flags.cloneCommand === undefined) {
@@ -111,13 +123,16 @@ function readUpstream(flags: StandbyInitFlags, major: number): Upstream {
 }
 
 async function findPrimary(dsn: string, major: number): Promise<RemoteServer> {
-  const { servers, failures } = await survey(dsn, inspectServer);
+  const { servers, failures, refusing } = await survey(dsn, inspectServer);
   const [primary] = servers
     .filter(({ isWritable }) => isWritable)
     .sort((a, b) => b.history.timeline - a.history.timeline);
   if (primary === undefined) {
     const reasons = [...servers.map(({ name }) => `${name}: it is not a writable primary`), ...failures];
-    const hint = "List every server that can be the primary, and check the password file and their pg_hba.conf.";
+    const hint =
+      refusing.length === 0
+        ? "List every server that can be the primary, and check that this machine reaches their ports."
+        : 'If setup created the upstream, run "pg_replica token create" there and "pg_replica setup --follow TOKEN" here. Otherwise, check the password file and its pg_hba.conf.';
     throw new CliError(
       "no-primary",
       `could not find the upstream's primary: ${reasons.join("; ")}`,

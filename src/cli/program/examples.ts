@@ -27,12 +27,12 @@ const core: Examples = {
   "operation cancel": ["operating/operations.md#canceling", "pg_replica operation cancel"],
   "demote-cluster": [
     "operating/standby-clusters.md#swapping-roles",
-    "pg_replica demote-cluster --upstream 'host=dr1,dr2,dr3 user=replicator'",
+    "pg_replica demote-cluster --upstream dr1,dr2,dr3",
   ],
   "promote-cluster": ["operating/standby-clusters.md", "pg_replica promote-cluster --dry-run"],
   "set-upstream": [
     "operating/standby-clusters.md#changing-the-upstream",
-    "pg_replica set-upstream --upstream 'host=db1,db2,db3 user=replicator'",
+    "pg_replica set-upstream --upstream db1,db2,db3",
   ],
   "config show": ["operating/parameters.md", "pg_replica config show --node db2"],
   "config set": ["operating/parameters.md", "pg_replica config set work_mem=64MB name=orders"],

@@ -60,6 +60,12 @@ function addSetup(program: Command, terminal: Terminal): void {
     .option("--join <token>", 'join an existing cluster; "-" reads the token from standard input')
     .addOption(new Option("--join-file <file>", "join with the token in this file").conflicts("join"))
     .addOption(
+      new Option(
+        "--follow <token>",
+        'create a standby cluster of the cluster that issued the token; accepts "-"',
+      ).conflicts(["join", "joinFile", "witness", "adopt", "restore"]),
+    )
+    .addOption(
       new Option("--witness", "join as a voter without data").conflicts(["adopt", "pgdata", "port", "set", "maxRate"]),
     )
     .addOption(
@@ -143,7 +149,7 @@ function directory(text: string): string {
 }
 
 function addTokenCommands(token: Command, terminal: Terminal): void {
-  withTarget(token.command("create").description('print a new token for "pg_replica setup --join"'))
+  withTarget(token.command("create").description('print a new token for "pg_replica setup --join" or "--follow"'))
     .option("--ttl <seconds>", "how long it is valid, such as 10min or 2h", seconds(1, maxTokenLifetimeSeconds), 3600)
     .option("--uses <count>", "how many machines can join with it", wholeNumber(1, maxTokenUses), 1)
     .action(async ({ ttl, uses, ...flags }: TargetFlags & { readonly ttl: number; readonly uses: number }) => {

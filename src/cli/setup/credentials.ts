@@ -1,12 +1,14 @@
 /** Fills the credentials directory, by generating a new cluster's credentials or by redeeming a join token. */
+
 import { createHmac, randomBytes } from "node:crypto";
 import * as v from "valibot";
-import { credentialFiles as files, rotationFiles } from "../../agent/process/provisioning/files.js";
+import { credentialFiles as files, readClusterFacts, rotationFiles } from "../../agent/process/provisioning/files.js";
 import { type Applicant, type Grant, grantSchema, standingSchema } from "../../agent/requests/provisioning-messages.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { type Meta, readMeta } from "../../storage/index.js";
+import { readText } from "../../storage/limited-read.js";
 import { requestEnrollment } from "../../transport/enrollment.js";
 import { TransportError } from "../../transport/errors.js";
 import { sha256, type TokenContents } from "../../transport/join-token.js";
@@ -50,8 +52,9 @@ export async function generateCredentials(plan: Plan, own: OwnCertificates): Pro
 export async function redeemToken(plan: Plan, own: OwnCertificates, token: TokenContents): Promise<void> {
   // The key identifies this machine to the cluster, so it must be durable before the token is used.
   const key = nodeKey(own);
+  if (plan.role === "follower") return redeemUpstreamToken(plan, own, token, key);
   const isOtherCa = plan.isCreated && token.caHash !== sha256(readFileIfThere(files.ca) ?? "");
-  const memberOf = isOtherCa ? await ownClusterId(plan) : undefined;
+  const memberOf = isOtherCa ? (await ownIdentity(plan)).clusterId : undefined;
   store(files.key, key);
   const { ca, result } = await enrollWithAnyNode(token, {
     memberOf,
@@ -64,11 +67,29 @@ export async function redeemToken(plan: Plan, own: OwnCertificates, token: Token
   await install(ca, { ...grant, cert: own.cert ?? grant.cert });
 }
 
+/** Takes the upstream's CA and passwords. An existing node keeps what belongs to its own cluster. */
+async function redeemUpstreamToken(plan: Plan, own: OwnCertificates, token: TokenContents, key: string): Promise<void> {
+  store(files.key, key);
+  const { ca, result } = await enrollWithAnyNode(token, {
+    ...(await identify(plan, token, key)),
+    certificateRequest: own.cert === null ? await createRequest(files.key) : null,
+  });
+  const grant = v.parse(grantSchema, result);
+  if (grant.cluster.upstream === undefined)
+    throw new CliError("old-member", "the upstream runs a pg_replica older than 0.5.0", "Upgrade it first.");
+  await install(ca, {
+    ...grant,
+    cert: own.cert ?? grant.cert,
+    secret: plan.isCreated ? await readText(files.secret) : `${randomHex(32)}\n`,
+    cluster: plan.isCreated ? await readClusterFacts() : grant.cluster,
+  });
+}
+
 /** After a rotation, only its ID shows that a token is from the node's own cluster. */
-async function ownClusterId(plan: Plan): Promise<string> {
-  const clusterId = (await ownMeta(plan))?.clusterId;
-  if (!clusterId) throw inOtherCluster(plan);
-  return clusterId;
+async function ownIdentity(plan: Plan): Promise<Meta> {
+  const meta = await ownMeta(plan);
+  if (!meta?.clusterId) throw inOtherCluster(plan);
+  return meta;
 }
 
 async function ownMeta({ role, pgdata }: Plan): Promise<Meta | null> {
@@ -107,8 +128,12 @@ function nodeKey(own: OwnCertificates): string {
 async function identify(plan: Plan, { secret }: TokenContents, key: string) {
   // The plan does not follow a major upgrade.
   const major = plan.isCreated ? dataMajor(plan.pgdata) : null;
-  const systemIdentifier = plan.adopt ? readControlFile(plan.pgdata).systemIdentifier : null;
+  const member = plan.role === "follower" && plan.isCreated ? await ownIdentity(plan) : null;
+  const systemIdentifier = plan.adopt
+    ? readControlFile(plan.pgdata).systemIdentifier
+    : (member?.systemIdentifier ?? null);
   return {
+    ...(plan.role === "follower" && { follower: { clusterId: member?.clusterId ?? null } }),
     secret,
     machine: createHmac("sha256", key).update(secret).digest("hex"),
     name: plan.nodeId,

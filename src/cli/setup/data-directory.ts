@@ -3,7 +3,7 @@
 import { existsSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
-import type { ClusterFacts } from "../../agent/requests/provisioning-messages.js";
+import type { ClusterFacts, InheritedConfig } from "../../agent/requests/provisioning-messages.js";
 import { findPassword } from "../../postgres/client/conninfo.js";
 import { startSizing, stopSizing } from "../../postgres/config/memory-sizing.js";
 import { readSetting, writeIncludedSettings } from "../../postgres/config/settings.js";
@@ -38,6 +38,7 @@ export async function createDataDirectory(plan: Plan, source: DataSource, termin
   const cluster = await readClusterFacts();
   if (plan.waldir !== undefined && isMovingWal(plan.pgdata)) await moveWal(plan.pgdata, plan.waldir);
   if (plan.role === "standby") await joinCluster(plan, cluster, source, terminal);
+  else if (plan.role === "follower") await copyUpstream(plan, cluster, source, terminal);
   else if (plan.adopt) await runInit(nodeFlags(plan, cluster), terminal);
   else if (source.restore) await restore(plan, cluster, source.restore, terminal);
   else await initialize(plan, cluster, { ...terminal, note: (text) => /^warning/.test(text) && terminal.note(text) });
@@ -104,31 +105,52 @@ async function joinCluster(
   await requireLocales(primaryDsn);
   const { pgdata } = plan;
   const main = join(pgdata, "postgresql.conf");
-  const afterClone = () => {
-    if (!existsSync(main)) replaceFileDurably(main, changeSettings("", inherited.serverSettings));
-    if (inherited.hba !== null) replaceFileDurably(join(pgdata, "pg_hba.conf"), inherited.hba);
-    if (inherited.ident !== null) replaceFileDurably(join(pgdata, "pg_ident.conf"), inherited.ident);
-    if (plan.memorySizing === false) stopSizing(pgdata);
-  };
+  const afterClone = () => completeClone(plan, inherited);
   if (holdsServer(pgdata) && !isHalfClone(pgdata)) {
     // An earlier run finished the clone. join adopts it, and expects it to have a configuration and its own port.
     afterClone();
     writeIncludedSettings({ port: String(plan.port) }, main);
-  } else if (!isHalfClone(pgdata) && !existsSync(join(pgdata, "pg_replica", "meta"))) {
-    // An earlier run may have stopped after creating only its lock file.
-    const state = join(pgdata, "pg_replica");
-    if (lostWithState(state).length === 0) rmSync(state, { recursive: true, force: true });
-  }
+  } else removeLoneLock(pgdata);
   await runJoin({ ...nodeFlags(plan, cluster, inherited.nodeSettings), ...options, afterClone }, terminal);
 }
 
-/** Any member forwards the request to the primary. */
+async function copyUpstream(plan: Plan, cluster: ClusterFacts, { maxRate }: DataSource, terminal: Terminal) {
+  if (cluster.upstream === undefined)
+    throw new CliError(
+      "bad-usage",
+      "this machine has no credentials from an upstream",
+      "Add --follow with a new token.",
+    );
+  const { dsn, inherited } = cluster.upstream;
+  await requireLocales(dsn);
+  if (!holdsServer(plan.pgdata)) removeLoneLock(plan.pgdata);
+  const options = { upstream: dsn, afterClone: () => completeClone(plan, inherited), ...(maxRate && { maxRate }) };
+  await runInit({ ...nodeFlags(plan, cluster, inherited.nodeSettings), ...options }, terminal);
+}
+
+function completeClone({ pgdata, memorySizing }: Plan, inherited: InheritedConfig): void {
+  const main = join(pgdata, "postgresql.conf");
+  if (!existsSync(main)) replaceFileDurably(main, changeSettings("", inherited.serverSettings));
+  if (inherited.hba !== null) replaceFileDurably(join(pgdata, "pg_hba.conf"), inherited.hba);
+  if (inherited.ident !== null) replaceFileDurably(join(pgdata, "pg_ident.conf"), inherited.ident);
+  if (memorySizing === false) stopSizing(pgdata);
+}
+
+/** An earlier run may have stopped after creating only its lock file. */
+function removeLoneLock(pgdata: string): void {
+  const state = join(pgdata, "pg_replica");
+  if (isHalfClone(pgdata) || existsSync(join(state, "meta")) || lostWithState(state).length > 0) return;
+  rmSync(state, { recursive: true, force: true });
+}
+
+/** Any member forwards the request to the primary or standby leader. */
 async function askCluster({ peers }: ClusterFacts) {
   const problems: string[] = [];
   for (const { address } of peers) {
     try {
       const agent = await findAgent({ host: address, ...credentialFlags });
-      const { primary, members } = await readView(agent);
+      const { members, standbyCluster, ...view } = await readView(agent);
+      const primary = standbyCluster?.leader ?? view.primary;
       if (primary === null) throw new Error(`${address} knows no primary`);
       const inherited = await agent.call("inheritedConfig", { node: primary });
       return { from: address, inherited, primaryDsn: members.findLast(({ name }) => name === primary)?.dsn ?? "" };

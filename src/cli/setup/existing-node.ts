@@ -16,9 +16,9 @@ import { coversHost } from "../../transport/pki.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { CliError, describeError } from "../errors.js";
 import { parsePeers } from "../node/peers.js";
-import { confirm, type Terminal } from "../output/terminal.js";
+import { confirm, isAgreed, type Terminal } from "../output/terminal.js";
 import { needsNewCredentials } from "./catch-up.js";
-import { askIfRemoved } from "./credentials.js";
+import { askIfRemoved, checkToken } from "./credentials.js";
 import type { SetupFlags } from "./flags.js";
 import type { OwnCertificates } from "./inputs.js";
 import { type Plan, savePlan } from "./layout.js";
@@ -80,6 +80,20 @@ export async function updateNode(run: Run): Promise<Plan> {
   const updated = enrolls ? { ...plan, tokenId: joinTokenId(sha256(token.secret)) } : plan;
   savePlan(updated);
   return updated;
+}
+
+/** After the upstream's rotation. Waits for nothing, because nodes with different CAs cannot connect to each other. */
+export async function takeUpstreamCredentials(run: Run, token: TokenContents): Promise<void> {
+  const { flags, own, terminal } = run;
+  const plan: Plan = { ...run.plan, role: "follower" };
+  if (Object.keys(moveEdits(await readLocalNode(plan.pgdata), flags)).length > 0)
+    throw new CliError("bad-usage", "--follow cannot move a node", "Change its address or ports in a separate run.");
+  await checkToken(plan, own, token);
+  const what = `replace the CA and passwords of node "${plan.nodeId}" with those of ${token.addresses.join(" or ")}`;
+  if (!(await isAgreed(terminal, what, { yes: flags.yes === true, dryRun: flags.dryRun === true }))) return;
+  await runAsServerUser({ kind: "credentials", plan, own, token });
+  reload(run);
+  terminal.print(`This node has the upstream's credentials. When every data node has them, run "pg_replica doctor".`);
 }
 
 /** Only the cluster knows of a removal during which the node was down. @throws CliError if a removed node cannot return */

@@ -3,6 +3,8 @@ import type { InitdbChoices } from "../node/initdb-options.js";
 export interface SetupFlags {
   readonly join?: string;
   readonly joinFile?: string;
+  /** A join token of the upstream. */
+  readonly follow?: string;
   readonly witness?: boolean;
   /** A Debian cluster such as "15/main", or true for the only one or for `pgdata`. */
   readonly adopt?: string | true;

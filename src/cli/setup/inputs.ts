@@ -13,7 +13,10 @@ import type { Plan } from "./layout.js";
 /** PEM texts. Root reads them, because the server's user may not have access to the files. */
 export type OwnCertificates = Readonly<Record<"ca" | "caKey" | "cert" | "key", string | null>>;
 
-export async function readToken({ join, joinFile }: SetupFlags, terminal: Terminal): Promise<TokenContents | null> {
+export async function readToken(
+  { follow, join = follow, joinFile }: SetupFlags,
+  terminal: Terminal,
+): Promise<TokenContents | null> {
   let given = join;
   if ((join ?? joinFile) === "-")
     given = await (terminal.interactive
@@ -26,7 +29,7 @@ export async function readToken({ join, joinFile }: SetupFlags, terminal: Termin
   throw new CliError(
     "bad-token",
     given.trim() === "" ? "the join token is empty" : "the join token is incomplete or mistyped",
-    'Copy the whole token, which begins with "pgr1.", or name a file that contains it with --join-file.',
+    `Copy the whole token, which begins with "pgr1."${follow === undefined ? ", or name a file that contains it with --join-file" : ""}.`,
   );
 }
 
@@ -48,7 +51,11 @@ export async function readOwnCertificates(flags: SetupFlags, plan: Plan): Promis
   return { ca, caKey, cert, key };
 }
 
-function requireCombination({ tlsCaFile, tlsCaKeyFile, tlsCertFile, tlsKeyFile }: SetupFlags, { role }: Plan): void {
+function requireCombination(
+  { tlsCaFile, tlsCaKeyFile, tlsCertFile, tlsKeyFile, follow }: SetupFlags,
+  plan: Plan,
+): void {
+  const role = follow === undefined ? plan.role : "follower";
   const given = Object.entries({ ca: tlsCaFile, caKey: tlsCaKeyFile, cert: tlsCertFile, key: tlsKeyFile })
     .flatMap(([name, file]) => (file === undefined ? [] : [name]))
     .join();

@@ -13,7 +13,8 @@ export const logFile = "/var/log/pg_replica.log";
 export const serverUser = "postgres";
 
 const planSchema = v.object({
-  role: v.picklist(["first", "standby", "witness"]),
+  /** A follower is the first node of a standby cluster. */
+  role: v.picklist(["first", "follower", "standby", "witness"]),
   nodeId: v.string(),
   site: v.exactOptional(v.string()),
   address: v.string(),

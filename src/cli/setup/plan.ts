@@ -28,7 +28,9 @@ export async function makePlan(flags: SetupFlags, token: TokenContents | null, s
   if (saved === null) return planNode(flags, token, null);
   if (isFinal(saved)) {
     requireSameNode(flags, saved);
-    return saved.isCreated ? planPlace(flags, saved) : saved;
+    // With a token of its own cluster, a standby cluster's first node is a member like any other.
+    const role = saved.role === "follower" && token !== null && flags.follow === undefined ? "standby" : saved.role;
+    return saved.isCreated ? planPlace(flags, { ...saved, role }) : saved;
   }
   if (saved.isCreated && token === null) {
     throw new CliError("no-data", `the data directory "${saved.pgdata}" of node "${saved.nodeId}" is empty`, emptyHint);
@@ -42,7 +44,7 @@ export async function makePlan(flags: SetupFlags, token: TokenContents | null, s
     ...(saved.role === "witness" && { witness: true }),
     ...(keepsServer && (saved.adopt || flags.adopt === undefined) && { pgdata, bindir, port, set }),
     ...(saved.adopt && !saved.isCreated && { adopt: true }),
-    ...(name !== undefined && token === null && { name }),
+    ...(name !== undefined && (token === null || flags.follow !== undefined) && { name }),
   };
   const isNew = keepsServer && flags.adopt === undefined;
   return planNode({ ...earlier, ...flags, ...(isNew && databaseFlags(flags, token, saved)) }, token, saved);
@@ -82,7 +84,8 @@ export function isFinal({ isCreated, role, adopt, pgdata }: Plan): boolean {
 async function planNode(flags: SetupFlags, token: TokenContents | null, saved: Plan | null): Promise<Plan> {
   if (saved === null) requireNoOtherNode();
   const tokenId = token === null ? saved?.tokenId : joinTokenId(sha256(token.secret));
-  const role = roleOf(flags, tokenId !== undefined);
+  const isFollower = token === null ? saved?.role === "follower" : flags.follow !== undefined;
+  const role = isFollower ? "follower" : roleOf(flags, tokenId !== undefined);
   const draft: Plan = {
     role,
     nodeId: flags.nodeId ?? defaultNodeId(),
@@ -108,10 +111,13 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
   else if (role !== "first") refuseInitdbOptions(draft.initdb, "the first node has created the database");
   if (draft.waldir !== undefined) requireUsableWalDirectory(draft.pgdata, draft.waldir);
   await requireIdentity(draft);
-  if (!draft.adopt && saved?.pgdata !== draft.pgdata) requireNewDirectory(draft);
+  const isResumed = saved?.pgdata === draft.pgdata && (saved.role === "follower") === isFollower;
+  if (isFollower && (draft.adopt || flags.witness))
+    throw new CliError("bad-usage", "a standby cluster cannot begin with --adopt or --witness", startOverHint);
+  if (!draft.adopt && !isResumed) requireNewDirectory(draft);
   const plan = draft.adopt ? await planAdoption(draft, flags) : { ...draft, debianCluster: displacedCluster(draft) };
   await requireFreePorts(plan);
-  if (role === "first") await refuseFormerMember(plan.raftPort);
+  if (role === "first" || isFollower) await refuseFormerMember(plan.raftPort);
   return plan;
 }
 
@@ -173,6 +179,9 @@ function requireSameNode(flags: SetupFlags, saved: Plan): void {
     if ((flags[name] ?? saved[name]) !== saved[name])
       throw refuse(name in saved ? `with --${option} ${saved[name]}` : `without --${option}`);
   }
+  if (flags.follow !== undefined && !saved.isCreated) throw refuse("with a database of its own");
+  if (flags.follow !== undefined && saved.role === "witness")
+    throw refuse("which is a witness", "Use --join with a token of its own cluster.");
   if (flags.witness && saved.role !== "witness") throw refuse("which is a data node");
   if (flags.adopt !== undefined && !saved.adopt) throw refuse(`with its own data directory "${saved.pgdata}"`);
   const chosen = Object.entries(flags.initdb ?? {}).find(([name, value]) => saved.initdb?.[name] !== value);
@@ -213,7 +222,7 @@ function displacedCluster({ port, role }: Plan): string | undefined {
   throw new CliError(
     "port-in-use",
     `port ${port} belongs to Debian cluster ${cluster.id}, which contains data`,
-    `Add "--adopt ${cluster.id}" ${adopt}, or choose another --port.`,
+    role === "follower" ? "Choose another --port." : `Add "--adopt ${cluster.id}" ${adopt}, or choose another --port.`,
   );
 }
 

@@ -6,8 +6,10 @@ import { createServer } from "node:net";
 import { credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
 import { lockoutHint } from "../../control/api/exclusion.js";
 import { isAgentAlive } from "../../control/api/outlook.js";
-import { healthyPrimary } from "../../control/view/progress.js";
+import { joinTokenId } from "../../control/membership/join-tokens.js";
+import { leadingMember } from "../../control/view/progress.js";
 import { isNotedAsRemoved } from "../../storage/removal.js";
+import { sha256 } from "../../transport/join-token.js";
 import { findAgent, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -15,7 +17,7 @@ import { freshFindings, runDoctor } from "../inspect/doctor.js";
 import { confirm, type Terminal } from "../output/terminal.js";
 import { stopDebianCluster } from "./debian.js";
 import { connectDebianTools } from "./debian-habits.js";
-import { type Run as NodeRun, readOwnView, targetOf, updateNode } from "./existing-node.js";
+import { type Run as NodeRun, readOwnView, takeUpstreamCredentials, targetOf, updateNode } from "./existing-node.js";
 import type { SetupFlags } from "./flags.js";
 import { serverAccount } from "./host.js";
 import { readOwnCertificates, readToken } from "./inputs.js";
@@ -62,7 +64,10 @@ export async function runSetup(flags: SetupFlags, terminal: Terminal): Promise<v
   const needsCredentials = saved === null || isCredentialChange(run, saved);
 
   if (plan.isCreated) {
-    const updated = await updateNode(run);
+    const isFromUpstream = token !== null && flags.follow !== undefined;
+    if (isFromUpstream && joinTokenId(sha256(token.secret)) !== plan.tokenId)
+      return takeUpstreamCredentials(run, token);
+    const updated = await updateNode(isFromUpstream ? { ...run, token: null } : run);
     if (flags.dryRun !== true) await launch({ ...run, plan: updated });
     return;
   }
@@ -185,7 +190,7 @@ async function finish({ flags, plan, service, terminal }: Run): Promise<void> {
   // A new agent reports the other members as unreachable until their first gossip arrives.
   await missingAfter((await readView(agent)).leaseMs, 100, async () => {
     const current = await readView(agent);
-    return healthyPrimary(current) !== undefined && current.members.every((member) => isAgentAlive(member, current));
+    return leadingMember(current) !== undefined && current.members.every((member) => isAgentAlive(member, current));
   });
   terminal.print(`\nNode "${plan.nodeId}" is running. Results of "pg_replica doctor":\n`);
   const isBeingBuilt = (await readView(agent)).members.length < nodesForFailover;
@@ -201,7 +206,7 @@ async function finish({ flags, plan, service, terminal }: Run): Promise<void> {
   const uses = nodesForFailover - view.members.length;
   terminal.print(`\n${service.instructions}\n\n${describeAccess(view)}`);
   if (uses > 0) {
-    const isFirst = plan.role === "first";
+    const isFirst = plan.role === "first" || plan.role === "follower";
     const token = isFirst ? await agent.call("createToken", { uses, ttl: tokenLifetimeSeconds }) : null;
     terminal.print(`\n${describeMissingNodes(uses, token)}`);
   }

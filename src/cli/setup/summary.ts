@@ -14,6 +14,7 @@ import type { Service } from "./service.js";
 
 const headlines = {
   first: "This machine will be the first node of a new cluster.",
+  follower: "This machine will be the first node of a new standby cluster, which is read-only until you promote it.",
   standby: "This machine will join the cluster as a standby.",
   witness: "This machine will join the cluster as a witness, which votes but holds no data.",
 };
@@ -27,7 +28,11 @@ export async function describePlan(plan: Plan, credentials: string, service: Ser
     ...Object.entries(plan.set).map(([name, value]) => describeSetting(name, value)),
   ];
   const newData =
-    plan.role === "standby" ? "cloned from the primary" : plan.restored ? "restored from a backup" : "new";
+    plan.role === "standby" || plan.role === "follower"
+      ? "cloned from the primary"
+      : plan.restored
+        ? "restored from a backup"
+        : "new";
   const debianFate = plan.adopt
     ? "will be restarted under pg_replica, which disconnects its clients"
     : `has no tables; it will be stopped, and its configuration moved to ${setAsideDirectory(plan.debianCluster ?? "")}`;

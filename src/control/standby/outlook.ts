@@ -13,6 +13,9 @@ export interface PromotionOutlook {
   readonly summary: string;
 }
 
+/** The subject of the finding that the upstream's nodes could not log in here. */
+export const wayBack = "way back";
+
 function whyNoCandidate(member: MemberView): string | null {
   const blocker = blockerOf(member.findings, "promotion");
   if (blocker !== undefined) return `it ${describeFinding(blocker)}`;
@@ -38,6 +41,9 @@ export function promotionOutlook(view: NodeView, commitAgesMs: ReadonlyMap<strin
     ...(view.backups ? [] : ["managed backups"]),
     ...(view.members.some(({ findings }) => findings?.some(({ check }) => check === "clients"))
       ? ["access for some of the upstream's clients"]
+      : []),
+    ...(view.members.some(({ findings }) => findings?.some(({ subject }) => subject === wayBack))
+      ? ["a way back"]
       : []),
     ...(view.standbyCluster?.hosts.length === 0 ? ["a tested connection to the old site for the way back"] : []),
   ];

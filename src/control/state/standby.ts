@@ -15,6 +15,11 @@ export interface Upstream {
   readonly restoreCommand: string | null;
 }
 
+/** True for the default name of a standby cluster's slot, which is also its leader's application_name. */
+export function isStandbySlot(name: string): boolean {
+  return /^standby_[0-9a-f]{8}$/.test(name);
+}
+
 /** Where the last primary of a demoted cluster shut down, and the one cluster that may continue from there. */
 export interface HandedOver {
   readonly to: string;

@@ -1,8 +1,9 @@
 /** Validates an operator's description of an upstream. */
+import { splitAddress } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
 import type { Upstream } from "../../control/state/standby.js";
 import { secretsDirectory } from "../../storage/secrets.js";
-import { expandHosts, parseConninfo, secretsIn } from "../client/conninfo.js";
+import { expandHosts, formatConninfo, parseConninfo, secretsIn } from "../client/conninfo.js";
 import { firstWithReloadableArchive } from "../config/restore-command.js";
 
 /** In the state directory of a standby cluster's first node. It holds an `Upstream`, which the node founds the cluster with. */
@@ -13,6 +14,21 @@ const maxLength = 4096;
 export interface UpstreamProblem {
   readonly message: string;
   readonly hint: string;
+}
+
+/** Returns the login of `dsn` for other servers, each given as HOST[:PORT]. The port defaults to that of `dsn`. */
+export function withServers(dsn: string, servers: readonly string[]): string {
+  const parameters = new Map(parseConninfo(dsn));
+  const places = servers.map((server) => splitAddress(server.trim()));
+  parameters.delete("hostaddr");
+  parameters.set("host", places.map(({ host }) => host.replace(/^\[(.*)\]$/, "$1")).join());
+  parameters.set("port", places.map(({ port }) => port || parameters.get("port") || 5432).join());
+  return formatConninfo(parameters);
+}
+
+/** Completes a bare list of servers with a node's own login. Any other text is returned as it is. */
+export function upstreamDsn(text: string, ownDsn: string): string {
+  return /^[\w.:[\]-]+(, *[\w.:[\]-]+)*$/.test(text) ? withServers(ownDsn, text.split(",")) : text;
 }
 
 /** Returns the first problem, or null. No message quotes the connection string or the command. */

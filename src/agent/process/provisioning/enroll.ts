@@ -1,9 +1,12 @@
 /** Creates join tokens, and exchanges them for the cluster's credentials. */
 
+import * as v from "valibot";
 import { isAgentAlive } from "../../../control/api/outlook.js";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { joinTokenId, whyNotClaimable } from "../../../control/membership/join-tokens.js";
 import { isFormerMember } from "../../../control/state/queries.js";
+import { withServers } from "../../../postgres/standby/input.js";
+import { serverName } from "../../../postgres/standby/remote.js";
 import { readBytes, readText } from "../../../storage/limited-read.js";
 import {
   formatJoinToken,
@@ -16,9 +19,16 @@ import { issueCertificate } from "../../../transport/pki.js";
 import { parseSecretFile } from "../../../transport/secret-text.js";
 import { submitWithNewerFields } from "../../commands/newer-fields.js";
 import { CommandError } from "../../errors.js";
-import { accepted, type CommandContext } from "../../requests/context.js";
-import type { Applicant, Grant, Standing, TokenRow } from "../../requests/provisioning-messages.js";
+import { accepted, type CommandContext, namedMember } from "../../requests/context.js";
+import {
+  type Applicant,
+  type Grant,
+  inheritedConfigSchema,
+  type Standing,
+  type TokenRow,
+} from "../../requests/provisioning-messages.js";
 import { credentialFiles, readClusterFacts } from "./files.js";
+import { readInheritedConfig } from "./inherited-config.js";
 import { recordSeal, statusUnder } from "./token-status.js";
 
 export async function createToken(context: CommandContext, uses: number, ttl: number): Promise<string> {
@@ -58,7 +68,9 @@ export async function enroll(
   config: AgentConfig,
   applicant: Applicant,
 ): Promise<Grant | Standing | null> {
-  const claim = { hash: sha256(applicant.secret), machine: sha256(applicant.machine), node: applicant.name };
+  // A member may have the same name, and must not count as enrolled.
+  const node = applicant.follower ? `${applicant.name} (standby cluster)` : applicant.name;
+  const claim = { hash: sha256(applicant.secret), machine: sha256(applicant.machine), node };
   const refused = whyNotClaimable(context.state(), claim.hash, claim.machine, context.clock.wallMs());
   if (refused !== null) throw new CommandError(refused.code, refused.message);
   if (predatesCredentials(applicant.secret, await readIssuer())) {
@@ -68,11 +80,13 @@ export async function enroll(
     );
   }
   const standing = standingOf(context, applicant);
+  if (applicant.follower) requireFollowable(context, applicant);
   requireCompatible(context, applicant);
   await requireCertificateSource(applicant);
   if (applicant.dryRun) return standing;
   // Prepared first, so that a failure does not use up the token.
-  const grant = await prepareGrant(context, config, applicant);
+  const forMember = await prepareGrant(context, config, applicant);
+  const grant = applicant.follower ? await forFollower(context, config, forMember) : forMember;
   // This node's state may be stale. The log decides between competing claims and a revocation.
   accepted(context, await context.submit({ type: "claimJoinToken", ...claim }));
   return grant;
@@ -89,7 +103,21 @@ function standingOf(context: CommandContext, { memberOf, memberId, server }: App
   return { isRemoved };
 }
 
-function requireCompatible({ state, view }: CommandContext, { name, host, server, memberOf }: Applicant): void {
+function requireFollowable({ state }: CommandContext, { follower, server }: Applicant): void {
+  const { standby, clusterId, systemIdentifier } = state();
+  if (standby !== undefined || follower?.clusterId === clusterId) {
+    const message = `the token is from ${standby ? "a standby cluster" : "this node's own cluster"}`;
+    throw new CommandError("bad-upstream", message, "Create the token on the upstream, or use it with --join.");
+  }
+  if ((server?.systemIdentifier ?? systemIdentifier) === systemIdentifier) return;
+  const hint = 'After a major upgrade, create the standby cluster again; see "Starting over" in docs/setup/install.md.';
+  throw new CommandError("wrong-system-identifier", "the node holds another database than this cluster", hint);
+}
+
+function requireCompatible(
+  { state, view }: CommandContext,
+  { name, host, server, memberOf, follower }: Applicant,
+): void {
   const { serverMajor, systemIdentifier, clusterId, superseded } = state();
   if (memberOf !== undefined && ![clusterId, ...superseded].includes(memberOf)) {
     const hint = 'To set up the machine differently, see "Starting over" in docs/setup/install.md.';
@@ -98,7 +126,7 @@ function requireCompatible({ state, view }: CommandContext, { name, host, server
   const current = view();
   const duplicate = current.members.find((member) => member.name === name && isAgentAlive(member, current));
   // At the same address it is the node itself, which needs new credentials.
-  if (duplicate !== undefined && duplicate.host !== host) {
+  if (duplicate !== undefined && duplicate.host !== host && !follower) {
     const message = `node "${name}" is already running at ${duplicate.host}`;
     throw new CommandError("duplicate-node", message, "Choose another name with --node-id.");
   }
@@ -139,4 +167,22 @@ async function prepareGrant(context: CommandContext, config: AgentConfig, applic
     passwords: server === null ? null : await readText(credentialFiles.passwords),
     ...(applicant.memberOf !== undefined && { memberOf: applicant.memberOf }),
   };
+}
+
+/** A standby cluster shares the CA and the passwords, so that each cluster can log in to the other. */
+async function forFollower(context: CommandContext, config: AgentConfig, grant: Grant): Promise<Grant> {
+  const name = context.view().primary;
+  if (name === null) throw new CommandError("no-primary", "the cluster has no primary", "Try again when it has one.");
+  const primary = namedMember(context, name);
+  const inherited =
+    primary.id === context.selfId
+      ? await readInheritedConfig(config.server)
+      : v.parse(inheritedConfigSchema, await context.askMember(primary, "inheritedConfig", {}));
+  const { members, config: shared } = context.state();
+  const servers = new Set(members.flatMap(({ kind, dsn }) => (kind === "data" ? [serverName(dsn)] : [])));
+  // No Raft log brings these parameters to the copy. It must not write to this cluster's archive.
+  for (const [parameter, value] of Object.entries(shared?.document.postgresql?.parameters ?? {}))
+    if (!/^(archive_|restore_command$)/.test(parameter)) inherited.serverSettings[parameter] = value;
+  const upstream = { dsn: withServers(primary.dsn, [...servers]), inherited };
+  return { ...grant, secret: "", cluster: { ...grant.cluster, peers: [], upstream } };
 }

@@ -1,15 +1,19 @@
 /** Checks that a node of a standby cluster could follow the upstream, and serve its clients after a promotion. */
+import type pg from "pg";
+import { bracketed } from "../../../control/api/view.js";
 import { type Finding, warning } from "../../../control/values/findings.js";
 import { findUnfetchedWal } from "../../../postgres/checks/archive.js";
 import { isOn } from "../../../postgres/checks/startup.js";
 import { readAuthFile } from "../../../postgres/checks/syntax.js";
 import { oneRow, withConnection } from "../../../postgres/client/connection.js";
+import { expandHosts, parseConninfo } from "../../../postgres/client/conninfo.js";
 import { LoginError } from "../../../postgres/client/login-error.js";
 import { blockOf, normalizeRule } from "../../../postgres/config/render.js";
 import { type Installation, readStartSettings } from "../../../postgres/config/start-settings.js";
 import { remoteOptions, serverName } from "../../../postgres/standby/remote.js";
 import type { ArchiveRequest } from "../../../postgres/standby/types.js";
 import { survey } from "../../standby/compare.js";
+import { credentialFiles } from "../provisioning/files.js";
 
 interface Request {
   readonly installation: Installation;
@@ -38,20 +42,48 @@ export async function checkUpstream({ installation, dsn, archive }: Request): Pr
     const fix = 'Run "pg_replica config show" on the upstream, and add them here with "pg_replica config allow".';
     findings.push(warning("clients", "pg_hba.conf", problem, fix));
   }
+  const nodes = servers.find((server) => server.nodes?.length)?.nodes ?? [];
+  if (dsn !== null && nodes.length > expandHosts(dsn).length) {
+    const problem = `this cluster does not know all ${nodes.length} data nodes of the upstream, and may not find its next primary`;
+    findings.push(warning("upstream", "nodes", problem, `Name them with "pg_replica set-upstream": ${nodes.join()}.`));
+  }
   return findings;
 }
 
-/** Rejects if the server is down, or the role may not read a pg_hba.conf outside the data directory. */
-async function readRules(dsn: string): Promise<{ readonly rules?: string[]; readonly refusal?: Finding }> {
+/** Returns nothing for a server without pg_replica. */
+async function readNodes(client: pg.Client): Promise<string[]> {
+  const { found } = await oneRow<{ found: boolean }>(
+    client,
+    "SELECT to_regnamespace('pg_replica') IS NOT NULL AS found",
+  );
+  if (!found) return [];
+  const sql = "SELECT DISTINCT host, port FROM pg_replica.members() WHERE role <> 'witness' ORDER BY 1, 2";
+  const { rows } = await client.query<{ host: string; port: number }>(sql);
+  return rows.map(({ host, port }) => `${bracketed(host)}:${port}`);
+}
+
+/** Rejects if the server is down. */
+async function readRules(
+  dsn: string,
+): Promise<{ readonly rules?: string[]; readonly nodes?: string[]; readonly refusal?: Finding }> {
   const sql = "SELECT pg_read_binary_file(current_setting('hba_file')) AS file";
   try {
     await withConnection(dsn, { ...remoteOptions, replication: "true" }, async () => undefined);
-    const { file } = await withConnection(dsn, remoteOptions, (client) => oneRow<{ file: Buffer }>(client, sql));
-    return { rules: blockOf(file.toString()).rules.map(normalizeRule) };
+    return await withConnection(dsn, remoteOptions, async (client) => {
+      // The role may not read a pg_hba.conf outside the data directory.
+      const { file } = await oneRow<{ file: Buffer }>(client, sql).catch(() => ({ file: "" }));
+      return {
+        rules: blockOf(file.toString()).rules.map(normalizeRule),
+        nodes: await readNodes(client).catch(() => []),
+      };
+    });
   } catch (error) {
     if (!(error instanceof LoginError) || error.reason === "unreachable") throw error;
     const problem = `the upstream's server at ${serverName(dsn)} refuses this node's login (${error.reason})`;
-    const fix = "Check the password file on this node, and the log and pg_hba.conf of that server.";
+    const fix =
+      parseConninfo(dsn).get("passfile") === credentialFiles.passwords
+        ? 'After a rotation, run "pg_replica token create" on the upstream and "pg_replica setup --follow TOKEN" on this node. Otherwise, see the log of that server.'
+        : "Check the password file on this node, and the log and pg_hba.conf of that server.";
     return { refusal: { ...warning("upstream", serverName(dsn), problem, fix), level: "error" } };
   }
 }

@@ -42,7 +42,7 @@ export function chooseNodes(view: NodeView, { credentials: wanted, skip }: Rotat
   if (votes(nodes) < majorityOf(votes(members)))
     throw refuse("no-majority", "a majority of the voters must take part", "Start the missing nodes.");
   if (wanted.includes("password") && view.standbyCluster !== undefined) {
-    const hint = `Rotate them in the upstream cluster. Here, run "${rotateCommand(["secret", "ca"])}".`;
+    const hint = `Rotate them in the upstream cluster. Here, run "${rotateCommand(["secret"])}".`;
     throw refuse("cannot-rotate", "a standby cluster has the passwords of its upstream", hint);
   }
   return nodes;

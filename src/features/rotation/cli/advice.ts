@@ -2,6 +2,8 @@
 
 import { credentialFiles as files, rotationFiles } from "../../../agent/process/provisioning/files.js";
 import { printable } from "../../../cli/output/formats.js";
+import { isStandbySlot } from "../../../control/state/standby.js";
+import type { NodeView } from "../../../control/view/node-view.js";
 import type { RotationStatus } from "../agent/commands.js";
 import { catchUpHint } from "../state/findings.js";
 import type { RotationPlan } from "../state/operation.js";
@@ -31,6 +33,13 @@ export function describePlan({ steps, nodes, skipped, roles }: RotationPlan): st
     .join("\n");
 }
 
+/** A standby cluster is known by its slot, even while it is down. Returns null if none is affected. */
+export function standbyClusterAdvice({ credentials }: RotationPlan, view: NodeView): string | null {
+  const slots = [...(view.retention?.slots ?? []), ...view.members.flatMap(({ foreignSlots = [] }) => foreignSlots)];
+  if (credentials.every((one) => one === "secret") || !slots.some(({ name }) => isStandbySlot(name))) return null;
+  return 'A standby cluster that shares the credentials stops following until it has the new ones. After the rotation, run "pg_replica token create --uses N" here, and "pg_replica setup --follow TOKEN" on each of its N data nodes.';
+}
+
 export function describeWait(status: RotationStatus | null): string {
   const poolers = Object.values(status?.poolers ?? {}).flat();
   const clients = status?.clients ?? [];
@@ -41,7 +50,7 @@ export function describeWait(status: RotationStatus | null): string {
       `Copy it to server-ca.crt of every pooler that has that file, and reload the pooler. Remember those that are down.${poolers.length > 0 ? ` Connected: ${poolers.join(", ")}.` : ""}`,
       Object.keys(status?.poolers ?? {}).length > 0 &&
         "A pooler that reaches the nodes over HTTPS learns the new CA itself. If it is down, or its follower is older than 0.5.0, generate it again with that file as --cacert, and restart the follower.",
-      `Give every client that has a certificate from the old CA, such as a standby cluster, one from ${rotationFiles.ca} and ${rotationFiles.caKey}.${clients.length > 0 ? ` Connected with the cluster's roles: ${describeClients(clients)}.` : ""}`,
+      `Give every client that has a certificate from the old CA one from ${rotationFiles.ca} and ${rotationFiles.caKey}.${clients.length > 0 ? ` Connected with the cluster's roles: ${describeClients(clients)}.` : ""}`,
     ]),
   ].join("\n");
 }
@@ -55,7 +64,7 @@ export function whatRemains({ credentials, skipped, roles }: RotationPlan, statu
     ...bullets([
       ...skipped.map((name) => `Node ${name} was skipped. ${catchUpHint(name)}`),
       roles.length > 0 &&
-        `Whatever else logs in as ${roles.join(" or ")}, such as a standby cluster, needs the new password from ${files.passwords}.`,
+        `Whatever else logs in as ${roles.join(" or ")} needs the new password from ${files.passwords}.`,
       credentials.includes("secret") && `Commands that use --host need the new ${files.secret}.`,
       credentials.includes("ca") &&
         `Copy ${files.ca} to the clients and poolers once more. Until then they also trust whoever has the old CA's key.`,

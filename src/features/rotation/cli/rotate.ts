@@ -9,12 +9,13 @@ import { progressPrinter, requireSuccess } from "../../../cli/operations/progres
 import { startOperation, userName } from "../../../cli/operations/run.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../../../cli/output/terminal.js";
 import type { Operation } from "../../../control/state/operations/record.js";
+import { isStandbySlot } from "../../../control/state/standby.js";
 import type { RotationStatus } from "../agent/commands.js";
 import { chooseNodes, planRotation, type RotationWish } from "../agent/plan.js";
 import { describeCredentials } from "../state/names.js";
 import type { RotationPlan } from "../state/operation.js";
 import { activeRotation, awaitsConfirmation } from "../state/rotation.js";
-import { describeClients, describePlan, describeWait, whatRemains } from "./advice.js";
+import { describeClients, describePlan, describeWait, standbyClusterAdvice, whatRemains } from "./advice.js";
 
 export interface RotateOptions extends RotationWish, ChangeOptions {
   readonly force: boolean;
@@ -40,11 +41,14 @@ async function start(agent: AgentClient, options: RotateOptions, terminal: Termi
   const { plan, statuses } = await makePlan(agent, options).catch(rethrowForCli);
   const clients = [...statuses.values()].flatMap((status) => status.clients);
   const lockedOut = clients.filter(({ role }) => plan.roles.includes(role));
+  await adviseStandbyCluster(agent, plan, terminal);
   if (lockedOut.length > 0 && !options.force) {
     throw new CliError(
       "cannot-rotate",
       `other programs are logged in with the passwords: ${describeClients(lockedOut)}`,
-      "Give them roles of their own. Or add --force, and then give them the new passwords.",
+      lockedOut.every(({ application }) => isStandbySlot(application))
+        ? "That is a standby cluster. Add --force, and then give it the new credentials."
+        : "Give them roles of their own. Or add --force, and then give them the new passwords.",
     );
   }
   terminal.print(describePlan(plan));
@@ -104,6 +108,12 @@ async function accompany(
   }
   requireSuccess(operation);
   terminal.print(`\n${whatRemains(plan, await primaryStatus(agent))}`);
+  await adviseStandbyCluster(agent, plan, terminal).catch(() => undefined);
+}
+
+async function adviseStandbyCluster(agent: AgentClient, plan: RotationPlan, terminal: Terminal): Promise<void> {
+  const advice = standbyClusterAdvice(plan, await readView(agent));
+  if (advice !== null) terminal.print(advice);
 }
 
 /** Only for advice, which is given without it during a failover. */

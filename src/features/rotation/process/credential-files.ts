@@ -44,6 +44,7 @@ export class CredentialFiles implements CredentialStore {
     return this.runTask("findRotationObstacles", {
       config: agent.config(),
       settings: Object.fromEntries(rows.map(({ name, setting }) => [name, setting])),
+      upstream: agent.state()?.standby?.upstream.dsn ?? "",
       dsns: agent.state()?.members.flatMap(({ kind, dsn }) => (kind === "data" ? [dsn] : [])) ?? [],
     });
   }

@@ -29,6 +29,8 @@ interface NodeFacts {
   readonly settings: Readonly<Record<string, string>>;
   /** Of all data nodes. */
   readonly dsns: readonly string[];
+  /** The connection string that a standby cluster follows, or empty. */
+  readonly upstream: string;
 }
 
 export async function createNextAuthority(_: null): Promise<{ certificate: string; key: string }> {
@@ -80,7 +82,9 @@ async function checkPassword({ config, dsns }: NodeFacts): Promise<void> {
   }
 }
 
-async function checkCa({ config, settings, dsns }: NodeFacts): Promise<void> {
+async function checkCa({ config, settings, dsns, upstream }: NodeFacts): Promise<void> {
+  if (parseConninfo(upstream).get("sslcert") === files.cert)
+    throw new Error("this standby cluster shares it with its upstream, so rotate it there");
   requireSetting("pg_replica.tls_ca_file", config.tlsCaFile, files.ca);
   const ca = await readText(files.ca);
   const own = new X509Certificate(await readText(files.cert));

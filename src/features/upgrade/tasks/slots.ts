@@ -4,6 +4,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import pg from "pg";
 import { isUserSlot } from "../../../control/retention/slot-rules.js";
+import { isStandbySlot } from "../../../control/state/standby.js";
 import { asPhysicalSlot, readSlotFile } from "../../../postgres/formats/slot-state.js";
 import { replaceFileDurably } from "../../../storage/durable-file.js";
 import { readBytesSync } from "../../../storage/limited-read.js";
@@ -38,7 +39,10 @@ export async function sortSlots(
   for (const { isActive, isInvalid, plugin, ...slot } of await server.rows<SlotRow>(null, slotsSql)) {
     const { name } = slot;
     if (!isUserSlot(name)) continue;
-    if (plugin === null) lost.push({ name, reason: "it is a physical slot, whose consumer needs a new base backup" });
+    if (plugin === null && isStandbySlot(name))
+      lost.push({ name, reason: "its standby cluster cannot follow the upgrade, and must be created again" });
+    else if (plugin === null)
+      lost.push({ name, reason: "it is a physical slot, whose consumer needs a new base backup" });
     else if (from < carriedSince) lost.push({ name, reason: `logical slots survive only from PostgreSQL 17 on` });
     else if (isInvalid) lost.push({ name, reason: "it has been invalidated" });
     // A shutdown waits until a connected consumer has confirmed everything.

@@ -122,13 +122,16 @@ describe("demote-cluster", () => {
     assert.equal(cluster.state.handover?.demotion?.successor, "other");
   });
 
-  test("a dry run names the logical slots that would be dropped, and submits nothing", async () => {
+  test("a dry run names the logical slots to be dropped and the unusable servers, and submits nothing", async () => {
     const { run, cluster, submitted } = demoting({ args: { dry_run: true } });
     const physical = { name: "backup", restartLsn: "0/200", catalogXmin: 0, token: "1.5" };
     const logical = { database: 5, plugin: "pgoutput", confirmedLsn: "0/200", snapshot: "" };
     const record = { ...noSlots, version: 1, slots: [physical, { ...physical, name: "feed", logical }] };
     cluster.apply({ type: "recordSlots", token: current(cluster), record, text: "" });
-    assert.deepEqual((await run("demoteCluster")).warnings, ["these logical replication slots will be dropped: feed"]);
+    assert.deepEqual((await run("demoteCluster")).warnings, [
+      "these logical replication slots will be dropped: feed",
+      "could not use the server at up2:5432: connection refused",
+    ]);
     assert.deepEqual(submitted, []);
   });
 

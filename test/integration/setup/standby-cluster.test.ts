@@ -1,0 +1,97 @@
+// A standby cluster that `setup --follow` creates: its logins, the upstream's rotation, and a swap.
+// @long
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { hasDebianTools, Machine, tokenIn, withMachines } from "../../lab/machines.js";
+import { Network } from "../../lab/network.js";
+
+const files = "/var/lib/pg_replica";
+const hba = "/var/lib/postgresql/pg_replica/pg_hba.conf";
+const refused = { status: 2 };
+const doctor = "pg_replica doctor || true";
+
+withMachines("a standby cluster made by setup", () => {
+  let network: Network;
+  let e: Machine, x: Machine, y: Machine;
+
+  const newToken = async (on: Machine) => tokenIn(await on.run("pg_replica token create --uses 2"));
+  const secretOf = (machine: Machine) => machine.run(`sha256sum ${files}/cluster.secret`);
+  const asApplication = ({ address }: Machine, sql: string) =>
+    `psql -XAt "host=${address} user=app password=secret dbname=postgres sslmode=verify-full sslrootcert=${files}/ca.crt" -c "${sql}"`;
+  const replicates = async (from: Machine, value: number) => {
+    await e.waitForCommand(asApplication(from, `UPDATE t SET n = ${value}`));
+    for (const to of [e, x, y]) await e.waitForCommand(asApplication(to, "TABLE t"), new RegExp(`^${value}$`));
+  };
+
+  after(() => {
+    for (const machine of [e, x, y]) machine?.destroy();
+    network?.close();
+  });
+
+  test("init --upstream against a cluster made by setup advises setup --follow", async () => {
+    network = await Network.create(["e", "x", "y"]);
+    const boot = (name: string) => Machine.boot(network, name);
+    [e, x, y] = await Promise.all([boot("e"), boot("x"), boot("y")]);
+    await Promise.all([e, x, y].map((machine) => machine.run("apt-get install pg-replica")));
+    // A copy of an adopted Debian cluster lacks its configuration files.
+    await e.run(`pg_replica setup --yes ${hasDebianTools ? "--adopt" : ""} --set pg_replica.failover_timeout_ms=8000`);
+    await e.sql("CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE TABLE t AS SELECT 0 AS n; GRANT ALL ON t TO app");
+    await e.run("pg_replica config allow samenet --ssl --user app --yes; pg_replica config set work_mem=7MB --yes");
+    const init = `runuser -u postgres -- pg_replica init -D /var/lib/postgresql/west --node-id x --peers x=${x.address} \
+      --advertise-dsn 'host=${x.address} user=postgres' --replication-user replicator --upstream ${e.address}`;
+    assert.match(await x.run(`! ${init}`), /pg_replica setup --follow TOKEN/);
+  });
+
+  test("one setup on each machine gives the upstream's data, parameters and application logins", async () => {
+    const follow = `pg_replica setup --yes --follow ${await newToken(e)}`;
+    assert.match(await x.run(`${follow} --dry-run`), /first node of a new standby cluster/);
+    // The first run fails after its copy, which the second keeps.
+    const obstacle = "/etc/pg_replica/.node.env.tmp";
+    assert.match(await x.run(`mkdir -p ${obstacle}; ! ${follow}`), /copying/);
+    const output = await x.run(`rmdir ${obstacle}; ${follow}`);
+    assert.doesNotMatch(output, /copying/);
+    const token = tokenIn(output);
+    assert.match(await y.run(`pg_replica setup --yes --follow ${token}`, refused), /token is from a standby cluster/);
+    await y.run(`pg_replica setup --yes --join ${token}`);
+    await replicates(e, 1);
+    assert.equal(await y.sql("SHOW work_mem"), "7MB");
+    assert.notEqual(await secretOf(x), await secretOf(e));
+    assert.match(await e.run("pg_replica token list"), /x \(standby cluster\)/);
+  });
+
+  test("doctor reports a node that would reject the upstream's logins", async () => {
+    await y.run(`sed -i '1i host replication all ${e.address}/32 reject' ${hba}`);
+    await x.waitForCommand(doctor, /would lack: .*a way back[\s\S]*node y .*\n.*rejects the upstream's nodes/);
+    await y.run(`sed -i 1d ${hba}`);
+    await x.waitForCommand(doctor, /would lack: quorum mode, managed backups\./);
+  });
+
+  test("the standby cluster renews its certificates and rotates its secret, but not the shared CA", async () => {
+    await x.waitForCommand("pg_replica rotate secret --dry-run");
+    await x.run("pg_replica certificate renew; pg_replica rotate secret --yes");
+    assert.match(await x.run("pg_replica rotate ca --yes", refused), /shares it with its upstream/);
+  });
+
+  test("the upstream's rotation names the command with which the standby cluster follows again", async () => {
+    const secret = await secretOf(x);
+    await e.waitForCommand("! pg_replica rotate all --dry-run", /setup --follow TOKEN[\s\S]*That is a standby cluster/);
+    await e.run("pg_replica rotate all --yes --force --confirm");
+    await x.waitForCommand(doctor, /setup --follow TOKEN/);
+    const follow = `pg_replica setup --yes --follow ${await newToken(e)}`;
+    assert.match(await e.run(follow, refused), /token is from this node's own cluster/);
+    for (const machine of [y, x]) await machine.run(follow);
+    await replicates(e, 2);
+    assert.equal(await secretOf(x), secret);
+  });
+
+  test("a swap needs only the other cluster's hosts, and doctor reports one that was left out", async () => {
+    const demote = `pg_replica demote-cluster --upstream ${x.address}`;
+    await e.waitForCommand(`${demote} --dry-run`);
+    await e.run(`${demote} --yes`);
+    // The only server that can confirm the handover is restarting.
+    await x.waitForCommand("pg_replica promote-cluster --dry-run --candidate x");
+    await x.run("pg_replica promote-cluster --yes --candidate x");
+    await replicates(x, 3);
+    await e.waitForCommand(doctor, /does not know all 2 data nodes/);
+  });
+});
