@@ -1,6 +1,8 @@
 /** The section of docs/reference/performance.md about sites and standby clusters. */
+
 import type { Machine } from "../lib/machine.js";
 import { describeRange } from "../lib/statistics.js";
+import type { DisasterResult } from "../sites/disaster.js";
 import type { LatencyResult } from "../sites/latency.js";
 import type { SiteLossResult } from "../sites/site-loss.js";
 import type { SwapResult } from "../sites/swap.js";
@@ -13,6 +15,7 @@ export interface SitesResult {
   readonly latency: LatencyResult;
   readonly siteLoss: SiteLossResult;
   readonly swap: SwapResult;
+  readonly disaster?: DisasterResult | null;
   readonly machine: Machine;
   readonly loadBefore: readonly number[];
 }
@@ -39,5 +42,21 @@ ${table([
 The swaps needed ${swap.rewinds} rewinds and ${swap.fullCopies} full copies. A commit that waits for the second site takes ${latency.ratio.toFixed(2)} times as long as with
 stock synchronous replication.
 
-${describeRun(kept)}`;
+${result.disaster ? `${describeDisaster(result.disaster)}\n\n` : ""}${describeRun(kept)}`;
+}
+
+function describeDisaster(disaster: DisasterResult): string {
+  const { gapsMs, failBacksMs, announced, lost, acknowledged, refusedLogins, rewinds, fullCopies } = disaster;
+  return `The primary cluster is then cut off, takes 50 more commits and is lost. The standby cluster is promoted at once. After the fail-back,
+all six nodes have the same rows.
+
+${table([
+  ["Loss of the primary cluster", "Result"],
+  ["Write gap, ms", describeRange(gapsMs)],
+  ["Commits lost after the position that the promotion announced", `${announced} of ${acknowledged}`],
+  ["Other commits lost", String(lost)],
+  ["Logins of the application refused", String(refusedLogins)],
+  ["From its restart until it is the primary cluster again, ms", describeRange(failBacksMs)],
+  ["Rewinds and full copies", `${rewinds} and ${fullCopies}`],
+])}`;
 }

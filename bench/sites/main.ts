@@ -9,21 +9,29 @@ import { Network } from "../../test/lab/network.js";
 import { machine } from "../lib/machine.js";
 import { inDirectory, wholeNumber } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
+import { measureDisaster } from "./disaster.js";
 import { measureLatency } from "./latency.js";
+import { pairHosts, withPair } from "./pair.js";
 import { measureSiteLoss } from "./site-loss.js";
 import { hosts, leaseMs, roundTripMs, type Stage, withStretchedCluster } from "./stage.js";
-import { measureSwap, swapHosts } from "./swap.js";
+import { measureSwap } from "./swap.js";
 
-const parts = ["latency", "site-loss", "swap"];
+const pairParts = ["swap", "disaster"];
+const parts = ["latency", "site-loss", ...pairParts];
 
 async function measure(stage: Stage, only: readonly string[]) {
-  const stretched = only.every((part) => part === "swap")
+  const stretched = only.every((part) => pairParts.includes(part))
     ? { latency: null, siteLoss: null }
     : await withStretchedCluster(stage, async (cluster) => ({
         latency: only.includes("latency") ? await measureLatency(stage, cluster) : null,
         siteLoss: only.includes("site-loss") ? await measureSiteLoss(stage, cluster) : null,
       }));
-  return { ...stretched, swap: only.includes("swap") ? await measureSwap(stage) : null };
+  if (!only.some((part) => pairParts.includes(part))) return { ...stretched, swap: null, disaster: null };
+  return withPair(stage, async (pair) => ({
+    ...stretched,
+    swap: only.includes("swap") ? await measureSwap(stage, pair) : null,
+    disaster: only.includes("disaster") ? await measureDisaster(stage, pair) : null,
+  }));
 }
 
 async function main(): Promise<number> {
@@ -46,10 +54,10 @@ async function main(): Promise<number> {
   if (problem !== null) throw new Error(problem);
   enterLab();
   const loadBefore = loadavg().map((load) => round(load, 2));
-  const network = await Network.create([...hosts, ...swapHosts]);
+  const network = await Network.create([...hosts, ...pairHosts]);
   const results = await inDirectory(values.keep, (directory) => measure({ network, directory, bindir, rounds }, only));
   network.close();
-  const checked = [results.siteLoss, results.swap].flatMap((part) => part ?? []);
+  const checked = [results.siteLoss, results.swap, results.disaster].flatMap((part) => part ?? []);
   const total = (key: "lost" | "overlaps") =>
     checked.length === 0 ? null : checked.reduce((sum, part) => sum + part[key], 0);
   const [lost, overlaps] = [total("lost"), total("overlaps")];

@@ -141,6 +141,12 @@ export class Machine {
     await waitFor(`"${statement}" on ${this.name} to return "${expected}"`, matches, timeoutMs, pollMs);
   }
 
+  /** Freezes and then kills the node's service and its descendants, so that none sees another end. */
+  async crash(): Promise<void> {
+    await this.run(`freeze() { kill -STOP $1 || return 0; echo $1; for child in $(ps -o pid= --ppid $1); do freeze $child; done; }
+      kill -KILL $(freeze $(cat /run/pg_replica.pid))`);
+  }
+
   log(): Promise<string> {
     return readFile(this.#logFile, "utf8").catch(() => "");
   }
