@@ -23,6 +23,13 @@ export async function waitForOutput(machine: Machine, command: string, expected:
   return output.match(expected) ?? assert.fail();
 }
 
+/** Runs a pg_replica command once its checks pass, which they may not just after another change. */
+export async function whenAllowed(machine: Machine, command: string): Promise<void> {
+  const isAllowed = () => machine.run(`pg_replica ${command} --dry-run`).then(() => true);
+  await waitFor(`"${command}" to be allowed`, isAllowed, timeoutMs, pollMs);
+  await machine.run(`pg_replica ${command} --yes`);
+}
+
 export const mainPid = (machine: Machine, unit = "pg_replica") =>
   machine.run(`systemctl show --property MainPID --value ${unit}`);
 

@@ -12,7 +12,7 @@ import { ip } from "../../lab/namespaces.js";
 import { connectHost, createBridge } from "./bridge.js";
 import { bootableImage, type Release } from "./images.js";
 import { Machine, pollMs, timeoutMs } from "./machine.js";
-import { agentProgram, killAgent, mainPid, sql, waitForOutput, waitForRows } from "./node.js";
+import { agentProgram, killAgent, mainPid, sql, waitForOutput, waitForRows, whenAllowed } from "./node.js";
 
 export interface Scenario {
   readonly release: Release;
@@ -193,9 +193,9 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
   });
 
   it("the primary restarts in place, and the agent that outlives a standby's server votes during a new copy", async () => {
-    await a.run("pg_replica switchover --candidate a --yes");
+    await whenAllowed(a, "switchover --candidate a");
     await waitForHealthy();
-    await a.run("pg_replica restart a --in-place --yes");
+    await whenAllowed(a, "restart a --in-place");
     await waitForHealthy();
     // An agent that happens to be running a task leaves the duty to a new one.
     const hasStayedUp = async () => {
@@ -238,7 +238,7 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     await b.run(`${move.replace("NEW_ADDRESS", "10.77.0.12")} --yes`);
     assert.match(await b.run("pg_lsclusters -h"), / 5433 online/);
     await waitForHealthy();
-    await waitForOutput(a, "pg_replica switchover --candidate b --yes && echo done", /^done$/m);
+    await whenAllowed(a, "switchover --candidate b");
     await write([b], 5);
     await waitForRow(a, 5);
     await waitForHealthy();
@@ -247,11 +247,11 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
   it("the first node, removed before a rotation, knows that and joins again with its data", async () => {
     const inode = `stat -c %i ${await sql(a, "SHOW data_directory")}/PG_VERSION`;
     const original = await a.run(inode);
-    await b.run("pg_replica remove a --yes");
+    await whenAllowed(b, "remove a");
     await waitForOutput(a, "journalctl -u pg_replica -n 50", /no longer votes/);
-    await b.run("pg_replica rotate all --confirm --yes");
-    const advice = /"a" was removed from its cluster.*pg_replica setup --join TOKEN/s;
     await a.run("systemctl stop pg_replica");
+    await whenAllowed(b, "rotate all --confirm");
+    const advice = /"a" was removed from its cluster.*pg_replica setup --join TOKEN/s;
     for (const command of ["list", "setup"]) await assert.rejects(a.run(`pg_replica ${command}`), advice);
     await a.run("systemctl start pg_replica");
     const { input = "" } = await waitForOutput(a, "pg_replica doctor", /Cause: node "a" was removed/);
