@@ -24,6 +24,19 @@ export interface PeerCredentials {
    * make a certificate for any name, but not for a member's key.
    */
   readonly peerKeys?: readonly string[] | undefined;
+  /**
+   * The credential that a running cluster is gaining. Peers are still admitted without it, on the strength of the other one.
+   * This node dials with it once all members accept it.
+   */
+  readonly optional?: { readonly what: "tls" | "secret"; readonly isUsed: boolean } | undefined;
+}
+
+/** What this node presents when it dials. It never falls back to less. */
+export function presented({ secrets, tls, optional }: PeerCredentials): {
+  secret: Uint8Array | null;
+  tls: TlsFiles | null;
+} {
+  return { secret: secrets[0] ?? null, tls, ...(optional?.isUsed === false && { [optional.what]: null }) };
 }
 
 const peerCertificates = new WeakMap<TLSSocket, X509Certificate | undefined>();
@@ -75,7 +88,7 @@ export function certifies(socket: Socket, name: string): boolean {
   return certificate.checkHost(name, exactly) !== undefined;
 }
 
-export function isAccepted(secret: Uint8Array | null, { secrets }: PeerCredentials): boolean {
-  if (secret === null) return secrets.length === 0;
+export function isAccepted(secret: Uint8Array | null, { secrets, optional }: PeerCredentials): boolean {
+  if (secret === null) return secrets.length === 0 || optional?.what === "secret";
   return secrets.some((candidate) => Buffer.compare(candidate, secret) === 0);
 }

@@ -11,6 +11,8 @@ import { TlsQueue } from "./tls-queue.js";
 export interface EntranceOptions {
   readonly lobby: Lobby;
   readonly tls: TlsFiles | null;
+  /** True while connections without TLS are admitted too. */
+  readonly isTlsOptional?: () => boolean;
   readonly handshakeTimeoutMs: number;
   readonly onSocket: (socket: Socket, seat: Seat) => void;
   /** Receives TLS connections that have no client certificate. If absent, they are rejected. */
@@ -38,7 +40,7 @@ export class Entrance {
     this.#tls = tls === null ? null : this.#createServer(tls, true, onSocket);
     this.#enrollment = tls === null || onEnrollment === undefined ? null : this.#createServer(tls, false, onEnrollment);
     this.#queue = new TlsQueue({
-      start: (socket) => void this.#serverFor(socket)?.emit("connection", socket),
+      start: (socket) => this.#start(socket),
       timeoutMs: handshakeTimeoutMs,
     });
   }
@@ -68,11 +70,18 @@ export class Entrance {
     for (const server of [this.#tls, this.#enrollment]) server?.setSecureContext({ ...tls, minVersion: "TLSv1.3" });
   }
 
-  #serverFor(socket: Socket): TlsServer | null {
-    const first: Buffer | null = this.#enrollment === null ? null : socket.read(enrollmentPreamble.length);
-    if (first?.equals(enrollmentPreamble)) return this.#enrollment;
+  #start(socket: Socket): void {
+    const { isTlsOptional, onSocket } = this.#options;
+    const first: Buffer | null = socket.read(enrollmentPreamble.length);
+    if (this.#enrollment !== null && first?.equals(enrollmentPreamble)) {
+      this.#enrollment.emit("connection", socket);
+      return;
+    }
     if (first !== null) socket.unshift(first);
-    return this.#tls;
+    // The length of a first frame begins with a zero byte, which no TLS record does.
+    const plain = first?.[0] === 0 && isTlsOptional?.() ? this.#seats.get(connectionKey(socket)) : undefined;
+    if (plain === undefined) this.#tls?.emit("connection", socket);
+    else onSocket(socket, plain.seat);
   }
 
   #createServer(tls: TlsFiles, requestCert: boolean, onSecure: (socket: TLSSocket, seat: Seat) => void): TlsServer {

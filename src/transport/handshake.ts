@@ -259,6 +259,8 @@ export interface AcceptorOptions {
   readonly self: PeerIdentity;
   /** The accepted secrets. If empty, no proof is required. */
   readonly secrets: readonly Uint8Array[];
+  /** Also admits a dialer that has no secret. */
+  readonly isSecretOptional?: boolean;
   /** Returns the additional secrets that are accepted from this member. */
   readonly legacySecretsOf?: (id: number) => readonly Uint8Array[];
   /** @throws PeerRefusal */
@@ -292,9 +294,9 @@ export class Acceptor {
     // Check the secret before sending any reply, even an error.
     this.secret = this.#secretOf(frame);
     const { range, said } = readPreamble(frame, "a hello");
-    const { self, secrets } = this.#options;
+    const { self } = this.#options;
     const acceptor = identityOf(self);
-    const secretRequired = secrets.length > 0;
+    const secretRequired = this.secret !== null;
     const preamble = preambleOf(this.#protocol);
     const challenge = {
       t: "challenge",
@@ -330,8 +332,8 @@ export class Acceptor {
     const { to, nonce, knock } = hello;
     const accepted = [...secrets, ...(this.#options.legacySecretsOf?.(dialer.id) ?? [])];
     const known = accepted.find((secret) => sameProof(knock, makeKnock(secret, said, { dialer, to, nonce })));
-    if (known === undefined) throw ignorant(dialer);
-    return known;
+    if (known === undefined && !this.#options.isSecretOptional) throw ignorant(dialer);
+    return known ?? null;
   }
 
   #onProof(frame: unknown, transcript: Transcript): { reply: object; done: boolean } {

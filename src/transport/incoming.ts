@@ -61,10 +61,11 @@ export class IncomingLink {
     this.#problems = problems;
     this.#events = events;
     this.remote = socket.remoteAddress ?? "an unknown address";
-    const { secrets } = options.credentials();
+    const { secrets, optional } = options.credentials();
     this.#acceptor = new Acceptor({
       self: options.self,
       secrets,
+      isSecretOptional: optional?.what === "secret",
       legacySecretsOf: (id) => events.legacySecretsOf(id),
       check: (peer, to) => this.#check(peer, to),
       ...(options.protocol === undefined ? {} : { protocol: options.protocol }),
@@ -88,14 +89,14 @@ export class IncomingLink {
     this.#connection.close();
   }
 
-  /** Closes the connection if its secret or key is no longer accepted, or the CAs have changed. */
-  credentialsChanged(isOtherCa: boolean): void {
+  /** Closes the connection if its secret or key is no longer accepted, or the CAs or the optional credential have changed. */
+  credentialsChanged(isOtherTrust: boolean): void {
     // The end of a handshake checks its secret again.
     const known = this.peer ?? this.#guest;
     const isStillAccepted =
       known === null ||
       (this.#hasAcceptedSecret(known.id) && hasAcceptedKey(this.#socket, this.#options.credentials()));
-    if (!isOtherCa && isStillAccepted) return;
+    if (!isOtherTrust && isStillAccepted) return;
     this.#replace(this.peer === null ? null : reconnectFrame(this.#acceptor.peerVersion));
   }
 
@@ -105,8 +106,8 @@ export class IncomingLink {
   }
 
   #hasAcceptedSecret(id: NodeId): boolean {
-    const { secrets, tls } = this.#options.credentials();
-    return isAccepted(this.#acceptor.secret, { secrets: [...secrets, ...this.#events.legacySecretsOf(id)], tls });
+    const { secrets, ...rest } = this.#options.credentials();
+    return isAccepted(this.#acceptor.secret, { secrets: [...secrets, ...this.#events.legacySecretsOf(id)], ...rest });
   }
 
   /** Sends on this connection, for a peer to which there is no outgoing link. */

@@ -3,7 +3,7 @@ import type { Socket } from "node:net";
 import { splitAddress } from "../control/api/view.js";
 import type { Message, NodeId } from "../raft/types.js";
 import { Connection, describeEnding, type Ending } from "./connection.js";
-import { certifies, foreignKey, hasAcceptedKey, isAccepted } from "./credentials.js";
+import { certifies, foreignKey, hasAcceptedKey, isAccepted, presented } from "./credentials.js";
 import { dial } from "./dialing.js";
 import { errorCode } from "./errors.js";
 import { encodeFrame, FrameError, maxFrameBytes } from "./frames.js";
@@ -134,12 +134,12 @@ export class OutgoingLink {
     this.#dial();
   }
 
-  /** Reconnects if the link's secret or key is no longer accepted, or the CAs have changed. */
-  credentialsChanged(isOtherCa: boolean): void {
+  /** Reconnects if the link's secret or key is no longer accepted, or the CAs or the optional credential have changed. */
+  credentialsChanged(isOtherTrust: boolean): void {
     const credentials = this.#options.credentials();
     // The end of a handshake checks the key.
     const hasKey = !this.#established || this.#socket === null || hasAcceptedKey(this.#socket, credentials);
-    if (!isOtherCa && hasKey && isAccepted(this.#secret, credentials)) return;
+    if (!isOtherTrust && hasKey && isAccepted(this.#secret, credentials)) return;
     this.#replace(this.#established ? reconnectFrame(this.#peerVersion) : null);
   }
 
@@ -188,8 +188,7 @@ export class OutgoingLink {
       this.#problems.report(this.#key, `member ${this.#id} has the address "${this.#place}", which is not host:port`);
       return;
     }
-    const { secrets, tls } = this.#options.credentials();
-    const secret = secrets[0] ?? null;
+    const { secret, tls } = presented(this.#options.credentials());
     this.#secret = secret;
     const { self, protocol } = this.#options;
     const dialer = new Dialer({

@@ -3,26 +3,31 @@
  * may be. The data is then encrypted with a key derived from the cluster's secret.
  */
 import { createCipheriv, createDecipheriv, createHmac, randomBytes } from "node:crypto";
-import type { PeerCredentials } from "./credentials.js";
+import { type PeerCredentials, presented } from "./credentials.js";
 
 const cipherName = "aes-256-gcm";
 const nonceBytes = 12;
 const tagBytes = 16;
+/** Marks encrypted data while a cluster is gaining TLS, because the receiver may be a step ahead. */
+const encryptedMark = "!";
 
 /** @param subject what the data is; `unseal` must be given the same text */
-export function seal({ secrets: [secret], tls }: PeerCredentials, subject: string, data: Uint8Array): string {
-  if (tls !== null) return Buffer.from(data.buffer, data.byteOffset, data.byteLength).toString("base64");
+export function seal({ secrets: [secret], tls, optional }: PeerCredentials, subject: string, data: Uint8Array): string {
+  if (tls !== null && optional?.what !== "tls")
+    return Buffer.from(data.buffer, data.byteOffset, data.byteLength).toString("base64");
   if (secret === undefined) throw new Error("the nodes do not authenticate each other");
   const nonce = randomBytes(nonceBytes);
   const cipher = createCipheriv(cipherName, keyOf(secret, subject), nonce);
-  return Buffer.concat([nonce, cipher.update(data), cipher.final(), cipher.getAuthTag()]).toString("base64");
+  const sealed = Buffer.concat([nonce, cipher.update(data), cipher.final(), cipher.getAuthTag()]);
+  return (tls === null ? "" : encryptedMark) + sealed.toString("base64");
 }
 
 /** @throws if the text was not sealed for this subject with one of the secrets */
-export function unseal({ secrets, tls }: PeerCredentials, subject: string, text: string): Uint8Array {
-  const sealed = Buffer.from(text, "base64");
-  if (tls !== null) return sealed;
-  for (const secret of secrets) {
+export function unseal(credentials: PeerCredentials, subject: string, text: string): Uint8Array {
+  const isMarked = text.startsWith(encryptedMark);
+  const sealed = Buffer.from(isMarked ? text.slice(encryptedMark.length) : text, "base64");
+  if (presented(credentials).tls !== null && !isMarked) return sealed;
+  for (const secret of credentials.secrets) {
     try {
       const decipher = createDecipheriv(cipherName, keyOf(secret, subject), sealed.subarray(0, nonceBytes), {
         authTagLength: tagBytes,

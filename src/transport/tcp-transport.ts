@@ -31,7 +31,8 @@ class TcpTransport implements Transport {
   readonly #options: TransportOptions;
   readonly #tuning: Tuning;
   readonly #problems: Problems;
-  readonly #entrance: Entrance;
+  #entrance: Entrance;
+  #enrolls = false;
   #credentials: PeerCredentials;
   #servers: Server[] = [];
   readonly #outgoing = new Map<NodeId, OutgoingLink>();
@@ -92,6 +93,7 @@ class TcpTransport implements Transport {
   #makeEntrance(): Entrance {
     const { maxStrangers, strangersPerAddress, strangersPerSecond, handshakeTimeoutMs, random } = this.#tuning;
     const { enroll } = this.#options;
+    this.#enrolls = enroll !== undefined;
     return new Entrance({
       lobby: new Lobby({
         seats: maxStrangers,
@@ -100,6 +102,7 @@ class TcpTransport implements Transport {
         random,
       }),
       tls: this.#credentials.tls,
+      isTlsOptional: () => this.#credentials.optional?.what === "tls",
       handshakeTimeoutMs,
       onSocket: (socket, seat) => this.#onSocket(socket, seat),
       onEnrollment:
@@ -115,11 +118,13 @@ class TcpTransport implements Transport {
   credentialsChanged(): void {
     const before = this.#credentials;
     this.#credentials = this.#options.credentials();
-    const { tls } = this.#credentials;
+    const { tls, optional } = this.#credentials;
     if (tls !== null) this.#entrance.renew(tls);
-    const isOtherCa = before.tls?.ca !== tls?.ca;
+    if ((before.tls === null && tls !== null) || this.#enrolls !== (this.#options.enroll !== undefined))
+      this.#entrance = this.#makeEntrance();
+    const isOtherTrust = before.tls?.ca !== tls?.ca || before.optional?.isUsed !== optional?.isUsed;
     for (const link of [...this.#outgoing.values(), ...this.#incoming.values(), ...this.#strangers]) {
-      link.credentialsChanged(isOtherCa);
+      link.credentialsChanged(isOtherTrust);
     }
   }
 

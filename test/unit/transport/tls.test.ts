@@ -2,8 +2,9 @@ import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { it, type TestContext } from "node:test";
 import { connect as connectTls } from "node:tls";
-import { keyDigest } from "../../../src/transport/credentials.js";
+import { keyDigest, presented } from "../../../src/transport/credentials.js";
 import { guestRequest, type PeerCredentials, type TlsFiles } from "../../../src/transport/index.js";
+import { seal, unseal } from "../../../src/transport/sealed.js";
 import { Authority } from "../../certificates.js";
 import { connectPair, identity, startNode, waitForTransport } from "./helpers.js";
 
@@ -233,3 +234,44 @@ it("certificates and the CA are replaced while the nodes talk, and the old CA co
   await assert.rejects(guestRequest({ ...at, tls: late }, { kind: "clusterInfo" }), { name: "TransportError" });
   assert.equal((await guestRequest({ ...at, tls: next.issue() }, { kind: "clusterInfo" })).ok, true);
 });
+
+for (const what of ["tls", "secret"] as const) {
+  it(`members that gain the credential "${what}" stay connected, and in the end reject a peer without it`, async (t) => {
+    const ours = authority(t);
+    const secrets = [Buffer.from("the secret of this cluster")];
+    const member = async (id: number) => {
+      const last = { secrets, tls: ours.issue(`DNS:n${id}`) };
+      const first = what === "tls" ? { secrets, tls: null } : { ...last, secrets: [] };
+      const stages: PeerCredentials[] = [
+        first,
+        ...[false, true].map((isUsed) => ({ ...last, optional: { what, isUsed } })),
+        last,
+      ];
+      const credentials = () => stages[0] ?? assert.fail();
+      return { ...(await startNode(t, id, { credentials })), first, stages, credentials };
+    };
+    const [a, b] = [await member(1), await member(2)];
+    const ask = (port: number, credentials: PeerCredentials) =>
+      guestRequest({ host: "127.0.0.1", port, timeoutMs: 30_000, ...presented(credentials) }, { kind: "clusterInfo" });
+    await connectPair(a, b);
+    for (const node of [a, b, b, a, a, b]) {
+      const connects = [a.connects.length, b.connects.length];
+      node.stages.shift();
+      node.transport.credentialsChanged();
+      await waitForTransport("new links", () => [a, b].every((one, at) => one.connects.length !== connects[at]));
+      await connectPair(a, b);
+      for (const [from, to] of [
+        [a, b],
+        [b, a],
+      ] as const) {
+        assert.equal((await ask(to.port, from.credentials())).ok, true);
+        assert.equal(
+          String(unseal(to.credentials(), "wal", seal(from.credentials(), "wal", Buffer.from("row")))),
+          "row",
+        );
+      }
+      await assert.rejects(ask(node.port, { secrets: [], tls: null }), { name: "TransportError" });
+    }
+    await assert.rejects(ask(a.port, b.first), { name: "TransportError" });
+  });
+}
