@@ -12,7 +12,7 @@ import type { Failure, Progress, WorkOrder } from "./runner/worker.js";
 import { interruptedGenerations } from "./scenarios/generations.js";
 import { scenarios } from "./scenarios/index.js";
 import { interruptedOperations } from "./scenarios/operations.js";
-import { interruptedRotations } from "./scenarios/rotation.js";
+import { interruptedRotations, interruptedSecurings } from "./scenarios/rotation.js";
 import type { Scenario } from "./scenarios/script.js";
 import { type Stack, stacks } from "./stacks/options.js";
 
@@ -77,9 +77,13 @@ function stackNamed(name: string): Stack {
 }
 
 function scenarioNamed(name: string): Scenario {
-  const scenario = [...scenarios, ...interruptedOperations, ...interruptedGenerations, ...interruptedRotations].find(
-    (known) => known.name === name,
-  );
+  const scenario = [
+    ...scenarios,
+    ...interruptedOperations,
+    ...interruptedGenerations,
+    ...interruptedRotations,
+    ...interruptedSecurings,
+  ].find((known) => known.name === name);
   if (scenario !== undefined) return scenario;
   throw new UsageError(`--scenario must be one of ${scenarios.map((known) => known.name).join(", ")}, not "${name}"`);
 }

@@ -3,8 +3,10 @@
 import { activeOperation, nextOperationId } from "../../src/control/operations/progress.js";
 import type { Operation } from "../../src/control/state/operations/record.js";
 import { credentials } from "../../src/features/rotation/state/names.js";
+import { securingStages } from "../../src/features/rotation/state/operation.js";
 import { activeRotation, awaitsConfirmation } from "../../src/features/rotation/state/rotation.js";
-import { requestRotation } from "../faults/cluster/rotations.js";
+import { requestRotation, requestSecuring } from "../faults/cluster/rotations.js";
+import type { AgentProcess } from "../world/agent/agent-process.js";
 import type { AgentHost } from "../world/agent/host.js";
 import { replicationRole } from "../world/cluster/credentials.js";
 import type { Scenario, Script } from "./script.js";
@@ -16,6 +18,10 @@ const steps = [
   ...["share", "use", "drop"].map((action) => `${action}-secret`),
   ...["share", "confirm", "use", "drop"].map((action) => `${action}-ca`),
 ];
+
+const rotateAll = (process: AgentProcess) =>
+  requestRotation(process, { credentials, skip: [], isConfirmed: false, timeoutMs });
+const secure = (process: AgentProcess) => requestSecuring(process, timeoutMs);
 
 /** The primary is also the Raft leader and the source of the new credentials. */
 const interruptions = {
@@ -50,6 +56,35 @@ export const interruptedRotations: readonly Scenario[] = steps.flatMap((step, in
       else await succeed(script);
       await start(script);
       await succeed(script);
+    },
+  })),
+);
+
+export const interruptedSecurings: readonly Scenario[] = securingStages.flatMap((stage, index) =>
+  Object.entries(interruptions).map(([how, interrupt]) => ({
+    name: `secure-${stage}-${how}`,
+    text: "Securing a cluster cuts no node off. It succeeds unless it is canceled, and then a second run does.",
+    knobs: { rotates: true, stepMeanMs: 5 },
+    async run(script) {
+      const { credentials: model } = script.cluster;
+      const primary = await begin(script, script.world.seed % 2 === 0, secure);
+      await reach(script, index);
+      const version = model.version + (script.world.seed % 3);
+      await script.until(
+        "changes of the files",
+        () => model.version >= version || newest(script).reports.length > index,
+      );
+      interrupt(script, primary);
+      await reach(script, securingStages.length);
+      await script.steady();
+      await script.sleep(script.leaseMs);
+      const isSecured = () =>
+        script.hosts.every(({ id }) => model.files(id).secured?.stage === securingStages.length - 1);
+      if (how === "cancel" && !isSecured()) {
+        await start(script, secure);
+        await reach(script, securingStages.length);
+      }
+      script.expect(isSecured(), `every node to be secured: ${newest(script).failure?.message}`);
     },
   })),
 );
@@ -95,24 +130,24 @@ export const repeatedCancellations: Scenario = {
   },
 };
 
-async function begin(script: Script, inQuorumMode: boolean): Promise<AgentHost> {
+async function begin(script: Script, inQuorumMode: boolean, request = rotateAll): Promise<AgentHost> {
   if (inQuorumMode) {
     await script.steady();
     for (const { id } of script.hosts) script.agent(id).reload({ synchronous: "quorum" });
     await script.until("quorum mode", () => script.state.durability.inForce);
   }
-  await start(script);
+  await start(script, request);
   return script.steady();
 }
 
-async function start(script: Script): Promise<void> {
+async function start(script: Script, request = rotateAll): Promise<void> {
   const id = nextOperationId(script.state);
   for (let attempt = 0; nextOperationId(script.state) === id; attempt++) {
     script.expect(attempt < 10, `operation ${id} to start`);
     // Lets the Raft leadership reach the primary, and gossip the other nodes.
     await script.sleep(script.leaseMs);
     const primary = await script.steady();
-    requestRotation(script.agent(primary.id), { credentials, skip: [], isConfirmed: false, timeoutMs });
+    request(script.agent(primary.id));
     const untilMs = script.world.nowMs + script.leaseMs;
     await script.until("an answer", () => nextOperationId(script.state) > id || script.world.nowMs > untilMs);
   }

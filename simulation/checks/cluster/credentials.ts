@@ -3,11 +3,12 @@
 import { activeOperation } from "../../../src/control/operations/progress.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { Command } from "../../../src/control/state/entries.js";
+import { type SecuringStage, securingStages } from "../../../src/features/rotation/state/operation.js";
 import { activeRotation } from "../../../src/features/rotation/state/rotation.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentHost } from "../../world/agent/host.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
-import { type CredentialFiles, secretMark, verifierOf } from "../../world/cluster/credentials.js";
+import { type CredentialFiles, secretMark, securedRole, verifierOf } from "../../world/cluster/credentials.js";
 
 export class CredentialChecks {
   readonly #cluster: Cluster;
@@ -38,6 +39,7 @@ export class CredentialChecks {
         if (own === null || other === null || from === to) continue;
         const rejected = [
           dials && listens && !other.secrets.includes(own.secrets[0] ?? "") && "secret",
+          dials && listens && !isChannelAccepted(own, other) && "kind of connection",
           !other.authorities.includes(own.issuer) && "certificate",
           listens && other.peerKeys?.includes(`key ${from.id}`) === false && "key",
         ].find(Boolean);
@@ -52,6 +54,12 @@ export class CredentialChecks {
     if (JSON.stringify(command).includes(secretMark)) throw new Violation("leak", `${command.type} contains a secret`);
     if (command.type === "startOperation") this.#before = this.#hosts.map(({ id }) => model.files(id));
     const step = command.type === "rotationProgress" ? activeRotation(before)?.step : undefined;
+    const lacksRole = this.#hosts.find(
+      (host) =>
+        host.phase === "primary" && hasReached(model.files(host.id), "connect") && !model.hasRole(host, securedRole),
+    );
+    if (lacksRole) throw new Violation("cut-off", `primary ${lacksRole.id} advertises a role that it does not have`);
+    if (step?.action === "secure") return;
     // A cancellation lifts the restriction, but this entry is refused after one.
     for (const host of step === undefined ? [] : this.#hosts) {
       const files = model.files(host.id);
@@ -92,4 +100,13 @@ export class CredentialChecks {
     const host = this.#hosts.find((one) => model.files(one.id).peerKeys ?? model.loadedBy("agent", one)?.peerKeys);
     return host === undefined ? null : `node ${host.id} still admits only the nodes of a rotation`;
   }
+}
+
+function hasReached({ secured }: CredentialFiles, stage: SecuringStage): boolean {
+  return secured !== undefined && secured.stage >= securingStages.indexOf(stage);
+}
+
+function isChannelAccepted(dialer: CredentialFiles, listener: CredentialFiles): boolean {
+  if (!hasReached(dialer, "use")) return !hasReached(listener, "require");
+  return hasReached(listener, "accept") && listener.secured?.ca === dialer.secured?.ca;
 }

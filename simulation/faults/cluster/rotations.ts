@@ -5,6 +5,8 @@ import { OperationError } from "../../../src/agent/steps/step.js";
 import { nextOperationId } from "../../../src/control/operations/progress.js";
 import type { RotationStatus } from "../../../src/features/rotation/agent/commands.js";
 import { chooseNodes, planRotation, type RotationWish } from "../../../src/features/rotation/agent/plan.js";
+import { planSecuring } from "../../../src/features/rotation/agent/securing-plan.js";
+import type { SecuringStatus } from "../../../src/features/rotation/agent/store.js";
 import { credentials } from "../../../src/features/rotation/state/names.js";
 import { activeRotation, awaitsConfirmation } from "../../../src/features/rotation/state/rotation.js";
 import { Random } from "../../engine/random.js";
@@ -25,6 +27,20 @@ export function requestRotation(process: AgentProcess, wish: RotationWish): void
       );
     process.command("startOperation", { id: nextOperationId(view), plan: planRotation(view, wish, statuses) });
   };
+  ignoreRefusal(process, request);
+}
+
+export function requestSecuring(process: AgentProcess, timeoutMs: number): void {
+  ignoreRefusal(process, async () => {
+    const view = process.agent.view();
+    const statusOf = (node: string) =>
+      process.agent.command({ kind: "socket" }, "securingStatus", { node }) as Promise<SecuringStatus>;
+    const planned = await planSecuring(view, timeoutMs, statusOf);
+    if (planned !== null) process.command("startOperation", { id: nextOperationId(view), plan: planned.plan });
+  });
+}
+
+function ignoreRefusal(process: AgentProcess, request: () => Promise<void>): void {
   const isRefusal = (error: unknown) => error instanceof OperationError || error instanceof CommandError;
   process.later(0, "rotate", () => request().catch((error: unknown) => isRefusal(error) || process.world.fail(error)));
 }

@@ -14,11 +14,16 @@ export interface CredentialFiles {
   readonly issuer: string;
   readonly peerKeys: readonly string[] | null;
   readonly staged: StagedCredentials;
+  /** The CA that `secure` has stored, and the position in `securingStages` that the node has reached. */
+  readonly secured?: { readonly ca: string; readonly stage: number };
 }
 
 /** Begins every secret, so that a leak can be recognized. */
 export const secretMark = "5ec2e7";
 export const replicationRole = "replicator";
+
+/** The role that `secure` creates. */
+export const securedRole = "replicator_new";
 
 export const verifierOf = (password: string) => `verifier ${password.slice(secretMark.length)}`;
 
@@ -76,6 +81,10 @@ export class CredentialModel {
       holds(server.branch, server.replayed, change.branch, change.at);
     const last = this.#changes.findLast((change) => change.role === role && isReplayed(change));
     return last?.login ?? { verifier: verifierOf(firstPassword), isSuspended: false };
+  }
+
+  hasRole(server: Pick<Server, "branch" | "replayed">, role: string): boolean {
+    return role !== securedRole || this.loginOn(server, role).verifier !== verifierOf(firstPassword);
   }
 
   /** Returns the position of the record, which is not flushed yet. */

@@ -1,10 +1,12 @@
 /** An agent's access to its credential files and to the roles of its server. The agent can crash before each change. */
-import type { CredentialStore } from "../../../src/features/rotation/agent/store.js";
+
+import type { CredentialStore, Securer } from "../../../src/features/rotation/agent/store.js";
+import { securingStages } from "../../../src/features/rotation/state/operation.js";
 import type { LoginRoles, RoleLogin } from "../../../src/postgres/access/login-roles.js";
 import { ServerError } from "../../../src/postgres/errors.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Cluster } from "../cluster/cluster.js";
-import { type CredentialFiles, replicationRole, secretMark, verifierOf } from "../cluster/credentials.js";
+import { type CredentialFiles, replicationRole, secretMark, securedRole, verifierOf } from "../cluster/credentials.js";
 
 const mostSecrets = 4;
 const flushMs = 3000;
@@ -64,6 +66,37 @@ export function modelCredentialStore(cluster: Cluster, process: AgentProcess): C
   };
 }
 
+export function modelSecurer(cluster: Cluster, process: AgentProcess): Securer {
+  const { credentials: model, knobs } = cluster;
+  const { host, id } = process;
+  const change = (name: string, effect: () => void) => process.step(cluster.delay(knobs.stepMeanMs), name, effect);
+  const own = () => model.files(id).secured ?? { ca: "", stage: -1 };
+  const write = (ca: string, stage: number) =>
+    change("write credentials", () => model.write(host, { secured: { ca, stage } }));
+  return {
+    async status() {
+      const { stage } = own();
+      const progress =
+        securingStages[stage] === "finish" ? "finished" : stage > 0 ? "used" : stage === 0 ? "stored" : "none";
+      return { progress, directory: String(id), keeps: [] };
+    },
+    async generate() {
+      if (own().stage < 0) await write(`${secretMark} CA ${model.nextSerial()}`, 0);
+    },
+    grant: async () => own().ca,
+    async obtain(askSource) {
+      if (own().stage <= 0) await write(await askSource(""), 0);
+    },
+    async advance(stage) {
+      await write(own().ca, Math.max(own().stage, securingStages.indexOf(stage)));
+      await change("reload credentials", () => model.reload("agent", host));
+      return null;
+    },
+    role: async () => securedRole,
+    createRole: () => modelLoginRoles(cluster, process).setVerifier(securedRole, "verifier of the new role"),
+  };
+}
+
 export function modelLoginRoles(cluster: Cluster, process: AgentProcess): LoginRoles {
   const { host } = process;
   const query = <T>(name: string, effect: () => T) =>
@@ -81,7 +114,10 @@ export function modelLoginRoles(cluster: Cluster, process: AgentProcess): LoginR
     if (!(await process.until(() => host.flushed >= at, flushMs))) throw new ServerError("SERVER_DEADLINE", "no flush");
   };
   return {
-    read: (role) => query("read role", () => cluster.credentials.loginOn(host, role)),
+    read: (role) =>
+      query("read role", () =>
+        cluster.credentials.hasRole(host, role) ? cluster.credentials.loginOn(host, role) : undefined,
+      ),
     suspend: (role) => alter(role, { isSuspended: true }),
     setVerifier: (role, verifier) => alter(role, { verifier, isSuspended: false }),
     clients: async () => [],

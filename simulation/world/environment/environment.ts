@@ -11,7 +11,7 @@ import { secretMark } from "../cluster/credentials.js";
 import { crash, stopRolledBack } from "../machines/lifecycle.js";
 import { modelBackups } from "./backups.js";
 import { modelConfiguration } from "./configuration.js";
-import { modelCredentialStore, modelLoginRoles } from "./credential-store.js";
+import { modelCredentialStore, modelLoginRoles, modelSecurer } from "./credential-store.js";
 import { modelDataDirectory } from "./data-directory.js";
 import { modelServer } from "./local-server.js";
 import { modelPostmaster, modelStore, modelSupervisor } from "./machine.js";
@@ -63,6 +63,7 @@ export function modelEnvironment(cluster: Cluster, process: AgentProcess, agent:
           return peerKeys !== null || Object.keys(staged).length > 0;
         },
         open: async () => modelCredentialStore(cluster, process),
+        openSecurer: async () => modelSecurer(cluster, process),
       },
     },
     configuration: agent.hasServer ? modelConfiguration(process) : undefined,

@@ -22,8 +22,12 @@ interface ProvisionedNode {
 function provisionerOf({ host, selfName }: ProvisionedNode): Provisioner {
   const provisioner = host.provisioner();
   if (provisioner !== null) return provisioner;
-  const hint = 'Add nodes with "pg_replica join", and renew certificates by replacing their files.';
-  throw new CommandError("not-provisioned", `node "${selfName}" was not created by pg_replica setup`, hint);
+  throw notProvisioned(selfName);
+}
+
+export function notProvisioned(node: string): CommandError {
+  const hint = 'Run "pg_replica secure", which gives a running cluster join tokens, certificate renewal and rotation.';
+  return new CommandError("not-provisioned", `pg_replica does not manage the credentials of node "${node}"`, hint);
 }
 
 const upTo = (max: number) => v.pipe(v.number(), v.minValue(1), v.maxValue(max));

@@ -7,32 +7,40 @@ import { isDeepStrictEqual } from "node:util";
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
 import type { HttpTls } from "../../http/server.js";
-import { isMissing } from "../../storage/durable-file.js";
+import { absentIsNull } from "../../storage/disk.js";
 import { readBytes, readOpenFile, readText } from "../../storage/limited-read.js";
 import type { PeerCredentials } from "../../transport/index.js";
 import { parseSecretFile, parseTokenFile, SecretTextError, secretsStillIn } from "../../transport/secret-text.js";
 import { AgentError } from "../errors.js";
-import { isProvisioned, rotationFiles } from "./provisioning/files.js";
+import { isProvisioned, readSecuring, rotationFiles, securingFile } from "./provisioning/files.js";
 
 export interface Credentials extends PeerCredentials {
   /** Describes lines of the secret file that are usable but may be a mistake. */
   readonly warnings?: readonly string[];
+  /** `secure` has begun on this node, and not ended. */
+  readonly isUnfinished?: boolean;
 }
 
 /** @throws AgentError naming the setting and the file. */
 export async function loadCredentials(config: AgentConfig): Promise<Credentials> {
-  return { ...(await loadSecrets(config)), tls: await loadTls(config), ...(await loadPeerKeys(config)) };
+  return { ...(await loadSecrets(config)), tls: await loadTls(config), ...(await loadAdmission(config)) };
 }
 
-async function loadPeerKeys(config: AgentConfig): Promise<Pick<Credentials, "peerKeys">> {
+/** What a rotation changes about who is admitted. */
+async function loadAdmission(
+  config: AgentConfig,
+): Promise<Pick<Credentials, "peerKeys" | "optional" | "isUnfinished">> {
   if (!isProvisioned(config)) return {};
-  try {
-    return { peerKeys: (await readText(rotationFiles.peerKeys)).split("\n").filter((line) => line !== "") };
-  } catch (error) {
-    if (isMissing(error)) return {};
-    const message = `could not read file ${rotationFiles.peerKeys}: ${describeError(error)}`;
+  const failed = (file: string) => (error: unknown) => {
+    const message = `could not read file ${file}: ${describeError(error)}`;
     throw new AgentError("unreadable-file", message, "Let the server's operating system user read the file.");
-  }
+  };
+  const keys = await absentIsNull(readText(rotationFiles.peerKeys)).catch(failed(rotationFiles.peerKeys));
+  const securing = await readSecuring().catch(failed(securingFile));
+  return {
+    ...(keys !== null && { peerKeys: keys.split("\n").filter((line) => line !== "") }),
+    ...(securing && { optional: securing.optional, isUnfinished: true }),
+  };
 }
 
 async function loadSecrets(config: AgentConfig): Promise<Omit<Credentials, "tls">> {
@@ -59,12 +67,12 @@ export async function reloadCredentials(
     const ca = (await readOrNothing(config, config.tlsCaFile)).toString();
     return previous.tls !== null && hasCertificate(ca) ? { ...previous.tls, ca } : previous.tls;
   });
-  const { peerKeys } = await loadPeerKeys(config).catch((error: unknown) => {
+  const { peerKeys, optional, isUnfinished } = await loadAdmission(config).catch((error: unknown) => {
     onProblem(error);
     return previous;
   });
-  const { peerKeys: _, ...rest } = { ...secrets, tls };
-  return { ...rest, ...(peerKeys && { peerKeys }) };
+  const { peerKeys: _, optional: __, isUnfinished: ___, ...rest } = { ...secrets, tls };
+  return { ...rest, ...(peerKeys && { peerKeys }), ...(isUnfinished && { optional, isUnfinished }) };
 }
 
 /** Like `reloadCredentials`. The cluster does not depend on HTTP clients, so without a usable CA file none is trusted. */

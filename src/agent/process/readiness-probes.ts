@@ -14,8 +14,8 @@ import type { ReadinessProbes } from "../environment.js";
 import { hintOf } from "../errors.js";
 import { modeOf } from "../runtime/mode.js";
 import { checkExpiry } from "./certificate-expiry.js";
-import { loadCredentials, loadHttpConfigToken, loadHttpTls, loadHttpToken } from "./credentials.js";
-import { isProvisioned } from "./provisioning/files.js";
+import { type Credentials, loadCredentials, loadHttpConfigToken, loadHttpTls, loadHttpToken } from "./credentials.js";
+import { isProvisioned, secureHint, securingUnfinished } from "./provisioning/files.js";
 import { checkJoinSecret } from "./provisioning/join-secret.js";
 import { checkPlace } from "./provisioning/place.js";
 import { createResourceProbe } from "./resource-probe.js";
@@ -64,12 +64,19 @@ export function createWitnessProbes(config: () => AgentConfig): ReadinessProbes 
   if (modeOf(config()).hasData || config().tlsCertFile === "") return null;
   return {
     local: async () => {
-      const findings = checkExpiry((await loadCredentials(config())).tls, isProvisioned(config()), Date.now());
+      const findings = checkLoaded(await loadCredentials(config()), config());
       return { findings: [...findings, ...(await checkPlace(config()))], hbaText: null, hasPriorityTag: true };
     },
     copy: async () => [],
     login: async () => [],
   };
+}
+
+function checkLoaded({ tls, isUnfinished }: Credentials, config: AgentConfig): Finding[] {
+  return [
+    ...checkExpiry(tls, isProvisioned(config), Date.now()),
+    ...(isUnfinished ? [warning("credentials", "secure", securingUnfinished, secureHint)] : []),
+  ];
 }
 
 /** Returns the value that a pg_replica setting would have at the next start. */
@@ -124,10 +131,7 @@ async function checkCredentials(config: AgentConfig, setting: NextSetting): Prom
     ];
   };
   return [
-    ...(await loadCredentials(next).then(
-      ({ tls }) => checkExpiry(tls, isProvisioned(next), Date.now()),
-      failed(restartBlocker),
-    )),
+    ...(await loadCredentials(next).then((loaded) => checkLoaded(loaded, next), failed(restartBlocker))),
     ...(isProvisioned(next) ? await checkJoinSecret().catch(failed(warning)) : []),
     ...(await loadHttpTls(next).then(() => [], failed(restartBlocker))),
     // The agent starts without a usable token, but rejects changes over HTTP.

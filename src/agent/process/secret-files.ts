@@ -102,7 +102,7 @@ export class SecretFiles {
     const credentials = await reloadCredentials(config(), this.#credentials, report);
     const httpTls = await reloadHttpTls(config(), this.#httpTls, report);
     if (
-      (credentials.tls === null) !== (this.#credentials.tls === null) ||
+      ((credentials.tls === null) !== (this.#credentials.tls === null) && credentials.optional === undefined) ||
       (httpTls === null) !== (this.#httpTls === null)
     ) {
       log.info("restarting the agent because TLS was turned on or off");
@@ -112,10 +112,10 @@ export class SecretFiles {
     if (JSON.stringify(credentials) !== JSON.stringify(this.#credentials)) {
       this.#use(credentials);
       onCredentials();
-      const { secrets, tls, peerKeys } = credentials;
+      const { secrets, tls, peerKeys, optional } = credentials;
       const restriction = peerKeys === undefined ? "" : ", and only the nodes of the rotation are admitted";
       log.info(
-        `the secret or certificate was replaced: ${secrets.length} secrets are accepted, TLS is ${tls === null ? "off" : "on"}${restriction}`,
+        `the secret or certificate was replaced: ${secrets.length} secrets are accepted, TLS is ${tls === null ? "off" : optional?.what === "tls" ? "optional" : "on"}${restriction}`,
       );
       this.#warnIfOpen();
       this.warnOfExpiry();

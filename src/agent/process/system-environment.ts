@@ -20,6 +20,7 @@ import { findWalEnd, readWal } from "../../postgres/wal/wal-end.js";
 import { oldestWalLsn } from "../../postgres/wal/wal-files.js";
 import { probeWrite } from "../../storage/index.js";
 import type { OnCall } from "../../storage/state-dir-lock.js";
+import { presented } from "../../transport/credentials.js";
 import { addressesOf, createTransport, guestRequest, requireFreePort } from "../../transport/index.js";
 import { seal, unseal } from "../../transport/sealed.js";
 import type { Transport } from "../../transport/types.js";
@@ -198,16 +199,25 @@ function sockets(
       transport = createTransport({
         ...options,
         credentials: () => files.credentials,
-        enroll: provisioning.enrollmentHandler,
+        get enroll() {
+          return provisioning.enrollmentHandler;
+        },
       });
       return transport;
     },
     async request(address, request, timeoutMs, clusterId) {
       const isMember = request.kind === "command";
-      const { secrets, tls, peerKeys } = isMember ? await loadCredentials(config()) : files.credentials;
+      const credentials = isMember ? await loadCredentials(config()) : files.credentials;
       const name = isMember ? config().nodeId : "guest";
       return guestRequest(
-        { ...splitAddress(address), secret: secrets[0] ?? null, tls, peerKeys, timeoutMs, clusterId, name },
+        {
+          ...splitAddress(address),
+          ...presented(credentials),
+          peerKeys: credentials.peerKeys,
+          timeoutMs,
+          clusterId,
+          name,
+        },
         request,
       );
     },

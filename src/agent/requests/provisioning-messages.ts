@@ -39,6 +39,9 @@ export type InheritedConfig = v.InferOutput<typeof inheritedConfigSchema>;
 
 export const clusterFactsSchema = v.object({
   replicationUser: v.string(),
+  /** As in pg_replica.advertise_dsn. Both default to "postgres". */
+  superuser: v.optional(v.string()),
+  database: v.optional(v.string()),
   /** False if the operator supplies and renews each node's certificate. */
   issuesCertificates: v.boolean(),
   /** The other members at the time this node enrolled. */

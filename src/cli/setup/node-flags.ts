@@ -1,20 +1,15 @@
 /** Translates a plan into the options of `init` and `join`, and into pg_hba.conf entries. */
 
-import { credentialFiles as files } from "../../agent/process/provisioning/files.js";
+import { credentialPaths, credentialFiles as files } from "../../agent/process/provisioning/files.js";
 import type { ClusterFacts } from "../../agent/requests/provisioning-messages.js";
 import { bracketed } from "../../control/api/view.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
 import { activeConfigFile } from "../../postgres/config/active-file.js";
-import { withHbaLines } from "../../postgres/config/settings.js";
+import { replicationRules, withHbaLines } from "../../postgres/config/settings.js";
 import type { NodeFlags } from "../node/node-options.js";
 import { type Plan, serverUser } from "./layout.js";
 
-export const credentialFlags = {
-  secretFile: files.secret,
-  tlsCertFile: files.cert,
-  tlsKeyFile: files.key,
-  tlsCaFile: files.ca,
-};
+export const credentialFlags = credentialPaths;
 
 /** True for the settings that `nodeFlags` decides. */
 export function isManagedSetting(name: string): boolean {
@@ -48,8 +43,8 @@ export function nodeFlags(plan: Plan, cluster: ClusterFacts, inherited: NodeFlag
     advertiseDsn: withParameters("", {
       host: address,
       port: String(port),
-      user: plan.superuser ?? serverUser,
-      dbname: "postgres",
+      user: plan.superuser ?? cluster.superuser ?? serverUser,
+      dbname: cluster.database ?? "postgres",
       passfile: files.passwords,
       sslmode: "verify-full",
       sslrootcert: files.ca,
@@ -80,9 +75,5 @@ host all all ::1/128 scram-sha-256
  * recognized by certificate and password instead of by address, so adding one changes no other node's file.
  */
 export function withReplicationRules(hba: string, role: string): string {
-  const rules = [
-    `hostssl all,replication "${role}" all scram-sha-256 clientcert=verify-ca`,
-    `hostnossl all,replication "${role}" all reject`,
-  ];
-  return withHbaLines("", rules) + withHbaLines(hba, []);
+  return withHbaLines("", replicationRules(role)) + withHbaLines(hba, []);
 }

@@ -69,7 +69,7 @@ export const commandVersions: CommandVersions = {
   recordArchive: 2,
   configure: { command: 2, "document.backup": 3 },
   notice: 2,
-  startOperation: { command: 3, "plan.needsAllStandbys": 4, "plan.overwrites": 4 },
+  startOperation: { command: 3, "plan.needsAllStandbys": 4, "plan.overwrites": 4, "plan.steps.securing": 4 },
   cancelOperation: 3,
   beginStep: 3,
   completeStep: 3,

@@ -1,4 +1,4 @@
-/** Replaces the credentials that `setup` created (docs/internals/rotation.md). */
+/** Gives a cluster the credentials that `setup` creates, and replaces them (docs/internals/rotation.md). */
 
 import { stat } from "node:fs/promises";
 import { once } from "../../agent/features.js";
@@ -21,6 +21,10 @@ export const rotation: Feature = {
       async open() {
         const { CredentialFiles } = await import("./process/credential-files.js");
         return new CredentialFiles(agent, server, provisioning, runTask);
+      },
+      async openSecurer() {
+        const { NodeSecurer } = await import("./process/securer.js");
+        return new NodeSecurer(agent, server, provisioning, runTask);
       },
     },
   }),

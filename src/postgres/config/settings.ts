@@ -227,6 +227,14 @@ export function withHbaLines(raw: string, lines: readonly string[]): string {
   return appendLines(existing.slice(0, begin).join(""), block) + existing.slice(end + 1).join("");
 }
 
+/** The entries that admit the nodes from any address, and only with TLS. */
+export function replicationRules(role: string, needsCertificate = true): [admit: string, reject: string] {
+  return [
+    `hostssl all,replication "${role}" all scram-sha-256${needsCertificate ? " clientcert=verify-ca" : ""}`,
+    `hostnossl all,replication "${role}" all reject`,
+  ];
+}
+
 /** Whether the file has a managed block. */
 export function hasHbaLines(path: string): boolean {
   return (readRawFile(path) ?? "").includes(hbaBegin);

@@ -5,6 +5,7 @@ import { isAgentAlive } from "../../../control/api/outlook.js";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { joinTokenId, whyNotClaimable } from "../../../control/membership/join-tokens.js";
 import { isFormerMember } from "../../../control/state/queries.js";
+import { databaseOf, parseConninfo } from "../../../postgres/client/conninfo.js";
 import { withServers } from "../../../postgres/standby/input.js";
 import { serverName } from "../../../postgres/standby/remote.js";
 import { readBytes, readText } from "../../../storage/limited-read.js";
@@ -27,11 +28,12 @@ import {
   type Standing,
   type TokenRow,
 } from "../../requests/provisioning-messages.js";
-import { credentialFiles, readClusterFacts } from "./files.js";
+import { credentialFiles, readClusterFacts, readSecuring, secureHint, securingUnfinished } from "./files.js";
 import { readInheritedConfig } from "./inherited-config.js";
 import { recordSeal, statusUnder } from "./token-status.js";
 
 export async function createToken(context: CommandContext, uses: number, ttl: number): Promise<string> {
+  if ((await readSecuring()) !== null) throw new CommandError("not-provisioned", securingUnfinished, secureHint);
   const issuer = await readIssuer();
   const secret = generateTokenSecret(issuer);
   const expiresMs = context.clock.wallMs() + ttl * 1000;
@@ -160,7 +162,12 @@ async function prepareGrant(context: CommandContext, config: AgentConfig, applic
   // A node that is being replaced has two member records for a while.
   const peers = [...new Map(others.map(({ name, address }) => [name, { name, address }])).values()];
   return {
-    cluster: { replicationUser: config.replicationUser ?? "", issuesCertificates: canIssue, peers },
+    cluster: {
+      replicationUser: config.replicationUser ?? "",
+      issuesCertificates: canIssue,
+      peers,
+      ...localLogin(config),
+    },
     secret: await readText(credentialFiles.secret),
     cert: request === null ? null : await issueCertificate(credentialFiles, request, applicant),
     caKey: server !== null && canIssue ? await readText(credentialFiles.caKey) : null,
@@ -185,4 +192,9 @@ async function forFollower(context: CommandContext, config: AgentConfig, grant: 
     if (!/^(archive_|restore_command$)/.test(parameter)) inherited.serverSettings[parameter] = value;
   const upstream = { dsn: withServers(primary.dsn, [...servers]), inherited };
   return { ...grant, secret: "", cluster: { ...grant.cluster, peers: [], upstream } };
+}
+
+/** A cluster that began with `init` may have another superuser and database than "postgres". */
+function localLogin({ advertiseDsn }: AgentConfig): Pick<Grant["cluster"], "superuser" | "database"> {
+  return { superuser: parseConninfo(advertiseDsn).get("user"), database: databaseOf(advertiseDsn) };
 }

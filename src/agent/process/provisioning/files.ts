@@ -2,6 +2,7 @@
 
 import * as v from "valibot";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
+import { absentIsNull } from "../../../storage/disk.js";
 import { readText } from "../../../storage/limited-read.js";
 import { type ClusterFacts, clusterFactsSchema } from "../../requests/provisioning-messages.js";
 
@@ -31,11 +32,44 @@ export const rotationFiles = {
   caKey: `${credentialsDirectory}/next-ca.key`,
 } as const;
 
+/** Exists from the first step of `pg_replica secure` on this node to its last. */
+export const securingFile = `${credentialsDirectory}/securing.json`;
+
+const securingSchema = v.object({
+  clusterId: v.string(),
+  node: v.string(),
+  /** False in a standby cluster, which keeps the role that it has. */
+  isOwnRole: v.boolean(),
+  /** From the new CA. It replaces the operator's certificate once all nodes trust that CA. */
+  certificate: v.optional(v.string()),
+  /** `PeerCredentials.optional` */
+  optional: v.optional(v.object({ what: v.picklist(["tls", "secret"]), isUsed: v.boolean() })),
+});
+export type Securing = v.InferOutput<typeof securingSchema>;
+
+export async function readSecuring(): Promise<Securing | null> {
+  const text = await absentIsNull(readText(securingFile));
+  return text === null ? null : v.parse(securingSchema, JSON.parse(text));
+}
+
+export const securingUnfinished = '"pg_replica secure" has not finished on this node';
+export const secureHint = 'Run "pg_replica secure".';
+
+/** Makes a witness use `credentialPaths` instead of its options, which `secure` cannot edit. */
+export const securedWitnessFile = (stateDir: string): string => `${stateDir}/secured`;
+
+export const credentialPaths = {
+  secretFile: credentialFiles.secret,
+  tlsCertFile: credentialFiles.cert,
+  tlsKeyFile: credentialFiles.key,
+  tlsCaFile: credentialFiles.ca,
+};
+
 export async function readClusterFacts(): Promise<ClusterFacts> {
   return v.parse(clusterFactsSchema, JSON.parse(await readText(credentialFiles.cluster)));
 }
 
-/** True if `setup` created this node. */
+/** True if this node uses these files, as it does after `setup` or `secure`. */
 export function isProvisioned({ tlsCertFile }: AgentConfig): boolean {
   return tlsCertFile === credentialFiles.cert;
 }

@@ -1,4 +1,4 @@
-/** The agent's duties on a node that `setup` created: enrollment, certificate renewal and the peer list. */
+/** The agent's duties on a node after `setup` or `secure`: enrollment, certificate renewal and the peer list. */
 import { describeError } from "../../../control/errors.js";
 import { writeIncludedSettings } from "../../../postgres/config/settings.js";
 import { hasChangedSinceStart, reloadServer } from "../../../postgres/server/postmaster.js";
@@ -26,6 +26,8 @@ export class Provisioning {
   readonly #network: Pick<Network, "request">;
   readonly #reloadCredentials: () => Promise<void>;
   #renewal: Promise<string> | null = null;
+  /** Kept until the duties begin, which `secure` can cause in a running agent. */
+  #unusedScheduler: Scheduler | null = null;
   #nextRenewalCheckMs = 0;
   #nextRejectionLogMs = 0;
   #writtenPeers: string | null = null;
@@ -36,7 +38,7 @@ export class Provisioning {
     this.#reloadCredentials = reloadCredentials;
   }
 
-  /** Null unless `setup` created this node. */
+  /** Null if the credentials are the operator's. */
   get provisioner(): Provisioner | null {
     const config = this.#agent.config();
     if (!isProvisioned(config)) return null;
@@ -88,7 +90,8 @@ export class Provisioning {
   }
 
   start(scheduler: Scheduler): void {
-    if (!isProvisioned(this.#agent.config())) return;
+    this.#unusedScheduler = isProvisioned(this.#agent.config()) ? null : scheduler;
+    if (this.#unusedScheduler !== null) return;
     scheduler.every(tickMs, () => {
       if (performance.now() >= this.#nextRenewalCheckMs) void this.#renewIfDue();
       this.#updatePeerList().catch((error: unknown) =>
@@ -100,6 +103,7 @@ export class Provisioning {
   /** The certificate or the node's address may have changed. */
   reloaded(): void {
     this.#nextRenewalCheckMs = 0;
+    if (this.#unusedScheduler !== null) this.start(this.#unusedScheduler);
   }
 
   async #renewIfDue(): Promise<void> {

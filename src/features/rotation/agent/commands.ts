@@ -1,5 +1,7 @@
 /** The commands with which a rotation is planned and carried out (docs/internals/rotation.md). */
+
 import * as v from "valibot";
+import { notProvisioned } from "../../../agent/commands/provisioning.js";
 import { CommandError, hintOf } from "../../../agent/errors.js";
 import { command } from "../../../agent/requests/command.js";
 import { accepted, namedMember, requester } from "../../../agent/requests/context.js";
@@ -20,12 +22,11 @@ export interface RotationNode extends RotatingNode {
 function storeOf({ credentials, selfName }: RotationNode): CredentialStore {
   const store = credentials();
   if (store) return store;
-  const hint = 'Replace its credentials by hand, as in "Rotating by hand" in docs/operating/credentials.md.';
-  throw new CommandError("not-provisioned", `node "${selfName}" was not created by pg_replica setup`, hint);
+  throw notProvisioned(selfName);
 }
 
 /** A file or the server has failed, which may pass. */
-function notReady(error: unknown): never {
+export function notReady(error: unknown): never {
   throw error instanceof CommandError ? error : new CommandError("not-ready", describeError(error), hintOf(error));
 }
 

@@ -1,16 +1,17 @@
 /** The part of the feature that every agent has loaded. */
 
 import { type AgentFeature, once } from "../../../agent/features.js";
-import type { CredentialStore } from "./store.js";
+import type { CredentialStore, Securer } from "./store.js";
 
 declare module "../../../agent/environment.js" {
   interface FeatureAccess {
     readonly credentials?: {
-      /** True if `pg_replica setup` created this node. */
+      /** True after `setup` or `secure`. */
       areOwn(): boolean;
       /** True if a rotation has staged credentials, or restricted the peer port. */
       areChanging(): Promise<boolean>;
       open(): Promise<CredentialStore>;
+      openSecurer(): Promise<Securer>;
     };
   }
 }
@@ -25,6 +26,9 @@ export const rotationAgent: AgentFeature = {
     "newCredentials",
     "secretInUse",
     "roleVerifiers",
+    "securingStatus",
+    "securingStep",
+    "firstCredentials",
   ],
   operation: "rotation",
   load: once(async () => (await import("./running.js")).code),

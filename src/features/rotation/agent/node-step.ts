@@ -43,19 +43,15 @@ export class NodeStep {
     private readonly rotation: ActiveRotation,
   ) {}
 
-  /** A restarted agent's state can be older than its files, so a majority confirms it first. @throws CommandError */
   static async begin(context: CommandContext, node: RotatingNode, store: CredentialStore, id: StepId) {
-    if (!(await context.confirmState?.())) throw new CommandError("no-leader", "no majority is reachable");
-    requireNoConflict(context, id);
-    const rotation = activeRotation(context.state());
-    if (rotation === undefined) throw new CommandError("no-operation", `operation ${id.operation} is not a rotation`);
-    return new NodeStep(context, node, store, id, rotation);
+    return new NodeStep(context, node, store, id, await confirmedRotation(context, id));
   }
 
   async perform(): Waiting {
     const { step, plan } = this.rotation;
     if (step.action === "restrict")
       return this.#change(() => this.store.writePeerKeys(plan.nodes.map(({ key }) => key)));
+    if (step.action === "secure") throw new CommandError("stale-step", "this step replaces no credential");
     await this.#requireRestricted();
     if (step.action === "confirm" || (step.credential === "password" && this.#isWitness)) return null;
     if (step.action === "suspend") return this.#suspendSuperuser();
@@ -110,7 +106,7 @@ export class NodeStep {
     if (secret) {
       return this.#change(async () => store.writeSecrets([...new Set([secret.value, ...(await store.readSecrets())])]));
     }
-    if (password) return (await this.#usePasswords(password.roles)) ?? this.#whyNoLogin();
+    if (password) return (await this.#usePasswords(password.roles)) ?? whyNoLogin(this.context, this.node);
     if (!ca) throw lost(credential);
     await this.#write(async () => {
       if (ca.key !== null) await store.writeAuthorityKey(ca.key);
@@ -120,7 +116,7 @@ export class NodeStep {
     if (!(await store.isCertifiedBy(ca.certificate))) return "its certificate is still from the old CA";
     // The renewal of an earlier request may have failed to reload the server.
     await this.#change(async () => undefined);
-    return this.#whyNoLogin();
+    return whyNoLogin(this.context, this.node);
   }
 
   /** The staged copy goes last. Without one, a previous request has done everything. */
@@ -199,16 +195,6 @@ export class NodeStep {
     return null;
   }
 
-  /** Running streams would hide that the new credentials do not work. */
-  async #whyNoLogin(): Waiting {
-    const state = this.context.state();
-    if (this.#isWitness || state.standby !== undefined) return null;
-    const primary = memberById(state, currentHolder(state) ?? 0);
-    if (primary === undefined) return "there is no primary";
-    const why = primary.id === this.context.selfId ? null : await this.node.network.whyNoPrimary(primary.dsn);
-    return why && `it cannot log in to node "${primary.name}": ${why}`;
-  }
-
   /** A session outlives the credentials that opened it. Those of the members stay, so that no commit has to wait. */
   async #endSessions(roles: readonly string[]): Promise<void> {
     const { context, node, rotation } = this;
@@ -268,4 +254,23 @@ export class NodeStep {
 
 function lost(credential: Credential): CommandError {
   return new CommandError("cannot-rotate", `the staged ${credential} has been deleted`, "Run the rotation again.");
+}
+
+/** A restarted agent's state can be older than its files, so a majority confirms it first. @throws CommandError */
+export async function confirmedRotation(context: CommandContext, id: StepId): Promise<ActiveRotation> {
+  if (!(await context.confirmState?.())) throw new CommandError("no-leader", "no majority is reachable");
+  requireNoConflict(context, id);
+  const rotation = activeRotation(context.state());
+  if (rotation === undefined) throw new CommandError("no-operation", `operation ${id.operation} is not a rotation`);
+  return rotation;
+}
+
+/** Running streams would hide that the new credentials do not work. */
+export async function whyNoLogin(context: CommandContext, node: RotatingNode): Waiting {
+  const state = context.state();
+  if (!modeOf(node.config()).hasData || state.standby !== undefined) return null;
+  const primary = memberById(state, currentHolder(state) ?? 0);
+  if (primary === undefined) return "there is no primary";
+  const why = primary.id === context.selfId ? null : await node.network.whyNoPrimary(primary.dsn);
+  return why && `it cannot log in to node "${primary.name}": ${why}`;
 }

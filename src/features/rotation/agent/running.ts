@@ -12,6 +12,7 @@ import {
   secretInUse,
 } from "./commands.js";
 import { CredentialKeeper } from "./keeper.js";
+import { firstCredentials, type SecuringNode, securingStatus, securingStep } from "./securing.js";
 import { rotation } from "./steps.js";
 
 const commands = {
@@ -22,6 +23,9 @@ const commands = {
   newCredentials,
   secretInUse,
   roleVerifiers,
+  securingStatus,
+  securingStep,
+  firstCredentials,
 };
 type OwnCommands = typeof commands;
 
@@ -29,17 +33,18 @@ declare module "../../../agent/api/table.js" {
   interface Commands extends OwnCommands {}
 }
 
-export const code: FeatureCode<RotationNode> = {
+export const code: FeatureCode<RotationNode & SecuringNode> = {
   commands,
   steps: rotation,
   async start(member) {
     const { access, features } = member;
     const store = await access.credentials?.open();
+    const securer = await access.credentials?.openSecurer();
     const credentials = () => (store && access.credentials?.areOwn() ? store : null);
     const keeper = new CredentialKeeper({ ...member, credentials, view: () => member.view() });
     const byKey = () => features.running.find((one) => one.poolersByKey)?.poolersByKey?.() ?? {};
     return {
-      node: { ...member, credentials, credentialKeeper: keeper, poolers: { byKey } },
+      node: { ...member, credentials, securer, credentialKeeper: keeper, poolers: { byKey } },
       poll: () => keeper.poll(),
       pollEveryMs: 500,
       hasWork: () => keeper.isActive,

@@ -24,6 +24,7 @@ const onEveryNode = { prepare: async () => ({}), run: runEverywhere };
 export const rotation: Kind<RotationPlan> = {
   steps: {
     restrict: { prepare: checkPlan, run: runEverywhere },
+    secure: { prepare: checkMembers, run: runEverywhere },
     suspend: onEveryNode,
     share: onEveryNode,
     use: onEveryNode,
@@ -37,13 +38,20 @@ export const rotation: Kind<RotationPlan> = {
   },
 };
 
-/** A member that the plan lacks, or has with another key, would be cut off by the first step. */
-async function checkPlan(context: RunContext, _step: RotationStep, plan: RotationPlan) {
-  const outdated = (why: string) => new OperationError("cannot-rotate", why, "Run the rotation again.", true);
+const outdated = (why: string) => new OperationError("cannot-rotate", why, "Run the command again.", true);
+
+/** A member that the plan lacks would be cut off. */
+async function checkMembers(context: RunContext, _step: RotationStep, plan: RotationPlan) {
   const { members, leaving } = leaderOf(context).state();
   const named = [...plan.skipped, ...plan.nodes.map(({ name }) => name)];
   const changed = members.find(({ id, name }) => !named.includes(name) || leaving.includes(id));
   if (changed !== undefined) throw outdated(`node "${changed.name}" is joining or leaving the cluster`);
+  return {};
+}
+
+/** So would a member that the plan has with another key. */
+async function checkPlan(context: RunContext, step: RotationStep, plan: RotationPlan) {
+  await checkMembers(context, step, plan);
   const keys = new Map<string, string>();
   await untilAllDone(context, plan, async (node) => {
     if (!keys.has(node)) keys.set(node, ((await context.call("rotationStatus", { node })) as RotationStatus).key);
@@ -55,6 +63,7 @@ async function checkPlan(context: RunContext, _step: RotationStep, plan: Rotatio
 
 async function runEverywhere(context: RunContext, current: RotationStep, plan: RotationPlan): Promise<StepReport> {
   const { state, submit, step } = leaderOf(context);
+  const command = current.action === "secure" ? "securingStep" : "rotationStep";
   const done = new Map<string, v.InferOutput<typeof stepResultSchema>>();
   // A failover can take a change of a role back, so only answers under the current token count.
   const isDone = (node: string, { current: token } = state()) =>
@@ -64,7 +73,7 @@ async function runEverywhere(context: RunContext, current: RotationStep, plan: R
     plan,
     async (node) => {
       if (isDone(node)) return null;
-      const result = v.parse(stepResultSchema, await context.call("rotationStep", { node, step }));
+      const result = v.parse(stepResultSchema, await context.call(command, { node, step }));
       if (result.waitingFor === null) done.set(node, result);
       return result.waitingFor;
     },
@@ -81,7 +90,7 @@ async function runEverywhere(context: RunContext, current: RotationStep, plan: R
 /** `ask` and `conclude` resolve with what they are waiting for, or with null. */
 async function untilAllDone(
   context: RunContext,
-  { nodes, timeoutMs }: RotationPlan,
+  { nodes, timeoutMs, steps }: RotationPlan,
   ask: (node: string) => Promise<string | null>,
   conclude: () => Promise<string | null> = async () => null,
 ): Promise<void> {
@@ -105,6 +114,6 @@ async function untilAllDone(
   throw new OperationError(
     "timeout",
     `the nodes made no progress for ${timeoutMs} ms: ${seen}`,
-    'The nodes still work together. Repair the node, or leave it out with "--skip".',
+    `The nodes still work together. Repair the node, ${steps[0]?.action === "secure" ? 'and run "pg_replica secure" again' : 'or leave it out with "--skip"'}.`,
   );
 }

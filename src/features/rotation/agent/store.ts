@@ -1,6 +1,9 @@
 /** A node's credential files, as a rotation sees them. Each write is atomic and durable, but takes effect only at `reload`. */
+
 import * as v from "valibot";
+import type { Member } from "../../../control/state/member.js";
 import type { Credential } from "../state/names.js";
+import type { SecuringStage } from "../state/operation.js";
 
 /** Names the rotation that last staged a credential. */
 const origin = { clusterId: v.string(), operation: v.number() };
@@ -54,4 +57,31 @@ export interface CredentialStore {
   digest(secret: string): string;
   verifierOf(password: string): string;
   verifies(verifier: string, password: string): boolean;
+}
+
+export const securingStatusSchema = v.object({
+  /** How far this node has got with the new credentials. */
+  progress: v.picklist(["none", "stored", "used", "finished"]),
+  /** Identifies the directory for the credentials, which nodes on one machine would share. */
+  directory: v.string(),
+  /** The server's settings that name the operator's certificates, and stay as they are. */
+  keeps: v.array(v.string()),
+});
+export type SecuringStatus = v.InferOutput<typeof securingStatusSchema>;
+
+/** Moves a node from the operator's credentials to those of a `CredentialStore`. No repeated call takes it back. */
+export interface Securer {
+  /** Changes nothing. @throws CommandError if the node cannot be secured */
+  status(): Promise<SecuringStatus>;
+  /** On the source, unless it has credentials already. */
+  generate(): Promise<void>;
+  /** On the source. Only the sender of the request can read the result. */
+  grant(member: Member, request: string): Promise<string>;
+  /** On any other node, unless it uses the credentials already. */
+  obtain(askSource: (request: string) => Promise<string>): Promise<void>;
+  /** Resolves with what the node is waiting for, or with null once the stage is in force. */
+  advance(stage: Exclude<SecuringStage, "share" | "role">): Promise<string | null>;
+  role(): Promise<string>;
+  /** Needs a writable server. */
+  createRole(): Promise<void>;
 }

@@ -1,6 +1,8 @@
-/** The command `rotate`. */
+/** The commands `secure` and `rotate`. */
 
 import { Argument, type Command, Option } from "commander";
+import { credentialFiles } from "../../../agent/process/provisioning/files.js";
+import { CliError } from "../../../cli/errors.js";
 import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/options/options.js";
 import { seconds } from "../../../cli/options/values.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
@@ -8,9 +10,28 @@ import type { CliPart } from "../../feature.js";
 import { credentials, rotationTimeoutSeconds } from "../state/names.js";
 
 export const cli: CliPart = {
-  commands: { operations: addRotateCommand },
+  commands: {
+    operations(program, terminal) {
+      addSecureCommand(program, terminal);
+      addRotateCommand(program, terminal);
+    },
+  },
   examples: {
+    secure: ["setup/security.md#securing-an-existing-cluster", "pg_replica secure --dry-run"],
     rotate: ["operating/credentials.md", "pg_replica rotate all"],
+  },
+  // Not a warning, because an operator may have chosen to manage the credentials.
+  doctor({ members, self }) {
+    if (members.every(({ role, dsn }) => role === "witness" || dsn.includes(credentialFiles.passwords)))
+      return undefined;
+    const lacks = [
+      ...(self.certificateEndMs === null ? ["TLS between the agents"] : []),
+      "join tokens",
+      "certificate renewal",
+      "rotation",
+    ];
+    const list = lacks.join(", ").replace(/, (?!.*, )/, " and ");
+    return { data: { lacks }, lines: [`The cluster lacks ${list}. To add them while it runs: pg_replica secure`] };
   },
   hasStaleCredentials: ({ credentials }, node) => credentials?.leftOut.includes(node) === true,
   afterRemoval: async (...args) => (await import("./offer.js")).offerRotation(...args),
@@ -21,6 +42,18 @@ interface RotateFlags extends TimedFlags {
   readonly force?: boolean;
   readonly confirm?: boolean;
   readonly dismiss?: boolean;
+}
+
+function addSecureCommand(program: Command, terminal: Terminal): void {
+  const secure = program.command("secure").description("add TLS, join tokens and rotation to a running cluster");
+  withChange(withTarget(secure))
+    .option("--timeout <seconds>", "how long a step may wait for a node", seconds(1, 3600), rotationTimeoutSeconds)
+    .action(async (flags: TimedFlags) => {
+      if (flags.host !== undefined)
+        throw new CliError("bad-usage", "secure changes the credentials that --host uses", "Run it on a node.");
+      const { runSecure } = await import("./secure.js");
+      await runSecure(await agentOf(flags), flags.timeout * 1000, changeOf(flags), terminal);
+    });
 }
 
 function addRotateCommand(program: Command, terminal: Terminal): void {

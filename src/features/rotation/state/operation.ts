@@ -19,13 +19,19 @@ type CredentialStep = BaseStep & {
   readonly credential: Credential;
 };
 
+/** The steps of `secure`, in order. It is a rotation from the operator's credentials to those that pg_replica manages. */
+export const securingStages = ["share", "accept", "use", "require", "role", "admit", "connect", "finish"] as const;
+export type SecuringStage = (typeof securingStages)[number];
+
+type SecuringStep = BaseStep & { readonly action: "secure"; readonly securing: SecuringStage };
+
 /** Every step concerns all nodes. Its `node` is the source. */
-export type RotationStep = (BaseStep & { readonly action: "restrict" }) | CredentialStep;
+export type RotationStep = (BaseStep & { readonly action: "restrict" }) | CredentialStep | SecuringStep;
 
 export interface RotationPlan extends BasePlan<RotationStep> {
   readonly kind: "rotation";
   readonly credentials: readonly Credential[];
-  /** The members that take part, with the digests of their public keys. */
+  /** The members that take part, with the digests of their public keys, which `secure` does not use. */
   readonly nodes: ReadonlyArray<{ readonly name: string; readonly key: string }>;
   readonly skipped: readonly string[];
   /** The data node that generates the new credentials. */
@@ -38,6 +44,7 @@ const credential = c.oneOf(...credentials);
 const credentialStep = c.object<CredentialStep>({ action: c.oneOf(...credentialActions), ...stepFields, credential });
 const step = c.tagged<RotationStep>("action", {
   restrict: plainStep("restrict"),
+  secure: c.object<SecuringStep>({ action: c.oneOf("secure"), ...stepFields, securing: c.oneOf(...securingStages) }),
   ...Object.fromEntries(credentialActions.map((action) => [action, credentialStep])),
 });
 

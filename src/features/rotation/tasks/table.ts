@@ -1,10 +1,13 @@
 /** The parts of a rotation that need not stay in the agent. */
+
 import { X509Certificate } from "node:crypto";
 import { lstat, rm, writeFile } from "node:fs/promises";
 import {
   credentialsDirectory,
   credentialFiles as files,
   readClusterFacts,
+  readSecuring,
+  securingUnfinished,
 } from "../../../agent/process/provisioning/files.js";
 import { parsePasswords } from "../../../agent/process/provisioning/password-file.js";
 import { modeOf } from "../../../agent/runtime/mode.js";
@@ -22,6 +25,13 @@ import {
 } from "../../../transport/pki.js";
 import { formatSecretFile, parseSecretFile } from "../../../transport/secret-text.js";
 import type { Obstacles } from "../agent/store.js";
+import {
+  generateFirstCredentials,
+  grantFirstCredentials,
+  requestFirstCredentials,
+  storeFirstCredentials,
+} from "./first-credentials.js";
+import { advanceSecuring, inspectSecuring, securedRoleSql } from "./securing.js";
 
 interface NodeFacts {
   readonly config: AgentConfig;
@@ -46,6 +56,7 @@ export async function findRotationObstacles(facts: NodeFacts): Promise<Obstacles
       await withFile("", async () => undefined).catch((error: unknown) => {
         throw new Error(`the agent cannot write to directory "${credentialsDirectory}": ${describeError(error)}`);
       });
+      if ((await readSecuring()) !== null) throw new Error(securingUnfinished);
       await check(facts);
     } catch (error) {
       obstacles[credential] = describeError(error);
@@ -82,7 +93,13 @@ async function checkPassword({ config, dsns }: NodeFacts): Promise<void> {
   }
 }
 
-async function checkCa({ config, settings, dsns, upstream }: NodeFacts): Promise<void> {
+/** Each of the server's settings, with the parameter that corresponds to it in the other nodes' logins. */
+const serverFiles = [
+  ["ssl_cert_file", files.cert, "sslrootcert", files.ca],
+  ["ssl_ca_file", files.ca, "sslcert", files.cert],
+] as const;
+
+async function checkCa({ config, settings, upstream }: NodeFacts): Promise<void> {
   if (parseConninfo(upstream).get("sslcert") === files.cert)
     throw new Error("this standby cluster shares it with its upstream, so rotate it there");
   requireSetting("pg_replica.tls_ca_file", config.tlsCaFile, files.ca);
@@ -95,14 +112,16 @@ async function checkCa({ config, settings, dsns, upstream }: NodeFacts): Promise
   if (isData && findIssuer(ca, await readText(files.caKey)) === undefined) {
     throw new Error(`no certificate in "${files.ca}" matches "${files.caKey}"`);
   }
-  // A revocation list of the old CA would make the server reject every new certificate.
-  const wanted: Record<string, string> = { ssl_cert_file: files.cert, ssl_ca_file: files.ca };
-  for (const [name, value] of Object.entries(settings)) requireSetting(name, value, wanted[name] ?? "");
-  for (const dsn of isData ? dsns : []) {
-    const parameters = parseConninfo(dsn);
-    for (const [name, file] of Object.entries({ sslrootcert: files.ca, sslcert: files.cert }))
-      requireSetting(`${name} in a node's pg_replica.advertise_dsn`, parameters.get(name), file);
+  const login = parseConninfo(config.advertiseDsn);
+  for (const [setting, served, parameter, used] of modeOf(config).hasServer ? serverFiles : []) {
+    // The operator's own certificates, which `secure` keeps, do not depend on the CA.
+    if (settings[setting] !== served && login.get(parameter) !== used) continue;
+    requireSetting(setting, settings[setting], served);
+    requireSetting(`${parameter} in pg_replica.advertise_dsn`, login.get(parameter), used);
   }
+  // A revocation list of the old CA would make the server reject every new certificate.
+  for (const name of settings.ssl_ca_file === files.ca ? ["ssl_crl_file", "ssl_crl_dir"] : [])
+    requireSetting(name, settings[name], "");
   // Fails without the openssl program.
   await createRequest(files.key);
 }
@@ -129,7 +148,17 @@ async function withFile<T>(content: string, use: (file: string) => Promise<T>): 
   }
 }
 
-export const tasks = { createNextAuthority, findRotationObstacles };
+export const tasks = {
+  createNextAuthority,
+  findRotationObstacles,
+  inspectSecuring,
+  generateFirstCredentials,
+  requestFirstCredentials,
+  grantFirstCredentials,
+  storeFirstCredentials,
+  advanceSecuring,
+  securedRoleSql,
+};
 
 type OwnTasks = typeof tasks;
 

@@ -103,6 +103,9 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   newCredentials: admins,
   secretInUse: admins,
   roleVerifiers: admins,
+  securingStatus: admins,
+  securingStep: admins,
+  firstCredentials: admins,
 
   pooler: [...trusted, "oldLibrary", "anonymousPeer", "httpPooler"],
   enroll: [...trusted, "oldLibrary", "anonymousPeer", "applicant"],
@@ -229,6 +232,8 @@ test("a command for another node is forwarded with its input unparsed", async ()
     "archiveNow",
     "rotationStatus",
     "rotationStep",
+    "securingStatus",
+    "securingStep",
   ];
   assert.deepEqual(new Set(forwarded), new Set(["nodeView", "reload", "reinit", ...restarts]));
   for (const name of forwarded) {

@@ -1,0 +1,108 @@
+// `pg_replica secure` on a cluster that `init` and `join` created, in quorum mode, with a witness and writing clients.
+// @long
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { bindir } from "../../harness/installation.js";
+import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
+import { Network } from "../../lab/network.js";
+
+const files = "/var/lib/pg_replica";
+const home = "/var/lib/postgresql";
+const pgdata = `${home}/data`;
+const asPostgres = `runuser -u postgres -- env PGDATA=${pgdata}`;
+const cli = `${asPostgres} pg_replica`;
+const refused = { status: 2 };
+/** It looks like one that `setup` generates. */
+const password = "ab".repeat(24);
+const [, createDirectory = "", secure = ""] =
+  /^(install -d [^#]*)#.*\n(pg_replica secure[^#]*)#/m.exec(readFileSync("docs/setup/migration.md", "utf8")) ?? [];
+
+withMachines("securing a running cluster", () => {
+  test("a cluster from init gains TLS, join tokens and rotation without a failed write", async (t) => {
+    const network = await Network.create(["a", "b", "c", "w"]);
+    const boot = (name: string) => Machine.boot(network, name);
+    const [a, b, c, w] = await Promise.all([boot("a"), boot("b"), boot("c"), boot("w")]);
+    t.after(() => {
+      for (const machine of [a, b, c, w]) machine.destroy();
+      network.close();
+    });
+    for (const machine of [a, b, c, w]) {
+      await machine.run(`ln -s ${bindir}/{pg_*,postgres,psql} /run/bin; cd ${home}; umask 077
+        echo ${"cd".repeat(32)} > secret; echo ${password} > password; echo '*:*:*:postgres:${password}' > passfile
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout own.key -out own.crt -subj /CN=db
+        chown postgres *`);
+    }
+    const peers = [a, b, w].map(({ name, address }) => `${name}=${address}:7400`).join();
+    const identity = ({ name }: Machine) => `--node-id ${name} --peers ${peers} --secret-file ${home}/secret`;
+    const dsn = ({ address }: Machine) => `host=${address} user=postgres dbname=postgres passfile=${home}/passfile`;
+    const options = (machine: Machine) =>
+      `${identity(machine)} --advertise-dsn '${dsn(machine)}' --failover-timeout-ms 8000 --set pg_replica.synchronous=quorum`;
+    const start = (command: string) =>
+      `setpriv --reuid postgres --regid postgres --init-groups env HOME=${home} pg_replica ${command} &>> /var/log/pg_replica.log & echo $! > /run/node.pid`;
+    const startWitness = () => w.run(start(`witness --state-dir ${home}/witness ${identity(w)}`));
+    const query = (machine: Machine, sql: string, more = "") =>
+      `${asPostgres} psql -XAtw '${dsn(machine)} ${more}' -c "${sql}"`;
+    await a.run(`${cli} init ${options(a)} --pwfile ${home}/password; ${start(`supervise -D ${pgdata}`)}`);
+    await b.run(`${cli} join ${options(b)} --from ${a.address} --wait 2min --set ssl=on --set ssl_cert_file=${home}/own.crt --set ssl_key_file=${home}/own.key
+      ${start(`supervise -D ${pgdata}`)}`);
+    await startWitness();
+    await a.waitForCommand(`${cli} doctor`, /Failover would work now: b/);
+
+    assert.match(await a.run(`${cli} doctor`), /lacks TLS between the agents, join tokens.*pg_replica secure/);
+    assert.match(await a.run(`${cli} token create`, refused), /pg_replica secure/);
+    assert.match(await a.run(`${cli} secure --yes`, refused), /is missing or not writable[\s\S]*install -d/);
+    for (const machine of [a, b, w]) await machine.run(createDirectory);
+    await a.run(query(a, "ALTER SYSTEM SET ssl = off"));
+    assert.match(
+      await a.run(`${cli} secure --yes`, refused),
+      /auto.conf" line \d+ would override the new value of ssl/,
+    );
+    await a.run(query(a, "ALTER SYSTEM RESET ssl"));
+    assert.equal(await a.run(`ls -A ${files}`), "");
+
+    // pgbench opens a connection for each transaction, and exits at the first error.
+    await a.run(`${query(a, "CREATE TABLE writes ()")}; echo 'INSERT INTO writes DEFAULT VALUES' > /run/insert.sql
+      ${bindir}/pgbench -n -C -R 3 -T 900 -f /run/insert.sql '${dsn(a)} sslmode=disable' &> /run/writer.log & echo $! > /run/writer`);
+    // The standby cannot replay the new role, so the first run stays unfinished.
+    await b.run(query(b, "SELECT pg_wal_replay_pause()"));
+    await a.run(`${cli} secure --yes &> /run/secure.log &`);
+    await a.waitForCommand(`cat /run/secure.log; ${query(a, "SELECT rolname FROM pg_roles")}`, /replicator_/);
+    await a.run(`${cli} operation cancel --yes`);
+    await b.run(query(b, "SELECT pg_wal_replay_resume()"));
+    const ca = await a.run(`cat ${files}/ca.crt`);
+    for (const command of ["doctor --strict", "token create", "rotate secret --yes"])
+      assert.match(await a.run(`${cli} ${command}`, refused), /"pg_replica secure" has not finished/);
+
+    await w.run("kill $(cat /run/node.pid)");
+    await a.waitForCommand(`${cli} secure --dry-run || true`, /node "w" is unreachable/);
+    await startWitness();
+    await b.waitForCommand(`${cli} secure --dry-run`, /Node b keeps its ssl_cert_file/);
+    assert.match(await b.run(`${asPostgres} ${secure}`), /The cluster now has TLS/);
+    assert.match(await a.run(`${asPostgres} ${secure}`), /already keeps every node's credentials/);
+    assert.equal(await w.run(`cat ${files}/ca.crt`), ca);
+    assert.equal(await w.run(`ls ${files} | xargs`), "ca.crt cluster.json cluster.secret node.crt node.key");
+    const streams = query(a, "SELECT usename, client_dn FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)");
+    await a.waitForCommand(streams, /^replicator_\w+\|\/CN=b$/);
+    for (const { address } of [a, w]) {
+      assert.match(await b.run(`${cli} list --host ${address} --secret-file ${home}/secret || true`), /TLS/);
+    }
+    await c.run(`curl -sf http://${a.address}:8008/primary`);
+
+    await c.run(`pg_replica setup --yes --join ${tokenIn(await b.run(`${cli} token create`))}`);
+    await a.waitForCommand(`${cli} rotate all --dry-run`);
+    assert.match(await a.run(`${cli} rotate all --confirm --yes`), /new password: replicator_\w+\n[\s\S]*is complete/);
+    await b.run(query(b, "SELECT", `sslmode=verify-ca sslrootcert=${home}/own.crt`));
+    const written = await a.run(query(a, "SELECT count(*) FROM writes"));
+    await a.waitForCommand(query(a, `SELECT count(*) > ${written} FROM writes`), /^t$/);
+    assert.doesNotMatch(await a.run("cat /run/writer.log; kill $(cat /run/writer)"), /error|abort|fatal/i);
+    for (const machine of [a, b]) assert.doesNotMatch(await machine.log(), /restarting the agent/);
+
+    await a.run(`${cli} switchover --candidate b --yes`);
+    await b.waitForCommand(
+      query(b, "SELECT count(*) FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE ssl"),
+      /^2$/,
+    );
+    await b.waitForCommand(`${cli} doctor`, /^(?![\s\S]*(lacks|credentials))/);
+  });
+});
