@@ -147,6 +147,8 @@ export class Tracker {
     const hasRejoined = standby !== undefined && seen.reachable && record.rejoinUnder(null) !== null;
     const isStalled = this.#isStalled(stage, seen);
     this.#isStranded = isStalled && (watch.receiverWaitsForMs >= stalledMs / 2 || seen.isAtAbandonedSwitch === true);
+    // The leader may have a new address, role or sslmode.
+    if (action.source !== null && stage.source?.dsn !== action.source.dsn) stage.isOutdated = true;
     if (stage.isOutdated || rejoiner.rebuildAsked || hasRejoined || isStalled) return this.#detach(action, seen);
     if (action.source !== null || !standby?.upstream.dsn) return;
     // The receiver reconnects by itself, even if its source has been rewound and promoted again meanwhile.

@@ -1,8 +1,8 @@
-// `pg_replica secure` on a cluster that `init` and `join` created, in quorum mode, with a witness and writing clients.
+// `pg_replica secure` on clusters that `init` and `join` created.
 // @long
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { test } from "node:test";
+import { after, afterEach, test } from "node:test";
 import { bindir } from "../../harness/installation.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
@@ -19,14 +19,20 @@ const [, createDirectory = "", secure = ""] =
   /^(install -d [^#]*)#.*\n(pg_replica secure[^#]*)#/m.exec(readFileSync("docs/setup/migration.md", "utf8")) ?? [];
 
 withMachines("securing a running cluster", () => {
-  test("a cluster from init gains TLS, join tokens and rotation without a failed write", async (t) => {
-    const network = await Network.create(["a", "b", "c", "w"]);
-    const boot = (name: string) => Machine.boot(network, name);
+  const network = Network.create(["a", "b", "c", "w", "u", "x", "y"]);
+  const machines: Machine[] = [];
+  const boot = async (name: string): Promise<Machine> => {
+    const machine = await Machine.boot(await network, name);
+    machines.push(machine);
+    return machine;
+  };
+  afterEach(() => {
+    for (const machine of machines.splice(0)) machine.destroy();
+  });
+  after(async () => (await network).close());
+
+  test("a cluster from init gains TLS, join tokens and rotation without a failed write", async () => {
     const [a, b, c, w] = await Promise.all([boot("a"), boot("b"), boot("c"), boot("w")]);
-    t.after(() => {
-      for (const machine of [a, b, c, w]) machine.destroy();
-      network.close();
-    });
     for (const machine of [a, b, c, w]) {
       await machine.run(`ln -s ${bindir}/{pg_*,postgres,psql} /run/bin; cd ${home}; umask 077
         echo ${"cd".repeat(32)} > secret; echo ${password} > password; echo '*:*:*:postgres:${password}' > passfile
@@ -104,5 +110,38 @@ withMachines("securing a running cluster", () => {
       /^2$/,
     );
     await b.waitForCommand(`${cli} doctor`, /^(?![\s\S]*(lacks|credentials))/);
+  });
+
+  test("a standby cluster with its own peer certificates and no secret keeps its role, and streams over TLS", async () => {
+    const [upstream, x, y] = await Promise.all([boot("u"), boot("x"), boot("y")]);
+    const newKey = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
+    const ca = await upstream.run(
+      `cd /run; openssl req -x509 ${newKey} -keyout key -out crt -subj /CN=own 2> log; cat key crt`,
+    );
+    for (const machine of [upstream, x, y]) {
+      await machine.run(`ln -s ${bindir}/{pg_*,postgres,psql} /run/bin; cd ${home}; umask 077; ${createDirectory}
+        echo '${ca}' > ca.pem; openssl x509 -in ca.pem -out ca.crt
+        openssl req ${newKey} -keyout key -subj /CN=node |
+          openssl x509 -req -CA ca.pem -set_serial 1 -extfile <(echo subjectAltName=DNS:${machine.name}) -out crt
+        echo secret > password; printf '%s\\n' '*:*:*:postgres:secret' '*:*:*:rep:a\\:b' > .pgpass; chown postgres * .pgpass`);
+    }
+    const options = (self: Machine, ...others: Machine[]) =>
+      `--node-id ${self.name} --peers ${[self, ...others].map(({ name, address }) => `${name}=${address}`)} --replication-user rep \\
+        --advertise-dsn 'host=${self.address} user=postgres' --failover-timeout-ms 8000 \\
+        --tls-cert-file ${home}/crt --tls-key-file ${home}/key --tls-ca-file ${home}/ca.crt`;
+    const start = `${cli} supervise &>> /var/log/pg_replica.log &`;
+    await upstream.run(`${cli} init ${options(upstream)} --pwfile ${home}/password
+      echo 'host all,replication rep samenet scram-sha-256' >> ${pgdata}/pg_hba.conf; ${start}`);
+    await upstream.waitForCommand("curl -sf localhost:8008/primary");
+    await x.run(`${cli} init ${options(x, y)} --upstream 'host=${upstream.address} user=rep'; ${start}`);
+    await y.run(`${cli} join ${options(y, x)} --from ${x.address} --wait 2min; ${start}`);
+    const streams = "SELECT usename, client_dn FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)";
+    await x.waitForRows(streams, "rep|");
+    await y.waitForCommand(`${cli} secure --dry-run`);
+    await y.run(`${cli} secure --yes`);
+    await x.waitForRows(streams, "rep|/CN=y");
+    await x.run(`${cli} rotate secret ca --confirm --yes; ${cli} token create`);
+    await upstream.sql("CREATE TABLE later AS SELECT 1");
+    await y.waitForRows("TABLE later", "1");
   });
 });
