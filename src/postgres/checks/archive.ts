@@ -8,9 +8,10 @@ import { readBytes } from "../../storage/limited-read.js";
 import { upstreamArchivePrefix } from "../config/restore-command.js";
 import { type Installation, parseBoolean, readStartSettings } from "../config/start-settings.js";
 import { isInProduction, readControlFile } from "../formats/control-file.js";
-import { isSegmentName, newestTimeline, segmentName, timelineName } from "../formats/wal-chain.js";
+import { chainSegments, isSegmentName, newestTimeline, segmentName, timelineName } from "../formats/wal-chain.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
 import type { ArchiveRequest, ArchiveState } from "../standby/types.js";
+import { isBypassed, readHistory } from "../wal/timeline-history.js";
 
 /** Leaves time for the other checks of a `doctor` run. */
 const limitMs = 3000;
@@ -41,6 +42,8 @@ async function restoreCommandOf(installation: Installation): Promise<string | un
 
 /** A command that has transferred nothing for this long is hanging. */
 const stallLimitMs = 20_000;
+/** In segments. A node that streams can be ahead of the archive. */
+const lookBack = [1n, 2n, 3n, 8n, 64n];
 const maxSegmentBytes = 1024 ** 3;
 
 /** The exit status does not tell a missing file from a failure. The rest of the output may contain a secret. */
@@ -62,13 +65,31 @@ export async function findUnfetchedWal(request: ArchiveRequest & { readonly pgda
     }
     return { kind: "exhausted" };
   };
-  const timelines = Array.from({ length: newest - end.timeline + 1 }, (_, index) => newest - index);
+  const timelines = Array.from({ length: newest - end.timeline + 1 }, (_, index) => newest - index).filter(
+    (timeline) => !isBypassed(readHistory(pgdata, timeline), end.timeline, parseLsn(end.lsn)),
+  );
   // The leader passes on only whole records, so another node's last segment never equals the archive's.
-  for (let segment = (parseLsn(end.lsn) + (isLeader ? 0n : size - 1n)) / size; ; segment++) {
+  const first = (parseLsn(end.lsn) + (isLeader ? 0n : size - 1n)) / size;
+  for (let segment = first; ; segment++) {
     const names = timelines.map((timeline) => segmentName(timeline, segment, size));
     const found = await lookFor(isLeader ? [...names, `${timelineName(newest + 1)}.history`] : names);
-    if (found !== "fetched") return found;
+    if (found === "fetched") continue;
+    if (found.kind !== "exhausted" || segment > first) return found;
+    break;
   }
+  // A wrong path looks like an archive without news, except that it also lacks the WAL that has been replayed.
+  const chain = { timeline: end.timeline, history: readHistory(pgdata, end.timeline), segmentBytes: Number(size) };
+  const replayed = lookBack
+    .filter((distance) => distance < first)
+    .map((distance) => (first - distance + 1n) * size - 1n)
+    .flatMap((lsn) => [...chainSegments({ ...chain, startLsn: lsn, endLsn: lsn })].flatMap(({ names }) => names));
+  const found = await lookFor(replayed);
+  if (found === "fetched" || found.kind === "waiting" || replayed.length === 0) return { kind: "exhausted" };
+  if (found.kind === "unreadable") return found;
+  return {
+    kind: "unreadable",
+    why: "restore_command finds none of the recent WAL, so its location is wrong or archiving has stopped",
+  };
 }
 
 /** Returns the content, the cause of a failure, or null if the archive lacks the file. */

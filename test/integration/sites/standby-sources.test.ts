@@ -1,7 +1,7 @@
 // A standby cluster that follows the archive of a server without pg_replica, then the server itself, and finally replaces it.
 
 import assert from "node:assert/strict";
-import { chmodSync, readFileSync } from "node:fs";
+import { chmodSync, readFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { createCluster } from "../../harness/cluster.js";
@@ -73,6 +73,9 @@ test("a standby cluster follows an archive, then a plain primary, and is promote
   const report = await waitForDoctor(cluster, "y", /archive cannot be read: .*Permission denied/);
   assert.doesNotMatch(report, /hunter2/);
   chmodSync(path("archive"), 0o700);
+  renameSync(path("archive"), path("moved"));
+  await waitForDoctor(cluster, "y", /finds none of the recent WAL/);
+  renameSync(path("moved"), path("archive"));
 
   await sql("ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()");
   assert.match(
@@ -100,7 +103,8 @@ test("a standby cluster follows an archive, then a plain primary, and is promote
   const early = await pgReplica(cluster, "y", "promote-cluster", "--allow-data-loss", "--yes", "--timeout", "1");
   assert.match(early.err, /but the archive/);
   await ask(cluster, leader.name, "SELECT pg_wal_replay_resume()");
-  const { node } = await changeRole(cluster, "y", "promote-cluster", "--allow-data-loss");
+  const { node, warnings } = await changeRole(cluster, "y", "promote-cluster", "--allow-data-loss");
+  assert.doesNotMatch(String(warnings), /archive/);
   await waitForValue(cluster, "SELECT count(*)::int FROM late", 4);
   await ask(cluster, String(node), "INSERT INTO t VALUES ('5')");
   await waitForValue(cluster, rows, "1 2 3 4 5");
