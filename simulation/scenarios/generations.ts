@@ -356,6 +356,15 @@ async function withHistory(script: Script): Promise<{ primary: AgentHost; target
   return { primary, target };
 }
 
+/** Starts a restore, and returns the primary once the cluster is stopped for it. */
+export async function stopForRestore(script: Script): Promise<AgentHost> {
+  const { primary, target } = await withHistory(script);
+  const node = primary.config.nodeId;
+  await start(script, planRestore(script.cluster, { node, primary: node, target, timeoutMs: 30 * timeoutMs }));
+  await script.until("the stop", () => script.state.stop);
+  return primary;
+}
+
 async function start(script: Script, plan: Plan, through?: AgentHost): Promise<void> {
   const id = nextOperationId(script.state);
   const isNear = ({ id }: AgentProcess) => !through || id === through.id || script.world.linked(id, through.id);

@@ -1,5 +1,6 @@
 /** Every scenario. The unit tests run each with several seeds. */
 
+import { advice } from "./advice.js";
 import { archiveAheadOfSuccessor, restartAfterShortage, timelineBetweenTenures } from "./archive.js";
 import { backupAfterFailover, backupOutlivesAgent } from "./backups.js";
 import { crashBeforeReload, missedValidation } from "./configuration.js";
@@ -52,16 +53,11 @@ import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
 import { novoteTakenBack, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
-import {
-  adviceUnderRules,
-  cascadeLoop,
-  promotionInOtherSite,
-  remoteSiteLost,
-  taggedSecondSite,
-  taggedStrictStandby,
-} from "./sites.js";
+import { cascadeLoop, promotionInOtherSite, remoteSiteLost, taggedSecondSite, taggedStrictStandby } from "./sites.js";
 import { electionDuringSharedStall, electionDuringStall } from "./stalls.js";
 import {
+  aheadAfterFailover,
+  aheadAfterRollback,
   handoverAfterForcedPromotion,
   handoverOnLostNode,
   handoverTakenBack,
@@ -100,8 +96,10 @@ export const scenarios: readonly Scenario[] = [
   taggedStrictStandby,
   promotionInOtherSite,
   remoteSiteLost,
-  ...adviceUnderRules,
+  ...advice,
   ...replacedUpstreams,
+  aheadAfterFailover,
+  aheadAfterRollback,
   lostUpstreamRecord,
   ...leadersBeforeRewind,
   restartAfterShortage,

@@ -107,7 +107,7 @@ function standbysOf(script: Script, primary: AgentHost): [AgentHost, AgentHost] 
 }
 
 /** Lets the primary commit for this long without any standby. */
-async function leaveBehind(script: Script, forMs: number): Promise<AgentHost> {
+export async function leaveBehind(script: Script, forMs: number): Promise<AgentHost> {
   const primary = await script.steady();
   await script.sleep(script.leaseMs);
   script.cutReplication(primary.id);

@@ -1,4 +1,3 @@
-import type { Diagnosis } from "../../src/control/api/diagnosis.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Scenario, Script } from "./script.js";
 
@@ -79,37 +78,9 @@ export const remoteSiteLost: Scenario = {
   },
 };
 
-const required = { second_site: "required" } as const;
-/** Node 2 is alone in its site. */
-const outages = [
-  { name: "required-site-lost", quorum: required, primary: 1, witnesses: 0 },
-  { name: "primary-site-lost", quorum: required, primary: 2, witnesses: 0 },
-  { name: "strict-standby-lost", quorum: { strict: true }, primary: 1, witnesses: 1 },
-  { name: "strict-primary-lost", quorum: { strict: true }, primary: 2, witnesses: 1 },
-];
-
-export const adviceUnderRules: Scenario[] = outages.map(({ name, quorum, primary, witnesses }) => ({
-  name: `advice-${name}`,
-  text: "If a quorum rule stops writes, the first command that doctor advises brings them back without a loss.",
-  knobs: { quorum: true, witnesses, sites: { document: { quorum }, cascades: false } },
-  async run(script) {
-    await makePrimary(script, primary);
-    script.crashMachine(2, Number.POSITIVE_INFINITY);
-    await script.sleep(5 * script.leaseMs);
-    const process = script.agent(1);
-    const findings = await new Promise<unknown>((resolve) =>
-      process.later(0, "readiness", () => process.agent.command({ kind: "socket" }, "readiness", {}).then(resolve)),
-    );
-    const advice = (findings as Diagnosis[]).flatMap(({ node, fix }) => (node === null ? fix : [])).join(" ");
-    const [, rule = ""] = /^[^"]*"pg_replica config unset quorum\.(\w+)"/.exec(advice) ?? [];
-    script.expect(rule !== "", `advice to remove the rule, not: ${advice}`);
-    process.command("configChange", { patch: { quorum: { [rule]: null } } });
-    await script.acknowledged();
-  },
-}));
-
-async function makePrimary(script: Script, id: NodeId): Promise<void> {
+export async function makePrimary(script: Script, id: NodeId): Promise<void> {
   const first = await script.steady();
+  await script.sleep(script.leaseMs);
   if (first.id !== id) script.agent(first.id).propose({ type: "handover", from: script.state.current!, target: id });
   await script.until(`node ${id} to be the primary`, () => script.cluster.writable?.id === id);
   await script.sleep(2 * script.leaseMs);

@@ -2,7 +2,7 @@ import { remoteDsn } from "../world/conditions/addresses.js";
 import type { Scenario, Script } from "./script.js";
 
 const never = Number.POSITIVE_INFINITY;
-const quiet = { startsAsStandby: true, swapEvery: never, disasterEvery: never, remoteFailoverEvery: never };
+export const quiet = { startsAsStandby: true, swapEvery: never, disasterEvery: never, remoteFailoverEvery: never };
 
 export const upstreamReusesTimeline: Scenario = {
   name: "upstream-reuses-timeline",
@@ -191,30 +191,72 @@ export const witnessLeadsStandbyCluster: Scenario = {
 export const replacedUpstreams: Scenario[] = Object.entries({
   restored: { generation: 2 },
   rebuilt: { clusterId: "new" },
+  "rolled-back": {},
+  "on-same-timeline": {},
 }).map(([how, change]) => ({
   name: `upstream-${how}`,
-  text: `A standby cluster keeps the commits that its ${how} upstream lacks until an operator sets the upstream again.`,
+  text: `A standby cluster keeps the commits that its upstream has lost without a failover, until an operator sets the upstream again.`,
   knobs: { swaps: quiet },
   async run(script) {
     const { remote } = script.cluster;
+    script.swaps.isScripted = true;
     await following(script);
     const first = remote.primary!;
-    const backup = remote.servers.find((server) => server !== first)!;
-    remote.stop(backup, 60_000);
     first.commit();
     const { branch, flushed } = first;
     const haveCommit = () => script.hosts.every((host) => host.branch === branch && host.flushed >= flushed);
     await script.until("the commit on every node", haveCommit);
-    remote.stop(first, 60_000);
-    backup.phase = "recovery";
+    remote.rollBack(how === "on-same-timeline" ? branch.forkAt : flushed - 1, 3000);
     remote.identity = { ...remote.identity, ...change };
-    remote.promote(1);
     await script.sleep(20_000);
     script.expect(haveCommit(), "every node to keep the commit");
     script.agent(1).command("setUpstream", { upstream: remoteDsn });
     await following(script);
   },
 }));
+
+function aheadOfLeader(event: "failover" | "rollback", result: string): Scenario {
+  return {
+    name: `ahead-of-leader-${event}`,
+    text: `A node that was down while a lagging leader followed the upstream's ${event} ${result}.`,
+    knobs: { swaps: quiet },
+    async run(script) {
+      const { remote } = script.cluster;
+      script.swaps.isScripted = remote.isPlain = true;
+      await following(script);
+      const first = remote.primary!;
+      const second = remote.servers.find((server) => server !== first)!;
+      const ahead = script.host(script.state.standby!.leader!);
+      script.cutReplication(...script.hosts.filter((host) => host !== ahead).map(({ id }) => id));
+      remote.replicate();
+      remote.stop(second, never);
+      first.commit();
+      const { branch, flushed } = first;
+      await script.until("the commit on the leader", () => ahead.flushed >= flushed);
+      script.crashMachine(ahead.id, never);
+      if (event === "rollback") remote.rollBack(flushed - 1, 100);
+      else {
+        remote.stop(first, never);
+        second.phase = "recovery";
+        remote.promote(1);
+      }
+      script.reconnect();
+      await script.until("the new timeline", () => script.state.standby?.timeline === branch.timeline + 1);
+      // The primary has been restarted since.
+      remote.failover = undefined;
+      script.switchOn(ahead.id);
+      if (event === "rollback") {
+        await script.sleep(15_000);
+        script.expect(ahead.branch === branch && ahead.flushed >= flushed, "the node to keep the commit");
+        script.agent(ahead.id).command("setUpstream", { upstream: remoteDsn });
+      }
+      await following(script);
+    },
+  };
+}
+
+export const aheadAfterFailover = aheadOfLeader("failover", "is rewound");
+export const aheadAfterRollback = aheadOfLeader("rollback", "keeps its commits until an operator gives them up");
 
 export const lostUpstreamRecord: Scenario = {
   name: "lost-upstream-record",
@@ -280,6 +322,7 @@ export const leadersBeforeRewind: Scenario[] = Object.entries({
       remote.stop(first, 60_000);
       backup.phase = "recovery";
       remote.promote(1);
+      remote.failover = undefined;
       await script.sleep(10_000);
     }
 
@@ -316,7 +359,7 @@ export const promotionDuringUpstreamFailover: Scenario = {
 };
 
 /** Waits until every node streams the WAL of the other cluster's primary. */
-async function following(script: Script): Promise<void> {
+export async function following(script: Script): Promise<void> {
   await script.until("every node to follow the other cluster", () => script.checker.swaps.whyNotFollowing() === null);
 }
 
@@ -330,7 +373,7 @@ async function handOver(script: Script): Promise<void> {
 }
 
 /** Hands over to the other cluster, and waits until the former primary is back. */
-async function demote(script: Script): Promise<void> {
+export async function demote(script: Script): Promise<void> {
   const primary = script.cluster.writable!;
   script.cluster.remote.replicate();
   script.agent(primary.id).command("demoteCluster", { upstream: remoteDsn });

@@ -32,6 +32,14 @@ const handover = "src/control/standby/handover.js";
 const apply = "src/control/standby/apply.js";
 
 export const standby: readonly Mutant[] = [
+  bug(
+    "standby-follows-rollback",
+    "5f",
+    "Any loss of WAL in the upstream counts as a failover.",
+    "src/control/standby/consent.js",
+    { ".some(isLostBy)": ".length" },
+    under({ remoteRollbackEvery: 2 }),
+  ),
   exposedBy(
     upstreamReusesTimeline,
     bug(

@@ -274,6 +274,7 @@ export class Checker implements ClusterObserver {
   committed(command: Command, before: ControlState, state: ControlState): void {
     checkSets(state);
     this.#votes.committed(state);
+    this.swaps.committed(before, state);
     this.backups.committed(command, before, state);
     this.operations.committed(command, before, state);
     this.generations.committed(command, before, this.#acknowledged);

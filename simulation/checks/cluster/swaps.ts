@@ -1,5 +1,8 @@
-/** A planned swap of two clusters loses no write, and never leaves both writable. */
+/** A planned swap of two clusters loses no write, and never leaves both writable. A rollback of the upstream costs no WAL. */
+import type { ControlState } from "../../../src/control/state/control-state.js";
 import { memberById } from "../../../src/control/state/queries.js";
+import { tokensEqual } from "../../../src/control/values/token.js";
+import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
 import { Violation } from "../../engine/violation.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import type { SwapObserver } from "../../world/cluster/observer.js";
@@ -22,6 +25,19 @@ export class SwapChecks implements SwapObserver {
   demotionForced(): void {
     // A lease that was granted before the demotion may be used for the first time after it.
     this.#mayStillWrite ||= this.#cluster.remote.isSplit;
+  }
+
+  committed(before: ControlState, state: ControlState): void {
+    if (!tokensEqual(before.standby?.since ?? null, state.standby?.since ?? null)) this.#cluster.remote.erased = [];
+  }
+
+  rejoining({ id, branch, flushed }: Server, { why, unpromotedOn }: RejoinIntent): void {
+    if (unpromotedOn !== undefined || /an operator asked|copy is incomplete/.test(why ?? "")) return;
+    const lost = this.#cluster.remote.erased.find((record) => holds(branch, flushed, record.branch, record.at));
+    if (lost === undefined) return;
+    const text = `node ${id} gives up record ${lost.at}, which the upstream lost in a rollback: ${why}`;
+    // The agent would catch an exception.
+    this.#cluster.world.fail(new Violation("only-copy-discarded", text));
   }
 
   remotePromoted(): void {

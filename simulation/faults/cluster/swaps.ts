@@ -6,17 +6,20 @@ import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import type { RemoteSite } from "../../world/cluster/remote-site.js";
 import { remoteDsn } from "../../world/conditions/addresses.js";
-import { holds } from "../../world/postgres/wal.js";
+import { commonEnd, holds } from "../../world/postgres/wal.js";
 
 const never = Number.POSITIVE_INFINITY;
 /** How long the operator waits for a server that rejects connections. */
 const patienceMs = 20_000;
+const consentAfterMs = 10_000;
 
 export class Swaps {
   readonly remote: RemoteSite;
   /** A scenario sets this while it takes the place of the operator. */
   isScripted = false;
   readonly #cluster: Cluster;
+  /** Since when a node has needed the operator's consent. */
+  #neededSinceMs = never;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
@@ -42,6 +45,27 @@ export class Swaps {
         if (remote.role === "primary" && remote.primary === undefined) remote.promote(1, random.chance(0.3));
       });
     });
+    repeatFault("remoteRollback", (knobs.swaps.remoteRollbackEvery ?? never) * leaseMs, () => {
+      const { branch, flushed = 0 } = remote.primary ?? {};
+      if (branch === undefined || this.#cluster.truth.standby?.timeline === undefined) return;
+      remote.rollBack(Math.ceil(random.between(branch.forkAt + 1, flushed)), random.between(0.5, 2) * leaseMs);
+    });
+  }
+
+  /** Accepts the upstream once a node has waited with WAL that the primary lacks, unless the primary's own failover lost it. */
+  #consent(): void {
+    const { truth, servers, world } = this.#cluster;
+    const { primary, failover } = this.remote;
+    const isNeeded = servers.some((server) => {
+      if (!server || !primary || !truth.standby) return false;
+      const shared = commonEnd(server.branch, primary.branch);
+      const isProven = failover && shared === primary.branch.forkAt && server.timeline < failover.to;
+      return server.flushed > shared && !isProven;
+    });
+    this.#neededSinceMs = isNeeded ? Math.min(this.#neededSinceMs, world.nowMs) : never;
+    if (world.nowMs - this.#neededSinceMs < consentAfterMs) return;
+    this.#neededSinceMs = never;
+    this.#command("setUpstream", { upstream: remoteDsn });
   }
 
   #command(name: string, args: Record<string, unknown>): void {
@@ -84,6 +108,7 @@ export class Swaps {
     if (remote.role === "primary" && remote.primary === undefined) remote.promote(1);
     if (truth.standby !== undefined) this.#command("promoteCluster", {});
     if (remote.isCutOff) return;
+    this.#consent();
     for (const process of processes) if (process?.state.standby?.handedOver) this.askForHandover(process);
     // Neither cluster may continue, because the role was given up, or went to a third one or to one that cannot take it.
     const isOrphaned =

@@ -10,7 +10,11 @@ import type { Script } from "../script.js";
 const answerWithinMs = 30_000;
 
 /** Returns null if the agent does not answer. */
-export async function runDoctor(script: Script, process: AgentProcess): Promise<Outlook | null> {
+export function runDoctor(script: Script, process: AgentProcess): Promise<Outlook | null> {
+  return examinedView(script, process).then(failoverOutlook, () => null);
+}
+
+export function examinedView(script: Script, process: AgentProcess): Promise<NodeView> {
   const call = <T>(command: string, args = {}) =>
     new Promise<T>((resolve, reject) => {
       process.later(1, command, () =>
@@ -20,5 +24,5 @@ export async function runDoctor(script: Script, process: AgentProcess): Promise<
     });
   const check = (node: string) =>
     call<Finding[]>("check", { node }).catch((error: unknown) => [skipped("node", error)]);
-  return examine(() => call<NodeView>("view"), check).then(failoverOutlook, () => null);
+  return examine(() => call<NodeView>("view"), check);
 }

@@ -4,6 +4,7 @@ import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { SyncList } from "../../../src/control/state/durability.js";
 import type { Command } from "../../../src/control/state/entries.js";
 import type { Token } from "../../../src/control/values/token.js";
+import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
 import type { Configuration, NodeId } from "../../../src/raft/types.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Server, ServerObserver } from "../postgres/server.js";
@@ -31,4 +32,6 @@ export interface SwapObserver {
   remotePromoted(): void;
   /** The operator demotes the simulated cluster without a handover. */
   demotionForced(): void;
+  /** The agent stops its server for a rewind or a copy. */
+  rejoining(server: Server, intent: RejoinIntent): void;
 }

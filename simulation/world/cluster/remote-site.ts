@@ -2,7 +2,7 @@
 
 import { handoverFields } from "../../../src/agent/standby/view.js";
 import { type ClusterRole, judgePromotion, type RemoteRole } from "../../../src/control/standby/upstream.js";
-import type { HandedOver } from "../../../src/control/state/standby.js";
+import type { HandedOver, UpstreamFailover } from "../../../src/control/state/standby.js";
 import type { Token } from "../../../src/control/values/token.js";
 import { remoteIds } from "../conditions/addresses.js";
 import { endSession, ship } from "../postgres/replication.js";
@@ -66,6 +66,10 @@ export class RemoteSite {
   slotAt: number | null = null;
   /** The last write that this site acknowledged before it handed over. */
   lastWrite: { readonly branch: Branch; readonly at: number } | null = null;
+  /** The first record that each rollback has erased since the operator last accepted this site's history. */
+  erased: Array<{ readonly branch: Branch; readonly at: number }> = [];
+  /** What the primary can prove about its promotion. */
+  failover: UpstreamFailover | undefined;
   readonly #cluster: LocalCluster;
   #term = 0;
   #newestTimeline = 1;
@@ -141,9 +145,30 @@ export class RemoteSite {
     next.markers.push({ at: next.end, token: { term: this.#term, index: 1 } });
     server.copy(next, next.end);
     server.phase = "primary";
+    this.failover = { timeline: parent.timeline, lsn: toLsn(flushed), to: next.timeline };
     this.#cluster.world.note(`remote node ${server.id} is promoted at ${flushed} to timeline ${next.timeline}`);
     this.role = "primary";
     this.handedOver = null;
+  }
+
+  /**
+   * Puts both servers back to position `at` of the primary's WAL, as a disk snapshot or a restore does. The identity stays.
+   * A rollback to the start of the timeline uses its number again.
+   */
+  rollBack(at: number, downMs: number): void {
+    const { primary } = this;
+    if (primary === undefined) return;
+    const { branch } = primary;
+    this.erased.push({ branch, at: at + 1 });
+    for (const server of this.servers) {
+      this.stop(server, Number.POSITIVE_INFINITY);
+      server.copy(branch, at);
+    }
+    this.#cluster.world.after(downMs, "remote restore", () => {
+      for (const server of this.servers) server.phase = "recovery";
+      this.promote(1, at === branch.forkAt);
+      this.failover = undefined;
+    });
   }
 
   /** A planned promotion, by the product's own rule. Returns true if it was allowed. */
@@ -162,10 +187,11 @@ export class RemoteSite {
     const { world } = this.#cluster;
     world.note(`remote node ${server.id} stops at ${server.flushed} for ${forMs.toFixed()} ms`);
     server.phase = "down";
-    server.life++;
+    const life = ++server.life;
     (server as RemoteServer).disconnect();
+    if (forMs === Number.POSITIVE_INFINITY) return;
     world.after(forMs, "remote start", () => {
-      if (server.phase === "down") server.phase = "recovery";
+      if (server.phase === "down" && server.life === life) server.phase = "recovery";
     });
   }
 

@@ -16,6 +16,7 @@ export interface SwapKnobs {
   readonly swapEvery: number;
   readonly disasterEvery: number;
   readonly remoteFailoverEvery: number;
+  readonly remoteRollbackEvery?: number;
 }
 
 const siteStream = 60;
@@ -50,6 +51,7 @@ export function drawSwaps(seed: number, always = false): SwapKnobs | null {
     swapEvery: random.pick([0.5, 2, never]),
     disasterEvery: random.pick([4, 8, never]),
     remoteFailoverEvery: random.pick([1.5, 4, never]),
+    remoteRollbackEvery: random.pick([2, 6, never]),
   };
 }
 

@@ -45,6 +45,8 @@ export function modelUpstreamAccess(
         isWritable: server === cluster.remote.primary || server === cluster.writable,
         waitsForAnyStandby: false,
         history: { ...historyOf(branchAt(server.branch, server.replayed)), lsn: toLsn(server.replayed) },
+        ...(server === cluster.remote.primary && cluster.remote.failover && { failover: cluster.remote.failover }),
+        startedAt: String(server.life),
         oldestLsn: toLsn(0),
       })),
     keepSlot: (dsn, _name, lsn) => {

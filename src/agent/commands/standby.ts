@@ -7,6 +7,7 @@ import * as v from "valibot";
 import { defaultCandidate, mostAdvanced, walEndOf } from "../../control/failover/standby-leader.js";
 import { describeLoss } from "../../control/standby/consent.js";
 import { beganAt, handoversTo } from "../../control/standby/handover.js";
+import { isOnHistory } from "../../control/standby/history.js";
 import {
   chooseSource,
   describeAnswer,
@@ -198,12 +199,11 @@ async function changeUpstream(context: CommandContext, args: UpstreamArgs, node:
   const standby = requireStandby(state);
   const before = standby.upstream;
   const upstream = readUpstream(node, context, args);
-  const { timeline, replayLsn: lsn } = await node.server.observe();
+  const seen = await node.server.observe();
   const { servers } = await inspectUpstream(node, state, upstream);
   const names = servers.map(({ name }) => name);
   const primary = servers.find(({ isWritable }) => isWritable);
-  const compared = primary && timeline && lsn && compareWith(requireAccess(node), { timeline, lsn }, primary);
-  const loss = compared ? await compared.then(describeLoss, () => "any commits that it lacks") : null;
+  const loss = primary ? await lossBy(context, node, seen, primary) : null;
   const text = `An operator changed the upstream to ${names.join(", ") || "an archive"}${loss ? `, discarding ${loss}` : ""}.`;
   // A cluster that was never promoted has used no handover, and need not prove it. After its own, this marks the consent.
   const kept = state.termOffset === undefined && standby.handedOver === undefined ? {} : { began: beganAt(standby) };
@@ -212,7 +212,28 @@ async function changeUpstream(context: CommandContext, args: UpstreamArgs, node:
   const warnings = isSlotLeft ? [leftSlot(before)] : [];
   if (why !== null) warnings.push(`a handover that the upstream has already made can no longer be used (${why})`);
   if (loss !== null) warnings.push(`following this upstream discards ${loss}`);
+  if (servers.length > 0 && primary === undefined)
+    warnings.push("the upstream has no primary to compare with; any commits that its next one lacks will be discarded");
   return { ...nothingLost, ...(loss !== null && { lossless: false, lostBytes: null }), from, warnings };
+}
+
+/** Names what the cluster would discard to follow `primary`. Only this node's WAL can be compared. */
+async function lossBy(
+  { state, selfId, clock }: CommandContext,
+  node: StandbyNode,
+  { timeline, replayLsn: lsn }: ServerObservation,
+  primary: RemoteServer,
+): Promise<string | null> {
+  const unknown = "any commits that it lacks";
+  if (!timeline || !lsn) return unknown;
+  const own = await compareWith(requireAccess(node), { timeline, lsn }, primary).then(describeLoss, () => unknown);
+  const others = state().members.flatMap(({ id, name }) => {
+    const end = id === selfId ? null : walEndOf({ state: state(), gossip: node.gossip, now: clock.now() }, id);
+    if (end === null || (own !== null && end.lsn === lsn)) return [];
+    const hasDiverged = node.gossip.get(id)?.gossip.diverged || !isOnHistory(end, primary.history);
+    return hasDiverged ? `the last commits of ${name}, up to ${end.lsn}` : [];
+  });
+  return [...(own === null ? [] : [own]), ...others].join(", and ") || null;
 }
 
 /** Runs on the node that becomes the primary, because the proof concerns that node's data. */

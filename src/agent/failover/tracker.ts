@@ -6,7 +6,7 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
-import { addsIdentity, whyReplaced } from "../../control/standby/consent.js";
+import { addsIdentity, isAccepted, isNewFailover, whyReplaced } from "../../control/standby/consent.js";
 import type { WalPoint } from "../../control/standby/history.js";
 import {
   isAsCompared,
@@ -21,6 +21,7 @@ import { type Finding, warning } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { tokensEqual, ZERO_TOKEN } from "../../control/values/token.js";
+import { LoginError } from "../../postgres/client/login-error.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import { memberName, memberSlotName } from "../../postgres/replication/slots.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
@@ -30,7 +31,7 @@ import type { Network } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "../server/node-record.js";
-import { forksAfter } from "../standby/compare.js";
+import { forksAfter, isRefusal } from "../standby/compare.js";
 import {
   findSource,
   notCompared,
@@ -71,10 +72,10 @@ type Stage =
     };
 type Current<K extends Stage["kind"] = Stage["kind"]> = Extract<Stage, { kind: K }> & { readonly token: Token };
 
-const afterDemotion =
-  'Run "pg_replica promote-cluster" on the other cluster. To take the demotion back instead, run "pg_replica promote-cluster --allow-data-loss" here. "pg_replica set-upstream" accepts a changed upstream, and discards the commits that it lacks.';
-const withoutSource =
-  'Check the upstream. If it is lost, "pg_replica promote-cluster --allow-data-loss" keeps what this cluster has. "pg_replica set-upstream" accepts a changed upstream, and discards the commits that it lacks.';
+const toAccept =
+  'To follow a changed upstream and discard the commits that it lacks, name it again with "pg_replica set-upstream".';
+const afterDemotion = `Run "pg_replica promote-cluster" on the other cluster. To take the demotion back instead, run "pg_replica promote-cluster --allow-data-loss" here. ${toAccept}`;
+const withoutSource = `Check the upstream. If it is lost or stopped, "pg_replica promote-cluster --allow-data-loss" keeps what this cluster has. ${toAccept}`;
 
 const retryMs = 1000;
 /** Without a receiver or any replay for this long, the source is checked again. */
@@ -243,9 +244,14 @@ export class Tracker {
       plan.kind === "rejoin" ? plan.action.unpromotedOn === undefined : (plan.hasDiverged ?? this.#hasDiverged);
     if (plan.kind === "rejoin") {
       this.#announce(plan.action.text);
+      // The proof may be gone by the time that the other nodes need it.
+      const { standby } = this.#options.state();
+      if (standby?.timeline !== undefined && plan.source.failover)
+        await this.#recordFollowed(standby, action.token, plan.source, standby.timeline);
       return this.#parts.rejoiner.rejoin(plan.action);
     }
     this.#report(action.source === null && !this.#options.state().standby?.upstream.dsn ? null : plan.why);
+    if (action.source === null && stage.end !== null) await access.stayOn?.(stage.end);
     if (this.#restoreCommand(action) !== null) await this.#attach(access, action, null, stage.end);
   }
 
@@ -283,6 +289,10 @@ export class Tracker {
     const { record, follower } = this.#parts;
     const { token } = action;
     const { standby } = state();
+    const isLeader = action.source === null;
+    // The record ends the operator's consent, which must cover no WAL that arrives now. It also tells a new handover from a used one.
+    const isFirst = isLeader && source?.isWritable && standby && standby.timeline === undefined;
+    if (isFirst && !(await this.#recordFollowed(standby, token, source))) return;
     if (source !== null) {
       this.#report(null);
       this.#hasDiverged = false;
@@ -292,10 +302,6 @@ export class Tracker {
     if (standby === undefined) return source === null ? undefined : follower.follow(token, source.dsn);
     // Recorded before any WAL arrives, so that the upstream's markers are never taken for this cluster's.
     await record.savePointedAt(token);
-    const isLeader = action.source === null;
-    // The upstream can hand over as soon as this node streams, and its timeline tells a new handover from a used one.
-    if (isLeader && source?.isWritable && standby.timeline === undefined)
-      await this.#recordFollowed(standby.since, source);
     if (isLeader && source !== null) {
       this.#upstreamLsn = source.history.lsn;
       this.#hasAnswered = true;
@@ -315,21 +321,26 @@ export class Tracker {
   }
 
   /** Checks that the leader's source is still the right one, and advances the slot on it. */
-  async #survey(
-    access: UpstreamAccess,
-    stage: Current<"attached">,
-    { upstream, since }: StandbyCluster,
-  ): Promise<void> {
-    const { dsn, slot } = upstream;
+  async #survey(access: UpstreamAccess, stage: Current<"attached">, standby: StandbyCluster): Promise<void> {
+    const { dsn, slot } = standby.upstream;
     const { state, gossip, clock } = this.#options;
-    const present = stage.source && (await access.inspect(stage.source.dsn).catch(() => null));
+    const { watch } = this.#parts;
+    let isGone = false;
+    const present =
+      stage.source &&
+      (await access.inspect(stage.source.dsn).catch((error: unknown) => {
+        // A receiver stays connected to a lost host, and would then reconnect to whatever is restored there.
+        isGone = error instanceof LoginError && !isRefusal(error) && watch.standsStillForMs >= stalledMs;
+        return null;
+      }));
+    if (present !== null) isGone = present.startedAt !== stage.source?.startedAt;
     // Do not wait for a new primary. It may be out of reach, and the next one may be this source again.
-    if (stage.source !== null && !this.#parts.watch.isStreaming && !isAsCompared(stage.source, present)) {
+    if (isGone || (!watch.isStreaming && stage.source !== null && !isAsCompared(stage.source, present))) {
       stage.isOutdated = true;
       return;
     }
     const isStillRight = present?.isWritable === true && whyNoSource(state(), present) === null;
-    const { timeline, replayLsn: lsn } = this.#parts.watch.last ?? {};
+    const { timeline, replayLsn: lsn } = watch.last ?? {};
     const end = timeline && lsn ? { timeline, lsn } : null;
     const best = isStillRight ? present : await findSource(access, state(), dsn, end);
     this.#hasAnswered = typeof best !== "string";
@@ -344,8 +355,8 @@ export class Tracker {
     if (!best.isWritable) return;
     // A server that is not being followed yet must neither be trusted nor use up the operator's consent.
     const isOnItsTimeline = [timeline, stage.source?.history.timeline].includes(best.history.timeline);
-    if (!stage.isOutdated && this.#parts.watch.isStreaming && isOnItsTimeline) void this.#recordFollowed(since, best);
-    else if (state().standby?.followed !== undefined) void this.#recordFollowed(since, { ...best, cluster: null });
+    if (!stage.isOutdated && watch.isStreaming && isOnItsTimeline)
+      void this.#recordFollowed(standby, stage.token, best);
     const position = slotPosition(
       { state: state(), gossip, now: clock.now() },
       best.history,
@@ -358,17 +369,30 @@ export class Tracker {
     );
   }
 
-  async #recordFollowed(since: Token, { history: { timeline }, cluster }: RemoteServer): Promise<void> {
-    const { state, submit } = this.#options;
-    const known = state().standby;
-    const command = { type: "upstreamTimeline", since, timeline } as const;
-    if (cluster !== null && addsIdentity(known?.followed, cluster)) {
-      const { clusterId, generation } = cluster;
-      const outcome = await submit({ ...command, followed: { clusterId, ...(generation && { generation }) } });
-      // The timeline alone ends the operator's consent without saying whose failovers to accept.
-      if (outcome.ok || outcome.code !== "old-member") return;
+  /** Returns false if the log may lack something that it should know about this server. */
+  async #recordFollowed(
+    known: StandbyCluster,
+    token: Token,
+    source: RemoteServer,
+    timeline = source.history.timeline,
+  ): Promise<boolean> {
+    const { submit } = this.#options;
+    const { cluster, failover } = source;
+    const followed = cluster && {
+      clusterId: cluster.clusterId,
+      ...(cluster.generation && { generation: cluster.generation }),
+    };
+    const command = { type: "upstreamTimeline", since: known.since, timeline } as const;
+    const news = {
+      ...(followed && addsIdentity(known.followed, followed) && { followed }),
+      ...(known.timeline === undefined && isAccepted(known, source) && { acceptedUnder: token }),
+      ...(failover && isNewFailover(known, failover) && { failover }),
+    };
+    if (Object.keys(news).length > 0) {
+      const outcome = await submit({ ...command, ...news });
+      if (outcome.ok || outcome.code !== "old-member") return outcome.ok;
     }
-    if (timeline > (known?.timeline ?? 0)) await submit(command);
+    return timeline <= (known.timeline ?? 0) || (await submit(command)).ok;
   }
 
   /** Runs one remote task at a time, and then another pass of the reconciler. `task` must not reject. */

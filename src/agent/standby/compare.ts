@@ -35,7 +35,7 @@ export async function survey<T>(dsn: string | null, ask: (dsn: string) => Promis
 }
 
 /** A server that is starting up counts as unreachable, but answers with an SQLSTATE. */
-function isRefusal(error: unknown): boolean {
+export function isRefusal(error: unknown): boolean {
   if (error instanceof NoAnswerError) return true;
   return error instanceof LoginError && (error.reason !== "unreachable" || error.code !== undefined);
 }

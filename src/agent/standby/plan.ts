@@ -2,8 +2,8 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
-import { describeLoss, hasUnusedConsent, mayDiscardFor } from "../../control/standby/consent.js";
-import { comparePoints, type WalPoint } from "../../control/standby/history.js";
+import { describeLoss, mayDiscard, type Parting } from "../../control/standby/consent.js";
+import type { WalPoint } from "../../control/standby/history.js";
 import {
   chooseSource,
   type RemoteServer,
@@ -30,7 +30,7 @@ export type Plan =
   /** `hasDiverged` is null if no comparison was made. */
   | { readonly kind: "wait"; readonly why: string; readonly hasDiverged: boolean | null }
   | { readonly kind: "lead"; readonly why: string }
-  | { readonly kind: "rejoin"; readonly action: RejoinAction };
+  | { readonly kind: "rejoin"; readonly action: RejoinAction; readonly source: RemoteServer };
 
 export interface Situation {
   readonly access: UpstreamAccess;
@@ -63,11 +63,8 @@ export async function findSource(
   return `no server of the upstream can be followed (${[...(await Promise.all(others)), ...failures].join("; ")})`;
 }
 
-/**
- * For the standby leader, and for a node that has diverged from it.
- * @param leaderOn for the latter, the timeline that the leader has already accepted
- */
-export async function planFromUpstream(situation: Situation, upstream: Upstream, leaderOn?: number): Promise<Plan> {
+/** For the standby leader, and for a node that has diverged from it. */
+export async function planFromUpstream(situation: Situation, upstream: Upstream): Promise<Plan> {
   const { access, state } = situation;
   const source = await findSource(access, state, upstream.dsn, situation.end);
   if (typeof source === "string") return waiting(source);
@@ -75,14 +72,12 @@ export async function planFromUpstream(situation: Situation, upstream: Upstream,
   const judged = await judge(situation, source, upstream.restoreCommand !== null);
   // Only a writable primary shows which history counts.
   if (judged.verdict.kind !== "follow" && !source.isWritable) return waiting(judged.verdict.why);
-  const { failedOverAt, cluster } = source;
-  const partsAtFailover = Boolean(failedOverAt && judged.shared && comparePoints(failedOverAt, judged.shared) === 0);
-  const isAccepted =
-    mayDiscardFor(state.standby, cluster, partsAtFailover) ||
-    hasUnusedConsent(state.standby, situation.pointedAt, [source.history.timeline, failedOverAt?.timeline]) ||
-    leaderOn === source.history.timeline;
-  if (judged.loss && judged.verdict.kind !== "wait" && !isAccepted)
-    return waiting(`${source.name} lacks ${judged.loss}, and is not known to have lost them in a failover`);
+  // Without pg_replica, a restored server can stay on its timeline, and only the WAL that it has removed would show that.
+  const { verdict, parting } = judged;
+  if (verdict.kind === "rebuild" && parting && !describeLoss(parting) && source.cluster === null) {
+    const isAllowed = isDiscardable(situation, { ...parting, shared: null }, source);
+    if (!isAllowed) return waiting(`${verdict.why}, so it cannot show that it has this node's commits`);
+  }
   return planOf(situation, judged, source, hostsOf(upstream));
 }
 
@@ -94,15 +89,13 @@ export async function planFromLeader(situation: Situation, leader: Member, upstr
   if (refusal !== null) return waiting(refusal, null);
   const judged = await judge(situation, source);
   const { verdict } = judged;
-  if (verdict.kind !== "rewind") return planOf(situation, judged, source, hostsOf(upstream));
+  if (verdict.kind !== "rewind") return planOf(situation, judged, source, hostsOf(upstream), true);
   if (upstream.dsn === null) {
     if (source.history.timeline < (situation.end?.timeline ?? 0)) return waiting(verdict.why);
-    return planOf(situation, { verdict: { ...verdict, kind: "rebuild" } }, source, []);
+    return planOf(situation, { ...judged, verdict: { ...verdict, kind: "rebuild" } }, source, [], true);
   }
   // Either of the two may have diverged. If both have, this node keeps its data until the leader is rewound.
-  const plan = await planFromUpstream(situation, upstream, source.history.timeline).catch((error: unknown) =>
-    notCompared(null, error),
-  );
+  const plan = await planFromUpstream(situation, upstream).catch((error: unknown) => notCompared(null, error));
   if (plan.kind === "rejoin") return plan;
   if (plan.kind !== "follow") return waiting(`${verdict.why}; ${plan.why}`, true);
   const why = `${leader.name} has diverged from the upstream`;
@@ -120,13 +113,13 @@ export async function planFromPrimary(situation: Situation, primary: Member): Pr
   const plan = planOf(situation, await judge(situation, source), source, []);
   if (plan.kind !== "rejoin") return plan;
   const { otherSources: _, ...action } = plan.action;
-  return { kind: "rejoin", action: { ...action, primary } };
+  return { ...plan, action: { ...action, primary } };
 }
 
 interface Judged {
   readonly verdict: Verdict;
-  readonly shared?: WalPoint | null;
-  readonly loss?: string | null;
+  /** Absent if no WAL was compared. */
+  readonly parting?: Parting;
 }
 
 async function judge(situation: Situation, source: RemoteServer, hasArchive = false): Promise<Judged> {
@@ -143,18 +136,29 @@ async function judge(situation: Situation, source: RemoteServer, hasArchive = fa
   if (verdict.kind === "follow" && situation.isStranded && source.history.timeline > end.timeline) {
     return { verdict: { kind: "restart", why: `this server has not switched to the timeline of ${source.name}` } };
   }
-  return { verdict, shared: comparison.shared, loss: describeLoss(comparison) };
+  return { verdict, parting: comparison };
 }
 
+/** After the cluster's promotion, its own primary's history counts. */
+function isDiscardable({ state, pointedAt }: Situation, parting: Parting, source: RemoteServer): boolean {
+  return state.standby === undefined || mayDiscard(state.standby, pointedAt, parting, source);
+}
+
+/** Every rewind and copy is planned here, so that none discards WAL unchecked. */
 function planOf(
-  { token, end }: Situation,
-  { verdict, shared }: Judged,
+  situation: Situation,
+  { verdict, parting }: Judged,
   source: RemoteServer,
   otherSources: NonNullable<RejoinAction["otherSources"]>,
+  isLeaderSource = false,
 ): Plan {
   if (verdict.kind === "follow") return { kind: "follow", source };
   if (verdict.kind === "wait") return waiting(verdict.why);
+  const { token, end } = situation;
   const { name, dsn, history } = source;
+  const loss = parting && describeLoss(parting);
+  if (loss && !isDiscardable(situation, parting, source))
+    return waiting(`${name} lacks ${loss}, and is not known to have lost them in a failover`, isLeaderSource);
   const remedies = {
     restart: "restarting this server",
     rewind: `rewinding from ${name}`,
@@ -167,11 +171,11 @@ function planOf(
     otherSources: otherSources.filter((other) => other.dsn !== dsn),
     method: verdict.kind === "rebuild" ? "rebuild" : "rewind",
     timeline: history.timeline,
-    ...(shared && { sharedTimeline: shared.timeline }),
+    ...(parting?.shared && { sharedTimeline: parting.shared.timeline }),
     ...(verdict.kind === "restart" && end !== null && { unpromotedOn: end.timeline }),
-    text: `${verdict.why}; ${remedies[verdict.kind]}`,
+    text: `${verdict.why}; ${remedies[verdict.kind]}${loss ? `, which discards ${loss}` : ""}`,
   };
-  return { kind: "rejoin", action };
+  return { kind: "rejoin", action, source };
 }
 
 function hostsOf({ dsn }: Upstream): Array<Pick<Member, "name" | "dsn">> {

@@ -1,29 +1,74 @@
 /** What an operator can do when the cluster cannot accept writes by itself. The remedies that lose nothing come first. */
 
+import { inOtherSites } from "../state/policy.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { healthyPrimary, leadingMember, whyNotPromoted } from "../view/progress.js";
 import { lockoutHint } from "./exclusion.js";
 import { isAgentAlive } from "./outlook.js";
 
-/** Returns null if the cluster has a primary, is paused, or is not meant to have a primary. */
+/** The states in which a cluster accepts no writes. `simulation/scenarios/advice.ts` follows the advice for each. */
+export type Outage = keyof typeof waysOut;
+
+const waysOut = {
+  "no-majority": (view) => lockoutHint(view) ?? withoutMajority(view),
+  stopped: () => 'Wait for the operation that has stopped the cluster, or run "pg_replica operation cancel".',
+  paused: whilePaused,
+  "primary-awaited": withoutPrimary,
+  "no-candidate": withoutPrimary,
+  "not-opening": withoutPrimary,
+  /** The standby leader's findings have the advice. */
+  "standby-cluster": () => null,
+  /** See `wayOutOfCommitWait`. */
+  "commits-wait": () => null,
+} satisfies Record<string, (view: NodeView) => string | null>;
+
+const outageInPhase: Readonly<Record<NodeView["phase"], Outage>> = {
+  empty: "no-candidate",
+  steady: "primary-awaited",
+  recruit: "no-candidate",
+  promoted: "not-opening",
+  granted: "not-opening",
+};
+
+export function outageOf(view: NodeView): Outage | null {
+  if (!view.quorum) return "no-majority";
+  if (view.isStopped) return "stopped";
+  if (view.standbyCluster !== undefined) return "standby-cluster";
+  if (healthyPrimary(view) !== undefined) return wayOutOfCommitWait(view) === null ? null : "commits-wait";
+  return view.paused ? "paused" : outageInPhase[view.phase];
+}
+
+/** Returns null if the cluster has a primary, or is not meant to have one. */
 export function wayOutOfOutage(view: NodeView): string | null {
-  if (!view.quorum) return lockoutHint(view) ?? withoutMajority(view);
-  if (view.isStopped)
-    return 'Wait for the operation that has stopped the cluster, or run "pg_replica operation cancel".';
-  if (view.paused || view.standbyCluster !== undefined || healthyPrimary(view) !== undefined) return null;
+  const outage = outageOf(view);
+  return outage && waysOut[outage](view);
+}
+
+/** The failover that follows a resume can lose the commits of a primary that is down. */
+function whilePaused({ members, primary }: NodeView): string {
+  const isDown = members.some(({ name, role }) => name === primary && role === "stopped");
+  return `${isDown ? `To keep every commit, bring back ${primary}. To fail over instead, run` : "Run"} "pg_replica resume".`;
+}
+
+function withoutPrimary(view: NodeView): string {
   const chosen = view.members.find(({ role }) => role === "promoting");
   const standbys = view.members.filter(({ role }) => role === "standby");
   const down = view.members.filter(({ role, state }) => role === "stopped" && state !== "rejoining");
   const ineligible = standbys.filter((member) => whyNotPromoted(member) !== null);
+  const binding = bindingRules(view);
+  // No other node could open either, whatever loss is accepted.
+  const isBound =
+    chosen && binding.some((rule) => !standbys.some((one) => rule === "strict" || inOtherSites(one, chosen)));
   const remedies = [
-    ...(chosen ? [`see the server log on ${chosen.name}, and check that the standbys can connect to it`] : []),
+    ...(chosen && !isBound
+      ? [`see the server log on ${chosen.name}, and check that the standbys can connect to it`]
+      : []),
     ...(down.length > 0 ? [`bring back ${namesOf(down, ", ")}`] : []),
     ...ineligible.map(makeEligible),
   ];
-  const binding = bindingRules(view);
   if (binding.length > 0) remedies.push(`run ${unset(binding)}, which keeps every commit but protects new ones less`);
   const lossless = remedies.join("; or ") || "see the nodes' server logs";
-  return `If this does not end by itself, ${lossless}. ${lastResort(view, standbys, chosen !== undefined)}`;
+  return `If this does not end by itself, ${lossless}.${isBound ? "" : ` ${lastResort(view, standbys, chosen !== undefined)}`}`;
 }
 
 /** Returns null unless the primary is open, and its commits wait for standbys. */

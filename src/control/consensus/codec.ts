@@ -25,7 +25,7 @@ import type { CommandOf } from "../state/outcome.js";
 import type { DrainOptions, RestartPermit, Scheduled } from "../state/planned.js";
 import type { FailoverReason, Loss, Phase, Promotion } from "../state/promotion.js";
 import { checkArchiveRecord, checkSlotRecord } from "../state/retention.js";
-import type { Demotion, HandedOver, Origin, StandbyCluster, Upstream } from "../state/standby.js";
+import type { Demotion, HandedOver, Origin, StandbyCluster, Upstream, UpstreamFailover } from "../state/standby.js";
 import type { UpstreamIdentity } from "../types.js";
 import * as c from "../values/check.js";
 import { parseLsn } from "../values/lsn.js";
@@ -81,6 +81,7 @@ export const checkTags = c.object<Tags>({
   custom: c.optional(c.record(c.text)),
 });
 const followed = c.optional(c.object<UpstreamIdentity>({ clusterId: c.name, generation: c.optional(c.integer(1)) }));
+const upstreamFailover = c.object<UpstreamFailover>({ timeline: c.integer(1), lsn, to: c.integer(1) });
 
 export const checkUpstream = c.object<Upstream>({
   dsn: c.nullable(c.text),
@@ -206,7 +207,13 @@ const commands: { readonly [K in CoreEntry["type"]]: c.Check<Command> } = {
     began: c.optional(token),
     text: c.text,
   }),
-  upstreamTimeline: kind("upstreamTimeline", { since: token, timeline: c.integer(1), followed }),
+  upstreamTimeline: kind("upstreamTimeline", {
+    since: token,
+    timeline: c.integer(1),
+    followed,
+    acceptedUnder: c.optional(token),
+    failover: c.optional(upstreamFailover),
+  }),
   standbyLeader: kind("standbyLeader", { from: token, node: nodeId, text: c.text }),
   promoteCluster: kind("promoteCluster", {
     from: token,
@@ -379,6 +386,8 @@ const coreFields: c.Shape<CoreState> = {
       leader: c.nullable(nodeId),
       timeline: c.optional(c.integer(1)),
       followed,
+      consent: c.optional(c.object({ token, timeline: c.integer(1) })),
+      failovers: c.optional(c.list(upstreamFailover)),
       handedOver: c.optional(checkHandedOver),
     }),
   ),

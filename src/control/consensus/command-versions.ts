@@ -50,7 +50,7 @@ export const commandVersions: CommandVersions = {
   handover: { command: 1, why: 1, drain: 2, step: 3 },
   demoteCluster: { command: 2, drain: 2, successorToken: 3 },
   setUpstream: { command: 2, began: 3 },
-  upstreamTimeline: { command: 2, followed: 4 },
+  upstreamTimeline: { command: 2, followed: 4, acceptedUnder: 4, failover: 4 },
   standbyLeader: 2,
   promoteCluster: 2,
   cancelHandover: 1,

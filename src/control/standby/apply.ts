@@ -22,7 +22,7 @@ import { currentHolder, isElectable, isReleased, memberById, nodeName, promotion
 import type { StandbyCluster, Upstream } from "../state/standby.js";
 import type { Lsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
-import { addsIdentity } from "./consent.js";
+import { addsIdentity, isNewFailover } from "./consent.js";
 
 /**
  * How far a promoted cluster's token terms start above those of its upstream. The upstream may have promoted nodes whose
@@ -102,13 +102,20 @@ export function setUpstream(state: ControlState, command: CommandOf<"setUpstream
   return accept(note(next, command, place, token, null, text), { ok: true, token });
 }
 
+const keptFailovers = 16;
+
 export function upstreamTimeline(state: ControlState, command: CommandOf<"upstreamTimeline">, place: Place): Applied {
-  const { since, timeline, followed } = command;
-  const isNew = followed !== undefined && addsIdentity(state.standby?.followed, followed);
-  const standby = state.standby && { ...state.standby, ...(isNew && { followed }) };
-  if (!tokensEqual(since, standby?.since ?? null) || standby === undefined)
-    return refuseToken(state, command.type, since);
-  if (timeline <= (standby.timeline ?? 0)) return accept(isNew ? { ...state, standby } : state);
+  const { since, timeline, followed, acceptedUnder: token, failover } = command;
+  const known = state.standby;
+  if (known === undefined || !tokensEqual(since, known.since)) return refuseToken(state, command.type, since);
+  const failovers = failover && isNewFailover(known, failover) && [...(known.failovers ?? []), failover];
+  const standby = {
+    ...known,
+    ...(followed && addsIdentity(known.followed, followed) && { followed }),
+    ...(token && known.timeline === undefined && { consent: { token, timeline } }),
+    ...(failovers && { failovers: failovers.slice(-keptFailovers) }),
+  };
+  if (timeline <= (known.timeline ?? 0)) return accept({ ...state, standby });
   const text = `The upstream is on timeline ${timeline}.`;
   const { handedOver, ...kept } = standby;
   // Only a primary on a later timeline can have continued this cluster's WAL.

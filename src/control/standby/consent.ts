@@ -1,13 +1,13 @@
 /**
- * A standby cluster may hold the only copy of a commit. It gives that up by itself only to a failover of the cluster that it
- * has been following. `setUpstream` forgets that cluster and its timeline, which is the operator's consent to anything else.
+ * A node of a standby cluster may hold the only copy of a commit. It gives that up only to a proven failover of the upstream,
+ * or with an operator's consent. The upstream's identity proves nothing, because a disk snapshot has it too.
  */
 
-import type { StandbyCluster } from "../state/standby.js";
+import type { StandbyCluster, UpstreamFailover } from "../state/standby.js";
 import type { UpstreamIdentity } from "../types.js";
 import { lsnDifference } from "../values/lsn.js";
 import { compareTokens, type Token } from "../values/token.js";
-import type { WalPoint } from "./history.js";
+import { comparePoints, isOnHistory, type WalHistory, type WalPoint } from "./history.js";
 
 /** True if `seen` may be recorded, because it completes what is known and contradicts nothing. */
 export function addsIdentity(known: UpstreamIdentity | undefined, seen: UpstreamIdentity): boolean {
@@ -30,44 +30,54 @@ export function whyReplaced(standby: StandbyCluster | undefined, seen: UpstreamI
   return isSame ? null : "its cluster has been restored from a backup";
 }
 
-/** @param partsAtFailover true if the histories part where the server, a running standby, was promoted */
-export function mayDiscardFor(
-  standby: StandbyCluster | undefined,
-  seen: UpstreamIdentity | null,
-  partsAtFailover: boolean,
-): boolean {
-  const isSameCluster = seen !== null && whyReplaced(standby, seen) === null;
-  // A handover records no generation, so any but the first may come from a later restore.
-  if (awaitedSuccessor(standby)) return isSameCluster && ((seen.generation ?? 1) === 1 || partsAtFailover);
-  if (standby?.timeline === undefined) return true;
-  return standby.followed === undefined ? partsAtFailover : isSameCluster;
+interface Source {
+  readonly history: WalHistory;
+  readonly failover?: UpstreamFailover;
 }
 
-/**
- * The consent also covers a node that becomes the leader before it has rewound. An upstream without a recorded identity is
- * recognized by the timeline that an earlier leader followed.
- *
- * @param timelines the server's timeline, and the one from which it is known to have failed over
- */
-export function hasUnusedConsent(
-  standby: StandbyCluster | undefined,
-  pointedAt: Token | null,
-  timelines: ReadonlyArray<number | undefined>,
-): boolean {
-  if (standby?.timeline === undefined || standby.followed !== undefined) return false;
-  if (standby.handedOver !== undefined && standby.began === undefined) return false;
-  return timelines.includes(standby.timeline) && (pointedAt === null || compareTokens(pointedAt, standby.since) < 0);
-}
-
-/** Names the WAL that a node would discard to follow a server with which it shares `shared`. Null if there is none. */
-export function describeLoss({
-  own,
-  shared,
-}: {
+/** Compares a node's WAL, which ends at `own`, with a source's. */
+export interface Parting {
   readonly own: WalPoint;
+  /** The last point up to which both have the same WAL. */
   readonly shared: WalPoint | null;
-}): string | null {
-  if (shared === null) return `all commits up to ${own.lsn}`;
+}
+
+/** @param pointedAt the last token under which the node was given a source of WAL */
+export function mayDiscard(
+  standby: StandbyCluster,
+  pointedAt: Token | null,
+  { own, shared }: Parting,
+  source: Source,
+): boolean {
+  const isLostBy = (failover?: UpstreamFailover) =>
+    failover && shared && comparePoints(failover, shared) === 0 && own.timeline < failover.to;
+  const { timeline, since, upstream, failovers = [] } = standby;
+  // What the log has recorded says nothing about a source that may have been restored since.
+  const isFollowed = [source.history.timeline, source.failover?.timeline].includes(timeline ?? 0);
+  const recorded = failovers.filter(({ to }) => isFollowed || to === source.history.timeline);
+  if ([source.failover, ...recorded].some(isLostBy)) return true;
+  const isOlderThan = (token: Token) => pointedAt === null || compareTokens(pointedAt, token) < 0;
+  if (timeline === undefined) return upstream.dsn === null ? isOlderThan(since) : isAccepted(standby, source);
+  // A leader has used the consent, which still covers older WAL. With members before 0.5.0, it is not recorded.
+  const consent = standby.consent ?? (isAccepted(standby, source) ? { token: since, timeline } : undefined);
+  return (
+    consent !== undefined && isFollowed && isOlderThan(consent.token) && (shared?.timeline ?? 0) < consent.timeline
+  );
+}
+
+/** `setUpstream` accepts any history. A planned demotion accepts only one that continues this cluster's. */
+export function isAccepted({ handedOver, began }: StandbyCluster, { history }: Source): boolean {
+  if (handedOver === undefined || began !== undefined) return true;
+  return history.timeline > handedOver.timeline && isOnHistory(handedOver, history);
+}
+
+export function isNewFailover({ failovers = [] }: StandbyCluster, failover: UpstreamFailover): boolean {
+  return !failovers.some((known) => known.to === failover.to && comparePoints(known, failover) === 0);
+}
+
+/** Names the WAL that the node would discard to follow the source, or returns null. */
+export function describeLoss({ own, shared }: Parting): string | null {
+  if (shared === null) return `some or all of the commits up to ${own.lsn}`;
   const bytes = lsnDifference(own.lsn, shared.lsn);
   return bytes > 0 ? `the commits between ${shared.lsn} and ${own.lsn} (${bytes} bytes of WAL)` : null;
 }

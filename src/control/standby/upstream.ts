@@ -4,6 +4,7 @@ import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
 import type { Member } from "../state/member.js";
 import { isElectable } from "../state/queries.js";
+import type { UpstreamFailover } from "../state/standby.js";
 import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
 import type { Token } from "../values/token.js";
@@ -51,7 +52,9 @@ export interface RemoteServer extends RemoteRole {
   readonly waitsForAnyStandby: boolean;
   readonly history: WalHistory;
   /** Where this server's timeline begins, if it is known to have been promoted in a failover rather than a restore. */
-  readonly failedOverAt?: WalPoint;
+  readonly failover?: UpstreamFailover;
+  /** Changes with each start of the server. */
+  readonly startedAt?: string;
   /** The start of the oldest WAL segment. */
   readonly oldestLsn: Lsn;
 }

@@ -12,7 +12,7 @@ import type { OperationCommand, StepId } from "./operations/record.js";
 import type { DrainOptions } from "./planned.js";
 import type { FailoverReason, Loss } from "./promotion.js";
 import type { ArchiveRecord, SlotRecord } from "./retention.js";
-import type { Upstream } from "./standby.js";
+import type { Upstream, UpstreamFailover } from "./standby.js";
 
 /** Commands in the Raft log (JSON in a data entry). Each is a compare-and-set at apply. */
 export type Command = { readonly atMs: Millis; readonly by: string } & CommandBody;
@@ -141,6 +141,9 @@ export type CoreEntry =
       readonly since: Token;
       readonly timeline: number;
       readonly followed?: UpstreamIdentity;
+      /** The leader's token, if this is the history that the operator has accepted. */
+      readonly acceptedUnder?: Token;
+      readonly failover?: UpstreamFailover;
     }
   | { readonly type: "standbyLeader"; readonly from: Token; readonly node: NodeId; readonly text: string }
   | {

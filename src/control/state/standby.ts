@@ -38,6 +38,13 @@ export interface Demotion extends Pick<HandedOver, "successorToken"> {
   readonly successor: string;
 }
 
+/** Where a running standby of the upstream was promoted to timeline `to`. */
+export interface UpstreamFailover {
+  readonly timeline: number;
+  readonly lsn: Lsn;
+  readonly to: number;
+}
+
 export interface StandbyCluster {
   readonly upstream: Upstream;
   /** The token of the entry that set `upstream`. */
@@ -50,6 +57,10 @@ export interface StandbyCluster {
   readonly timeline?: number;
   /** The cluster that has been followed at this upstream. */
   readonly followed?: UpstreamIdentity;
+  /** The token and timeline with which a leader first followed the history that the operator had accepted. */
+  readonly consent?: { readonly token: Token; readonly timeline: number };
+  /** The newest failovers, for nodes that compare their WAL after the upstream can no longer prove them. */
+  readonly failovers?: readonly UpstreamFailover[];
   readonly handedOver?: HandedOver;
 }
 

@@ -19,6 +19,11 @@ export const firstWithReloadableArchive = 140_000;
 /** A shell no-op that marks the command of a standby cluster's upstream, which must not become the node's own. */
 export const upstreamArchivePrefix = ": pg_replica upstream; ";
 
+export function readsUpstreamArchive(pgdata: string): boolean {
+  const settings = parseSettings(readFileIfThere(join(pgdata, "postgresql.auto.conf")) ?? "");
+  return settings.get("restore_command")?.startsWith(upstreamArchivePrefix) === true;
+}
+
 export function isArchiveConfigured(files: readonly FileSetting[]): boolean {
   return Boolean(valueInFiles(files, "restore_command"));
 }

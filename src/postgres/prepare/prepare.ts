@@ -20,10 +20,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isUserSlot } from "../../control/retention/slot-rules.js";
 import { readFileIfThere, removeFileDurably } from "../../storage/durable-file.js";
 import { isFullDisk } from "../../storage/errors.js";
-import { leaveArchiveBeforeStart } from "../config/restore-command.js";
+import { leaveArchiveBeforeStart, readsUpstreamArchive } from "../config/restore-command.js";
 import { fixedEntry } from "../directory/entries.js";
 import { ControlFileError } from "../formats/control-file.js";
-import { timelineOf } from "../formats/wal-chain.js";
+import { isSegmentName, timelineOf } from "../formats/wal-chain.js";
 import { serversIn } from "../os/processes.js";
 import { isServerRunning } from "../server/postmaster.js";
 import type { RejoinIntent } from "../start-orders.js";
@@ -85,6 +85,7 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
 function completeForks(pgdata: string, log: PrepareOptions["log"]): void {
   if (!existsSync(join(pgdata, "PG_VERSION"))) return;
   try {
+    forgetArchivedTimelines(pgdata);
     correctHistory(pgdata);
     const names = completeForkSegments(pgdata, false);
     if (names.length === 0) return;
@@ -93,6 +94,17 @@ function completeForks(pgdata: string, log: PrepareOptions["log"]): void {
     // PostgreSQL reports a damaged control file at startup, and a rejoin replaces it.
     if (!(error instanceof ControlFileError)) throw error;
   }
+}
+
+/**
+ * A standby leader keeps every history file that it finds in the upstream's archive, also that of a restore. At a start it
+ * would turn to that timeline, and give up the WAL after the switch point. It fetches the files again once that is replayed.
+ */
+function forgetArchivedTimelines(pgdata: string): void {
+  if (!readsUpstreamArchive(pgdata) || isServerRunning(pgdata)) return;
+  const timelines = new Set(readdirSync(join(pgdata, "pg_wal")).filter(isSegmentName).map(timelineOf));
+  const isComplete = timelines.size > 0 && !existsSync(join(pgdata, "backup_label"));
+  if (isComplete) removeLaterHistories(pgdata, Math.max(...timelines));
 }
 
 function checkOwner(pgdata: string): void {
@@ -217,11 +229,15 @@ function wasNeverPromoted(rejoin: Rejoin, { unpromotedOn }: RejoinIntent): boole
   const control = rejoin.readControl(rejoin.pgdata);
   if (typeof control === "string") return false;
   const wasInRecovery = control.state === "shut down in recovery" || control.state === "in archive recovery";
-  if (!wasInRecovery) return false;
-  const directory = join(rejoin.pgdata, "pg_wal");
-  const later = readdirSync(directory).filter((name) => timelineOf(name) > unpromotedOn);
+  return wasInRecovery && removeLaterHistories(rejoin.pgdata, unpromotedOn);
+}
+
+/** Returns false, and removes nothing, if a later timeline has WAL. */
+function removeLaterHistories(pgdata: string, timeline: number): boolean {
+  const directory = join(pgdata, "pg_wal");
+  const later = readdirSync(directory).filter((name) => timelineOf(name) > timeline);
   if (later.some((name) => !name.endsWith(".history"))) return false;
-  if (later.length > 0) forgetChosenTimeline(rejoin.pgdata);
+  if (later.length > 0) forgetChosenTimeline(pgdata);
   for (const name of later) removeFileDurably(join(directory, name));
   return true;
 }

@@ -9,7 +9,7 @@ import type { Configured } from "../config/settings.js";
 import { newestTimeline } from "../formats/wal-chain.js";
 import { receiverConninfo } from "../replication/follow.js";
 import { endAbandonedRecord } from "../wal/abandoned-record.js";
-import { readHistory } from "../wal/timeline-history.js";
+import { readHistory, stayOnTimeline } from "../wal/timeline-history.js";
 import { hasSameWal } from "./compare-wal.js";
 import { askRole, dropSlot, inspectServer, keepSlot, parseHistory } from "./remote.js";
 import type { UpstreamAccess, WalSource } from "./types.js";
@@ -31,6 +31,7 @@ export function createUpstreamAccess(
       return parseHistory(timeline, readHistory(pgdata, timeline));
     },
     hasSameWal: (own, source, point) => hasSameWal(pgdata, own, source, point),
+    stayOn: async ({ timeline, lsn }) => stayOnTimeline(pgdata, timeline, lsn),
     attach: (source) => attach(context, server, source).finally(onAttached),
   };
 }

@@ -2,8 +2,9 @@
 import type pg from "pg";
 import { bracketed } from "../../control/api/view.js";
 import { checkHandedOver, checkToken } from "../../control/consensus/codec.js";
-import type { TimelineHistory, WalPoint } from "../../control/standby/history.js";
+import type { TimelineHistory } from "../../control/standby/history.js";
 import { type ClusterRole, NoAnswerError, type RemoteRole, type RemoteServer } from "../../control/standby/upstream.js";
+import type { UpstreamFailover } from "../../control/state/standby.js";
 import * as c from "../../control/values/check.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
@@ -51,7 +52,7 @@ const roleSql = `(SELECT jsonb_object_agg(key, value) FROM jsonb_each(pg_replica
     'generation', 'hasMajority', 'whyNotPromotable'))`;
 
 const factsSql = `
-SELECT pg_is_in_recovery() AS recovery, current_user AS role,
+SELECT pg_is_in_recovery() AS recovery, current_user AS role, extract(epoch FROM pg_postmaster_start_time())::text AS started,
   current_setting('server_version_num')::int / 10000 AS major, current_setting('synchronous_standby_names') AS names,
   pg_size_bytes(current_setting('wal_segment_size'))::text AS segment,
   CASE WHEN pg_last_xact_replay_timestamp() > pg_postmaster_start_time() THEN pg_last_wal_replay_lsn() END AS followed,
@@ -63,6 +64,7 @@ SELECT pg_is_in_recovery() AS recovery, current_user AS role,
 type Facts = {
   recovery: boolean;
   role: string;
+  started: string;
   major: number;
   names: string;
   segment: string;
@@ -91,7 +93,7 @@ export function inspectServer(dsn: string): Promise<RemoteServer> {
         (SELECT name FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$' ORDER BY substr(name, 9) COLLATE "C" LIMIT 1) AS oldest`,
     );
     const segmentBytes = BigInt(facts.segment);
-    const failedOverAt = failoverPoint(timeline, wal.history ?? "", facts);
+    const failover = provenFailover(timeline, wal.history ?? "", facts);
     return {
       name: serverName(dsn),
       dsn,
@@ -102,17 +104,18 @@ export function inspectServer(dsn: string): Promise<RemoteServer> {
       waitsForAnyStandby: facts.names.includes("*"),
       cluster,
       history: { ...parseHistory(timeline, wal.history ?? ""), lsn: system.xlogpos },
-      ...(failedOverAt && { failedOverAt }),
+      ...(failover && { failover }),
+      startedAt: facts.started,
       oldestLsn: formatLsn(segmentOf(wal.oldest, segmentBytes) * segmentBytes),
     };
   });
 }
 
 /** A restore replays only commits from before its start, or stops at a target. Crash recovery ends past the switch point. */
-function failoverPoint(timeline: number, history: string, { followed }: Facts): WalPoint | undefined {
+function provenFailover(timeline: number, history: string, { followed }: Facts): UpstreamFailover | undefined {
   const fork = parseHistory(timeline, history).ancestors.at(-1);
   if (!fork || followed === null || !history.trimEnd().endsWith("no recovery target specified")) return undefined;
-  return parseLsn(followed) <= parseLsn(fork.lsn) ? fork : undefined;
+  return parseLsn(followed) <= parseLsn(fork.lsn) ? { ...fork, to: timeline } : undefined;
 }
 
 async function readFence(client: pg.Client): Promise<boolean> {

@@ -28,6 +28,8 @@ export interface UpstreamAccess {
   localHistory(timeline?: number): Promise<TimelineHistory>;
   /** Compares the local WAL just before `point` with the source's. Null if either has removed it. */
   hasSameWal(own: WalHistory, source: RemoteServer, point: WalPoint): Promise<boolean | null>;
+  /** Keeps the next start from turning to a timeline that branches off before `end`. */
+  stayOn?(end: WalPoint): Promise<void>;
   /** Sets the local standby's sources of WAL. Works while it rejects connections. */
   attach(source: WalSource): Promise<void>;
 }

@@ -111,9 +111,7 @@ export async function forgetBypassedTimelines(
   observe: () => Promise<Pick<ServerObservation, "inRecovery" | "timeline" | "replayLsn">>,
   askReplay: () => Promise<{ readonly timeline: number; readonly lsn: Lsn }>,
 ): Promise<void> {
-  const directory = join(pgdata, "pg_wal");
-  const newest = newestTimeline(readdirSync(directory));
-  if (newest <= reached) return;
+  if (newestTimeline(readdirSync(join(pgdata, "pg_wal"))) <= reached) return;
   const seen = await observe();
   if (seen.inRecovery === false) return;
   const { timeline, lsn } =
@@ -122,6 +120,13 @@ export async function forgetBypassedTimelines(
       : { timeline: seen.timeline, lsn: seen.replayLsn };
   if (parseLsn(lsn) === 0n)
     throw new ServerError("SERVER_STATE", "cannot promote a server that has not begun to replay WAL");
+  stayOnTimeline(pgdata, timeline, lsn);
+}
+
+/** The same for a standby whose position is known. */
+export function stayOnTimeline(pgdata: string, timeline: number, lsn: Lsn): void {
+  const directory = join(pgdata, "pg_wal");
+  const newest = newestTimeline(readdirSync(directory));
   const unreached = placeholderHistory(readHistory(pgdata, timeline), timeline);
   for (let later = timeline + 1; later <= newest; later += 1) {
     if (!isBypassed(readHistory(pgdata, later), timeline, parseLsn(lsn))) continue;

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
+import { followAdvice } from "../../support/advice.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica, psql } from "../../support/commands.js";
 import { backendPid, freeze, freezeReceivers } from "../../support/freeze.js";
@@ -47,7 +48,7 @@ underLoad(
       // A target alone is not the operator's acceptance of a loss.
       await ask(cluster, left, `SELECT pg_replica.failover('${left}')`);
       assert.deepEqual(await ask(cluster, left, "SELECT pg_is_in_recovery() AS standby"), [{ standby: true }]);
-      await ask(cluster, left, `SELECT pg_replica.failover('${left}', allow_data_loss => true)`);
+      await followAdvice(cluster, left, "failover");
       await load.waitForNewPrimary(before);
       assert.equal((await standing(cluster, [left])).primary, left);
     } finally {
@@ -109,6 +110,6 @@ scenario("with two of three hosts down, failover() names the nodes that must ret
       return true;
     },
   );
-  for (const name of [primary, gone]) cluster.node(name).startHost();
+  await followAdvice(cluster, left, `start ${[primary, gone].sort().join(" ")}`);
   await cluster.waitForHealthy();
 });

@@ -5,6 +5,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { addWitness, siteArguments, siteOf, waitForSecondSite } from "../../lab/sites.js";
+import { followAdvice } from "../../support/advice.js";
 import { ask, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configure } from "../../support/settings.js";
@@ -50,6 +51,21 @@ underLoad("a switchover can stay in the site, and the loss of that site loses no
   assert.equal(siteOf((await standing(cluster)).primary), "west");
   for (const node of east) node.startHost();
   await settle(load, "none");
+  await waitForSecondSite(cluster);
+});
+
+underLoad("doctor's first command restores writes after the loss of a required site", async (cluster, load) => {
+  const { primary } = await standing(cluster);
+  assert.equal((await set(cluster, "quorum.second_site=required")).code, 0);
+  const remote = ["a", "b", "c", "d"]
+    .filter((name) => siteOf(name) !== siteOf(primary))
+    .map((name) => cluster.node(name));
+  await Promise.all(remote.map((node) => node.killHost()));
+  await followAdvice(cluster, primary, "config unset");
+  await load.waitForClient(performance.now());
+  for (const node of remote) node.startHost();
+  await settle(load, "none");
+  assert.equal((await set(cluster, "quorum.second_site=preferred")).code, 0);
   await waitForSecondSite(cluster);
 });
 

@@ -7,6 +7,7 @@ import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
+import { followAdvice } from "../../support/advice.js";
 import { ask } from "../../support/checks.js";
 import {
   changeRole,
@@ -19,6 +20,7 @@ import {
   waitForValue,
 } from "../../support/cluster-pair.js";
 import { pgReplica } from "../../support/commands.js";
+import { takeSnapshot } from "../../support/snapshot.js";
 
 const { scenario } = useCluster({ names: ["a"] });
 let second: DemoCluster | undefined;
@@ -85,7 +87,10 @@ scenario(
     east.node("a").startHost();
     await waitFor("a to run", async () => (await east.node("a").view()).self.role === "standby", 60_000);
     assert.match((await pgReplica(east, "a", "promote-cluster", "--yes")).err, /the upstream cannot be asked/);
-    assert.equal((await changeRole(east, "a", "promote-cluster", "--allow-data-loss")).lossless, false);
+    assert.equal(
+      JSON.parse(await followAdvice(east, "a", "promote-cluster --allow-data-loss", "--json")).lossless,
+      false,
+    );
     await ask(east, "a", "INSERT INTO t VALUES ('5')");
 
     for (const node of west.nodes) node.startHost();
@@ -96,6 +101,24 @@ scenario(
     await waitForValue(west, rows, "1 2 3 4 5");
     await waitForStandbyCluster(west);
     assert.deepEqual(await countRejoins(west), { rewinds: 2, copies: 0 });
+
+    // East is put back to a disk snapshot, so that only west has the last commit.
+    const a = east.node("a");
+    await a.killHost();
+    const rollBack = takeSnapshot(a);
+    a.startHost();
+    await east.waitForHealthy();
+    await ask(east, "a", "INSERT INTO t VALUES ('6')");
+    await waitForValue(west, rows, "1 2 3 4 5 6");
+    await a.killHost();
+    await waitForDoctor(west, "x", /no server of the upstream can be followed/);
+    rollBack();
+    a.startHost();
+    await east.waitForHealthy();
+    await waitForDoctor(west, "x", /lacks the commits between .* not known to have lost them in a failover/);
+    await waitForValue(west, rows, "1 2 3 4 5 6");
+    assert.equal((await changeRole(west, "y", "set-upstream", "--upstream", upstreamDsn(east, west))).lossless, false);
+    await waitForValue(west, rows, "1 2 3 4 5");
   },
 );
 

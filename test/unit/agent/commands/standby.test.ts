@@ -5,7 +5,7 @@ import { moveStandbyLeader, type RoleChange } from "../../../../src/agent/comman
 import type { Args } from "../../../../src/agent/requests/context.js";
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
-import { mayDiscardFor } from "../../../../src/control/standby/consent.js";
+import { mayDiscard } from "../../../../src/control/standby/consent.js";
 import { type ClusterRole, NoAnswerError, type RemoteServer } from "../../../../src/control/standby/upstream.js";
 import type { Outcome } from "../../../../src/control/state/entries.js";
 import { refusal } from "../../../../src/control/state/outcome.js";
@@ -225,14 +225,16 @@ describe("set-upstream", () => {
     assert.match(warnings.join(), /discards the commits between 0\/300 and 0\/400/);
   });
 
-  test("is needed before a demoted cluster gives up WAL for a new, restored or unidentified upstream", async () => {
+  test("is needed before a demoted cluster gives up WAL for an upstream that lacks its last commits", async () => {
     const { run, cluster } = agent({ cluster: demotedCluster, servers, args: { upstream: "host=up" } });
-    const clusterId = cluster.state.standby?.handedOver?.to ?? assert.fail();
-    const upstreams = [{ clusterId, generation: 1 }, { clusterId, generation: 2 }, { clusterId: "new" }, null];
-    const accepted = () => upstreams.map((seen) => mayDiscardFor(cluster.state.standby, seen, false));
-    assert.deepEqual(accepted(), [true, false, false, false]);
+    const standby = () => cluster.state.standby ?? assert.fail();
+    const { timeline, lsn } = standby().handedOver ?? assert.fail();
+    const upstreams = [lsn, "0/1"].map((fork) => ({ history: history(timeline + 1, "0/900", [timeline, fork]) }));
+    const accepted = () =>
+      upstreams.map((source) => mayDiscard(standby(), null, { own: { timeline, lsn }, shared: null }, source));
+    assert.deepEqual(accepted(), [true, false]);
     await run("setUpstream");
-    assert.deepEqual(accepted(), [true, true, true, true]);
+    assert.deepEqual(accepted(), [true, true]);
   });
 
   test("does not demote a primary cluster", async () => {

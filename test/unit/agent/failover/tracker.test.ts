@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { LoginError } from "../../../../src/postgres/client/login-error.js";
 import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import { unreachable } from "../../../../src/postgres/observe/observe.js";
 import { memberName, memberSlotName } from "../../../../src/postgres/replication/slots.js";
@@ -106,7 +107,7 @@ describe("following a source", () => {
   test("the leader proposes the upstream's timeline before it streams, and accepts only a primary", async () => {
     const node = leader({ e1: primary(longer) }, withArchive);
     await node.compare();
-    assert.deepEqual(node.steps, ["pledge", "record", "upstreamTimeline", "attach"]);
+    assert.deepEqual(node.steps, ["pledge", "upstreamTimeline", "record", "attach"]);
     assert.equal(node.cluster.state.standby?.timeline, 2);
     assert.deepEqual(node.upstream.attached, [
       { dsn: "host=e1", applicationName: "west", slotName: "", needsPrimary: true, restoreCommand, forks: [] },
@@ -401,6 +402,25 @@ describe("the leader's checks of the upstream", () => {
       node.upstream.servers = servers;
       await node.run(1250, replaying);
       assert.equal(node.steps[0], "pledge");
+    });
+  }
+
+  test("a streaming leader compares its WAL again with a source that has restarted", async () => {
+    const node = await leader().attached();
+    node.upstream.servers = { e1: primary(longer, { startedAt: "later" }) };
+    await node.run(5500);
+    assert.equal(node.steps[0], "pledge");
+  });
+
+  for (const [reason, steps] of [
+    ["unreachable", ["pledge"]],
+    ["hba", []],
+  ] as const) {
+    test(`an idle receiver ${steps.length ? "is disconnected" : "stays connected"} if logins fail as "${reason}"`, async (t) => {
+      const node = await leader().attached();
+      t.mock.method(node.upstream, "inspect", failWith(new LoginError(reason, "no login")));
+      await node.run(5500);
+      assert.deepEqual(node.steps, steps);
     });
   }
 

@@ -41,6 +41,14 @@ function situation(cluster: Cluster, servers: Servers, change: Change = {}): Sit
   return { access: new FakeUpstream(servers), state: cluster.state, token, ...own, ...change };
 }
 
+/** A cluster whose leader has used the operator's consent to follow this timeline. */
+function followed(timeline = 2): Cluster {
+  const cluster = following(streamOnly);
+  const since = cluster.state.standby?.since ?? assert.fail();
+  cluster.apply({ type: "upstreamTimeline", since, timeline, acceptedUnder: current(cluster) });
+  return cluster;
+}
+
 const nodeA = ({ state }: Cluster) => state.members[0] as Member;
 
 function summary(plan: Plan): string {
@@ -71,7 +79,7 @@ describe("the standby leader", () => {
     const cluster = following(streamOnly);
     cluster.apply({ type: "upstreamTimeline", since: cluster.state.standby?.since ?? assert.fail(), timeline: 2 });
     const planAfter = async (timeline: number, lsn: string, wal = forkedEarlier) => {
-      const e1 = primary(wal, { cluster: null, failedOverAt: { timeline, lsn } });
+      const e1 = primary(wal, { cluster: null, failover: { timeline, lsn, to: wal.timeline } });
       return summary(await planFromUpstream(situation(cluster, { e1 }), streamOnly));
     };
     assert.match(await planAfter(2, "0/180"), /^rewind/);
@@ -79,10 +87,18 @@ describe("the standby leader", () => {
     assert.match(await planAfter(3, "0/500", { timeline: 4, lsn: "0/900", ancestors }), /^wait/);
   });
 
+  test("is not copied from a plain server that has removed the WAL which would show a restore", async () => {
+    const cluster = followed();
+    const plan = await planFromUpstream(situation(cluster, { e1: recycled }), streamOnly);
+    assert.match(summary(plan), /^wait.*cannot show that it has this node's commits/);
+  });
+
   const east = { clusterId: "east", generation: 1 };
   for (const [upstream, followed, seen, expected] of [
     ["that has failed over", east, east, /^rewind/],
     ["that was upgraded and has failed over", { clusterId: "east" }, { ...east, generation: 3 }, /^rewind/],
+    ["that was rolled back", east, east, /^wait.*between 0\/180 and 0\/200/],
+    ["of release 0.4.0 that was restored", { clusterId: "east" }, { clusterId: "east" }, /^wait/],
     ["that was restored", east, { ...east, generation: 2 }, /^wait.*restored.*between 0\/180 and 0\/200/],
     ["that is a new cluster", east, { clusterId: "new" }, /^wait.*cluster new.*between 0\/180 and 0\/200/],
     ["whose agent is silent", east, null, /^wait.*between 0\/180 and 0\/200/],
@@ -93,6 +109,7 @@ describe("the standby leader", () => {
       const since = cluster.state.standby?.since ?? assert.fail();
       cluster.apply({ type: "upstreamTimeline", since, timeline: 2, ...(followed && { followed }) });
       const e1 = primary(forkedEarlier, {
+        ...(upstream.endsWith("failed over") && { failover: { timeline: 2, lsn: "0/180", to: 3 } }),
         cluster: seen && { ...seen, role: "primary", standbyLeader: null, handedOver: null },
       });
       assert.match(summary(await planFromUpstream(situation(cluster, { e1 }), streamOnly)), expected);
@@ -218,7 +235,13 @@ describe("another node of a standby cluster", () => {
           /^wait, diverged/,
         ],
         ["keeps its data while the upstream does not answer", { a }, {}, /^wait, diverged: .*parts from a.*refused/],
-        ["copies the leader if there is only an archive", { a }, { upstream: archiveOnly }, "rebuild from host=a"],
+        ["keeps its data if there is only an archive", { a }, { upstream: archiveOnly }, /^wait, diverged: a lacks/],
+        [
+          "copies the leader once the operator has set that archive again",
+          { a },
+          { upstream: archiveOnly, pointedAt: { term: 1, index: 1 } },
+          "rebuild from host=a",
+        ],
         [
           "does not copy a leader that is on an older timeline",
           { a: standby(neverPromoted) },
@@ -228,6 +251,15 @@ describe("another node of a standby cluster", () => {
       ],
       planFor,
     );
+  });
+
+  test("gives up only WAL from before the consent for a leader with which it shares none", async () => {
+    const cluster = followed();
+    const access = Object.assign(new FakeUpstream({ a: standby(longer) }), { sameWal: () => false });
+    const planAt = async (pointedAt: Situation["pointedAt"]) =>
+      summary(await planFromLeader(situation(cluster, {}, { access, pointedAt }), nodeA(cluster), streamOnly));
+    assert.match(await planAt(current(cluster)), /^wait, diverged/);
+    assert.equal(await planAt(cluster.state.standby?.since ?? assert.fail()), "rebuild from host=a");
   });
 
   describe("whose copy is not consistent yet", () => {

@@ -71,7 +71,7 @@ test("without a majority, the missing voters and force-quorum are named", () => 
 test("no loss of data is advised while there is a primary or a pause", () => {
   assert.equal(fix("failover", {}), "no finding");
   assert.doesNotMatch(fix("failover", { b: dead }), /allow-data-loss/);
-  assert.equal(fix("failover", { a: dead }, { paused: true }), 'Run "pg_replica resume".');
+  assert.match(fix("failover", { a: dead }, { paused: true }), /^To keep every commit, bring back a\..*resume"\.$/);
 });
 
 test("commits that wait for standbys are reported with the setting that releases them", () => {
