@@ -104,7 +104,7 @@ async function updateNode(container: Container, terminal: Terminal): Promise<voi
   const { settings, notes } = compareVariables(container, stored, hasGeneratedCredentials);
   for (const note of notes) terminal.note(note);
   if (Object.keys(settings).length > 0) changeSettingsFile(join(pgdata, "pg_replica.conf"), settings);
-  if (hasGeneratedCredentials && container.readmits) await readmitIfRemoved(pgdata, terminal);
+  if (hasGeneratedCredentials && container.readmits) await readmitIfRemoved(container, terminal);
   if (hasGeneratedCredentials) await keepCredentials(container, terminal);
 }
 

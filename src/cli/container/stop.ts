@@ -1,12 +1,10 @@
 /** The hidden command `container-stop`: hands over the primary's role, and leaves a cluster that is being made smaller. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { markDurably } from "../../storage/durable-file.js";
 import { findAgent, readInformedView } from "../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
 import { runFailover } from "../manage/failover.js";
 import { drainingAgentOf } from "../options/drain.js";
 import type { Terminal } from "../output/terminal.js";
-import { leftMark } from "./readmit.js";
 import { nextStopStep } from "./stop-plan.js";
 
 const limitMs = 120_000;
@@ -31,7 +29,6 @@ export async function runContainerStop(pgdata: string, staying: readonly string[
     const step = nextStopStep(view, staying);
     switch (step.kind) {
       case "stop":
-        if (view.self.state === "removed") markDurably(leftMark(pgdata));
         return null;
       case "wait":
         return step.why;

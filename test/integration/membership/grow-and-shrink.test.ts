@@ -1,7 +1,6 @@
 // A cluster grows from one node to five and shrinks to one, under continuous load.
 
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -125,7 +124,7 @@ underLoad(
         ? await command(cluster, "container-stop", pgdata, "b", "c")
         : await pgReplica(cluster, "b", "remove", name, "--yes");
       assert.equal(removed.code, 0, removed.err);
-      assert.equal(existsSync(`${pgdata}.left`), leavesByItself);
+      if (leavesByItself) assert.equal((await cluster.node(name).view()).self.raftRole, "none");
       await expectLeft(cluster, name, log);
     }
     assert.deepEqual(await members(cluster, "b"), ["b"]);
