@@ -51,6 +51,7 @@ conda_program() {
 }
 
 fetch_test_programs() {
+  scripts/helm.sh >/dev/null
   scripts/test-node.sh >/dev/null
   scripts/rclone.sh >/dev/null
   scripts/container-tools.sh >/dev/null

@@ -1,0 +1,110 @@
+/** What is done to the release. Each scenario begins and ends with three nodes. */
+import assert from "node:assert/strict";
+import { waitFor } from "../../test/harness/wait.js";
+import { fullName, patienceMs, podName, type Release, releaseName } from "./release.js";
+
+export interface Scenario {
+  /** If true, no client may see an error. Otherwise the scenario runs in quorum mode. */
+  readonly isPlanned: boolean;
+  /** @param recovered waits until a later promotion than at the start accepts writes through the Service */
+  run(release: Release, recovered: () => Promise<void>): Promise<void>;
+}
+
+async function makePrimary(release: Release, name: string, size = 3): Promise<void> {
+  if (release.primary !== name) await release.command("switchover", "--candidate", name, "--yes");
+  await release.waitForHealthy(size);
+}
+
+async function killPod(release: Release, name: string): Promise<void> {
+  await release.kill(name);
+  await release.kubernetes.kubectl("delete", "pod", name, "--force", "--grace-period=0");
+}
+
+export const scenarios: Readonly<Record<string, Scenario>> = {
+  eviction: {
+    isPlanned: true,
+    async run({ kubernetes, primary: name }, recovered) {
+      await kubernetes.create(`pods/${name}/eviction`, {
+        apiVersion: "policy/v1",
+        kind: "Eviction",
+        metadata: { name },
+      });
+      await recovered();
+    },
+  },
+  "rolling-update": {
+    isPlanned: true,
+    async run(release) {
+      // A standby must get this value before its primary does.
+      await release.apply({ "parameters.max_connections": "150" });
+      await release.waitForHealthy();
+      for (const name of [0, 1, 2].map(podName))
+        assert.deepEqual(await release.query(name, "SHOW max_connections"), [{ max_connections: "150" }]);
+    },
+  },
+  scaling: {
+    isPlanned: true,
+    async run(release) {
+      await release.apply({ replicaCount: "5" });
+      await release.waitForHealthy(5);
+      await makePrimary(release, podName(4), 5);
+      await release.apply({ replicaCount: "3" });
+    },
+  },
+  "killed-pod": {
+    isPlanned: false,
+    async run(release, recovered) {
+      await killPod(release, release.primary);
+      await recovered();
+    },
+  },
+  "deleted-volume": {
+    isPlanned: false,
+    async run(release) {
+      // This is the pod that created the cluster.
+      const name = podName(0);
+      await makePrimary(release, name);
+      const volume = () => release.kubernetes.kubectl("get", "pvc", `data-${name}`, "-ojsonpath={.spec.volumeName}");
+      const before = await volume();
+      await release.kubernetes.kubectl("delete", "pvc", `data-${name}`, "--wait=false");
+      await killPod(release, name);
+      await release.waitForHealthy();
+      assert.notEqual(await volume(), before);
+    },
+  },
+  "no-api-server": {
+    isPlanned: false,
+    run: (release, recovered) =>
+      release.kubernetes.withoutApiServer(() => release.kill(release.primary).then(recovered)),
+  },
+  // After "scaling", the two pods find the volumes of removed nodes.
+  "kubectl-scale": {
+    isPlanned: true,
+    async run(release) {
+      for (const size of [5, 3]) {
+        await release.kubernetes.kubectl("scale", "statefulset", fullName, `--replicas=${size}`);
+        await release.waitForHealthy(size);
+      }
+    },
+  },
+  backup: {
+    isPlanned: true,
+    async run(release) {
+      const spec = { accessModes: ["ReadWriteMany"], resources: { requests: { storage: "1Gi" } } };
+      await release.kubernetes.create("persistentvolumeclaims", { metadata: { name: "backups" }, spec });
+      await release.apply({ "backup.existingClaim": "backups" });
+      const hasBackup = async () => /\d{8}-\d{6}F/.test(await release.command("backup", "list"));
+      await waitFor("the first backup", hasBackup, patienceMs, 5000);
+    },
+  },
+  reinstall: {
+    isPlanned: false,
+    async run(release) {
+      await release.kubernetes.helm("uninstall", releaseName);
+      await waitFor("the pods to stop", async () => (await release.readPods()).length === 0, patienceMs, 2000);
+      await assert.rejects(release.apply({ fullnameOverride: "other" }), /would create a second cluster/);
+      await release.kubernetes.kubectl("delete", "pvc", `data-${podName(0)}`);
+      await release.apply({ fullnameOverride: "" });
+    },
+  },
+};

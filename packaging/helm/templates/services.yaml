@@ -1,0 +1,35 @@
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "pg-replica.metadata" (list . "pooler" "") | nindent 2 }}
+  annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "pg-replica.selector" (list . "pooler") | nindent 4 }}
+  ports:
+    - { name: postgresql, port: 5432, targetPort: postgresql }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "pg-replica.metadata" (list . "postgres" "-read") | nindent 2 }}
+  annotations: {{- toYaml .Values.readService.annotations | nindent 4 }}
+spec:
+  type: {{ .Values.readService.type }}
+  selector: {{- include "pg-replica.selector" (list . "postgres") | nindent 4 }}
+  ports:
+    - { name: postgresql, port: 5432, targetPort: postgresql }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "pg-replica.metadata" (list . "postgres" "-nodes") | nindent 2 }}
+spec:
+  clusterIP: None
+  # The nodes must find one another in order to become ready.
+  publishNotReadyAddresses: true
+  selector: {{- include "pg-replica.selector" (list . "postgres") | nindent 4 }}
+  ports:
+    - { name: postgresql, port: 5432, targetPort: postgresql }
+    - { name: raft, port: 7400, targetPort: raft }
+    - { name: http, port: 8008, targetPort: http }

@@ -1,0 +1,126 @@
+# The number of database pods, from 3 to 7.
+replicaCount: 3
+# The numbers of pods that run no server from their next start on, for commands such as "pg_replica force-quorum".
+idlePods: []
+
+# Built from packaging/container/Dockerfile.
+image:
+  repository: pg_replica
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Replaces RELEASE-pg-replica in all names, including those of the volumes. It cannot be changed later.
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# The roles, their passwords and the database are created once, with the cluster.
+auth:
+  username: app
+  database: app
+  # A Secret with the application's "password". By default, one is generated that also has the URIs.
+  existingSecret: ""
+  # A Secret with "superuser-password" and "join-secret" (at least 16 random bytes). By default, one is generated.
+  existingClusterSecret: ""
+
+# A ConfigMap of .sql and .sh files, which run once in the new database, as the superuser.
+initScriptsConfigMap: ""
+
+# Server parameters, such as "work_mem: 64MB" or "pg_replica.synchronous: quorum". A change replaces the pods in turn.
+parameters: {}
+
+# Kubernetes does not let these change. To grow the volumes, edit their claims.
+persistence:
+  size: 10Gi
+  # Empty for the default class, or "-" for none.
+  storageClass: ""
+
+# The server's memory settings follow the limit.
+resources:
+  requests: { cpu: 250m }
+  limits: { memory: 1Gi }
+
+# "required" never puts two database pods in one topology domain. Use it in production.
+podAntiAffinity: preferred
+topologyKey: kubernetes.io/hostname
+# Merged with the above.
+affinity: {}
+topologySpreadConstraints: []
+podDisruptionBudget:
+  enabled: true
+# Covers a switchover and the shutdown checkpoint.
+terminationGracePeriodSeconds: 1800
+# See docs/reference/containers.md.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The database pods' account. It may only read the size of their StatefulSet.
+serviceAccount:
+  annotations: {}
+
+# These apply to all pods.
+podLabels: {}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+# Set the three IDs to null if the platform assigns them.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+
+# For writes, through the poolers.
+service:
+  type: ClusterIP
+  annotations: {}
+# For reads, from any ready node.
+readService:
+  type: ClusterIP
+  annotations: {}
+
+pooler:
+  replicaCount: 2
+  poolMode: transaction
+  # Existing roles that may log in besides auth.username.
+  extraUsers: []
+  # PgBouncer's settings, such as "default_pool_size: 40".
+  parameters: {}
+  # A Secret of type kubernetes.io/tls, for clients that verify the server. By default, the certificate is self-signed.
+  tlsSecret: ""
+  resources:
+    requests: { cpu: 100m, memory: 128Mi }
+
+# Set either repository or existingClaim. Run "pg_replica backup disable" before you unset it.
+backup:
+  # Such as s3://backups/orders.
+  repository: ""
+  # A ReadWriteMany claim.
+  existingClaim: ""
+  # More options of "pg_replica backup setup", such as --region=eu-west-1.
+  extraArgs: []
+  # A Secret whose key "options" has pgBackRest options, such as the S3 keys.
+  optionsSecret: ""
+  # A Secret whose key "passphrase" encrypts the repository.
+  passphraseSecret: ""
+  # If all volumes are empty, rebuild the cluster from the repository. The original must never run again.
+  restore: false
+  restoreTo: latest
+  # For the container that applies these settings.
+  resources:
+    requests: { cpu: 5m, memory: 16Mi }
+
+# Needs the Prometheus Operator.
+podMonitor:
+  enabled: false
+  interval: 15s
+  labels: {}

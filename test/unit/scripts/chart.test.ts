@@ -1,0 +1,152 @@
+// Renders the chart with Helm. bench/kubernetes.sh runs it.
+// @tier release
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { parseAllDocuments } from "yaml";
+import { splitWords } from "../../../src/cli/container/environment.js";
+
+interface PodSpec {
+  readonly securityContext: { runAsNonRoot: boolean; seccompProfile: object };
+  readonly volumes: ReadonlyArray<{ name: string }>;
+  readonly containers: ReadonlyArray<{
+    args: string[];
+    env: Array<{ name: string; value?: string }>;
+    volumeMounts: Array<{ name: string }>;
+    securityContext: object;
+  }>;
+}
+
+interface Manifest {
+  readonly kind: string;
+  readonly metadata: { name: string; annotations?: object };
+  readonly immutable?: boolean;
+  readonly data?: Record<string, string>;
+  readonly spec: PodSpec & { template?: { spec: PodSpec } };
+}
+
+const chart = "packaging/helm";
+const program = execFileSync("scripts/helm.sh", { encoding: "utf8" }).trim();
+
+function helm(args: readonly string[], values: object): string {
+  const options = { input: JSON.stringify(values), env: { KUBECONFIG: "/dev/null" }, stdio: "pipe" } as const;
+  return execFileSync(program, [...args, chart, "--values=-"], options).toString();
+}
+
+function render(values: object = {}): Manifest[] {
+  return parseAllDocuments(helm(["template", "db", "--namespace=shop"], values)).map((document) => {
+    assert.deepEqual(document.errors, []);
+    return document.toJS() as Manifest;
+  });
+}
+
+const ofKind = (manifests: readonly Manifest[], ...kinds: string[]): Manifest[] =>
+  manifests.filter(({ kind }) => kinds.includes(kind));
+
+const awkward = `it's "$(HOME)": #1`;
+const everything = {
+  auth: { existingSecret: "own-app", existingClusterSecret: "own-cluster" },
+  initScriptsConfigMap: "scripts",
+  parameters: { cluster_name: awkward, autovacuum_freeze_max_age: 500_000_000, jit: false },
+  persistence: { storageClass: "fast" },
+  podAntiAffinity: "required",
+  podLabels: { team: "orders" },
+  imagePullSecrets: [{ name: "registry" }],
+  tolerations: [{ operator: "Exists" }],
+  extraEnv: [{ name: "TZ", value: "UTC" }],
+  extraVolumes: [{ name: "extra", emptyDir: {} }],
+  extraVolumeMounts: [{ name: "extra", mountPath: "/extra" }],
+  pooler: { extraUsers: ["reports"], tlsSecret: "tls", parameters: { default_pool_size: 40 } },
+  backup: {
+    repository: "s3://b/p",
+    optionsSecret: "keys",
+    passphraseSecret: "phrase",
+    restore: true,
+    restoreTo: awkward,
+  },
+  podMonitor: { enabled: true, labels: { release: "prometheus" } },
+};
+const [plain, full] = [render(), render(everything)];
+
+test("the chart passes helm lint, and has the package's version", () => {
+  for (const values of [{}, everything]) assert.match(helm(["lint", "--strict"], values), /0 chart\(s\) failed/);
+  const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
+  assert(readFileSync(`${chart}/Chart.yaml`, "utf8").includes(`\nversion: ${version}\nappVersion: ${version}\n`));
+});
+
+test("every pod has the restricted security context, and the volumes that it mounts", () => {
+  const pods = ofKind([...plain, ...full], "StatefulSet", "Deployment", "Pod");
+  assert.equal(pods.length, 6);
+  for (const { securityContext, containers, volumes } of pods.map(({ spec }) => spec.template?.spec ?? spec)) {
+    assert.deepEqual(
+      [securityContext.runAsNonRoot, securityContext.seccompProfile],
+      [true, { type: "RuntimeDefault" }],
+    );
+    for (const container of containers) {
+      const expected = {
+        allowPrivilegeEscalation: false,
+        readOnlyRootFilesystem: true,
+        capabilities: { drop: ["ALL"] },
+      };
+      assert.deepEqual(container.securityContext, expected);
+      for (const { name } of container.volumeMounts)
+        assert(name === "data" || volumes.some((one) => one.name === name), name);
+    }
+  }
+});
+
+test("a change of replicaCount replaces no pod", () => {
+  const templates = (all: Manifest[]) => ofKind(all, "StatefulSet", "Deployment").map(({ spec }) => spec.template);
+  assert.deepEqual(templates(render({ replicaCount: 5 })), templates(plain));
+});
+
+test("the generated Secrets have the URI, outlast the release and cannot be overwritten", () => {
+  const secrets = ofKind(plain, "Secret");
+  const kept = [true, { "helm.sh/resource-policy": "keep" }];
+  assert.deepEqual(
+    secrets.map(({ immutable, metadata }) => [immutable, metadata.annotations]),
+    [kept, kept],
+  );
+  const { uri = "", password = "" } = secrets.find(({ metadata }) => metadata.name === "db-pg-replica-app")?.data ?? {};
+  assert.equal(
+    atob(uri),
+    `postgresql://app:${atob(password)}@db-pg-replica.shop.svc.cluster.local:5432/app?sslmode=require`,
+  );
+});
+
+test("with existing Secrets, every rendering is the same", () => {
+  assert.deepEqual(ofKind(full, "Secret"), []);
+  assert.deepEqual(render(everything), full);
+});
+
+test("the PodMonitor is optional", () => {
+  assert.deepEqual([ofKind(plain, "PodMonitor").length, ofKind(full, "PodMonitor").length], [0, 1]);
+});
+
+test("parameters and the restore target reach the container unchanged", () => {
+  const { args = [], env = [] } = ofKind(full, "StatefulSet")[0]?.spec.template?.spec.containers[0] ?? {};
+  // Kubernetes reads $$ as $.
+  const escaped = `it's "$$(HOME)": #1`;
+  assert.deepEqual(
+    args.filter((_, at) => args[at - 1] === "-c"),
+    ["autovacuum_freeze_max_age=500000000", `cluster_name=${escaped}`, "jit=false"],
+  );
+  assert.equal(
+    splitWords(env.find(({ name }) => name === "PG_REPLICA_RESTORE")?.value ?? "").at(-1),
+    `--to=${escaped}`,
+  );
+});
+
+test("invalid values are refused with their name", () => {
+  const cases: ReadonlyArray<[object, RegExp]> = [
+    [{ replicaCount: 2 }, /replicaCount/],
+    [{ replicas: 5 }, /replicas.* not allowed/],
+    [{ auth: { username: "postgres" } }, /auth.username "postgres" is reserved/],
+    [{ fullnameOverride: "x".repeat(53) }, /at most 52 characters/],
+    [{ backup: { repository: "s3://b", existingClaim: "c" } }, /both set/],
+    [{ backup: { restore: true } }, /backup.restore needs/],
+    [{ backup: { restore: true, existingClaim: "c" } }, /a new password would not match/],
+  ];
+  for (const [values, message] of cases) assert.throws(() => render(values), message);
+});
