@@ -76,8 +76,10 @@ find_program(const char *name)
 	{
 		char		private_runtime[MAXPGPATH];
 
-		join_path_components(private_runtime, my_exec_path, "../pg_replica_node");
-		canonicalize_path(private_runtime);
+		/* Before PostgreSQL 15, canonicalize_path() leaves a ".." in the middle of a path. */
+		strlcpy(private_runtime, my_exec_path, sizeof(private_runtime));
+		get_parent_directory(private_runtime);
+		join_path_components(private_runtime, private_runtime, "pg_replica_node");
 		if (is_program(private_runtime))
 			return pstrdup(private_runtime);
 	}
