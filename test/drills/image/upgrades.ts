@@ -1,6 +1,7 @@
 // Replacing the image: with one of a newer release, and with one of another major version.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { writeFileSync } from "node:fs";
 import { it } from "node:test";
 import {
   createMarks,
@@ -31,15 +32,19 @@ async function releasedImage(project: Project, commit: string, more = ""): Promi
   return image;
 }
 
-async function replaceInTurn(nodes: readonly Container[], release: string): Promise<void> {
+async function replaceInTurn(
+  nodes: readonly Container[],
+  release: string,
+  start = (node: Container) => node.start(),
+): Promise<void> {
   const isOld = psql(`SELECT DISTINCT version = '${release}' FROM pg_replica.members()`);
-  for (const node of nodes) await node.start();
+  for (const node of nodes) await start(node);
   await sql(await waitForHealthy(nodes), createMarks);
   await nodes[0]?.waitForOutput(isOld, /^t$/);
   for (const [at, node] of nodes.toReversed().entries()) {
     assert.equal(await node.stop(), 0);
     node.options.image = imageName;
-    await node.start();
+    await start(node);
     await waitForHealthy(nodes);
     await writeMark(nodes, at + 1);
     assert.doesNotMatch(node.log(), /^warning|cloning/m);
@@ -62,13 +67,18 @@ export function testUpgrades(engine: () => Engine): void {
     const project = new Project(engine());
     t.after(() => project.destroy());
     const image = await releasedImage(project, "9c646805", "USER postgres\nENV PGDATA=/var/lib/postgresql/data");
-    const texts = { secret: `${joinSecret}\n`, password: "password\n", passfile: "*:*:*:postgres:password\n" };
+    const texts = {
+      hosts: "",
+      secret: `${joinSecret}\n`,
+      password: "password\n",
+      passfile: "*:*:*:postgres:password\n",
+    };
     const files = writeFiles(project, "files", texts, 0o600);
     const nodes = names.map((name) =>
       project.add(name, {
         image,
         command: [],
-        mounts: { "/files": files },
+        mounts: { "/files": files, "/etc/hosts": `${files}/hosts` },
         environment: {
           PG_REPLICA_PEERS: "a=a:7400,b=b:7400,c=c:7400",
           PG_REPLICA_SECRET_FILE: "/files/secret",
@@ -82,7 +92,13 @@ export function testUpgrades(engine: () => Engine): void {
       }),
     );
     execFileSync("chown", ["-R", "999", files, ...nodes.map(({ volume }) => volume)]);
-    await replaceInTurn(nodes, "0.3.0");
+    // Such nodes need reverse lookups, which fail with Podman 4.3. The running containers have this file mounted.
+    await replaceInTurn(nodes, "0.3.0", (node) => {
+      node.address = ++project.lastAddress;
+      const lines = nodes.map(({ name, address }) => (address === 0 ? "" : `${project.subnet}.${address} ${name}\n`));
+      writeFileSync(`${files}/hosts`, `127.0.0.1 localhost\n${lines.join("")}`, { flag: "r+" });
+      return node.start(node.address);
+    });
   });
 
   it("an image with UPGRADE_FROM runs the old major version, and upgrades it for the plain image", async (t) => {
