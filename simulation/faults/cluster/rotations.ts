@@ -8,12 +8,14 @@ import { chooseNodes, planRotation, type RotationWish } from "../../../src/featu
 import { planSecuring } from "../../../src/features/rotation/agent/securing-plan.js";
 import type { SecuringStatus } from "../../../src/features/rotation/agent/store.js";
 import { credentials } from "../../../src/features/rotation/state/names.js";
+import { securingStages } from "../../../src/features/rotation/state/operation.js";
 import { activeRotation, awaitsConfirmation } from "../../../src/features/rotation/state/rotation.js";
 import { Random } from "../../engine/random.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 
 const eventStream = 111;
+const securingStream = 112;
 
 /** Does what the command does, up to the start of the operation. A refusal is ignored. */
 export function requestRotation(process: AgentProcess, wish: RotationWish): void {
@@ -52,6 +54,10 @@ export function startRotations(cluster: Cluster): void {
   const { leaseMs } = world.knobs;
   // A forced promotion of the other cluster can take a password back, which only its operator can repair.
   const possible = credentials.filter((one) => one !== "password" || knobs.swaps === null);
+  // The model always creates a role, which a standby cluster cannot do.
+  const beganWithInit = knobs.swaps === null && new Random(world.seed, securingStream).chance(0.25);
+  const isSecured = () =>
+    cluster.truth.members.every(({ id }) => cluster.credentials.files(id).secured?.stage === securingStages.length - 1);
   let hasRequested = false;
   const act = () => {
     world.after(random.exponential(leaseMs / 4), "rotation", act);
@@ -70,7 +76,8 @@ export function startRotations(cluster: Cluster): void {
       process.command("confirmRotation", { id: active.id });
     if (world.faultsPaused || !cluster.isWarm || !world.injects("rotation")) return;
     hasRequested = true;
-    if (active === undefined) requestRotation(process, wish);
+    if (active === undefined && beganWithInit && !isSecured()) requestSecuring(process, wish.timeoutMs);
+    else if (active === undefined) requestRotation(process, wish);
     else if (mayCancel) process.command("cancelOperation", { id: active.id });
   };
   world.after(random.exponential(leaseMs / 4), "rotation", act);
