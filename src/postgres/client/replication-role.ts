@@ -26,7 +26,13 @@ export function replicationRoleSql({ name, password, major }: ReplicationRole): 
   const role = pg.escapeIdentifier(name);
   const create = `CREATE ROLE ${role}${password === null ? "" : ` PASSWORD ${pg.escapeLiteral(scramVerifier(password))}`}`;
   const missing = `NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = ${pg.escapeLiteral(name)})`;
-  const body = `BEGIN IF ${missing} THEN ${create}; END IF; END`;
+  // A hardened database has revoked these from PUBLIC. pg_rewind 13 creates a temporary table.
+  const onDatabase = ["CONNECT", ...(major < 14 ? ["TEMPORARY"] : [])].map((privilege) => {
+    const grantee = pg.escapeLiteral(name);
+    const grant = `pg_catalog.format('GRANT ${privilege} ON DATABASE %I TO %I', pg_catalog.current_database(), ${grantee})`;
+    return `IF NOT pg_catalog.has_database_privilege(${grantee}, pg_catalog.current_database(), '${privilege}') THEN EXECUTE ${grant}; END IF;`;
+  });
+  const body = `BEGIN IF ${missing} THEN ${create}; END IF; ${onDatabase.join(" ")} END`;
   return [
     `DO ${pg.escapeLiteral(body)}`,
     `ALTER ROLE ${role} LOGIN REPLICATION`,
