@@ -3,21 +3,21 @@
  * runs until it is stopped.
  */
 
-import { existsSync } from "node:fs";
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { Agent } from "../agent.js";
 import { describeWithHint } from "../errors.js";
 import { builtInParts } from "./built-in-parts.js";
 import { favorSmallSize } from "./gc.js";
 import { noSupervisor as link } from "./no-supervisor.js";
-import { credentialPaths, securedWitnessFile } from "./provisioning/files.js";
+import { credentialPaths, readManualNode } from "./provisioning/files.js";
 import { systemEnvironment } from "./system-environment.js";
 
 /** Exits with 0 when stopped and with 1 on a fatal error. The service manager restarts it. */
 export async function runWitness(config: AgentConfig): Promise<void> {
   favorSmallSize();
+  // `secure` cannot edit a witness's options.
   const current = (): AgentConfig =>
-    existsSync(securedWitnessFile(config.stateDir)) ? { ...config, ...credentialPaths } : config;
+    readManualNode()?.pgdata === config.stateDir ? { ...config, ...credentialPaths } : config;
   const agent = new Agent(current(), systemEnvironment(link, builtInParts, process.exit));
   process.on("SIGTERM", () => agent.terminate());
   process.on("SIGINT", () => agent.terminate());

@@ -2,7 +2,12 @@
 
 import { createHmac, randomBytes } from "node:crypto";
 import * as v from "valibot";
-import { credentialFiles as files, readClusterFacts, rotationFiles } from "../../agent/process/provisioning/files.js";
+import {
+  credentialFiles as files,
+  readClusterFacts,
+  rotationFiles,
+  securingFile,
+} from "../../agent/process/provisioning/files.js";
 import { type Applicant, type Grant, grantSchema, standingSchema } from "../../agent/requests/provisioning-messages.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
@@ -54,7 +59,9 @@ export async function redeemToken(plan: Plan, own: OwnCertificates, token: Token
   const key = nodeKey(own);
   if (plan.role === "follower") return redeemUpstreamToken(plan, own, token, key);
   const isOtherCa = plan.isCreated && token.caHash !== sha256(readFileIfThere(files.ca) ?? "");
-  const memberOf = isOtherCa ? (await ownIdentity(plan)).clusterId : undefined;
+  // The same CA proves nothing, because a standby cluster has that of its upstream.
+  const meta = plan.isCreated ? await (isOtherCa ? ownIdentity(plan) : ownMeta(plan)) : null;
+  const memberOf = meta?.clusterId || undefined;
   store(files.key, key);
   const { ca, result } = await enrollWithAnyNode(token, {
     memberOf,
@@ -63,7 +70,7 @@ export async function redeemToken(plan: Plan, own: OwnCertificates, token: Token
   });
   const grant = v.parse(grantSchema, result);
   // Release 0.3.0 ignores `memberOf`.
-  if (grant.memberOf !== memberOf) throw inOtherCluster(plan);
+  if (isOtherCa && grant.memberOf !== memberOf) throw inOtherCluster(plan);
   await install(ca, { ...grant, cert: own.cert ?? grant.cert });
 }
 
@@ -127,7 +134,7 @@ function nodeKey(own: OwnCertificates): string {
 
 async function identify(plan: Plan, { secret }: TokenContents, key: string) {
   // The plan does not follow a major upgrade.
-  const major = plan.isCreated ? dataMajor(plan.pgdata) : null;
+  const major = plan.isCreated || plan.adopt ? dataMajor(plan.pgdata) : null;
   const member = plan.role === "follower" && plan.isCreated ? await ownIdentity(plan) : null;
   const systemIdentifier = plan.adopt
     ? readControlFile(plan.pgdata).systemIdentifier
@@ -175,7 +182,7 @@ async function install(ca: string, grant: Grant): Promise<void> {
       "Check this machine's clock. With your own CA, the chain must reach a root in --tls-ca-file and allow both server and client use.";
     throw new CliError("bad-certificate", `cannot use this node's certificate: ${describeError(error)}`, hint);
   });
-  for (const file of Object.values(rotationFiles)) store(file, null);
+  for (const file of [...Object.values(rotationFiles), securingFile]) store(file, null);
   // After an interruption, `needsNewCredentials` sees only whether the secret and the CA are old, so those come last.
   for (const name of ["caKey", "cert", "passwords", "secret"] as const) store(files[name], grant[name]);
   store(files.ca, ca);

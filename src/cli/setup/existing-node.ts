@@ -146,7 +146,7 @@ function describeMove({ role, nodeId, address, port, raftPort, httpPort }: Plan,
   return [
     `It will be restarted with address ${address} and ports ${ports}.`,
     ...(isPrimary ? ["It is the primary, so running transactions end and another node may take over."] : []),
-    "Afterwards, update the URIs, load balancers and firewall rules that name it.",
+    "Afterwards, update the URIs, load balancers, firewall rules and standby clusters that name it.",
   ].join("\n");
 }
 

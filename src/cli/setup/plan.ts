@@ -21,7 +21,7 @@ import { emptyHint, readLocalNode } from "./local-node.js";
 import { isManagedSetting } from "./node-flags.js";
 import { requireUsableWalDirectory } from "./wal-directory.js";
 
-const startOverHint = 'To set up this machine differently, see "Starting over" in docs/setup/install.md.';
+export const startOverHint = 'To set up this machine differently, see "Starting over" in docs/setup/install.md.';
 
 export async function makePlan(flags: SetupFlags, token: TokenContents | null, saved: Plan | null): Promise<Plan> {
   requireOwnSettings(flags.set ?? {});

@@ -23,6 +23,7 @@ import { serverAccount } from "./host.js";
 import { readOwnCertificates, readToken } from "./inputs.js";
 import { configDirectory, type Plan, readPlan, savePlan } from "./layout.js";
 import { conditionOf, describeCondition, readLocalNode } from "./local-node.js";
+import { updateManualNode } from "./manual-node.js";
 import { isFinal, makePlan } from "./plan.js";
 import { loadSetupRestore } from "./restore.js";
 import { createServerDirectory } from "./server-directory.js";
@@ -49,6 +50,7 @@ export async function runSetup(flags: SetupFlags, terminal: Terminal): Promise<v
   const token = await readToken(flags, terminal);
   await lockMachine();
   const saved = readPlan();
+  if (saved === null && (await updateManualNode(flags, token, terminal))) return;
   const plan = await makePlan(flags, token, saved);
   const restorer = await loadSetupRestore();
   const restore = (await restorer?.readRestoreRequest(flags, plan, saved !== null && isFinal(saved))) ?? null;

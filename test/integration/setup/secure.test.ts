@@ -67,6 +67,7 @@ withMachines("securing a running cluster", () => {
     await a.run(query(a, "ALTER SYSTEM RESET ssl"));
     assert.equal(await a.run(`ls -A ${files}`), "");
 
+    await a.run(query(a, "REVOKE ALL ON DATABASE postgres FROM PUBLIC"));
     // pgbench opens a connection for each transaction, and exits at the first error.
     await a.run(`${query(a, "CREATE TABLE writes ()")}; echo 'INSERT INTO writes DEFAULT VALUES' > /run/insert.sql
       ${bindir}/pgbench -n -C -R 3 -T 900 -f /run/insert.sql '${dsn(a)} sslmode=disable' &> /run/writer.log & echo $! > /run/writer`);
@@ -87,7 +88,7 @@ withMachines("securing a running cluster", () => {
     assert.match(await b.run(`${asPostgres} ${secure}`), /The cluster now has TLS/);
     assert.match(await a.run(`${asPostgres} ${secure}`), /already keeps every node's credentials/);
     assert.equal(await w.run(`cat ${files}/ca.crt`), ca);
-    assert.equal(await w.run(`ls ${files} | xargs`), "ca.crt cluster.json cluster.secret node.crt node.key");
+    assert.equal(await w.run(`ls ${files} | xargs`), "ca.crt cluster.json cluster.secret node.crt node.json node.key");
     const streams = query(a, "SELECT usename, client_dn FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)");
     await a.waitForCommand(streams, /^replicator_\w+\|\/CN=b$/);
     for (const { address } of [a, w]) {
@@ -95,9 +96,25 @@ withMachines("securing a running cluster", () => {
     }
     await c.run(`curl -sf http://${a.address}:8008/primary`);
 
+    // A machine that was removed during "secure" still has this file.
+    const unfinished = { clusterId: "", node: "c", isOwnRole: true, optional: { what: "tls", isUsed: false } };
+    await c.run(`${createDirectory}; echo '${JSON.stringify(unfinished)}' > ${files}/securing.json`);
     await c.run(`pg_replica setup --yes --join ${tokenIn(await b.run(`${cli} token create`))}`);
-    await a.waitForCommand(`${cli} rotate all --dry-run`);
-    assert.match(await a.run(`${cli} rotate all --confirm --yes`), /new password: replicator_\w+\n[\s\S]*is complete/);
+    await w.run("kill $(cat /run/node.pid)");
+    await a.waitForCommand(`${cli} rotate all --skip w --dry-run`);
+    assert.match(
+      await a.run(`${cli} rotate all --skip w --confirm --yes`),
+      /new password: replicator_\w+\n[\s\S]*is complete/,
+    );
+    assert.match(await w.run("pg_replica setup --yes", refused), /belongs to node "w", which setup did not create/);
+    const catchUp = `pg_replica setup --yes --join ${tokenIn(await a.run(`${cli} token create --uses 2`))}`;
+    await b.run(`echo ${"ef".repeat(32)} >> ${files}/cluster.secret`);
+    for (const machine of [b, w]) {
+      assert.match(await machine.run(catchUp), /current credentials. Start it/);
+      assert.equal(await machine.run(`cat ${files}/cluster.secret`), await a.run(`cat ${files}/cluster.secret`));
+    }
+    await startWitness();
+    await a.waitForCommand(`${cli} rotate secret --dry-run`);
     await b.run(query(b, "SELECT", `sslmode=verify-ca sslrootcert=${home}/own.crt`));
     const written = await a.run(query(a, "SELECT count(*) FROM writes"));
     await a.waitForCommand(query(a, `SELECT count(*) > ${written} FROM writes`), /^t$/);

@@ -53,6 +53,8 @@ withMachines("a standby cluster made by setup", () => {
     const token = tokenIn(output);
     assert.match(await y.run(`pg_replica setup --yes --follow ${token}`, refused), /token is from a standby cluster/);
     await y.run(`pg_replica setup --yes --join ${token}`);
+    assert.match(await y.run(`pg_replica setup --yes --join ${await newToken(e)}`, refused), /in another cluster/);
+    assert.equal(await secretOf(y), await secretOf(x));
     await replicates(e, 1);
     assert.equal(await y.sql("SHOW work_mem"), "7MB");
     assert.notEqual(await secretOf(x), await secretOf(e));

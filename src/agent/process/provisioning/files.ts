@@ -1,9 +1,10 @@
 /** The credentials that `pg_replica setup` creates. They are outside the data directory, so no clone or backup has them. */
 
+import { existsSync } from "node:fs";
 import * as v from "valibot";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { absentIsNull } from "../../../storage/disk.js";
-import { readText } from "../../../storage/limited-read.js";
+import { readText, readTextSync } from "../../../storage/limited-read.js";
 import { type ClusterFacts, clusterFactsSchema } from "../../requests/provisioning-messages.js";
 
 /** Fixed, because each node's advertised connection string names these files for all of the others. */
@@ -55,8 +56,16 @@ export async function readSecuring(): Promise<Securing | null> {
 export const securingUnfinished = '"pg_replica secure" has not finished on this node';
 export const secureHint = 'Run "pg_replica secure".';
 
-/** Makes a witness use `credentialPaths` instead of its options, which `secure` cannot edit. */
-export const securedWitnessFile = (stateDir: string): string => `${stateDir}/secured`;
+/** Names the node that `secure` has given these files to. */
+export const manualNodeFile = `${credentialsDirectory}/node.json`;
+
+/** A witness has its state directory as `pgdata`. */
+const manualNodeSchema = v.object({ nodeId: v.string(), host: v.string(), pgdata: v.string(), isWitness: v.boolean() });
+export type ManualNode = v.InferOutput<typeof manualNodeSchema>;
+
+export function readManualNode(): ManualNode | null {
+  return existsSync(manualNodeFile) ? v.parse(manualNodeSchema, JSON.parse(readTextSync(manualNodeFile))) : null;
+}
 
 export const credentialPaths = {
   secretFile: credentialFiles.secret,

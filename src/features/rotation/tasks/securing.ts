@@ -10,9 +10,10 @@ import {
   credentialsDirectory,
   credentialFiles as files,
   isProvisioned,
+  type ManualNode,
+  manualNodeFile,
   readClusterFacts,
   readSecuring,
-  securedWitnessFile,
   securingFile,
 } from "../../../agent/process/provisioning/files.js";
 import { parsePasswords } from "../../../agent/process/provisioning/password-file.js";
@@ -142,17 +143,16 @@ export async function advanceSecuring({
     throw refusal(node, `file "${securingFile}" has been deleted`, 'Run "pg_replica secure" again.');
   const { certificate, optional, ...rest } = securing;
   const facts = await readClusterFacts();
-  const { stateDir, server } = node.config;
+  const { nodeId, server } = node.config;
   const hasData = node.self.kind === "data";
   switch (stage) {
-    case "accept":
+    case "accept": {
+      const { host } = splitAddress(node.self.address);
+      const owner: ManualNode = { nodeId, host, pgdata: server.pgdata, isWitness: !hasData };
+      replaceFileDurably(manualNodeFile, `${JSON.stringify(owner)}\n`);
       if (hasData) writeIncludedSettings(agentSettings, server.configFile);
-      else
-        replaceFileDurably(
-          securedWitnessFile(stateDir),
-          `This witness uses the credentials in ${credentialsDirectory}.\n`,
-        );
       return null;
+    }
     case "use":
       if (certificate !== undefined) replaceFileDurably(files.cert, certificate);
       replaceFileDurably(files.cluster, `${JSON.stringify({ ...facts, issuesCertificates: true })}\n`);
