@@ -11,8 +11,13 @@ export interface Scenario {
 }
 
 async function makePrimary(release: Release, name: string, size = 3): Promise<void> {
-  if (release.primary !== name) await release.command("switchover", "--candidate", name, "--yes");
-  await release.waitForHealthy(size);
+  // It is refused while the DNS cache has the former address of a pod that was just replaced.
+  const switchOver = async (): Promise<boolean> => {
+    if (release.primary !== name)
+      await release.command("switchover", "--candidate", name, "--yes").finally(() => release.waitForHealthy(size));
+    return release.primary === name;
+  };
+  await waitFor(`a switchover to ${name}`, switchOver, patienceMs, 2000);
 }
 
 async function killPod(release: Release, name: string): Promise<void> {
