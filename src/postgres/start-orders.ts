@@ -10,6 +10,8 @@ export interface RejoinIntent {
   readonly method: "rewind" | "rebuild";
   /** True if the source's markers are another cluster's. A standby can then be the source of a full copy. */
   readonly inStandbyCluster?: boolean;
+  /** Identifies the run of the source whose WAL was compared. No other may replace intact data. */
+  readonly sourceStartedAt?: string;
   /** The argument of `reinit --source`. */
   readonly cloneSource?: string;
   /** The other data nodes in this node's site, which a full copy prefers. */

@@ -129,6 +129,7 @@ export class Shutdown {
       source: { node: primary.name, dsn: primary.dsn },
       candidates: [...(action.otherSources ?? []), ...others].map(({ name, dsn }) => ({ node: name, dsn })),
       ...(action.otherSources && { inStandbyCluster: true }),
+      ...(action.sourceStartedAt && { sourceStartedAt: action.sourceStartedAt }),
       method: action.method,
       ...(nearby.length === 0 ? {} : { nearby }),
       ...(cloneSource === undefined ? {} : { cloneSource }),

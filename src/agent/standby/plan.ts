@@ -154,8 +154,8 @@ function planOf(
 ): Plan {
   if (verdict.kind === "follow") return { kind: "follow", source };
   if (verdict.kind === "wait") return waiting(verdict.why);
-  const { token, end } = situation;
-  const { name, dsn, history } = source;
+  const { state, token, end } = situation;
+  const { name, dsn, history, startedAt } = source;
   const loss = parting && describeLoss(parting);
   if (loss && !isDiscardable(situation, parting, source))
     return waiting(`${name} lacks ${loss}, and is not known to have lost them in a failover`, isLeaderSource);
@@ -171,6 +171,7 @@ function planOf(
     otherSources: otherSources.filter((other) => other.dsn !== dsn),
     method: verdict.kind === "rebuild" ? "rebuild" : "rewind",
     timeline: history.timeline,
+    ...(state.standby && parting && startedAt && { sourceStartedAt: startedAt }),
     ...(parting?.shared && { sharedTimeline: parting.shared.timeline }),
     ...(verdict.kind === "restart" && end !== null && { unpromotedOn: end.timeline }),
     text: `${verdict.why}; ${remedies[verdict.kind]}${loss ? `, which discards ${loss}` : ""}`,

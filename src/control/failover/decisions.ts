@@ -245,6 +245,8 @@ export type NodeAction =
       readonly unpromotedOn?: number;
       /** The newest timeline that is known to be in the history of both this node and the primary. */
       readonly sharedTimeline?: number;
+      /** See `RejoinIntent.sourceStartedAt`. */
+      readonly sourceStartedAt?: string;
       /** The hold that this rejoin ends, if the node's data is of an earlier generation. */
       readonly hold?: string;
       readonly loss?: LossClaim | null;

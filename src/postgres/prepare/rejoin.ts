@@ -121,6 +121,7 @@ export class Rejoin {
       intent,
       check,
       major: intent.major ?? this.major(),
+      startedAt: this.isIntact() ? intent.sourceStartedAt : undefined,
       needsAnyCopy: !this.isIntact(),
       deadlineMs: this.isIntact() ? (this.options.giveUpAfterMs ?? 5000) : (this.options.sourceDeadlineMs ?? 60_000),
       log: (message) => this.info(message),

@@ -36,6 +36,8 @@ export interface SourceWish {
   readonly deadlineMs: number;
   /** True if the node has no usable data. A standby cluster may never have a primary for it to wait for. */
   readonly needsAnyCopy?: boolean;
+  /** If set, only the server with this start time is accepted. */
+  readonly startedAt?: string | undefined;
   /** A further condition. Returns why the server does not meet it, or null. */
   readonly check?: ((source: Source) => Promise<string | null>) | undefined;
   readonly log: (message: string) => void;
@@ -127,9 +129,10 @@ async function examineConnected(
   const { intent } = wish;
   // Report a locked catalog instead of waiting for it with the local server down.
   await client.query(`SET lock_timeout = ${lockTimeoutMs}`);
-  const facts = await oneRow<{ recovery: boolean; system: string; version: string }>(
+  const facts = await oneRow<{ recovery: boolean; system: string; version: string; started: string }>(
     client,
     `SELECT pg_is_in_recovery() AS recovery, system_identifier::text AS system,
+            extract(epoch FROM pg_postmaster_start_time())::text AS started,
             current_setting('server_version_num') AS version FROM pg_control_system()`,
   );
   if (facts.system !== intent.systemIdentifier) {
@@ -137,6 +140,8 @@ async function examineConnected(
   }
   const major = Math.floor(Number(facts.version) / 10_000);
   if (major !== wish.major) return `it runs PostgreSQL ${major}, but this data directory is for version ${wish.major}`;
+  if ((wish.startedAt ?? facts.started) !== facts.started)
+    return "its WAL has not been compared with this node's since it started";
   if (facts.recovery) {
     const isNamed = intent.inStandbyCluster === true && intent.method === "rebuild" && node === intent.source.node;
     if (!isNamed && !(wish.needsAnyCopy && (await isInStandbyCluster(client, intent)))) return inRecovery;

@@ -25,6 +25,7 @@ const intentSchema = v.object({
   candidates: v.exactOptional(v.array(nodeSchema)),
   method: v.picklist(["rewind", "rebuild"]),
   inStandbyCluster: v.exactOptional(v.boolean()),
+  sourceStartedAt: v.exactOptional(v.string()),
   why: v.string(),
   nearby: v.exactOptional(v.array(v.string())),
   cloneSource: v.exactOptional(v.string()),

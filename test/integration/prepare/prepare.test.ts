@@ -90,6 +90,16 @@ describe("prepare", () => {
     await b.start();
   });
 
+  it("keeps the data if the source has restarted since its WAL was compared", async () => {
+    await b.ask(a, { method: "rebuild", inStandbyCluster: true, sourceStartedAt: "1" });
+    await b.stop();
+    const result = await b.prepare({ sourceDeadlineMs: 300 });
+    assert.match(result.text, /has not been compared/);
+    assert.deepEqual(result.steps, ["given-up"]);
+    forgetRejoinNote(b.stateDir);
+    await b.start();
+  });
+
   it("refuses a data directory that a server is using", async () => {
     await b.ask(a);
     const { text } = await b.prepare({ serverDeadlineMs: 300 });
