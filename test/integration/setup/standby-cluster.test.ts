@@ -90,8 +90,6 @@ withMachines("a standby cluster made by setup", () => {
     const demote = `pg_replica demote-cluster --upstream ${x.address}`;
     await e.waitForCommand(`${demote} --dry-run`);
     await e.run(`${demote} --yes`);
-    // The only server that can confirm the handover is restarting.
-    await x.waitForCommand("pg_replica promote-cluster --dry-run --candidate x");
     await x.run("pg_replica promote-cluster --yes --candidate x");
     await replicates(x, 3);
     await e.waitForCommand(doctor, /does not know all 2 data nodes/);
