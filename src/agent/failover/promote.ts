@@ -146,7 +146,7 @@ export class Promoter {
 
   /** Enables writes and proposes `opened`. Returns false if the server is unhealthy or the lease was lost. */
   async open({ token, timeline, forkLsn }: Fork & { readonly token: Token }): Promise<boolean> {
-    const { lease, log, hooks } = this.#options;
+    const { lease, log, hooks, submit } = this.#options;
     const unfit = this.#components.reconciler.unfit();
     if (unfit !== null) {
       this.#problems.tell(`not opening this server as primary: ${unfit}`);
@@ -160,8 +160,18 @@ export class Promoter {
     hooks.roleChanged("primary", token);
     this.#problems.forget();
     this.#components.watch.forget();
-    await this.#components.reconciler.propose({ type: "opened", token, timeline, forkLsn });
+    const opened = { type: "opened", token, timeline, forkLsn } as const;
+    let outcome = await submit({ ...opened, ...(this.#sawParent(token) && { sawParent: true }) });
+    if (!outcome.ok && outcome.code === "old-member") outcome = await submit(opened);
+    if (!outcome.ok) log.warning(`opened was not accepted: ${outcome.message}`);
     return true;
+  }
+
+  #sawParent(token: Token): boolean {
+    const { state, gossip, selfId } = this.#options;
+    const parent = promotionOf(state(), promotionOf(state(), token)?.parent ?? null);
+    if (parent === undefined || parent.holder === selfId) return false;
+    return tokensEqual(gossip.get(parent.holder)?.written?.token ?? null, parent.token);
   }
 
   // The separate steps of quorum mode

@@ -1,5 +1,6 @@
 /** Answers `pg_replica.cluster_role()`, on which another cluster bases its promotion. */
 import * as v from "valibot";
+import { ownFailovers } from "../../control/standby/consent.js";
 import type { ClusterRole } from "../../control/standby/upstream.js";
 import { command } from "../requests/command.js";
 import { type CommandContext, requireCaughtUp } from "../requests/context.js";
@@ -24,5 +25,5 @@ export async function reportRole(context: CommandContext): Promise<ClusterRole> 
   };
   // A node that is cut off would not know that its cluster has taken the handover back.
   const isConfirmed = awaitsSuccessor() && (await context.confirmState?.()) === true && awaitsSuccessor();
-  return roleInView(context.view(), isConfirmed);
+  return { ...roleInView(context.view(), isConfirmed), failovers: ownFailovers(context.state()) };
 }

@@ -81,7 +81,7 @@ export const checkTags = c.object<Tags>({
   custom: c.optional(c.record(c.text)),
 });
 const followed = c.optional(c.object<UpstreamIdentity>({ clusterId: c.name, generation: c.optional(c.integer(1)) }));
-const upstreamFailover = c.object<UpstreamFailover>({ timeline: c.integer(1), lsn, to: c.integer(1) });
+export const checkFailover = c.object<UpstreamFailover>({ timeline: c.integer(1), lsn, to: c.integer(1) });
 
 export const checkUpstream = c.object<Upstream>({
   dsn: c.nullable(c.text),
@@ -176,7 +176,7 @@ const commands: { readonly [K in CoreEntry["type"]]: c.Check<Command> } = {
   }),
   grant: kind("grant", { token }),
   marked: kind("marked", { token, timeline: c.integer(1), forkLsn: lsn }),
-  opened: kind("opened", { token, timeline: c.integer(1), forkLsn: lsn }),
+  opened: kind("opened", { token, timeline: c.integer(1), forkLsn: lsn, sawParent: c.optional(c.boolean) }),
   release: kind("release", { token, shutdownLsn: c.nullable(lsn), text: c.text }),
   loss: kind("loss", {
     token,
@@ -212,7 +212,7 @@ const commands: { readonly [K in CoreEntry["type"]]: c.Check<Command> } = {
     timeline: c.integer(1),
     followed,
     acceptedUnder: c.optional(token),
-    failover: c.optional(upstreamFailover),
+    failover: c.optional(checkFailover),
   }),
   standbyLeader: kind("standbyLeader", { from: token, node: nodeId, text: c.text }),
   promoteCluster: kind("promoteCluster", {
@@ -358,6 +358,7 @@ const coreFields: c.Shape<CoreState> = {
       timeline: c.nullable(c.integer(1)),
       forkLsn: c.nullable(lsn),
       interim: c.optional(c.boolean),
+      sawParent: c.optional(c.boolean),
       hasOpened: c.optional(c.boolean),
       adoptedAt: c.optional(lsn),
       loss: c.optional(loss),
@@ -387,7 +388,7 @@ const coreFields: c.Shape<CoreState> = {
       timeline: c.optional(c.integer(1)),
       followed,
       consent: c.optional(c.object({ token, timeline: c.integer(1) })),
-      failovers: c.optional(c.list(upstreamFailover)),
+      failovers: c.optional(c.list(checkFailover)),
       handedOver: c.optional(checkHandedOver),
     }),
   ),

@@ -42,7 +42,7 @@ export const commandVersions: CommandVersions = {
   promote: { command: 1, loss: 1, adopted: 2, set: 2, interim: 2 },
   grant: 1,
   marked: 1,
-  opened: 1,
+  opened: { command: 1, sawParent: 4 },
   release: 1,
   permitRestart: 2,
   claimRestart: 2,

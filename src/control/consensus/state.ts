@@ -401,14 +401,16 @@ function marked(state: ControlState, command: CommandOf<"marked">, place: Place)
 }
 
 function opened(state: ControlState, command: CommandOf<"opened">, place: Place): Applied {
-  const { token, timeline } = command;
+  const { token, timeline, sawParent } = command;
   if (!tokensEqual(token, state.current)) return refuseToken(state, "opened", token);
   // A restarted agent repeats the command.
   if (state.phase.kind === "steady") return accept(state, { ok: true, token });
   if (state.phase.kind !== "granted") return refusePhase(state, "opened");
   const name = nodeName(state, state.phase.holder);
   const promotions = forked(state, command).map((promotion) =>
-    tokensEqual(promotion.token, token) ? { ...promotion, hasOpened: true } : promotion,
+    tokensEqual(promotion.token, token)
+      ? { ...promotion, hasOpened: true, ...(sawParent && { sawParent }) }
+      : promotion,
   );
   const next = followSchedule({ ...state, phase: { kind: "steady" }, promotions });
   const text = `Node ${name} is the primary and accepts writes, on timeline ${timeline}.`;

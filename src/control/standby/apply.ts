@@ -22,7 +22,7 @@ import { currentHolder, isElectable, isReleased, memberById, nodeName, promotion
 import type { StandbyCluster, Upstream } from "../state/standby.js";
 import type { Lsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
-import { addsIdentity, isNewFailover } from "./consent.js";
+import { addsIdentity, isNewFailover, keptFailovers } from "./consent.js";
 
 /**
  * How far a promoted cluster's token terms start above those of its upstream. The upstream may have promoted nodes whose
@@ -101,8 +101,6 @@ export function setUpstream(state: ControlState, command: CommandOf<"setUpstream
   const next = { ...changed, current: token, standby };
   return accept(note(next, command, place, token, null, text), { ok: true, token });
 }
-
-const keptFailovers = 16;
 
 export function upstreamTimeline(state: ControlState, command: CommandOf<"upstreamTimeline">, place: Place): Applied {
   const { since, timeline, followed, acceptedUnder: token, failover } = command;

@@ -3,6 +3,8 @@
  * or with an operator's consent. The upstream's identity proves nothing, because a disk snapshot has it too.
  */
 
+import type { ControlState } from "../state/control-state.js";
+import { promotionOf } from "../state/queries.js";
 import type { StandbyCluster, UpstreamFailover } from "../state/standby.js";
 import type { UpstreamIdentity } from "../types.js";
 import { lsnDifference } from "../values/lsn.js";
@@ -30,7 +32,19 @@ export function whyReplaced(standby: StandbyCluster | undefined, seen: UpstreamI
   return isSame ? null : "its cluster has been restored from a backup";
 }
 
+export const keptFailovers = 16;
+
+/** The failovers that this cluster can prove to a standby cluster. */
+export function ownFailovers(state: ControlState): UpstreamFailover[] {
+  const failovers = state.promotions.flatMap(({ sawParent, parent, forkLsn: lsn, timeline: to }) => {
+    const timeline = promotionOf(state, parent)?.timeline;
+    return sawParent && timeline && lsn && to ? [{ timeline, lsn, to }] : [];
+  });
+  return failovers.slice(-keptFailovers);
+}
+
 interface Source {
+  readonly cluster?: { readonly failovers?: readonly UpstreamFailover[] } | null;
   readonly history: WalHistory;
   readonly failover?: UpstreamFailover;
 }
@@ -55,7 +69,7 @@ export function mayDiscard(
   // What the log has recorded says nothing about a source that may have been restored since.
   const isFollowed = [source.history.timeline, source.failover?.timeline].includes(timeline ?? 0);
   const recorded = failovers.filter(({ to }) => isFollowed || to === source.history.timeline);
-  if ([source.failover, ...recorded].some(isLostBy)) return true;
+  if ([source.failover, ...(source.cluster?.failovers ?? []), ...recorded].some(isLostBy)) return true;
   const isOlderThan = (token: Token) => pointedAt === null || compareTokens(pointedAt, token) < 0;
   if (timeline === undefined) return upstream.dsn === null ? isOlderThan(since) : isAccepted(standby, source);
   // A leader has used the consent, which still covers older WAL. With members before 0.5.0, it is not recorded.

@@ -18,8 +18,9 @@ export interface ClusterRole extends HandoverReport {
   readonly role: "primary" | "standby";
   /** The cluster's current token. Absent before 0.4.0. */
   readonly token?: Token;
-  /** This field and the next two are absent before 0.5.0. */
+  /** This field and the next three are absent before 0.5.0. */
   readonly generation?: number;
+  readonly failovers?: readonly UpstreamFailover[];
   readonly hasMajority?: boolean;
   /** Why a standby cluster could not complete a planned promotion now. */
   readonly whyNotPromotable?: string;

@@ -91,7 +91,13 @@ export type CoreEntry =
    * writable.
    */
   | { readonly type: "marked"; readonly token: Token; readonly timeline: number; readonly forkLsn: Lsn }
-  | { readonly type: "opened"; readonly token: Token; readonly timeline: number; readonly forkLsn: Lsn }
+  | {
+      readonly type: "opened";
+      readonly token: Token;
+      readonly timeline: number;
+      readonly forkLsn: Lsn;
+      readonly sawParent?: boolean;
+    }
   | { readonly type: "release"; readonly token: Token; readonly shutdownLsn: Lsn | null; readonly text: string }
   /**
    * A replaced primary has returned and replayed all its WAL, and reports the part that is not in the cluster's

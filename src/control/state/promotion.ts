@@ -20,6 +20,8 @@ export interface Promotion {
    * marker.
    */
   readonly hasOpened?: boolean;
+  /** True if the node's agent had heard from the parent's primary, so that the cluster was not restored in between. */
+  readonly sawParent?: boolean;
   /** Present if an adopted database kept its timeline: the end of the WAL that it wrote before the adoption. */
   readonly adoptedAt?: Lsn;
   /** True if a node in the preferred site takes over once it has caught up. */

@@ -1,7 +1,7 @@
 /** Queries a server outside the cluster, which may or may not run pg_replica. */
 import type pg from "pg";
 import { bracketed } from "../../control/api/view.js";
-import { checkHandedOver, checkToken } from "../../control/consensus/codec.js";
+import { checkFailover, checkHandedOver, checkToken } from "../../control/consensus/codec.js";
 import type { TimelineHistory } from "../../control/standby/history.js";
 import { type ClusterRole, NoAnswerError, type RemoteRole, type RemoteServer } from "../../control/standby/upstream.js";
 import type { UpstreamFailover } from "../../control/state/standby.js";
@@ -42,6 +42,7 @@ const checkRole = c.object<ClusterRole>({
   successorToken: c.optional(checkToken),
   isConfirmed: c.optional(c.boolean),
   generation: c.optional(c.integer(1)),
+  failovers: c.optional(c.list(checkFailover)),
   hasMajority: c.optional(c.boolean),
   whyNotPromotable: c.optional(c.text),
 });
@@ -49,7 +50,7 @@ const checkRole = c.object<ClusterRole>({
 /** Selects the known keys, so that a later release can add others. */
 const roleSql = `(SELECT jsonb_object_agg(key, value) FROM jsonb_each(pg_replica.cluster_role())
   WHERE key IN ('clusterId', 'role', 'standbyLeader', 'handedOver', 'token', 'successorToken', 'isConfirmed',
-    'generation', 'hasMajority', 'whyNotPromotable'))`;
+    'generation', 'failovers', 'hasMajority', 'whyNotPromotable'))`;
 
 const factsSql = `
 SELECT pg_is_in_recovery() AS recovery, current_user AS role, extract(epoch FROM pg_postmaster_start_time())::text AS started,

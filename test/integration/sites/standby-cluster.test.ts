@@ -5,6 +5,8 @@
 import assert from "node:assert/strict";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { expandHosts } from "../../../src/postgres/client/conninfo.js";
+import { inspectServer } from "../../../src/postgres/standby/remote.js";
 import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { followAdvice } from "../../support/advice.js";
@@ -35,6 +37,7 @@ scenario(
     second = west;
     await ask(east, "a", "CREATE TABLE t AS SELECT '1' AS v");
     await configure(east, "allow", "192.0.2.0/24", "--ssl");
+    await configure(east, "set", "temp_buffers=9MB", "archive_timeout=1h");
     await startStandbyCluster(west, ["--upstream", upstreamDsn(east, west)]);
     await ask(east, "a", "INSERT INTO t VALUES ('2')");
     await waitForValue(west, rows, "1 2");
@@ -43,6 +46,8 @@ scenario(
     // The first version of the configuration replaces the files that were copied from the upstream.
     await configure(west, "set", "work_mem=5MB");
     await waitForValue(west, "SHOW work_mem", "5MB");
+    await waitForValue(west, "SHOW temp_buffers", "9MB");
+    await waitForValue(west, "SHOW archive_timeout", "0");
     await waitForValue(west, "SELECT count(*)::int FROM pg_hba_file_rules WHERE address = '192.0.2.0'", 1);
     await configure(east, "allow", "198.51.100.0/24");
     await waitForDoctor(west, "x", /lacks 1 of the access rules/);
@@ -63,8 +68,8 @@ scenario(
     assert.equal((await changeRole(east, "a", ...demote, "--dry-run")).role, "primary");
     await ask(east, "a", "INSERT INTO t VALUES ('3')");
     assert.equal((await changeRole(east, "a", ...demote)).role, "standby");
-    // The only node that can prove the handover restarts, and its agent is then away for a moment.
-    await waitForValue(east, "SELECT pg_is_in_recovery() AND pg_replica.cluster_role() ->> 'role' = 'standby'", true);
+    // The only node that can prove the handover has restarted. Its agent is then away for a moment.
+    assert.equal((await ask(east, "a", "SELECT WHERE pg_is_in_recovery()")).length, 1);
     const agentPid = east.node("a").agentPid();
     if (agentPid) process.kill(agentPid, "SIGKILL");
     const promoted = await changeRole(west, "y", "promote-cluster");
@@ -95,6 +100,15 @@ scenario(
 
     for (const node of west.nodes) node.startHost();
     await west.waitForHealthy();
+    // A restart of every node could have been a restore, so only the switchover is reported.
+    const switched = await pgReplica(west, "y", "switchover", "--yes");
+    assert.equal(switched.code, 0, switched.err);
+    await west.waitForHealthy();
+    await waitForValue(west, "SELECT jsonb_array_length(pg_replica.cluster_role() -> 'failovers')", 1);
+    await ask(west, (await west.waitForPrimary(["x", "y"])).name, "INSERT INTO t VALUES ('too')");
+    await waitForValue(west, rows, "1 2 3 4 lost too");
+    const { cluster, history } = await inspectServer(expandHosts(upstreamDsn(west, east))[0] ?? "");
+    assert.deepEqual(cluster?.failovers, [{ ...history.ancestors.at(-1), to: history.timeline }]);
     const follow = ["demote-cluster", "--upstream", upstreamDsn(east, west)];
     assert.match((await pgReplica(west, "y", ...follow, "--yes")).err, /add --allow-data-loss/);
     await changeRole(west, "y", ...follow, "--allow-data-loss");

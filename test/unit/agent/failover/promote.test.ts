@@ -4,11 +4,12 @@ import { Promoter } from "../../../../src/agent/failover/promote.js";
 import { Hooks } from "../../../../src/agent/server/hooks.js";
 import { LeaseKeeper } from "../../../../src/agent/server/lease.js";
 import { SyncStandbys } from "../../../../src/agent/server/sync-standbys.js";
+import { type Heard, hear } from "../../../../src/control/peers/heard.js";
 import type { SyncList } from "../../../../src/control/state/durability.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { rejectingState, ServerError } from "../../../../src/postgres/errors.js";
 import { unreachable } from "../../../../src/postgres/observe/observe.js";
-import { type Cluster, newCluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
+import { type Cluster, gossip, newCluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { FakeSupervisor } from "../fakes.js";
 import { failWith, hang, ScriptedNode } from "./scripted-node.js";
 
@@ -27,6 +28,7 @@ class Candidate extends ScriptedNode {
   readonly syncList: SyncStandbys;
   readonly promoter: Promoter;
   readonly peerStatus = { newestTimeline: 2 };
+  readonly heard = new Map<number, Heard>();
   /** The timeline above which the server was last told to number its own. */
   promotedAbove: number | undefined;
   isConfirmed = true;
@@ -83,6 +85,7 @@ class Candidate extends ScriptedNode {
         lease: this.lease,
         hooks: this.hooks,
         peerStatus: this.peerStatus,
+        gossip: this.heard,
         store: { readFile: async () => this.adoptedAt },
         connectionHold: { promoting: () => void this.step("hold connections") },
         slots: { maintain: () => this.step("dismiss standbys") },
@@ -380,5 +383,22 @@ for (const [behavior, refusal, flags, isLogged] of [
       flags.map((adopted) => [1, "0/80", adopted]),
     );
     assert.equal(node.log.has("could not adopt"), isLogged);
+  });
+}
+
+for (const [behavior, role, isOld, flags] of [
+  ["a promotion records that its agent has heard from the previous primary", "primary", false, [true]],
+  ["a previous primary that was only seen in recovery is not recorded", "standby", false, [undefined]],
+  ["a primary opens without that record if a member cannot decode it", "primary", true, [true, undefined]],
+] as const) {
+  test(behavior, async () => {
+    const node = granted();
+    node.heard.set(1, hear(gossip(1, { role, token: node.parent, writeLsn: "0/200" }), 1, node.heard, 0));
+    if (isOld) node.outcomes.push({ ok: false, code: "old-member", message: "refused" });
+    await node.promote();
+    assert.deepEqual(
+      node.submitted.map((command) => command.type === "opened" && command.sawParent),
+      flags,
+    );
   });
 }

@@ -97,6 +97,8 @@ describe("the standby leader", () => {
   for (const [upstream, followed, seen, expected] of [
     ["that has failed over", east, east, /^rewind/],
     ["that was upgraded and has failed over", { clusterId: "east" }, { ...east, generation: 3 }, /^rewind/],
+    ["whose log proves the failover", east, { ...east, failovers: [{ timeline: 2, lsn: "0/180", to: 3 }] }, /^rewind/],
+    ["whose log proves another one", east, { ...east, failovers: [{ timeline: 1, lsn: "0/100", to: 2 }] }, /^wait/],
     ["that was rolled back", east, east, /^wait.*between 0\/180 and 0\/200/],
     ["of release 0.4.0 that was restored", { clusterId: "east" }, { clusterId: "east" }, /^wait/],
     ["that was restored", east, { ...east, generation: 2 }, /^wait.*restored.*between 0\/180 and 0\/200/],
@@ -167,8 +169,9 @@ describe("the standby leader", () => {
   });
 
   test("can rewind from the upstream's other servers too, and knows the last shared timeline", async () => {
-    const plan = await planFor({ e2: primary(forkedEarlier) });
+    const plan = await planFor({ e2: primary(forkedEarlier, { startedAt: "17" }) });
     assert.ok(plan.kind === "rejoin");
+    assert.equal(plan.action.sourceStartedAt, "17");
     const { otherSources, timeline, sharedTimeline } = plan.action;
     assert.deepEqual(otherSources, [{ name: "e1:5432", dsn: "host=e1" }]);
     assert.deepEqual({ timeline, sharedTimeline }, { timeline: 3, sharedTimeline: 2 });
