@@ -36,7 +36,8 @@ withMachines("a standby cluster made by setup", () => {
     // A copy of an adopted Debian cluster lacks its configuration files.
     await e.run(`pg_replica setup --yes ${hasDebianTools ? "--adopt" : ""} --set pg_replica.failover_timeout_ms=8000`);
     await e.sql("CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE TABLE t AS SELECT 0 AS n; GRANT ALL ON t TO app");
-    await e.run("pg_replica config allow samenet --ssl --user app --yes; pg_replica config set work_mem=7MB --yes");
+    await e.run("pg_replica config allow samenet --ssl --user app --yes");
+    await e.run("pg_replica config set work_mem=7MB wal_keep_size=600MB archive_timeout=1h --yes");
     const init = `runuser -u postgres -- pg_replica init -D /var/lib/postgresql/west --node-id x --peers x=${x.address} \
       --advertise-dsn 'host=${x.address} user=postgres' --replication-user replicator --upstream ${e.address}`;
     assert.match(await x.run(`! ${init}`), /pg_replica setup --follow TOKEN/);
@@ -57,6 +58,8 @@ withMachines("a standby cluster made by setup", () => {
     assert.equal(await secretOf(y), await secretOf(x));
     await replicates(e, 1);
     assert.equal(await y.sql("SHOW work_mem"), "7MB");
+    await x.run("pg_replica config set work_mem=8MB --yes");
+    await y.waitForRows("SHOW work_mem; SHOW wal_keep_size; SHOW archive_timeout", "8MB\n600MB\n0");
     assert.notEqual(await secretOf(x), await secretOf(e));
     assert.match(await e.run("pg_replica token list"), /x \(standby cluster\)/);
   });

@@ -37,7 +37,6 @@ scenario(
     second = west;
     await ask(east, "a", "CREATE TABLE t AS SELECT '1' AS v");
     await configure(east, "allow", "192.0.2.0/24", "--ssl");
-    await configure(east, "set", "temp_buffers=9MB", "archive_timeout=1h");
     await startStandbyCluster(west, ["--upstream", upstreamDsn(east, west)]);
     await ask(east, "a", "INSERT INTO t VALUES ('2')");
     await waitForValue(west, rows, "1 2");
@@ -46,8 +45,6 @@ scenario(
     // The first version of the configuration replaces the files that were copied from the upstream.
     await configure(west, "set", "work_mem=5MB");
     await waitForValue(west, "SHOW work_mem", "5MB");
-    await waitForValue(west, "SHOW temp_buffers", "9MB");
-    await waitForValue(west, "SHOW archive_timeout", "0");
     await waitForValue(west, "SELECT count(*)::int FROM pg_hba_file_rules WHERE address = '192.0.2.0'", 1);
     await configure(east, "allow", "198.51.100.0/24");
     await waitForDoctor(west, "x", /lacks 1 of the access rules/);

@@ -29,7 +29,7 @@ import {
   type TokenRow,
 } from "../../requests/provisioning-messages.js";
 import { credentialFiles, readClusterFacts, readSecuring, secureHint, securingUnfinished } from "./files.js";
-import { readInheritedConfig } from "./inherited-config.js";
+import { parametersForFollower, readInheritedConfig } from "./inherited-config.js";
 import { recordSeal, statusUnder } from "./token-status.js";
 
 export async function createToken(context: CommandContext, uses: number, ttl: number): Promise<string> {
@@ -187,9 +187,7 @@ async function forFollower(context: CommandContext, config: AgentConfig, grant: 
       : v.parse(inheritedConfigSchema, await context.askMember(primary, "inheritedConfig", {}));
   const { members, config: shared } = context.state();
   const servers = new Set(members.flatMap(({ kind, dsn }) => (kind === "data" ? [serverName(dsn)] : [])));
-  // No Raft log brings these parameters to the copy. It must not write to this cluster's archive.
-  for (const [parameter, value] of Object.entries(shared?.document.postgresql?.parameters ?? {}))
-    if (!/^(archive_|restore_command$)/.test(parameter)) inherited.serverSettings[parameter] = value;
+  Object.assign(inherited.nodeSettings, parametersForFollower(shared?.document.postgresql?.parameters ?? {}));
   const upstream = { dsn: withServers(primary.dsn, [...servers]), inherited };
   return { ...grant, secret: "", cluster: { ...grant.cluster, peers: [], upstream } };
 }

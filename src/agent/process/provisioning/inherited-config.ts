@@ -2,7 +2,7 @@
 
 import { basename, join } from "node:path";
 import { readAuthFile } from "../../../postgres/checks/syntax.js";
-import { parameterFileName } from "../../../postgres/config/render.js";
+import { type Parameters, parameterFileName, writtenValue } from "../../../postgres/config/render.js";
 import { type Installation, readStartSettings } from "../../../postgres/config/start-settings.js";
 import type { InheritedConfig } from "../../requests/provisioning-messages.js";
 
@@ -13,6 +13,13 @@ const nodeSpecific = [
   /^(port|listen_addresses|cluster_name|synchronous_standby_names)$/,
   /^pg_replica\.(node_id|node_path|peers|bootstrap|advertise_dsn|state_dir|tags|site|listen_addresses|raft_port|http_.*)$/,
 ];
+
+/** No Raft log brings the cluster's parameters to a standby cluster. It must not write to this cluster's archive. */
+export function parametersForFollower(parameters: Parameters): Parameters {
+  const omitted = [...nodeSpecific, /^(archive_|restore_command$)/];
+  const kept = Object.entries(parameters).filter(([name]) => !omitted.some((pattern) => pattern.test(name)));
+  return Object.fromEntries(kept.map(([name, value]) => [name, writtenValue(name, value)]));
+}
 
 export async function readInheritedConfig(installation: Installation): Promise<InheritedConfig> {
   const settings = await readStartSettings(installation);
