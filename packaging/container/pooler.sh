@@ -20,10 +20,13 @@ unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN
 # Its help ends with success too.
 [ -e "$directory" ] || exit 0
 
+# SIGINT lets the running transactions finish. Before PgBouncer 1.23, the follower's RESUME cancels it, so it is repeated.
+# Later versions would exit at once on a second one.
+case $(pgbouncer --version) in "PgBouncer 1.1"?.* | "PgBouncer 1.2"[012].*) repeated=INT ;; *) repeated=0 ;; esac
+
 ulimit -Sn 16384 2>/dev/null || true
 pgbouncer "$directory/pgbouncer.ini" &
 pooler=$!
-# SIGINT lets the running transactions finish. It is repeated, because the follower's RESUME cancels it.
-trap 'while kill -INT $pooler 2>/dev/null; do sleep 0.2; done; exit 0' TERM INT
+trap 'signal=INT; while kill -$signal $pooler 2>/dev/null; do signal=$repeated; sleep 0.2; done; exit 0' TERM INT
 while :; do pg_replica pgbouncer follow --directory "$directory" || sleep 0.2; done &
 wait $pooler
