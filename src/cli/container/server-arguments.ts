@@ -5,6 +5,7 @@
 import { existsSync } from "node:fs";
 import { isAbsolute, join } from "node:path";
 import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import { parameterFileName, withInclude } from "../../postgres/config/render.js";
 import { writeIncludedSettings } from "../../postgres/config/settings.js";
 import { parseBoolean, parseInteger } from "../../postgres/config/start-settings.js";
 import { readConfigTree } from "../../postgres/config/tree.js";
@@ -97,5 +98,10 @@ export function includeArguments(pgdata: string): void {
   const include = `include_if_exists = '${includedName}'`;
   replaceFileDurably(join(pgdata, includedName), `include_if_exists = '${argumentsFile}'\n`);
   writeIncludedSettings({}, configFile);
-  editRawFile(configFile, (text) => (text?.includes(include) ? text : appendLines(text ?? "", [include])));
+  editRawFile(configFile, (text) => {
+    if (text?.includes(include)) return text;
+    const extended = appendLines(text ?? "", [include]);
+    // The cluster configuration, which may have the archive_command, must override the arguments from the first start on.
+    return extended.includes(parameterFileName) ? withInclude(extended) : extended;
+  });
 }
