@@ -38,3 +38,7 @@
     {{- end }}
   {{- end }}
 {{- end }}
+{{- $size := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) | int }}
+{{- if le (mul 2 .Values.replicaCount) $size }}
+  {{- fail (printf "the remaining pods would be no majority of %d if the others failed to leave; set replicaCount to %d first" $size (add1 (div $size 2))) }}
+{{- end }}
