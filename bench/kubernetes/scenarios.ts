@@ -112,4 +112,26 @@ export const scenarios: Readonly<Record<string, Scenario>> = {
       await release.apply({ fullnameOverride: "" });
     },
   },
+  "lost-majority": {
+    isPlanned: false,
+    async run(release) {
+      const { kubernetes } = release;
+      const [survivor, lost] = [podName(0), [1, 2].map(podName)];
+      await makePrimary(release, survivor);
+      await release.apply({ idlePods: "{0}" });
+      await kubernetes.kubectl("delete", "pvc", ...lost.map((name) => `data-${name}`), "--wait=false");
+      await Promise.all([survivor, ...lost].map((name) => killPod(release, name)));
+      const waitForLog = (name: string, pattern: RegExp) =>
+        waitFor(`${name} to wait`, async () => pattern.test(await kubernetes.kubectl("logs", name)), patienceMs, 2000);
+      await waitForLog(survivor, /idlePods/);
+      for (const name of lost) {
+        await waitForLog(name, /waiting for a cluster/);
+        const connect = ["timeout", "2", "bash", "-c", `</dev/tcp/${name}.${fullName}-nodes/7400`];
+        const answers = () => kubernetes.kubectl("exec", survivor, "--", ...connect).then(() => true);
+        await waitFor(`${name} to answer`, answers, patienceMs, 2000);
+      }
+      await kubernetes.kubectl("exec", survivor, "--", "pg_replica-entrypoint", "pg_replica", "force-quorum", "--yes");
+      await release.apply({ idlePods: "null" });
+    },
+  },
 };

@@ -14,6 +14,7 @@ import { errorCode } from "../../storage/errors.js";
 import { guestRequest } from "../../transport/index.js";
 import { type CliCredentials, readCredentials } from "../client/credentials.js";
 import { CliError } from "../errors.js";
+import { askPeers } from "../node/existing-cluster.js";
 
 export interface Survivor {
   readonly member: Member;
@@ -27,7 +28,22 @@ const askTimeoutMs = 3000;
 export async function findSurvivors(others: readonly Member[], asker: string, place: Configured): Promise<Survivor[]> {
   const credentials = await nodeCredentials(place);
   const answers = await Promise.all(others.map((member) => ask(member, asker, credentials)));
-  return answers.filter((answer) => answer !== null);
+  const survivors: Survivor[] = [];
+  for (const answer of answers) {
+    if (answer === null) continue;
+    if (answer.view !== null || !(await isEmpty(answer.member, asker, credentials))) survivors.push(answer);
+  }
+  return survivors;
+}
+
+/** A node that has lost its disk still answers while it waits for a cluster. A container then has only the join secret. */
+async function isEmpty({ name, address }: Member, asker: string, own: CliCredentials): Promise<boolean> {
+  const joinSecret = process.env.PG_REPLICA_JOIN_SECRET?.trim();
+  for (const credentials of [own, ...(joinSecret ? [{ secret: Buffer.from(joinSecret), tls: null }] : [])]) {
+    const [answer] = await askPeers([{ name, ...splitAddress(address) }], credentials, asker);
+    if (answer?.kind === "empty") return true;
+  }
+  return false;
 }
 
 /** Any response counts as alive, because only a silent host can be dead. */
