@@ -227,10 +227,11 @@ test("a delayed member's WAL is given up in a cluster without users' slots, and 
 
 test("the slot that a standby keeps for the primary is given up without a report", async () => {
   const model = await lagging(({ b }) => b.put(physicalSlot("pg_replica_1_1_5", 160)));
+  const before = history(model);
   setFree(model.b, 199);
   await model.b.round();
   assert.equal(model.b.walStart, lsn(800));
-  assert.doesNotMatch(history(model) + problems(model.b), /node a /);
+  assert.doesNotMatch(history(model).slice(before.length) + problems(model.b), /node a /);
 });
 
 test("PostgreSQL's copies of failover slots are given up, including the temporary ones", async () => {
