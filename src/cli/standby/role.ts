@@ -110,7 +110,7 @@ async function changeRole(agent: AgentClient, flags: RoleFlags, terminal: Termin
   }
   const change = await call(plan === null ? {} : { from: plan.from });
   warn({ ...change, warnings: change.warnings.filter((warning) => !plan?.warnings.includes(warning)) });
-  const after = await waitFor(agent, flags.timeout * 1000, (view) => request.progress(before, view));
+  const after = await waitFor(agent, before, flags.timeout * 1000, (view) => request.progress(before, view));
   show(change, after, request.result(change, after));
 }
 
@@ -152,13 +152,15 @@ async function callWhenReady(
 
 async function waitFor(
   agent: AgentClient,
+  before: NodeView,
   timeoutMs: number,
   progress: (view: NodeView) => true | string,
 ): Promise<NodeView> {
   for (const untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
-    // The old primary's agent is away while its server restarts.
+    // The old primary's agent is away while its server restarts, and then replays earlier states.
     const view = await readView(agent).catch(() => null);
-    const missing = view === null ? "the agent does not answer" : progress(view);
+    let missing: true | string = "the agent does not answer";
+    if (view !== null) missing = view.applied < before.applied ? "the agent is starting" : progress(view);
     if (view !== null && missing === true) return view;
     if (performance.now() < untilMs) continue;
     const message = `the change did not finish within ${timeoutMs / 1000} s: ${missing}`;
@@ -181,6 +183,7 @@ export async function moveStandbyLeader(
   const text = await agent.call("failover", args);
   await waitFor(
     agent,
+    before,
     deadlineMs,
     (view) => (!tokensEqual(before.token, view.token) && standbyLeaderOf(view) !== undefined) || "no new leader",
   );
