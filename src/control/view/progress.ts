@@ -32,7 +32,8 @@ export function leadingMember(view: NodeView): MemberView | undefined {
 
 /** Whether a different promotion has become writable since `before`. */
 export function hasNewPrimary(before: NodeView, view: NodeView): boolean {
-  const changed = view.token !== null && (before.token === null || !tokensEqual(view.token, before.token));
+  // A failover that was already waiting for a candidate keeps its token.
+  const changed = view.token !== null && (before.phase === "recruit" || !tokensEqual(view.token, before.token));
   return changed && view.phase === "steady" && healthyPrimary(view) !== undefined;
 }
 
