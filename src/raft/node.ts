@@ -27,10 +27,9 @@ import {
   onAppendResponse,
   onHeartbeat,
   onHeartbeatResponse,
-  quorumContactMs,
 } from "./replication.js";
 import { becomeFollower } from "./roles.js";
-import { broadcastHeartbeat } from "./send.js";
+import { broadcastHeartbeat, quorumContactMs } from "./send.js";
 import { onInstallSnapshot, onInstallSnapshotResponse, reportSnapshot } from "./snapshot.js";
 import { type MessageOf, NodeState } from "./state.js";
 import { statusOf } from "./status.js";
@@ -215,9 +214,13 @@ function tickLeader(s: NodeState): void {
   if (s.now >= s.heartbeatDeadlineMs && !s.heartbeatQueued) broadcastHeartbeat(s);
 }
 
-/** A leader with a stalled write waits longer: if the storage is shared, no election could follow until it recovers (R28). */
 function quorumTimeoutMs(s: NodeState): Millis {
-  return (s.isWriteStalled() ? 3 : 1) * s.options.electionTimeoutMs;
+  const { electionTimeoutMs } = s.options;
+  // If the storage is shared, no election could follow until it recovers (R28).
+  if (s.isWriteStalled()) return 3 * electionTimeoutMs;
+  // A leader whose own heartbeat is late gives the followers time to answer it, until all of them must have timed out.
+  const isAnswerOverdue = s.now - s.askedAtMs >= electionTimeoutMs / 2 && quorumContactMs(s) < s.askedAtMs;
+  return (isAnswerOverdue ? 1 : 2) * electionTimeoutMs;
 }
 
 /** How long the outstanding write has kept this leader from applying a committed entry. */

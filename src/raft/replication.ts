@@ -81,11 +81,6 @@ function matchOf(s: NodeState): Acknowledgements {
   return { get: (id) => (id === s.id ? s.log.stable : s.peerById.get(id)?.match) };
 }
 
-/** Returns the latest time since which a majority has responded (R23). */
-export function quorumContactMs(s: NodeState): number {
-  return committedIndex(s.log.config, { get: (id) => (id === s.id ? s.now : s.peerById.get(id)?.contactMs) });
-}
-
 /** Records a response in this term and returns the peer's progress, or undefined for an unknown peer (R60). */
 export function answeringPeer(s: NodeState, from: NodeId): Progress | undefined {
   if (s.role !== "leader") return undefined;

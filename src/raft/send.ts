@@ -2,6 +2,7 @@
 
 import { holdingsOf } from "./memory.js";
 import type { Progress } from "./progress.js";
+import { committedIndex } from "./quorum.js";
 import type { NodeState } from "./state.js";
 
 export function broadcastAppend(s: NodeState): void {
@@ -40,6 +41,7 @@ function sendAppend(s: NodeState, peer: Progress, evenEmpty: boolean): boolean {
 export function broadcastHeartbeat(s: NodeState): void {
   s.heartbeatDeadlineMs = s.now + s.options.heartbeatIntervalMs;
   s.heartbeatQueued = true;
+  if (quorumContactMs(s) >= s.askedAtMs) s.askedAtMs = s.now;
   const holdings = holdingsOf(s);
   for (const peer of s.peers) {
     s.send({
@@ -54,6 +56,11 @@ export function broadcastHeartbeat(s: NodeState): void {
       holdings,
     });
   }
+}
+
+/** Returns the latest time since which a majority has responded (R23). */
+export function quorumContactMs(s: NodeState): number {
+  return committedIndex(s.log.config, { get: (id) => (id === s.id ? s.now : s.peerById.get(id)?.contactMs) });
 }
 
 function sendSnapshot(s: NodeState, peer: Progress): void {

@@ -95,6 +95,8 @@ export class NodeState {
   electedAtMs: Millis = 0;
   electionElapsedMs: Millis = 0;
   heartbeatDeadlineMs: Millis = 0;
+  /** When the first heartbeat since the last contact with a majority was sent. */
+  askedAtMs: Millis = Number.NEGATIVE_INFINITY;
   /** True while heartbeats are queued for the next Ready. No more are queued until then (R28). */
   heartbeatQueued = false;
   uncommittedBytes = 0;

@@ -150,6 +150,22 @@ test("R23: a leader that no majority answers steps down after one election timeo
   assert.equal(refused.ok, false);
 });
 
+test("R23: a leader whose heartbeat is late waits for the answers", () => {
+  for (const [isCutOff, role] of [
+    [false, "leader"],
+    [true, "follower"],
+  ] as const) {
+    const net = new Network([1, 2, 3]);
+    net.elect(1);
+    if (isCutOff) net.partition([1], [2, 3]);
+    net.now += electionTimeoutMs;
+    net.node(1).tick(net.now);
+    assert.equal(net.status(1).role, "leader");
+    net.run(electionTimeoutMs / 2);
+    assert.equal(net.status(1).role, role);
+  }
+});
+
 test("R6, R19, R20: a node that was cut off comes back without disturbing the leader", () => {
   const net = new Network([1, 2, 3]);
   net.elect(1);
