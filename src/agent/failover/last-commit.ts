@@ -48,6 +48,8 @@ export class LastCommit {
   #reading: Promise<void> | null = null;
   /** The members for which WAL is being read. On stalled storage, each read would occupy another thread. */
   readonly #serving = new Set<NodeId>();
+  /** The pieces that are being read, by subject. Standbys usually lack the same one. */
+  readonly #pieces = new Map<string, Promise<string>>();
   #retryAtMs = 0;
   /** Since when a test write to the WAL volume has been pending or failing, in time that the agent ran; null if the last one succeeded. */
   #unwritableSinceMs: number | null = null;
@@ -83,21 +85,34 @@ export class LastCommit {
 
   /** Answers a standby's request. It needs no earlier state, so the next agent can continue a handover. Never rejects. */
   async serve(to: NodeId, { token, fromLsn }: AppMessageOf<"walRequest">): Promise<void> {
-    const { postmaster, network, router, state } = this.#options;
+    const { router, state } = this.#options;
     if (this.#serving.has(to)) return;
     this.#serving.add(to);
     const offer = memberById(state(), to)?.kind === "data" ? this.#offer() : null;
     let data: string | null = null;
     try {
       if (offer !== null && tokensEqual(offer.token, token) && compareLsn(fromLsn, offer.endLsn) < 0) {
-        const bytes = await postmaster.readWal(offer.timeline, fromLsn, offer.endLsn);
-        if (this.#offer() !== null) data = network.seal(walSubject(token, fromLsn), bytes);
+        const piece = await this.#sealedPiece(offer, fromLsn);
+        if (this.#offer() !== null) data = piece;
       }
     } catch (error) {
       this.#problems.tell(`could not hand this server's last WAL to a standby: ${describeError(error)}`);
     }
     this.#serving.delete(to);
     router.send(to, { kind: "wal", token, fromLsn, data });
+  }
+
+  #sealedPiece({ token, timeline, endLsn }: WalOffer, fromLsn: Lsn): Promise<string> {
+    const { postmaster, network } = this.#options;
+    const subject = walSubject(token, fromLsn);
+    const piece =
+      this.#pieces.get(subject) ??
+      postmaster
+        .readWal(timeline, fromLsn, endLsn)
+        .then((bytes) => network.seal(subject, bytes))
+        .finally(() => this.#pieces.delete(subject));
+    this.#pieces.set(subject, piece);
+    return piece;
   }
 
   /** Call once no backend can run again. Reads the WAL even if it was read before, because they may have added to it. Never rejects. */

@@ -106,6 +106,19 @@ test("a standby's request for offered WAL is answered with a piece that is seale
   assert.deepEqual(node.sent, [[2, `wal ${node.token.term}.${node.token.index} 0/200: 16`]]);
 });
 
+test("standbys that request the same WAL at the same time share one read", async () => {
+  const node = new Primary();
+  await node.look();
+  const serve = (to: number) => node.lastCommit.serve(to, { kind: "walRequest", token: node.token, fromLsn: "0/200" });
+  await Promise.all([serve(2), serve(3)]);
+  await serve(2);
+  assert.deepEqual(
+    node.sent.map(([to, data]) => data && to),
+    [2, 3, 2],
+  );
+  assert.equal(node.steps.filter((step) => step === "read WAL").length, 2);
+});
+
 const refused: Record<string, (node: Primary) => object | undefined> = {
   "a node that is not a data member": () => ({ to: 9 }),
   "another token": () => ({ token: { term: 9, index: 9 } }),
