@@ -67,7 +67,10 @@ function primaryAddress(context: RunContext, { primary }: UpgradePlan): string |
 async function prepare(context: RunContext, plan: UpgradePlan): Promise<StepReport> {
   requireAsPlanned(leaderOf(context).state(), plan);
   const input = { address: primaryAddress(context, plan) };
-  await Promise.all([plan.primary, ...plan.standbys].map((node) => onNode(context, { node, name: "prepare", input })));
+  const on = (node: string) => onNode(context, { node, name: "prepare", input });
+  // A standby can flush its buffers only after it has replayed a new checkpoint of the primary.
+  await on(plan.primary);
+  await Promise.all(plan.standbys.map(on));
   return quiet;
 }
 
