@@ -324,3 +324,9 @@ export function memberNamed(view: NodeView, node: string): MemberView {
   const names = view.members.map(({ name }) => name).join(", ");
   throw new CliError("unknown-node", `there is no node "${node}"`, `The nodes are: ${names}.`);
 }
+
+/** Returns a view that is no older than `before`, or says why there is none. A restarted agent replays earlier states. */
+export async function readLaterView(agent: AgentClient, before: NodeView): Promise<NodeView | string> {
+  const view = await readView(agent).catch(describeError);
+  return typeof view !== "string" && view.applied < before.applied ? "the agent is starting" : view;
+}

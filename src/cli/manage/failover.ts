@@ -2,7 +2,6 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeUnfinishedSwitchover, switchoverTimeline } from "../../control/api/switchover-timeline.js";
-import { describeError } from "../../control/errors.js";
 import type { ForeignSlot } from "../../control/peers/gossip.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import {
@@ -15,7 +14,7 @@ import {
   timelineAfter,
   whyNotPromoted,
 } from "../../control/view/progress.js";
-import { type AgentClient, memberNamed, readInformedView, readView } from "../client/agent-client.js";
+import { type AgentClient, memberNamed, readInformedView, readLaterView, readView } from "../client/agent-client.js";
 import { dryRun } from "../client/preflight.js";
 import { propose } from "../client/propose.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -121,8 +120,7 @@ async function waitForPrimary(
 ): Promise<NodeView> {
   const showProgress = switchoverProgress(terminal);
   for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
-    // The old primary's agent is away while its server restarts.
-    const view = await readView(agent).catch(describeError);
+    const view = await readLaterView(agent, before);
     const now = performance.now();
     if (typeof view !== "string") {
       if (hasNewPrimary(before, view)) return view;

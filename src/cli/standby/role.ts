@@ -6,7 +6,7 @@ import type { RoleChange } from "../../agent/commands/standby.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { cancellation, describeUpstream, hasNewPrimary, standbyLeaderOf } from "../../control/view/progress.js";
-import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView, readLaterView } from "../client/agent-client.js";
 import { tokenText } from "../cluster-output.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type Cell, formatted, parseFormat } from "../output/formats.js";
@@ -157,11 +157,9 @@ async function waitFor(
   progress: (view: NodeView) => true | string,
 ): Promise<NodeView> {
   for (const untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
-    // The old primary's agent is away while its server restarts, and then replays earlier states.
-    const view = await readView(agent).catch(() => null);
-    let missing: true | string = "the agent does not answer";
-    if (view !== null) missing = view.applied < before.applied ? "the agent is starting" : progress(view);
-    if (view !== null && missing === true) return view;
+    const view = await readLaterView(agent, before);
+    const missing = typeof view === "string" ? view : progress(view);
+    if (typeof view !== "string" && missing === true) return view;
     if (performance.now() < untilMs) continue;
     const message = `the change did not finish within ${timeoutMs / 1000} s: ${missing}`;
     throw new CliError("timeout", message, "It may still be in progress. See pg_replica list.", exitCodes.failed);
