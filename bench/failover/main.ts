@@ -4,7 +4,7 @@
  */
 
 import { loadavg } from "node:os";
-import { describeError } from "../../src/control/errors.js";
+import { runBenchmark } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { stealPercentSoFar } from "../lib/steal.js";
 import { measureFullDisk } from "./disk.js";
@@ -28,10 +28,4 @@ async function main(): Promise<number> {
   return options.sizes ? compareSizes(options) : runOnce(options);
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`failover: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("failover", main);

@@ -1,10 +1,9 @@
 /** Counts a backend's instructions per transaction with callgrind, which other load on the machine does not affect. */
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
-import { describeError } from "../../src/control/errors.js";
 import { bindir } from "../../test/harness/installation.js";
 import { machine } from "../lib/machine.js";
-import { inDirectory, note, wholeNumber } from "../lib/run.js";
+import { inDirectory, note, runBenchmark, wholeNumber } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { table } from "../report/parts.js";
 import { countVariant } from "./count.js";
@@ -48,10 +47,4 @@ async function main(): Promise<number> {
   return isHeld(counts) ? 0 : 1;
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`instructions: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("instructions", main);

@@ -9,7 +9,7 @@ import { Pgbench } from "../../test/clients/pgbench.js";
 import { saveImage } from "../../test/containers/image.js";
 import { enterLab, isInLab, labProblem } from "../../test/lab/enter.js";
 import { machine } from "../lib/machine.js";
-import { note, subset } from "../lib/run.js";
+import { note, runBenchmark, subset } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { Kubernetes } from "./kubernetes.js";
 import { load, measure, type ScenarioResult } from "./measure.js";
@@ -83,10 +83,4 @@ async function main(): Promise<number> {
   return held ? 0 : 1;
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`kubernetes: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("kubernetes", main);

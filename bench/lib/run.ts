@@ -2,6 +2,18 @@
 import { chmod, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { describeError } from "../../src/control/errors.js";
+
+/** Exits with the code that `main` returns, or with 2 if it fails. */
+export function runBenchmark(name: string, main: () => Promise<number>): void {
+  main().then(
+    (code) => process.exit(code),
+    (error: unknown) => {
+      note(`${name}: ${describeError(error)}`);
+      process.exit(2);
+    },
+  );
+}
 
 /** The directory for the servers' files. It is removed afterwards, unless the caller keeps it. */
 export async function inDirectory<T>(keep: boolean, use: (directory: string) => Promise<T>): Promise<T> {

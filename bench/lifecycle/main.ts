@@ -1,9 +1,9 @@
 /** The entry point of `bench/lifecycle.sh`. */
 
 import { loadavg } from "node:os";
-import { describeError } from "../../src/control/errors.js";
 import { bindir } from "../../test/harness/installation.js";
 import { machine } from "../lib/machine.js";
+import { runBenchmark } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { type LifecycleOptions, type Measured, readOptions } from "./options.js";
 import { measureRestores } from "./restores.js";
@@ -30,10 +30,4 @@ async function main(): Promise<number> {
   return held ? 0 : 1;
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`lifecycle: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("lifecycle", main);

@@ -7,9 +7,8 @@ import { mkdir, mkdtemp, readFile, writeFile } from "node:fs/promises";
 import { cpus, loadavg, tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { describeError } from "../../src/control/errors.js";
 import { leaseTimings } from "../../src/control/failover/lease.js";
-import { note, unlessStopped } from "../lib/run.js";
+import { note, runBenchmark, unlessStopped } from "../lib/run.js";
 import { percentile, round } from "../lib/statistics.js";
 import { bareAppends, fileSystemOf } from "./bare-disk.js";
 import { killEverything } from "./cluster.js";
@@ -76,10 +75,4 @@ async function main(): Promise<number> {
   }
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`raft: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("raft", main);

@@ -14,12 +14,12 @@ import { parseArgs } from "node:util";
 import Table from "cli-table3";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { findBindir } from "../../src/cli/node/bindir.js";
-import { describeError } from "../../src/control/errors.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import { SecureFiles } from "../../test/integration/security/tls-files.js";
 import { defaultTimes, PatroniCluster, patroniProblem, patroniVersion } from "../failover/patroni-cluster.js";
 import { installCommit } from "../lib/baseline.js";
 import { machine } from "../lib/machine.js";
+import { runBenchmark } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { runTool } from "../throughput/pgbench.js";
 import {
@@ -208,10 +208,4 @@ async function main(): Promise<number> {
   }
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`footprint: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("footprint", main);

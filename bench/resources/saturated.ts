@@ -11,10 +11,9 @@ import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { findBindir } from "../../src/cli/node/bindir.js";
-import { describeError } from "../../src/control/errors.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import { machine } from "../lib/machine.js";
-import { inDirectory, note, unlessStopped, wholeNumber } from "../lib/run.js";
+import { inDirectory, note, runBenchmark, unlessStopped, wholeNumber } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { runTool } from "../throughput/pgbench.js";
 import type { SaturatedResult } from "./soak-result.js";
@@ -131,10 +130,4 @@ async function main(): Promise<number> {
   return held ? 0 : 1;
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`saturated: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("saturated", main);

@@ -17,6 +17,7 @@ import { findBindir } from "../../src/cli/node/bindir.js";
 import { describeError } from "../../src/control/errors.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import { machine } from "../lib/machine.js";
+import { runBenchmark } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { parentOf, sizeKb, type Usage, usageOf } from "./process-usage.js";
 import { bounds, type Finding, type Measure, measures, phases, type SoakResult } from "./soak-result.js";
@@ -246,10 +247,4 @@ async function main(): Promise<number> {
   }
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`soak: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("soak", main);

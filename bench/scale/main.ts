@@ -7,14 +7,13 @@ import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { describeError } from "../../src/control/errors.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import { bindir } from "../../test/harness/installation.js";
 import { lastLogLines } from "../../test/harness/logs.js";
 import { table as writesTable } from "../failover/rounds.js";
 import { machine } from "../lib/machine.js";
 import { Parts } from "../lib/resume.js";
-import { inDirectory, note, unlessStopped } from "../lib/run.js";
+import { inDirectory, note, runBenchmark, unlessStopped } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { table } from "../report/parts.js";
 import { fillServer } from "./data.js";
@@ -95,10 +94,4 @@ async function main(): Promise<number> {
   return [...timeVerdicts(sizes), ...idleVerdicts(sizes)].every(isMet) ? 0 : 1;
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`scale: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("scale", main);

@@ -3,11 +3,10 @@
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
 import { findBindir } from "../../src/cli/node/bindir.js";
-import { describeError } from "../../src/control/errors.js";
 import { enterLab, labProblem } from "../../test/lab/enter.js";
 import { Network } from "../../test/lab/network.js";
 import { machine } from "../lib/machine.js";
-import { inDirectory, wholeNumber } from "../lib/run.js";
+import { inDirectory, runBenchmark, wholeNumber } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { measureDisaster } from "./disaster.js";
 import { measureLatency } from "./latency.js";
@@ -67,10 +66,4 @@ async function main(): Promise<number> {
   return held ? 0 : 1;
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`sites: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("sites", main);

@@ -6,8 +6,7 @@
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { describeError } from "../../src/control/errors.js";
-import { inDirectory, note, unlessStopped } from "../lib/run.js";
+import { inDirectory, note, runBenchmark, unlessStopped } from "../lib/run.js";
 import { floor, type Kind, kindNames, type Pair } from "./overhead-result.js";
 import { OverheadServer } from "./overhead-server.js";
 import type { Load } from "./pgbench.js";
@@ -79,10 +78,4 @@ async function main(): Promise<number> {
   );
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`overhead: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("overhead", main);

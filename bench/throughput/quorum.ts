@@ -6,9 +6,8 @@
 import { chmod, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { describeError } from "../../src/control/errors.js";
 import { createCluster } from "../../test/harness/cluster.js";
-import { inDirectory, note, unlessStopped } from "../lib/run.js";
+import { inDirectory, note, runBenchmark, unlessStopped } from "../lib/run.js";
 import type { Pair } from "./overhead-result.js";
 import { type Load, serverSettings } from "./pgbench.js";
 import { floor, type Kind, kindNames } from "./quorum-result.js";
@@ -81,10 +80,4 @@ async function main(): Promise<number> {
   return compareThroughput(options, kindNames, floor, () => collectPairs(options.pairs, measure));
 }
 
-main().then(
-  (code) => process.exit(code),
-  (error: unknown) => {
-    console.error(`quorum: ${describeError(error)}`);
-    process.exit(2);
-  },
-);
+runBenchmark("quorum", main);
