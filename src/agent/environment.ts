@@ -158,8 +158,6 @@ export interface Postmaster {
   endBackends(pids: readonly number[]): number;
   /** Resolves with null after a torn read, and rejects if pg_control is unreadable. */
   readControlFile(): Promise<{ readonly redoLsn: Lsn; readonly walSegmentBytes: number } | null>;
-  /** Null after a torn read of pg_control. */
-  redoLsn(): Promise<Lsn | null>;
   walFreeBytes(): Promise<number>;
   oldestWalLsn(): Promise<Lsn | null>;
   probeWalWrite(): Promise<void>;

@@ -88,8 +88,7 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
       return process.step(0, "shutdown checkpoint", () => lsn);
     },
     endBackends: () => 0,
-    readControlFile: async () => ({ redoLsn: toLsn(host.flushed), walSegmentBytes: 1 << 24 }),
-    redoLsn: async () => toLsn(host.replayed),
+    readControlFile: async () => ({ redoLsn: toLsn(host.replayed), walSegmentBytes: 1 << 24 }),
     walFreeBytes: async () => host.retained.freeBytes,
     oldestWalLsn: async () => toLsn(0),
     ...modelWalReader(process),

@@ -160,7 +160,6 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     shutdownProgress: () => readShutdownProgress(pgdata, postmasterPid),
     endBackends: (pids) => postmaster.endBackends(pgdata, pids),
     readControlFile: () => pollControlFile(pgdata),
-    redoLsn: async () => (await pollControlFile(pgdata))?.redoLsn ?? null,
     walFreeBytes: () => walVolumeFreeBytes(pgdata),
     oldestWalLsn: () => oldestWalLsn(pgdata),
     probeWalWrite: () => probeWrite(join(pgdata, "pg_wal")),

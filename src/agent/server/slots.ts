@@ -21,7 +21,7 @@ import type { NodeRecord } from "./node-record.js";
 
 export interface SlotKeeperOptions extends NodeContext {
   readonly server: Pick<LocalServer, "maintainSlots" | "keepLogicalSlots">;
-  readonly postmaster: Pick<Postmaster, "oldestWalLsn" | "redoLsn">;
+  readonly postmaster: Pick<Postmaster, "oldestWalLsn" | "readControlFile">;
   readonly peerStatus: Pick<GossipTable, "isAlive">;
   readonly health: Pick<HealthMonitor, "walSpace">;
   readonly readBarrier: { readonly caughtUp: boolean };
@@ -121,7 +121,7 @@ export class SlotKeeper {
 
   readonly #noteRestartPoint = singleFlight(async () => {
     const before = this.#redoLsn;
-    this.#redoLsn = await this.#options.postmaster.redoLsn().catch(() => null);
+    this.#redoLsn = (await this.#options.postmaster.readControlFile().catch(() => null))?.redoLsn ?? null;
     // The round that began with this read has used the previous position.
     if (this.#redoLsn !== before) this.#roundsLeftOut = settledRoundEvery;
   });

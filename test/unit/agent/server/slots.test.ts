@@ -52,7 +52,10 @@ class Keeper {
       config: () => ({ connectionWaitMs: this.connectionWaitMs }) as ReturnType<typeof nodeContext.config>,
       postmaster: {
         oldestWalLsn: async () => null,
-        redoLsn: async () => this.redoLsn ?? assert.fail("pg_control is unreadable"),
+        readControlFile: async () => ({
+          redoLsn: this.redoLsn ?? assert.fail("pg_control is unreadable"),
+          walSegmentBytes: 1 << 24,
+        }),
       },
       state: () => cluster.state,
       gossip: this.said,
