@@ -82,9 +82,12 @@ export function describeAccess(view: NodeView): string {
   return [
     'Connection URI ("pg_replica uri" includes nodes that join later):',
     `  ${clientUri(view, { dbname: "postgres", user: null })}`,
+    ...(view.standbyCluster ? ["Until this cluster is promoted, connect with target_session_attrs=any instead."] : []),
     `To verify the servers, give clients a copy of ${credentialFiles.ca}, and name it with "pg_replica uri --sslrootcert".`,
     "",
-    "To admit an application, run this on any node, with its network and role:",
+    view.standbyCluster
+      ? "To admit another application, run this on a node of each cluster, with its network and role:"
+      : "To admit an application, run this on any node, with its network and role:",
     "  pg_replica config allow 192.0.2.0/24 --ssl --user app",
   ].join("\n");
 }

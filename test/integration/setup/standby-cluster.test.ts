@@ -51,6 +51,7 @@ withMachines("a standby cluster made by setup", () => {
     assert.match(await x.run(`mkdir -p ${obstacle}; ! ${follow}`), /copying/);
     const output = await x.run(`rmdir ${obstacle}; ${follow}`);
     assert.doesNotMatch(output, /copying/);
+    assert.match(output, /Until this cluster is promoted, connect with.*on a node of each cluster/s);
     const token = tokenIn(output);
     assert.match(await y.run(`pg_replica setup --yes --follow ${token}`, refused), /token is from a standby cluster/);
     await y.run(`pg_replica setup --yes --join ${token}`);
