@@ -107,3 +107,8 @@ export function unreadable(error: unknown, file: string, option: string): never 
 export function isMissingFile(error: unknown): boolean {
   return error instanceof CliError && error.code === "unreadable" && isMissing(error.cause);
 }
+
+/** The secret with which containers admit one another, or "" if there is none. */
+export function readJoinSecret(environment: Readonly<NodeJS.ProcessEnv>): string {
+  return environment.PG_REPLICA_JOIN_SECRET?.trim() ?? "";
+}

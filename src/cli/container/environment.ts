@@ -5,6 +5,7 @@ import { databaseDefaults } from "../../postgres/bootstrap/init.js";
 import { parseBoolean } from "../../postgres/config/start-settings.js";
 import { parseJoinToken, type TokenContents } from "../../transport/join-token.js";
 import { isCertifiableHost, isCertifiableName } from "../../transport/pki.js";
+import { readJoinSecret } from "../client/credentials.js";
 import { CliError } from "../errors.js";
 import { normalizePeers, type Peer, parsePeers, siteName } from "../node/peers.js";
 import { wholeNumber } from "../options/values.js";
@@ -69,7 +70,7 @@ export function readVisitor(environment: Environment): Visitor {
   return {
     peers: read("PG_REPLICA_PEERS", "", (text) => peerList(text, raftPort)),
     httpPort: read("PG_REPLICA_HTTP_PORT", "8008", wholeNumber(1, 65535)),
-    joinSecret: joinSecret(environment.PG_REPLICA_JOIN_SECRET?.trim() ?? "", true) ?? "",
+    joinSecret: joinSecret(readJoinSecret(environment), true) ?? "",
   };
 }
 
@@ -99,7 +100,7 @@ export function readContainer(environment: Environment, bindir: string): Contain
     peers: peers.filter((peer) => peer !== self),
     isFirst: joinToken === null && (forcesNewCluster || peers[0] === self),
     forcesNewCluster,
-    joinSecret: joinSecret(environment.PG_REPLICA_JOIN_SECRET?.trim() ?? "", peers.length > 1 && joinToken === null),
+    joinSecret: joinSecret(readJoinSecret(environment), peers.length > 1 && joinToken === null),
     joinToken,
     restore: read("PG_REPLICA_RESTORE", "", splitWords),
     database: {

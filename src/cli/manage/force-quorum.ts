@@ -31,7 +31,7 @@ import { CliError } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { findNodeBindir } from "../node/bindir.js";
 import { confirm, type Terminal } from "../output/terminal.js";
-import { describeLosses, findSurvivors, refuseOthers } from "./survivors.js";
+import { describeLosses, findSurvivors, nodeCredentials, refuseOthers } from "./survivors.js";
 
 const agentPatienceMs = 5000;
 
@@ -94,7 +94,7 @@ export async function runForceQuorum(
       );
     }
     const others = state.members.filter(({ id }) => id !== own.id);
-    const survivors = await findSurvivors(others, own.name, place);
+    const survivors = await findSurvivors(others, own.name, await nodeCredentials(place));
     refuseOthers(state, config.voters, survivors);
     const gone = others.map(({ name }) => name);
     terminal.print(

@@ -12,7 +12,7 @@ import type { ControlFileDetails } from "../../postgres/formats/control-file.js"
 import type { NodeId } from "../../raft/types.js";
 import { errorCode } from "../../storage/errors.js";
 import { guestRequest } from "../../transport/index.js";
-import { type CliCredentials, readCredentials } from "../client/credentials.js";
+import { type CliCredentials, readCredentials, readJoinSecret } from "../client/credentials.js";
 import { CliError } from "../errors.js";
 import { askPeers } from "../node/existing-cluster.js";
 
@@ -24,9 +24,12 @@ export interface Survivor {
 
 const askTimeoutMs = 3000;
 
-/** With the credentials of the node `asker`, whose configuration is at `place`. @throws CliError, ToolError */
-export async function findSurvivors(others: readonly Member[], asker: string, place: Configured): Promise<Survivor[]> {
-  const credentials = await nodeCredentials(place);
+/** @param credentials those of the node `asker` */
+export async function findSurvivors(
+  others: readonly Member[],
+  asker: string,
+  credentials: CliCredentials,
+): Promise<Survivor[]> {
   const answers = await Promise.all(others.map((member) => ask(member, asker, credentials)));
   const survivors: Survivor[] = [];
   for (const answer of answers) {
@@ -38,7 +41,7 @@ export async function findSurvivors(others: readonly Member[], asker: string, pl
 
 /** A node that has lost its disk still answers while it waits for a cluster. A container then has only the join secret. */
 async function isEmpty({ name, address }: Member, asker: string, own: CliCredentials): Promise<boolean> {
-  const joinSecret = process.env.PG_REPLICA_JOIN_SECRET?.trim();
+  const joinSecret = readJoinSecret(process.env);
   for (const credentials of [own, ...(joinSecret ? [{ secret: Buffer.from(joinSecret), tls: null }] : [])]) {
     const [answer] = await askPeers([{ name, ...splitAddress(address) }], credentials, asker);
     if (answer?.kind === "empty") return true;
@@ -58,7 +61,8 @@ async function ask(member: Member, name: string, credentials: CliCredentials): P
   }
 }
 
-async function nodeCredentials(place: Configured): Promise<CliCredentials> {
+/** @throws CliError, ToolError */
+export async function nodeCredentials(place: Configured): Promise<CliCredentials> {
   const read = async (name: string) => {
     const file = await readOwnSetting({ ...place, name: `pg_replica.${name}` });
     return file === "" ? undefined : resolve(place.pgdata, file);

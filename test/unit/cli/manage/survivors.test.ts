@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { describeLosses, refuseOthers, type Survivor } from "../../../../src/cli/manage/survivors.js";
+import { describeLosses, findSurvivors, refuseOthers, type Survivor } from "../../../../src/cli/manage/survivors.js";
+import { emptyNodeListener } from "../../../../src/cli/node/discover.js";
 import { describePoolerKeys } from "../../../../src/features/pooler/cli/program.js";
 import { quorumCluster } from "../../control/fixtures.js";
 import { primaryView } from "../../http/fake-view.js";
+import { freePort } from "../../transport/helpers.js";
 
 const { state } = quorumCluster();
 const [, own, other] = state.members;
@@ -17,6 +19,26 @@ function survivor(clusterId: string | null, receiveLsn = "0/9000"): Survivor {
     view: { ...view, clusterId, systemIdentifier, self: { ...view.self, receiveLsn } },
   };
 }
+
+test("a node that responds is a survivor unless it proves to be empty", async (t) => {
+  const host = "127.0.0.1";
+  const credentials = (kind: string) => ({ secret: Buffer.from(`the ${kind} secret of this test`), tls: null });
+  process.env.PG_REPLICA_JOIN_SECRET = `${credentials("join").secret}\n`;
+  t.after(() => delete process.env.PG_REPLICA_JOIN_SECRET);
+  const members = [];
+  for (const name of ["cluster", "join", "unknown"]) {
+    const raftPort = await freePort();
+    const listener = emptyNodeListener({ nodeId: name, listenAddresses: host, raftPort }, credentials(name));
+    await listener.start();
+    t.after(() => listener.stop());
+    members.push({ ...other, name, address: `${host}:${raftPort}` });
+  }
+  const survivors = await findSurvivors(members, own.name, credentials("cluster"));
+  assert.deepEqual(
+    survivors.map(({ member }) => member.name),
+    ["unknown"],
+  );
+});
 
 test("force-quorum is refused if another survivor has already formed a cluster", () => {
   const voters = [1, 2, 3, 4, 5];
