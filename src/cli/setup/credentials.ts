@@ -28,12 +28,12 @@ import { refusalExitCode } from "../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
 import { serverMajor } from "../node/preconditions.js";
 import type { OwnCertificates } from "./inputs.js";
-import { type Plan, serverUser } from "./layout.js";
+import { type CredentialsPlan, serverUser } from "./layout.js";
 import { readLocalNode } from "./local-node.js";
 
 const randomHex = (bytes: number) => randomBytes(bytes).toString("hex");
 
-export async function generateCredentials(plan: Plan, own: OwnCertificates): Promise<void> {
+export async function generateCredentials(plan: CredentialsPlan, own: OwnCertificates): Promise<void> {
   const caKey = own.cert === null ? (own.caKey ?? generateKey()) : null;
   store(files.caKey, caKey);
   const ca = own.ca ?? (await createAuthority(files.caKey));
@@ -54,7 +54,7 @@ export async function generateCredentials(plan: Plan, own: OwnCertificates): Pro
   });
 }
 
-export async function redeemToken(plan: Plan, own: OwnCertificates, token: TokenContents): Promise<void> {
+export async function redeemToken(plan: CredentialsPlan, own: OwnCertificates, token: TokenContents): Promise<void> {
   // The key identifies this machine to the cluster, so it must be durable before the token is used.
   const key = nodeKey(own);
   if (plan.role === "follower") return redeemUpstreamToken(plan, own, token, key);
@@ -75,7 +75,12 @@ export async function redeemToken(plan: Plan, own: OwnCertificates, token: Token
 }
 
 /** Takes the upstream's CA and passwords. An existing node keeps what belongs to its own cluster. */
-async function redeemUpstreamToken(plan: Plan, own: OwnCertificates, token: TokenContents, key: string): Promise<void> {
+async function redeemUpstreamToken(
+  plan: CredentialsPlan,
+  own: OwnCertificates,
+  token: TokenContents,
+  key: string,
+): Promise<void> {
   store(files.key, key);
   const { ca, result } = await enrollWithAnyNode(token, {
     ...(await identify(plan, token, key)),
@@ -93,18 +98,22 @@ async function redeemUpstreamToken(plan: Plan, own: OwnCertificates, token: Toke
 }
 
 /** After a rotation, only its ID shows that a token is from the node's own cluster. */
-async function ownIdentity(plan: Plan): Promise<Meta> {
+async function ownIdentity(plan: CredentialsPlan): Promise<Meta> {
   const meta = await ownMeta(plan);
   if (!meta?.clusterId) throw inOtherCluster(plan);
   return meta;
 }
 
-async function ownMeta({ role, pgdata }: Plan): Promise<Meta | null> {
+async function ownMeta({ role, pgdata }: CredentialsPlan): Promise<Meta | null> {
   return readMeta(role === "witness" ? pgdata : (await readLocalNode(pgdata)).stateDir);
 }
 
 /** Returns null if the node has no identity, or the cluster is older than 0.5.0. Does not use up the token. */
-export async function askIfRemoved(plan: Plan, own: OwnCertificates, token: TokenContents): Promise<boolean | null> {
+export async function askIfRemoved(
+  plan: CredentialsPlan,
+  own: OwnCertificates,
+  token: TokenContents,
+): Promise<boolean | null> {
   const meta = await ownMeta(plan);
   if (meta === null || meta.raftId === 0) return null;
   const { result } = await enrollWithAnyNode(token, {
@@ -117,13 +126,13 @@ export async function askIfRemoved(plan: Plan, own: OwnCertificates, token: Toke
   return v.parse(v.nullable(standingSchema), result)?.isRemoved ?? null;
 }
 
-function inOtherCluster({ nodeId }: Plan): CliError {
+function inOtherCluster({ nodeId }: CredentialsPlan): CliError {
   const hint = 'To set up this machine differently, see "Starting over" in docs/setup/install.md.';
   return new CliError("is-node", `this machine is already set up as node "${nodeId}", in another cluster`, hint);
 }
 
 /** Fails if the cluster would refuse this machine. Does not use up the token. */
-export async function checkToken(plan: Plan, own: OwnCertificates, token: TokenContents): Promise<void> {
+export async function checkToken(plan: CredentialsPlan, own: OwnCertificates, token: TokenContents): Promise<void> {
   const identity = await identify(plan, token, nodeKey(own));
   await enrollWithAnyNode(token, { ...identity, certificateRequest: own.cert === null ? "" : null, dryRun: true });
 }
@@ -132,7 +141,7 @@ function nodeKey(own: OwnCertificates): string {
   return own.key ?? readFileIfThere(files.key) ?? generateKey();
 }
 
-async function identify(plan: Plan, { secret }: TokenContents, key: string) {
+async function identify(plan: CredentialsPlan, { secret }: TokenContents, key: string) {
   // The plan does not follow a major upgrade.
   const major = plan.isCreated || plan.adopt ? dataMajor(plan.pgdata) : null;
   const member = plan.role === "follower" && plan.isCreated ? await ownIdentity(plan) : null;

@@ -8,7 +8,7 @@ import { coversHost, findIssuer, parseCertificates } from "../../transport/pki.j
 import { CliError, describeError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 import type { SetupFlags } from "./flags.js";
-import type { Plan } from "./layout.js";
+import type { CredentialsPlan } from "./layout.js";
 
 /** PEM texts. Root reads them, because the server's user may not have access to the files. */
 export type OwnCertificates = Readonly<Record<"ca" | "caKey" | "cert" | "key", string | null>>;
@@ -33,7 +33,7 @@ export async function readToken(
   );
 }
 
-export async function readOwnCertificates(flags: SetupFlags, plan: Plan): Promise<OwnCertificates> {
+export async function readOwnCertificates(flags: SetupFlags, plan: CredentialsPlan): Promise<OwnCertificates> {
   requireCombination(flags, plan);
   const ca = await readPem(flags.tlsCaFile, "--tls-ca-file", "certificate");
   const caKey = await readPem(flags.tlsCaKeyFile, "--tls-ca-key-file", "unencrypted private key");
@@ -53,7 +53,7 @@ export async function readOwnCertificates(flags: SetupFlags, plan: Plan): Promis
 
 function requireCombination(
   { tlsCaFile, tlsCaKeyFile, tlsCertFile, tlsKeyFile, follow }: SetupFlags,
-  plan: Plan,
+  plan: CredentialsPlan,
 ): void {
   const role = follow === undefined ? plan.role : "follower";
   const given = Object.entries({ ca: tlsCaFile, caKey: tlsCaKeyFile, cert: tlsCertFile, key: tlsKeyFile })
@@ -67,7 +67,7 @@ function requireCombination(
   throw new CliError("bad-usage", "invalid combination of TLS options", hint);
 }
 
-function requireNodeCertificate(certificate: X509Certificate, key: string, { nodeId, address }: Plan): void {
+function requireNodeCertificate(certificate: X509Certificate, key: string, { nodeId, address }: CredentialsPlan): void {
   if (!certificate.checkPrivateKey(createPrivateKey(key))) {
     throw new CliError("bad-certificate", "the key in --tls-key-file does not match --tls-cert-file");
   }

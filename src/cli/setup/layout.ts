@@ -46,6 +46,12 @@ const planSchema = v.object({
 });
 export type Plan = Readonly<v.InferOutput<typeof planSchema>>;
 
+/** The part of a plan that is needed to obtain credentials. */
+export type CredentialsPlan = Pick<
+  Plan,
+  "role" | "nodeId" | "address" | "pgdata" | "bindir" | "adopt" | "restored" | "isCreated"
+>;
+
 /** Returns the plan of an earlier run, which is saved once the machine has its credentials. */
 export function readPlan(): Plan | null {
   const text = readFileIfThere(recordFile);

@@ -16,7 +16,7 @@ import { isAgreed, type Terminal } from "../output/terminal.js";
 import { askIfRemoved } from "./credentials.js";
 import type { SetupFlags } from "./flags.js";
 import { readOwnCertificates } from "./inputs.js";
-import type { Plan } from "./layout.js";
+import type { CredentialsPlan } from "./layout.js";
 import { readLocalNode } from "./local-node.js";
 import { startOverHint } from "./plan.js";
 import { runAsServerUser } from "./steps.js";
@@ -47,8 +47,11 @@ export async function updateManualNode(
   const stateDir = node?.stateDir ?? pgdata;
   const meta = await readMeta(stateDir);
   const nodeId = node?.nodeId || meta?.nodeName || recorded.nodeId;
-  const plan: Plan = {
-    ...{ nodeId, pgdata, bindir: "", port: 0, raftPort: 0, httpPort: 0, set: {} },
+  const plan: CredentialsPlan = {
+    nodeId,
+    pgdata,
+    // The data directory tells the version.
+    bindir: "",
     role: isWitness ? "witness" : "standby",
     address: node?.peers.find(({ name }) => name === nodeId)?.host ?? recorded.host,
     isCreated: Boolean(meta?.clusterId),

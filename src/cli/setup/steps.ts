@@ -20,12 +20,19 @@ import { type Advice, writeDebianFiles } from "./debian-files.js";
 import { checkPlan } from "./dry-run.js";
 import { becomeServerUser, cleanEnvironment } from "./host.js";
 import type { OwnCertificates } from "./inputs.js";
-import type { Plan } from "./layout.js";
+import type { CredentialsPlan, Plan } from "./layout.js";
 import { type Edits, editNode } from "./node-edits.js";
 import { loadSetupRestore } from "./restore.js";
 
-export type Step = { readonly plan: Plan } & (
-  | { readonly kind: "credentials" | "check"; readonly own: OwnCertificates; readonly token: TokenContents | null }
+interface CredentialSources {
+  readonly own: OwnCertificates;
+  readonly token: TokenContents | null;
+}
+
+export type Step = NodeStep | ({ readonly kind: "credentials"; readonly plan: CredentialsPlan } & CredentialSources);
+
+type NodeStep = { readonly plan: Plan } & (
+  | ({ readonly kind: "check" } & CredentialSources)
   | { readonly kind: "debian"; readonly advice: Advice }
   | ({ readonly kind: "data" } & DataSource)
   | { readonly kind: "previewRestore"; readonly restore: object }
@@ -87,16 +94,16 @@ export async function runStep(terminal: Terminal): Promise<void> {
 }
 
 async function perform(step: Step, terminal: Terminal): Promise<void> {
+  if (step.kind === "credentials") {
+    const { plan, own, token } = step;
+    return token === null ? generateCredentials(plan, own) : redeemToken(plan, own, token);
+  }
   const { plan } = step;
   if (step.kind === "check") return checkPlan(plan, step.own, step.token);
   if (step.kind === "edit") return editNode(plan, step.edits, step.isRemoved, terminal);
   if (step.kind === "debian") return writeDebianFiles(plan, step.advice, terminal);
   if (step.kind === "previewRestore") return (await loadSetupRestore())?.previewRestore(plan, step.restore, terminal);
   if (step.kind === "handOver") return (await loadSetupRestore())?.handOver(plan, terminal);
-  if (step.kind !== "data") {
-    await (step.token === null ? generateCredentials(plan, step.own) : redeemToken(plan, step.own, step.token));
-    return;
-  }
   await createDataDirectory(plan, step, terminal);
   if (plan.debianCluster === undefined) return;
   setStartMode(join(debianConfigRoot, plan.debianCluster), plan.adopt ? "disabled" : "manual");
