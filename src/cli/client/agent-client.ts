@@ -4,6 +4,7 @@ import { existsSync } from "node:fs";
 import { lstat, readdir, stat } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { type ArgsOf, type CommandName, commandNamed, commands, type ResultOf } from "../../agent/api/table.js";
 import { upgradeHint } from "../../agent/requests/command.js";
@@ -34,6 +35,7 @@ export interface AgentClient {
 
 /** Long enough for a change to be committed, even if an election comes first. */
 const answerTimeoutMs = 30_000;
+const agentStartMs = 5000;
 const maxAnswerBytes = 32 * 1024 * 1024;
 const defaultSocketDirectory = "/var/run/postgresql";
 
@@ -114,7 +116,7 @@ async function findSocket(pgdata: string | undefined): Promise<string> {
   return onlySocket(defaultSocketDirectory);
 }
 
-/** Lines 4 and 5 of postmaster.pid hold the port and the first socket directory. */
+/** Lines 3 to 5 of postmaster.pid hold the start time, the port and the first socket directory. */
 async function socketOfServer(pgdata: string): Promise<string> {
   const file = join(pgdata, "postmaster.pid");
   let text: string;
@@ -148,7 +150,26 @@ async function socketOfServer(pgdata: string): Promise<string> {
       exitCodes.failed,
     );
   }
-  return join(directory, `.s.pg_replica.${port}`);
+  const path = join(directory, `.s.pg_replica.${port}`);
+  await waitForNewAgent(path, Number(lines[2]) * 1000);
+  return path;
+}
+
+/** A service manager reports that the server has started a moment before its agent accepts commands. */
+async function waitForNewAgent(path: string, serverStartMs: number): Promise<void> {
+  const isReady = async () => {
+    // The previous server's agent may still be exiting.
+    if ((await lstat(path)).mtimeMs < serverStartMs) return false;
+    const answer = parseAnswer(
+      await askSocket(path, JSON.stringify({ command: "view", args: {} }), agentStartMs),
+      path,
+    );
+    return answer.ok || answer.code !== "starting";
+  };
+  while (Math.abs(Date.now() - serverStartMs) < agentStartMs) {
+    if (await isReady().catch(() => false)) return;
+    await sleep(50);
+  }
 }
 
 /** Returns the socket of the vote-only agent that runs while the server cannot, or null if there is none. */

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { renameSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, test } from "node:test";
@@ -240,6 +241,23 @@ test("the data directory leads to the socket through postmaster.pid", async () =
     findAgent({ pgdata: join(agent.directory, "nowhere") }),
     /directory ".*nowhere" does not exist$/,
   );
+});
+
+test("a command waits for the agent of a server that has just started", async (t) => {
+  let requests = 0;
+  agent = await startFakeAgent(() => {
+    if (++requests < 3) throw new CliError("starting", "this node has not joined its cluster yet");
+    return primaryView();
+  });
+  const { directory: pgdata, path } = agent;
+  await writeFile(join(pgdata, "postmaster.pid"), `123\n${pgdata}\n1700000000\n6543\n${pgdata}\n*\n`);
+  await assert.rejects(findAgent({ pgdata }).then(readView), /no agent is listening/);
+  let readings = 0;
+  t.mock.method(Date, "now", () => {
+    if (++readings === 3) renameSync(path, join(pgdata, ".s.pg_replica.6543"));
+    return 1_700_000_001_000;
+  });
+  assert.equal((await readView(await findAgent({ pgdata }))).self.name, "a");
 });
 
 test("the data directory leads to the agent that runs while its server is rewound or copied", async (t) => {
