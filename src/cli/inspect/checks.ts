@@ -43,7 +43,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   ],
   drift: ["operating/parameters.md#drift", "Parameters and access rules match the primary's."],
   failover: [
-    "operating/monitoring.md#readiness-checks",
+    "operating/troubleshooting.md#a-failover-would-not-work",
     "A majority and a candidate would remain without the primary.",
   ],
   fallback: [

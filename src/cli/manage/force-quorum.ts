@@ -35,6 +35,15 @@ import { describeLosses, findSurvivors, nodeCredentials, refuseOthers } from "./
 
 const agentPatienceMs = 5000;
 
+const nextSteps = `
+Next steps:
+  1. Start this node.
+  2. Join the others. If "pg_replica setup" created the cluster, run "pg_replica token create" here and
+     "pg_replica setup --join TOKEN" there, once for each machine.
+  3. If addresses have changed, give the clients the new "pg_replica uri".
+  4. Replace the credentials if an abandoned machine still has them and does not rejoin; see "pg_replica rotate --help".
+See docs/operating/troubleshooting.md#the-majority-is-permanently-lost.`;
+
 export interface ForceQuorumFlags {
   readonly pgdata: string;
   readonly bindir?: string;
@@ -67,7 +76,8 @@ export async function runForceQuorum(
     return;
   }
   if (await finishRefounding(stateDir)) {
-    terminal.print(`finished an interrupted run: ${pgdata} is a cluster of its own. Start it.`);
+    terminal.print(`finished an interrupted run: ${pgdata} is a cluster of its own`);
+    terminal.print(nextSteps);
     return;
   }
   const meta = await readMeta(stateDir);
@@ -133,9 +143,8 @@ export async function runForceQuorum(
   } finally {
     await lock.release();
   }
-  terminal.print(
-    `done; the former state is kept in ${join(stateDir, formerStateName)}. Start ${meta.nodeName}, and join the others.`,
-  );
+  terminal.print(`done; the former state is kept in ${join(stateDir, formerStateName)}`);
+  terminal.print(nextSteps);
 }
 
 async function hasMissedGeneration({ generation }: ControlState, id: number, stateDir: string): Promise<boolean> {

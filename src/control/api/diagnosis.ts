@@ -115,11 +115,11 @@ function memberFindings(member: MemberView, view: NodeView): readonly Finding[] 
   });
   if (!isAgentAlive(member, view)) {
     const cause = member.connectionFailure === undefined ? "" : `: ${member.connectionFailure}`;
+    const removal = view.quorum ? `, or run "pg_replica remove ${name}"` : "";
     return [
       down(
         `the agent is unreachable${cause}`,
-        lockoutHint({ ...view, members: [member] }) ??
-          `Start the node and check its pg_replica.raft_port, or run "pg_replica remove ${name}".`,
+        lockoutHint({ ...view, members: [member] }) ?? `Start the node and check its pg_replica.raft_port${removal}.`,
       ),
     ];
   }

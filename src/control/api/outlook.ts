@@ -43,6 +43,8 @@ export function failoverOutlook(view: ViewWithFacts): Outlook {
   const working = left.filter(({ findings }) => blockerOf(findings, "voting") === undefined);
   const hasMajority = (group: readonly MemberView[]) => group.filter(votes).length >= needed;
   if (!hasMajority(working)) {
+    if (view.members.length === 1)
+      return notReady("the cluster has only one node", "Add two nodes, or a node and a witness.");
     const problem = `without the ${title} ${working.filter(votes).length} of ${voters} voters would be left, and ${needed} are needed`;
     const fix = hasMajority(left)
       ? "Repair the nodes' storage."

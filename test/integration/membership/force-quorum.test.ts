@@ -143,6 +143,7 @@ underLoad(
     const done = await forceQuorum(cluster, survivor, "--yes");
     assert.equal(done.code, 0, done.text);
     assert.match(done.text, /finished an interrupted run/);
+    assert.match(done.text, /Start this node.*token create.*Replace the credentials/s);
     await expectRefounded(node.pgdata, oldCluster);
     const sinceMs = performance.now();
     node.startHost();

@@ -16,7 +16,9 @@ export async function offerRotation(agent: AgentClient, node: string, yes: boole
   }
   const answer = terminal.interactive && !yes ? await terminal.ask(`${keeps}. Replace them now? [y/N] `) : "";
   if (!/^y(es)?$/i.test(answer.trim())) {
-    terminal.note(`${keeps}; doctor warns until you run "pg_replica rotate all"`);
+    terminal.note(
+      `${keeps}; doctor warns until you run "pg_replica rotate all", or "pg_replica rotate --dismiss" if its disks were destroyed`,
+    );
     return;
   }
   const wish = { credentials, skip: [], isConfirmed: false, timeoutMs: rotationTimeoutSeconds * 1000 };

@@ -68,6 +68,15 @@ test("without a majority, the missing voters and force-quorum are named", () => 
   assert.match(advice, /^Start the missing nodes \(b, c\).*lost its disk.*"pg_replica force-quorum"/);
 });
 
+test("removing an unreachable node is advised only while a majority can do it", () => {
+  assert.match(fix("b", { b: dead }), /"pg_replica remove b"/);
+  assert.match(fix("b", { b: dead, c: dead }, { quorum: false }), /^Start the node .*raft_port\.$/);
+});
+
+test("a cluster of one node is advised to add nodes, not to start missing ones", () => {
+  assert.match(fix("failover", {}, { members: [fakeMember(1, "a")] }), /^Add two nodes/);
+});
+
 test("no loss of data is advised while there is a primary or a pause", () => {
   assert.equal(fix("failover", {}), "no finding");
   assert.doesNotMatch(fix("failover", { b: dead }), /allow-data-loss/);
