@@ -1,6 +1,6 @@
 /** The state of a node on this machine, from its files and processes. It needs no agent, and all advice about the node starts here. */
 
-import { existsSync } from "node:fs";
+import { existsSync, lstatSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { findMove, type Place } from "../../agent/process/provisioning/place.js";
 import { describeRemoval, readmissionHint } from "../../control/api/exclusion.js";
@@ -11,10 +11,11 @@ import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { isLocked, readSuperseded } from "../../storage/index.js";
 import { isNotedAsRemoved } from "../../storage/removal.js";
-import type { TargetOptions } from "../client/agent-client.js";
+import { findAgent, type TargetOptions } from "../client/agent-client.js";
 import { CliError, describeError } from "../errors.js";
 import { parsePeers } from "../node/peers.js";
 import { debianClusters, debianFile } from "./debian.js";
+import { serverAccount } from "./host.js";
 import { nodeEnvironmentFile, parseEnvironment, recordFile, witnessEnvironmentFile } from "./layout.js";
 import { type Service, serviceFor } from "./service.js";
 
@@ -39,6 +40,18 @@ export interface Condition {
 
 export const emptyHint =
   'Mount its volume. To clone the primary again, start the service, or run "pg_replica setup --join" with a new token.';
+
+/** Returns the data directory of the local node that the options identify, or null if there is none. */
+export async function findDataDirectory({ pgdata, socket, host }: TargetOptions): Promise<string | null> {
+  if (pgdata) return resolve(pgdata);
+  const agent = host === undefined ? await findAgent({ socket }).catch(() => null) : null;
+  if (agent === null) return null;
+  // Line 2 of the lock file of the server's socket names the directory. In /tmp, another user could have written it.
+  const file = agent.where.replace(/\.s\.pg_replica(\.\d+)$/, ".s.PGSQL$1.lock");
+  const found = lstatSync(file, { throwIfNoEntry: false });
+  if (!found?.isFile() || found.uid !== (process.geteuid?.() || serverAccount().uid)) return null;
+  return readFileIfThere(file)?.split("\n")[1] || null;
+}
 
 export async function readLocalNode(pgdata: string): Promise<LocalNode> {
   const [server, witness] = [readEnvironment(nodeEnvironmentFile), readEnvironment(witnessEnvironmentFile)];

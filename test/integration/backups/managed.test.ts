@@ -157,22 +157,25 @@ scenario("backup verify writes nothing to the repository, and notices a damaged 
   );
 });
 
-scenario("restore --into starts a read-only copy that still has a dropped table", async (cluster) => {
-  const { pgdata, name } = await cluster.waitForPrimary(names);
-  await sql(cluster, "INSERT INTO kept VALUES (2)");
-  const time = await sql(cluster, "SELECT clock_timestamp()");
-  await sql(cluster, "ALTER TABLE kept RENAME TO renamed");
-  copy = join(cluster.directory, "copy");
-  const restore = (to: string) =>
-    succeed(cluster, name, "restore", "--into", copy, "--to", to, "-D", pgdata, "--bindir", cluster.bindir);
-  await assert.rejects(restore(time.replace(/[+-]\d\d$/, "")), /is ambiguous/);
-  assert.match(await restore(time), /A read-only copy is running/);
-  const query = (text: string) => tryTool("psql", ["-h", copy, "-p", "5432", "-U", "postgres", "-XAtc", text]);
-  assert.equal((await query("SELECT sum(id) FROM kept")).stdout, "3\n");
-  assert.match((await query("DELETE FROM kept")).stderr, /read-only transaction/);
-  await assert.rejects(restore(time), /is not empty/);
-  await runTool("pg_ctl", ["-D", join(copy, "data"), "-m", "immediate", "stop"]);
-});
+scenario(
+  "restore --into finds its node without -D, and starts a read-only copy with a dropped table",
+  async (cluster) => {
+    const { name } = await cluster.waitForPrimary(names);
+    await sql(cluster, "INSERT INTO kept VALUES (2)");
+    const time = await sql(cluster, "SELECT clock_timestamp()");
+    await sql(cluster, "ALTER TABLE kept RENAME TO renamed");
+    copy = join(cluster.directory, "copy");
+    const restore = (to: string) =>
+      succeed(cluster, name, "restore", "--into", copy, "--to", to, "--bindir", cluster.bindir);
+    await assert.rejects(restore(time.replace(/[+-]\d\d$/, "")), /is ambiguous/);
+    assert.match(await restore(time), /A read-only copy is running/);
+    const query = (text: string) => tryTool("psql", ["-h", copy, "-p", "5432", "-U", "postgres", "-XAtc", text]);
+    assert.equal((await query("SELECT sum(id) FROM kept")).stdout, "3\n");
+    assert.match((await query("DELETE FROM kept")).stderr, /read-only transaction/);
+    await assert.rejects(restore(time), /is not empty/);
+    await runTool("pg_ctl", ["-D", join(copy, "data"), "-m", "immediate", "stop"]);
+  },
+);
 
 scenario("a join from the repository continues an interrupted copy, across a change of timeline", async (cluster) => {
   const old = await cluster.waitForPrimary(names);

@@ -10,6 +10,7 @@ import { ProgressBar } from "../../../cli/output/progress.js";
 import { shellCommand } from "../../../cli/output/shell.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { becomeServerUser, serverAccount } from "../../../cli/setup/host.js";
+import { findDataDirectory } from "../../../cli/setup/local-node.js";
 import { createServerDirectory } from "../../../cli/setup/server-directory.js";
 import { useLibpqOf } from "../../../postgres/client/libpq.js";
 import { lastConfigFile } from "../../../postgres/config/settings.js";
@@ -45,7 +46,7 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
   const settings = await readSettings(flags);
   const home = resolve(flags.into);
   requireUsable(home);
-  const pgdata = settings === null && flags.pgdata ? resolve(flags.pgdata) : null;
+  const pgdata = settings === null ? await findDataDirectory(flags) : null;
   const bindir = pgdata === null ? findBindir(flags.bindir) : findNodeBindir(pgdata, flags.bindir);
   const own = pgdata === null ? null : nodeRepository(pgdata);
   if (settings === null && own === null) {
