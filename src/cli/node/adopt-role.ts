@@ -1,4 +1,4 @@
-/** Checks the role in --advertise-dsn against a running server before that server is adopted. */
+/** Logs in to a running server before it is adopted, to check the role in --advertise-dsn and that Patroni has left. */
 import { describeError } from "../../control/errors.js";
 import { oneRow, withConnection } from "../../postgres/client/connection.js";
 import { databaseOf, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
@@ -11,6 +11,7 @@ interface RoleRow {
   readonly role: string;
   readonly rolsuper: boolean;
   readonly rolreplication: boolean;
+  readonly patroni: boolean;
 }
 
 interface LocalSocket {
@@ -18,12 +19,15 @@ interface LocalSocket {
   readonly socketDirectory: string;
 }
 
-const roleSql = "SELECT rolname::text AS role, rolsuper, rolreplication FROM pg_roles WHERE rolname = current_user";
+const roleSql = `SELECT rolname::text AS role, rolsuper, rolreplication,
+  EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'client backend'
+    AND application_name IN ('Patroni', 'Patroni heartbeat', 'Patroni restapi')) AS patroni
+  FROM pg_roles WHERE rolname = current_user`;
 
 /**
  * @param local used if the server does not accept connections at its advertised address yet
  * @returns remarks for the operator about what could not be checked
- * @throws CliError if the role, its password or its database is unusable
+ * @throws CliError if the role, its password or its database is unusable, or if Patroni manages the server
  */
 export async function checkAdvertisedRole(flags: NodeFlags, isRunning: boolean, local: LocalSocket): Promise<string[]> {
   const dsn = flags.advertiseDsn;
@@ -32,14 +36,24 @@ export async function checkAdvertisedRole(flags: NodeFlags, isRunning: boolean, 
   const unchecked = `not checked: whether role "${user}" is a superuser and can log in`;
   if (!isRunning) return [`${unchecked} (the server is stopped)`];
   const major = dataMajor(flags.pgdata) ?? 0;
-  const remoteError = await checkRole(dsn, user, major);
-  if (remoteError === null) return [];
+  const remote = await checkRole(dsn, user, major);
+  if (!(remote instanceof LoginError)) return checkUnmanaged(remote, flags);
   // With a replication role, no other node logs in as the superuser, who may have no password (as on Debian).
-  if (flags.replicationUser === undefined) requirePassword(remoteError, user);
+  if (flags.replicationUser === undefined) requirePassword(remote, user);
   // The cluster does not depend on this login, so a missing password or pg_hba.conf entry is not an error.
-  const localError = await checkRole(socketDsn(dsn, local), user, major);
-  if (localError === null) return [`not checked: the login at the address in --advertise-dsn (${remoteError.message})`];
-  return [`${unchecked} (${remoteError.message}; ${localError.message})`];
+  const bySocket = await checkRole(socketDsn(dsn, local), user, major);
+  if (bySocket instanceof LoginError) return [`${unchecked} (${remote.message}; ${bySocket.message})`];
+  const remarks = checkUnmanaged(bySocket, flags);
+  if (remote.reason === "no-password") return remarks;
+  return [...remarks, `not checked: the login at the address in --advertise-dsn (${remote.message})`];
+}
+
+/** A dry run only warns, so that a migration can be previewed while Patroni still provides failover. */
+function checkUnmanaged({ patroni }: RoleRow, { pgdata, dryRun }: NodeFlags): string[] {
+  if (!patroni) return [];
+  const problem = `Patroni is still connected to the server in "${pgdata}"`;
+  if (dryRun === true) return [`warning: ${problem}; pause it and stop it on every node first`];
+  throw new CliError("running", problem, 'Run "patronictl pause --wait", and then stop Patroni on every node.');
 }
 
 /** Redirects `dsn` to the local Unix socket, where libpq cannot meet a demand for encryption. */
@@ -48,15 +62,15 @@ export function socketDsn(dsn: string, { socketDirectory: host, port }: LocalSoc
   return withParameters(dsn, { host, hostaddr: "", port, ...relaxed });
 }
 
-/** @returns why the login failed, or null. @throws CliError if the role is unusable from any address */
-async function checkRole(dsn: string, user: string, plainMajor: number): Promise<LoginError | null> {
+/** @returns the role, or why the login failed. @throws CliError if the role is unusable from any address */
+async function checkRole(dsn: string, user: string, plainMajor: number): Promise<LoginError | RoleRow> {
   const options = { application_name: "pg_replica init", plainMajor };
   const result = await withConnection(dsn, options, (client) => oneRow<RoleRow>(client, roleSql)).catch((error) =>
     error instanceof LoginError ? error : new LoginError("other", describeError(error)),
   );
   if (!(result instanceof LoginError)) {
     requireSuperuser(result);
-    return null;
+    return result;
   }
   if (result.reason === "role") {
     throw new CliError(

@@ -141,10 +141,11 @@ async function checkSuperuser({ superuser = "postgres", pwfile }: NodeFlags, aut
   await checkPasswordFile(pwfile);
 }
 
-export function nextSteps(flags: NodeFlags, bindir: string): string {
+export function nextSteps(flags: Pick<NodeFlags, "nodeId" | "pgdata" | "configFile">, bindir: string): string {
   const configFile = flags.configFile ?? lastConfigFile(flags.pgdata);
-  const options = configFile === undefined ? [] : [configOption(configFile)];
   const { pgdata } = flags;
+  const isDefault = configFile === undefined || configFile === join(pgdata, "postgresql.conf");
+  const options = isDefault ? [] : [configOption(configFile)];
   return [
     `node ${flags.nodeId} is ready. Start it with your service manager, which runs "pg_replica prepare" first, or with`,
     `  ${shellCommand(["pg_replica", "supervise", "-D", pgdata, "--bindir", bindir, "--log", `${pgdata}.log`, ...options])}`,

@@ -19,7 +19,8 @@ const reasons: ReadonlyArray<readonly [path: RegExp, reason: string]> = [
   [/^citus$/, "not supported; do not migrate this cluster"],
   [/^ignore_slots$/, "not needed; pg_replica does not drop undeclared slots"],
   [/^bootstrap\.(?!dcs$)\w+$/, "used only to create a database"],
-  [/^postgresql\.(pgpass|authentication\.(superuser|replication)\.password)$/, "put passwords in ~/.pgpass"],
+  [/^postgresql\.(pgpass|authentication\.replication\.password)$/, "put passwords in ~/.pgpass"],
+  [/^postgresql\.authentication\.superuser\.password$/, "put it in ~/.pgpass if local logins need a password"],
   [/^postgresql\.authentication\.rewind$/, "the replication role also runs pg_rewind"],
   [/^postgresql\.authentication\.\w+\.\w+$/, "add connection options to --advertise-dsn"],
   [
