@@ -11,7 +11,7 @@ import type { Report } from "../../control/state/promotion.js";
 import { isElectable, lastFollowable, memberById } from "../../control/state/queries.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
-import { tokensEqual } from "../../control/values/token.js";
+import { compareTokens, tokensEqual } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import { replayedAll } from "../../postgres/observe/observe.js";
 import type { PledgeResult } from "../../postgres/replication/pledge.js";
@@ -146,6 +146,18 @@ export class Pledger {
     const why = report.kind === "position" ? this.#whyWithheld() : null;
     const shown: Report = why === null ? report : { kind: "unable", why };
     this.#options.router.sendToLeader({ kind: "report", token, report: shown });
+    if (this.#hasNewerMarker(report)) this.positionChanged();
+  }
+
+  /** A marker that could not be read is inferred from the log, which lacks that of an interrupted promotion. */
+  #hasNewerMarker(report: Report): boolean {
+    const seen = this.#components.watch.last;
+    if (report.kind !== "position" || report.token === null || !seen?.markerToken) return false;
+    return (
+      seen.timeline === report.timeline &&
+      seen.replayLsn === report.lsn &&
+      compareTokens(seen.markerToken, report.token) > 0
+    );
   }
 
   // After a release, the position is final without a pledge
@@ -286,7 +298,7 @@ export class Pledger {
     this.#options.router.sendToLeader({ kind: "report", token: state.current, report });
   }
 
-  /** The standby has been handed WAL, so it must report again. */
+  /** The standby has been handed WAL or has read a newer marker, so it must report again. */
   positionChanged(): void {
     this.#pledgedFor = null;
     this.#reportedFor = null;
