@@ -27,7 +27,7 @@ const roleSql = `SELECT rolname::text AS role, rolsuper, rolreplication,
 /**
  * @param local used if the server does not accept connections at its advertised address yet
  * @returns remarks for the operator about what could not be checked
- * @throws CliError if the role, its password or its database is unusable, or if Patroni manages the server
+ * @throws CliError if the role, its password or its database is unusable
  */
 export async function checkAdvertisedRole(flags: NodeFlags, isRunning: boolean, local: LocalSocket): Promise<string[]> {
   const dsn = flags.advertiseDsn;
@@ -37,23 +37,21 @@ export async function checkAdvertisedRole(flags: NodeFlags, isRunning: boolean, 
   if (!isRunning) return [`${unchecked} (the server is stopped)`];
   const major = dataMajor(flags.pgdata) ?? 0;
   const remote = await checkRole(dsn, user, major);
-  if (!(remote instanceof LoginError)) return checkUnmanaged(remote, flags);
+  if (!(remote instanceof LoginError)) return warnOfPatroni(remote, flags);
   // With a replication role, no other node logs in as the superuser, who may have no password (as on Debian).
   if (flags.replicationUser === undefined) requirePassword(remote, user);
   // The cluster does not depend on this login, so a missing password or pg_hba.conf entry is not an error.
   const bySocket = await checkRole(socketDsn(dsn, local), user, major);
   if (bySocket instanceof LoginError) return [`${unchecked} (${remote.message}; ${bySocket.message})`];
-  const remarks = checkUnmanaged(bySocket, flags);
+  const remarks = warnOfPatroni(bySocket, flags);
   if (remote.reason === "no-password") return remarks;
   return [...remarks, `not checked: the login at the address in --advertise-dsn (${remote.message})`];
 }
 
-/** A dry run only warns, so that a migration can be previewed while Patroni still provides failover. */
-function checkUnmanaged({ patroni }: RoleRow, { pgdata, dryRun }: NodeFlags): string[] {
+/** It is not an error, because a Patroni that is paused leaves the server alone. */
+function warnOfPatroni({ patroni }: RoleRow, { pgdata }: NodeFlags): string[] {
   if (!patroni) return [];
-  const problem = `Patroni is still connected to the server in "${pgdata}"`;
-  if (dryRun === true) return [`warning: ${problem}; pause it and stop it on every node first`];
-  throw new CliError("running", problem, 'Run "patronictl pause --wait", and then stop Patroni on every node.');
+  return [`warning: Patroni is still connected to the server in "${pgdata}"; pause it and stop it on every node first`];
 }
 
 /** Redirects `dsn` to the local Unix socket, where libpq cannot meet a demand for encryption. */

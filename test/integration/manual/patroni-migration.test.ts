@@ -141,7 +141,6 @@ test("a Patroni cluster keeps its data, settings, slots and health checks", {
   const preview = await primary.run(`${init} --dry-run >&2`);
   assert.match(preview, /warning: Patroni is still connected/);
   assert.doesNotMatch(preview, /not checked/);
-  await assert.rejects(primary.run(`${init} --yes`), /error: Patroni is still connected/);
   for (const host of hosts) await host.step(3);
   await primary.value("INSERT INTO kept VALUES (0)");
   await primary.step(4, placeholders(primary));
