@@ -161,7 +161,11 @@ async function waitForNewAgent(path: string, serverStartMs: number): Promise<voi
     // The previous server's agent may still be exiting.
     if ((await lstat(path)).mtimeMs < serverStartMs) return false;
     const answer = parseAnswer(
-      await askSocket(path, JSON.stringify({ command: "view", args: {} }), agentStartMs),
+      await askSocket(
+        path,
+        JSON.stringify({ command: "view", args: {} }),
+        Math.max(1, serverStartMs + agentStartMs - Date.now()),
+      ),
       path,
     );
     return answer.ok || answer.code !== "starting";
