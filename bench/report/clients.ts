@@ -26,7 +26,8 @@ Plain pgbench through PgBouncer, with 16 clients at 200 transactions per second 
 
 ${table([["Mode", "Switchovers", "Transactions", "Errors", "Median pause"], ...runs])}
 
-The median gap between commits in ${result.rounds} rounds, with a lease of ${result.leaseMs} ms:
+The median gap between commits in ${result.rounds} rounds, with a lease of ${result.leaseMs} ms. The direct clients have short timeouts; with the defaults, they take
+[much longer](../setup/clients.md#timeouts) to leave a silent host.
 
 ${medians(result.routing)}
 

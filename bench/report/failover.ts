@@ -27,27 +27,18 @@ const causeNames: Readonly<Record<string, string>> = {
   bareSwitchover: "bare: fast shutdown, pg_promote",
 };
 
-/** Explains the longest outages of a result that was measured without the WAL handover. */
-export function crashWaitNote({ release }: Kept<unknown>): string {
-  if (release !== "0.4.0") return "";
-  return `These figures were measured without the WAL handover: if no standby had a killed server's last commit, the outage lasted until that
-server had recovered. [Failover under load](#failover-under-load) includes the handover.
-
-`;
-}
-
 export function failoverSection(kept: Kept<FailoverResult>, plots: Map<string, string>): string {
   const { result } = kept;
   const title = "From the fault to the first write that is acknowledged again, ms";
   const bars = causeRows(result).map(({ label, median }) => ({ label, value: median, text: milliseconds(median) }));
   plots.set("failover.svg", barPlot(title, bars));
-  return `## Failover
+  return `## Failover by cause
 
-The write outage seen by a multi-host client, with \`failover_timeout_ms = ${result.failoverTimeoutMs}\`; "bare" is PostgreSQL without a
+The write outage seen by a multi-host client of an otherwise idle database, with \`failover_timeout_ms = ${result.failoverTimeoutMs}\`; "bare" is PostgreSQL without a
 failover manager, measured in the same run. When a host is lost, the cluster must wait for its lease to expire.
 For the hung server, \`unresponsive_timeout\` is set to one lease instead of its default of 15 s.
 
-${crashWaitNote(kept)}![${title}](../images/failover.svg)
+![${title}](../images/failover.svg)
 
 ${causeTable(kept)}`;
 }

@@ -22,8 +22,8 @@ export function upgradesSection(kept: Kept<LifecycleResult>): string {
   return `## Major upgrades
 
 Three nodes in quorum mode, under pgbench through PgBouncer. The pause is compared with \`pg_upgrade --link\` on a single server.
-The rest of it goes to upgrading the standbys, and to starting the agents and electing a Raft leader twice: once without the
-servers, and once with them.
+The rest of it goes to verifying the result, upgrading the standbys, and stopping and starting the nodes, which all share one machine here.
+Before PostgreSQL 18, it also includes gathering rough statistics.
 
 ${table([["Versions", "Size", "Pause", "`pg_upgrade` alone", "Client errors", "Rows lost"], ...rows])}
 

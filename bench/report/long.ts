@@ -1,16 +1,10 @@
 /** The sections of docs/reference/performance.md about runs that take hours. */
 
-import {
-  type Finding,
-  type Measure,
-  measures,
-  phases,
-  type SaturatedResult,
-  type SoakResult,
-} from "../resources/soak-result.js";
+import { type Finding, type Measure, phases, type SaturatedResult, type SoakResult } from "../resources/soak-result.js";
 import { describeRun, type Kept, table } from "./parts.js";
 
-const names: Readonly<Record<Measure, string>> = {
+/** CPU time is in the section on the footprint. */
+const names: Readonly<Partial<Record<Measure, string>>> = {
   agentRssMb: "agent: RSS, MB",
   agentPrivateMb: "agent: private memory, MB",
   agentDescriptors: "agent: open files",
@@ -19,20 +13,18 @@ const names: Readonly<Record<Measure, string>> = {
   workerDescriptors: "supervisor: open files",
   stateKb: "state directory (the log), KB",
   historyRows: "lines of the history",
-  agentCpuPercent: "agent: % of a core",
-  workerCpuPercent: "supervisor: % of a core",
 };
 
 export function soakSection(kept: Kept<SoakResult>): string {
   const { result } = kept;
   const { findings, minutes, rate, primary, interruptions } = result;
-  const rows = measures.map((measure) => {
+  const rows = Object.entries(names).map(([measure, name]) => {
     const ofMeasure = findings.filter((finding) => finding.measure === measure);
     const cells = phases.flatMap((phase) => {
       const now = ofMeasure.filter((finding) => finding.phase === phase);
       return [now.filter(({ node }) => node === primary), now.filter(({ node }) => node !== primary)].map(worst);
     });
-    return [names[measure], ...cells, ofMeasure.every(({ flat }) => flat) ? "flat" : "**grows**"];
+    return [name, ...cells, ofMeasure.every(({ flat }) => flat) ? "flat" : "**grows**"];
   });
   const lost = interruptions === 0 ? "" : ` pgbench lost its server ${interruptions} times.`;
   return `## Resource use over time

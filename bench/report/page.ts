@@ -86,46 +86,35 @@ export function report(results: Results): Report {
   const plots = new Map<string, string>();
   const sections = [
     intro,
+    ...(results.busy === undefined ? [] : [busySection(results.busy, plots)]),
+    ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
+    ...(results["failover-quorum"] === undefined ? [] : [failoverQuorumParagraph(results["failover-quorum"])]),
+    ...(results.clients === undefined ? [] : [clientsSection(results.clients)]),
+    ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
+    ...(results.sites === undefined ? [] : [sitesSection(results.sites)]),
+    ...(results.scale === undefined ? [] : [scaleSection(results.scale)]),
+    ...(results.upgrades === undefined ? [] : [upgradesSection(results.upgrades)]),
+    ...(results.restores === undefined ? [] : [restoresSection(results.restores)]),
     ...(results.overhead === undefined ? [] : [overheadSection(results.overhead, plots)]),
     ...(results.control === undefined ? [] : [overheadControlParagraph(results.control)]),
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
     ...(results.instructions === undefined ? [] : [instructionsSection(results.instructions)]),
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
-    ...(results.busy === undefined ? [] : [busySection(results.busy, plots)]),
-    ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
-    ...(results["failover-quorum"] === undefined ? [] : [failoverQuorumParagraph(results["failover-quorum"])]),
-    ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
-    ...(results.scale === undefined ? [] : [scaleSection(results.scale)]),
-    ...(results.upgrades === undefined ? [] : [upgradesSection(results.upgrades)]),
-    ...(results.restores === undefined ? [] : [restoresSection(results.restores)]),
-    ...(results.clients === undefined ? [] : [clientsSection(results.clients)]),
-    ...(results.sites === undefined ? [] : [sitesSection(results.sites)]),
     ...(results.saturated === undefined ? [] : [saturatedSection(results.saturated)]),
     ...(results.soak === undefined ? [] : [soakSection(results.soak)]),
     again,
-    ...releases(results),
   ];
   return { page: `${sections.join("\n\n")}\n`, plots };
 }
 
 const intro = `# Performance
 
-This page reports overhead, footprint and failover times, with the command for each measurement. The methods are described in [Benchmarking](../contributing/benchmarking.md).
-
-This page is written by \`bench/report.sh\` from the results in \`bench/results/\`. Its [last section](#repeating-the-measurements) names the release that each was measured with.`;
-
-/** One sentence for each release, naming the results that were measured with it. */
-function releases(results: Results): string[] {
-  const releaseOf = (name: keyof Results) => results[name]?.release;
-  return [...new Set(resultNames.flatMap((name) => releaseOf(name) ?? []))].map((release) => {
-    const names = resultNames.filter((name) => releaseOf(name) === release).map((name) => `\`${name}\``);
-    return `Measured with release ${release}: ${names.join(", ")}.`;
-  });
-}
+This page reports failover times, overhead and footprint, each with the command and the machine that measured it. All nodes and clients share that
+machine, so compare each figure with its baseline. [Benchmarking](../contributing/benchmarking.md) describes the methods.`;
 
 const again = `## Repeating the measurements
 
-\`bench/report.sh --measure\` runs the benchmarks and regenerates this page, which takes about an hour on an idle machine. Add a
+\`bench/report.sh --measure\` runs the benchmarks, saves their results in \`bench/results/\` and writes this page. Use an idle machine. Add a
 name to run only that benchmark. \`busy\`, \`sizes\`, \`scale\`, \`upgrades\`, \`restores\`, \`saturated\` and \`soak\` run only when named.`;
 
 function residentPart(result: FootprintResult): string {

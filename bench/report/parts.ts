@@ -6,8 +6,6 @@ export interface Kept<T> {
   readonly measuredOn: string;
   readonly release?: string;
   readonly result: T;
-  /** Added after the run: the conditions, or an explanation of the figures. */
-  readonly remark?: string;
 }
 
 interface Measured {
@@ -15,11 +13,11 @@ interface Measured {
   readonly loadBefore: readonly number[];
 }
 
-/** The end of a section: the remark, the command, the date and the machine. */
-export function describeRun({ command, measuredOn, result, remark }: Kept<Measured>): string {
+/** The end of a section: the command, the date and the machine. */
+export function describeRun({ command, measuredOn, result }: Kept<Measured>): string {
   const { machine, loadBefore } = result;
   const { cores, cpu, kernel, postgres, node, memoryBytes, stealPercent } = machine;
-  return `${remark === undefined ? "" : `${remark}\n\n`}\`${command}\`, ${measuredOn}; ${cores} cores (${cpu}), ${megabytes(memoryBytes)}, Linux ${kernel}, PostgreSQL ${postgres}, Node ${node}, load ${loadBefore[0] ?? "?"} before${stealClause(stealPercent)}.`;
+  return `\`${command}\`, ${measuredOn}; ${cores} cores (${cpu}), ${megabytes(memoryBytes)}, Linux ${kernel}, PostgreSQL ${postgres}, Node ${node}, load ${loadBefore[0] ?? "?"} before${stealClause(stealPercent)}.`;
 }
 
 export function stealClause(percent: number | undefined): string {

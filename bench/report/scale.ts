@@ -1,6 +1,5 @@
 /** The section of docs/reference/performance.md about large databases. */
 import { type ScaleResult, tablesOf } from "../scale/result.js";
-import { crashWaitNote } from "./failover.js";
 import { describeRun, type Kept, table } from "./parts.js";
 
 export function scaleSection(kept: Kept<ScaleResult>): string {
@@ -17,9 +16,8 @@ with their range. The old primary's return is compared with crash recovery, \`pg
 
 ${tables.join("\n\n")}
 
-${crashWaitNote(kept)}A failover's write gap exceeds bare PostgreSQL's by the time that
-the agents take to agree. A rejoin starts \`prepare\`, the server and the agent twice, and adding a node starts them once. That cost is fixed, so it
-matters most at the smaller size. \`doctor\` lists the directory of every database.
+A failover's write gap includes the time that the agents take to agree, and a rejoin or a new node includes the starts of the server and the agent.
+That cost is fixed, so it matters most at the smaller size. \`doctor\` lists the directory of every database.
 
 ${describeRun(kept)}`;
 }

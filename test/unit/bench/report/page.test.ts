@@ -121,12 +121,6 @@ describe("bench/report", () => {
     assert.match(plots.get("failover.svg") ?? "", />5 ms</);
   });
 
-  it("names the release with which each result was measured", () => {
-    const from = (release: string) => ({ ...kept(overhead), release });
-    const { page } = report({ overhead: from("0.3.0"), control: from("0.1.0") });
-    assert.match(page, /release 0\.3\.0: `overhead`\.\n\n.*release 0\.1\.0: `control`\./);
-  });
-
   it("shows the steal time if a result has it", () => {
     const failover = { failoverTimeoutMs: 2000, values: { postmaster: [200] }, load: [0.5] };
     assert.doesNotMatch(report({ failover: kept(failover), overhead: kept(overhead) }).page, /steal time/);
