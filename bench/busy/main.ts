@@ -3,13 +3,12 @@ import { rm } from "node:fs/promises";
 import { loadavg } from "node:os";
 import { join } from "node:path";
 import Table from "cli-table3";
-import { describeError } from "../../src/control/errors.js";
 import { enterLab, labProblem } from "../../test/lab/enter.js";
 import { Network } from "../../test/lab/network.js";
 import { patroniProblem, patroniVersion } from "../failover/patroni-cluster.js";
 import { machine } from "../lib/machine.js";
 import { Parts } from "../lib/resume.js";
-import { inDirectory, note, unlessStopped } from "../lib/run.js";
+import { inDirectory, note, runBenchmark, unlessStopped } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { BareTrio } from "./bare.js";
 import { createTemplate, makeDirectory, type Template } from "./data.js";
@@ -96,9 +95,4 @@ async function main(): Promise<number> {
   return verdicts.some(({ isMet }) => isMet === false) ? 1 : 0;
 }
 
-process.exit(
-  await main().catch((error: unknown) => {
-    note(`failover: ${describeError(error)}`);
-    return 2;
-  }),
-);
+runBenchmark("busy", main);

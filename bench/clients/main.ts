@@ -1,12 +1,11 @@
 /** bench/clients.sh. It runs in the lab, whose end also ends every process that it started. */
 
 import { loadavg } from "node:os";
-import { describeError } from "../../src/control/errors.js";
 import { enterLab, labProblem } from "../../test/lab/enter.js";
 import { Network } from "../../test/lab/network.js";
 import { patroniProblem, patroniVersion } from "../failover/patroni-cluster.js";
 import { machine } from "../lib/machine.js";
-import { note } from "../lib/run.js";
+import { note, runBenchmark } from "../lib/run.js";
 import { measureProfiles } from "./busy.js";
 import { measureChangeStreams } from "./change-streams.js";
 import { leaseMs, parseOptions } from "./options.js";
@@ -55,9 +54,4 @@ function showMedians(gaps: Gaps): void {
   if (rows.length > 0) console.table(Object.fromEntries(rows));
 }
 
-process.exit(
-  await main().catch((error: unknown) => {
-    note(`error: ${describeError(error)}`);
-    return 2;
-  }),
-);
+runBenchmark("clients", main);
