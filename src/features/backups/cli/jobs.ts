@@ -1,6 +1,6 @@
 /** `backup now`, `backup verify` and `backup cancel`. The cluster runs a job; these only start it and watch. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
+import { type AgentClient, readInformedView, readView } from "../../../cli/client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../../../cli/errors.js";
 import { userName } from "../../../cli/operations/run.js";
 import { agentOf, type TargetFlags } from "../../../cli/options/options.js";
@@ -123,7 +123,7 @@ async function follow(agent: AgentClient, id: number, terminal: Terminal): Promi
 }
 
 export async function backupView(agent: AgentClient): Promise<View> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   if (view.backups === undefined) throw notSetUp();
   return { ...view, backups: view.backups };
 }

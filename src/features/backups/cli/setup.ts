@@ -1,6 +1,6 @@
 /** `backup setup` and `backup disable`. Both can be repeated after an interruption. */
 import { randomUUID } from "node:crypto";
-import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
+import { type AgentClient, readInformedView, readView } from "../../../cli/client/agent-client.js";
 import { CliError, exitCodes } from "../../../cli/errors.js";
 import { runRestart } from "../../../cli/manage/restart.js";
 import { agentOf, type ChangeFlags, changeOf } from "../../../cli/options/options.js";
@@ -36,7 +36,7 @@ export async function runBackupSetup(flags: BackupSetupFlags, terminal: Terminal
   const settings = await readSettings(flags);
   if (settings === null) throw new CliError("bad-usage", "backup setup requires --repo");
   const agent = await agentOf(flags);
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   const isInUse = view.backups?.location === settings.location && view.backups.stanza === settings.stanza;
   const { nodes, absent } = dataNodes(view, isInUse);
   const found = new Map<string, ArchiveSettings>();

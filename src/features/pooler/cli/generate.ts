@@ -4,7 +4,7 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { hostname, userInfo } from "node:os";
 import { join, resolve } from "node:path";
-import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
+import { type AgentClient, readInformedView } from "../../../cli/client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../../../cli/errors.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { lastingProgram } from "../../../cli/run.js";
@@ -106,7 +106,7 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
   terminal.print(`wrote ${directory} for ${options.user.join(", ")} (pooler key ${id})`);
   if (lookupRole !== null)
     terminal.print(
-      `Admit these roles from the pooler's host with "pg_replica config allow", which also admits ${lookupRole}.`,
+      `If no rule admits these roles from the pooler's host yet, add one with "pg_replica config allow". It also admits ${lookupRole}.`,
     );
   for (const warning of warnings) terminal.note(`warning: ${warning}`);
   const verb = key !== before?.key || (hadCopies && lookupRole !== null) ? "restart" : "reload";
@@ -143,7 +143,11 @@ function createDirectory(directory: string): void {
 }
 
 async function readCluster(agent: AgentClient) {
-  const { members, primary: name, leaseMs } = await readView(agent);
+  const { members, primary: name, leaseMs, standbyCluster } = await readInformedView(agent);
+  if (standbyCluster !== undefined) {
+    const hint = 'Run this command after "pg_replica promote-cluster".';
+    throw new CliError("no-primary", "a standby cluster cannot register a pooler", hint, exitCodes.failed);
+  }
   const primary = members.findLast((member) => member.name === name);
   if (primary === undefined) throw new CliError("no-primary", "the cluster has no primary yet", "", exitCodes.failed);
   const closed = members.find(({ role, apiUrl }) => role !== "witness" && apiUrl === null);

@@ -1,6 +1,6 @@
 /** `rotate`: plans a rotation of the credentials, and follows it to its end or to the wait for the operator. */
 
-import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
+import { type AgentClient, readInformedView, readView } from "../../../cli/client/agent-client.js";
 import { propose } from "../../../cli/client/propose.js";
 import { CliError } from "../../../cli/errors.js";
 import { rethrowForCli } from "../../../cli/operations/errors.js";
@@ -59,7 +59,7 @@ async function start(agent: AgentClient, options: RotateOptions, terminal: Termi
 
 async function makePlan(agent: AgentClient, wish: RotationWish) {
   // The node itself comes first, so that a cluster that cannot be rotated at all is told so.
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   await statusOf(agent, view.self.name);
   const names = chooseNodes(view, wish).map(({ name }) => name);
   const statuses = new Map<string, RotationStatus>();
@@ -72,7 +72,7 @@ function statusOf(agent: AgentClient, node: string): Promise<RotationStatus> {
 }
 
 async function resume(agent: AgentClient, options: RotateOptions, terminal: Terminal): Promise<void> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   const active = activeRotation(view);
   if (active === undefined || !awaitsConfirmation(view))
     throw new CliError("no-operation", "no rotation is waiting for a confirmation", 'See "pg_replica operation show".');

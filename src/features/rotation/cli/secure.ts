@@ -1,6 +1,6 @@
 /** `secure`: gives a running cluster the credentials that `setup` creates. */
 import { credentialsDirectory, credentialFiles as files } from "../../../agent/process/provisioning/files.js";
-import { type AgentClient, readView } from "../../../cli/client/agent-client.js";
+import { type AgentClient, readInformedView } from "../../../cli/client/agent-client.js";
 import { rethrowForCli } from "../../../cli/operations/errors.js";
 import { runOperation } from "../../../cli/operations/run.js";
 import { printable } from "../../../cli/output/formats.js";
@@ -15,7 +15,7 @@ export async function runSecure(
   options: ChangeOptions,
   terminal: Terminal,
 ): Promise<void> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   const planned = await planSecuring(view, timeoutMs, (node) => agent.call("securingStatus", { node })).catch(
     rethrowForCli,
   );

@@ -1,0 +1,26 @@
+import "../../support/features.js";
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { backupView } from "../../../src/features/backups/cli/jobs.js";
+import { runRotate } from "../../../src/features/rotation/cli/rotate.js";
+import { runSecure } from "../../../src/features/rotation/cli/secure.js";
+
+const terminal = {} as never;
+const commands: Record<string, (agent: never) => Promise<unknown>> = {
+  secure: (agent) => runSecure(agent, 1000, {} as never, terminal),
+  "rotate all": (agent) => runRotate(agent, { credentials: ["secret"] } as never, terminal),
+  "rotate --confirm": (agent) => runRotate(agent, { credentials: [] } as never, terminal),
+  "backup now": backupView,
+};
+
+for (const [name, run] of Object.entries(commands)) {
+  test(`${name} waits until a restarted agent has heard from the other nodes`, async () => {
+    const calls: unknown[] = [];
+    const call = (...request: unknown[]) => {
+      calls.push(request);
+      return Promise.reject(new Error("no agent"));
+    };
+    await assert.rejects(run({ call } as never));
+    assert.deepEqual(calls, [["view", { informed: true }]]);
+  });
+}
