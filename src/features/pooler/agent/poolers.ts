@@ -99,7 +99,7 @@ export class Poolers {
     if (currentHolder(this.#options.state()) !== this.#options.selfId) return [];
     const ofConnected = this.connected().flatMap((name) => {
       const { usesLookup, canCheck } = this.#seen.get(name) ?? {};
-      const outdated = usesLookup ? (canCheck ? [] : [cannotCheck(name)]) : [hasCopies(name)];
+      const outdated = usesLookup ? (canCheck ? [] : [cannotCheck(name)]) : [hasCopies(name, canCheck)];
       return [...outdated, ...(canCheck ? this.#check.findingsOf(name) : [])];
     });
     return [...ofConnected, ...this.#missing()];
@@ -128,14 +128,21 @@ export class Poolers {
   #missing(): Finding[] {
     const { clock, state } = this.#options;
     if (clock.now() - this.#startedAtMs < absenceMs) return [];
-    const isReplaced = ({ isReplaceable, digest }: Seen) =>
-      isReplaceable && [...this.#seen.values()].some((other) => other.digest === digest);
-    const lost = [...this.#lost].filter(([, seen]) => clock.now() - seen.atMs >= absenceMs && !isReplaced(seen));
+    const sharesKey = ({ digest }: Seen) => [...this.#seen.values()].some((other) => other.digest === digest);
+    const lost = [...this.#lost].filter(
+      ([, seen]) => clock.now() - seen.atMs >= absenceMs && !(seen.isReplaceable && sharesKey(seen)),
+    );
     const digests = [...this.#seen.values(), ...this.#lost.values()].map(({ digest }) => digest);
     const unused = (state().poolerKeys ?? []).filter((digest) => !digests.includes(digest)).map(poolerKeyId);
     const fix = "Check that PgBouncer and its follower are running, and see the follower's log.";
+    const ifRetired = (seen: Seen) =>
+      sharesKey(seen)
+        ? "If it is gone for good, this warning ends within an hour; other poolers still use its key."
+        : `If it is gone for good, run "pg_replica pgbouncer revoke ${poolerKeyId(String(seen.digest))}".`;
     return [
-      ...lost.map(([name]) => warning("pooler", name, `pooler ${name} no longer follows the cluster`, fix)),
+      ...lost.map(([name, seen]) =>
+        warning("pooler", name, `pooler ${name} no longer follows the cluster`, `${fix} ${ifRetired(seen)}`),
+      ),
       ...unused.map((id) =>
         warning(
           "pooler",
@@ -264,12 +271,12 @@ function agentUrl({ httpAddress }: Member): string | null {
   return httpAddress === null || httpAddress.startsWith("https://") ? httpAddress : `http://${httpAddress}`;
 }
 
-function hasCopies(name: string): Finding {
+function hasCopies(name: string, isCurrentRelease = false): Finding {
   return warning(
     "pooler",
     name,
-    `pooler ${name} uses copies of the passwords, as in 0.3.0, and ignores changes to the roles`,
-    "Upgrade pg_replica on its host, stop the pooler, run pg_replica pgbouncer again, and start it.",
+    `pooler ${name} uses copies of the passwords, and ignores changes to the roles`,
+    `${isCurrentRelease ? "Stop" : "Upgrade pg_replica on its host, stop"} the pooler, run pg_replica pgbouncer again, and start it.`,
   );
 }
 

@@ -72,9 +72,7 @@ class Follower {
 
   async run(): Promise<never> {
     if (!this.#usesLookup) {
-      this.#log(
-        "this pooler uses copies of the passwords, as in 0.3.0; stop it, run pg_replica pgbouncer again, and start it",
-      );
+      this.#log("this pooler uses copies of the passwords; stop it, run pg_replica pgbouncer again, and start it");
     }
     this.#trackMembers();
     for (await sleep(startupMs); ; await sleep(retryMs)) {

@@ -344,6 +344,25 @@ test("the primary warns of a key that no pooler uses, and of a pooler that has g
   assert.deepEqual(problems(), []);
 });
 
+test("the fix for a silent pooler names its key, unless another pooler uses that key", async () => {
+  const { clock, poolers, ask } = agent();
+  await ask({ canCheck: true });
+  await clock.advance(10_000);
+  assert.match(poolers.findings[0]?.fix ?? "", /run "pg_replica pgbouncer revoke key"/);
+  await ask({ name: "other", canCheck: true });
+  assert.match(poolers.findings[0]?.fix ?? "", /other poolers still use its key/);
+});
+
+test("the fix for copies of the passwords advises an upgrade only for an older follower", async () => {
+  const { poolers, ask } = agent();
+  await ask({ name: "current", usesLookup: false, canCheck: true });
+  await ask({ name: "older", usesLookup: false });
+  assert.deepEqual(
+    poolers.findings.map(({ fix }) => fix.split(" ")[0]),
+    ["Stop", "Upgrade"],
+  );
+});
+
 test("a pooler container that has gone silent is not missed once another one has its key", async () => {
   const { clock, poolers, ask } = agent();
   await ask({ canCheck: true, isReplaceable: true });
