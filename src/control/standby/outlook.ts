@@ -1,4 +1,5 @@
 /** Predicts whether a standby cluster could be promoted now, and at what cost. */
+import { hasRepository } from "../features.js";
 import { blockerOf, describeFinding } from "../values/findings.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { standbyLeaderOf, whyNotPromoted } from "../view/progress.js";
@@ -38,7 +39,7 @@ export function whyNoSwap(view: NodeView): string | null {
 export function promotionOutlook(view: NodeView, commitAgesMs: ReadonlyMap<string, number>): PromotionOutlook {
   const lacks = [
     ...(view.standbyCluster?.wantsQuorum === false ? ["quorum mode"] : []),
-    ...(view.backups ? [] : ["managed backups"]),
+    ...(hasRepository(view) ? [] : ["managed backups"]),
     ...(view.members.some(({ findings }) => findings?.some(({ check }) => check === "clients"))
       ? ["access for some of the upstream's clients"]
       : []),
