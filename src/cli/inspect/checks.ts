@@ -110,7 +110,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   ],
   upstream: [
     "operating/standby-clusters.md#checking-that-it-is-ready",
-    "In a standby cluster, the node can follow its source, log in to the upstream, read its archive and admit its nodes, and the upstream retains its WAL.",
+    "In a standby cluster, the node can follow its source, log in to the upstream, read its archive and admit its nodes, and the upstream retains its WAL. If this cluster would archive WAL, so does the upstream.",
   ],
   volume: [
     "reference/failure-modes.md#missing-volumes",

@@ -10,7 +10,7 @@ import { joinTokenId } from "../../control/membership/join-tokens.js";
 import { leadingMember } from "../../control/view/progress.js";
 import { isNotedAsRemoved } from "../../storage/removal.js";
 import { sha256 } from "../../transport/join-token.js";
-import { findAgent, readView } from "../client/agent-client.js";
+import { type AgentClient, findAgent, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { freshFindings, runDoctor } from "../inspect/doctor.js";
@@ -179,12 +179,20 @@ async function startNode({ flags, plan, service, terminal }: Run): Promise<void>
   );
 }
 
+/** The copied rules are only in the node's files. In the cluster configuration they can be seen, and poolers can build on them. */
+async function keepUpstreamRules(agent: AgentClient): Promise<void> {
+  if ((await agent.call("configGet")).version > 0) return;
+  const postgresql = await agent.call("configInherited");
+  if (postgresql !== null) await agent.call("configChange", { patch: { postgresql } });
+}
+
 async function finish({ flags, plan, service, terminal }: Run): Promise<void> {
   const agent = await findAgent(targetOf(plan));
   // A witness gets a certificate only for the address that the cluster knows.
   if (plan.role === "witness" && plan.isCreated && flags.address && (await readClusterFacts()).issuesCertificates)
     await agent.call("renewCertificate");
   if (plan.restored) await runAsServerUser({ kind: "handOver", plan });
+  if (plan.role === "follower") await keepUpstreamRules(agent);
   if (plan.name !== undefined) {
     await agent.call("configChange", { patch: { name: plan.name } });
     savePlan({ ...plan, isCreated: true, name: undefined });

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ArgsOf } from "../../agent/api/table.js";
 import type { RoleChange } from "../../agent/commands/standby.js";
+import { hasRepository } from "../../control/features.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { cancellation, describeUpstream, hasNewPrimary, standbyLeaderOf } from "../../control/view/progress.js";
@@ -25,6 +26,8 @@ interface Request {
   /** Returns true once the change is complete, or what is missing. @throws CliError if it has failed */
   readonly progress: (before: NodeView, view: NodeView) => true | string;
   readonly result: (change: RoleChange, view: NodeView) => string;
+  /** What the operator has to do next. */
+  readonly remains?: (view: NodeView) => readonly string[];
 }
 
 type Run = (agent: AgentClient, flags: RoleFlags, terminal: Terminal) => Promise<void>;
@@ -72,6 +75,12 @@ const promote: Run = (agent, flags, terminal) =>
       `promote ${node} at ${lsn}, ${lossless ? "losing nothing" : "accepting the loss of data"}`,
     progress: (before, view) => hasNewPrimary(before, view) || (view.waitingFor ?? "no node accepts writes yet"),
     result: (_, view) => `${view.primary} is the primary`,
+    remains: (view) => [
+      'Give the applications the URI of this cluster ("pg_replica uri"), or of its poolers ("pg_replica pgbouncer").',
+      ...(hasRepository(view)
+        ? []
+        : ['This cluster has no managed backups. To set them up, run "pg_replica backup setup".']),
+    ],
   });
 
 const setUpstream: Run = (agent, flags, terminal) =>
@@ -112,6 +121,7 @@ async function changeRole(agent: AgentClient, flags: RoleFlags, terminal: Termin
   warn({ ...change, warnings: change.warnings.filter((warning) => !plan?.warnings.includes(warning)) });
   const after = await waitFor(agent, before, flags.timeout * 1000, (view) => request.progress(before, view));
   show(change, after, request.result(change, after));
+  for (const step of request.remains?.(after) ?? []) terminal.note(step);
 }
 
 function resultData(

@@ -123,3 +123,6 @@ export function nodeConfig({ postgresql, nodes }: ConfigDocument, node: string):
     pg_ident: [...(own?.pg_ident ?? []), ...(postgresql?.pg_ident ?? [])],
   };
 }
+
+/** Begins the comment of an access rule that pg_replica maintains for this cluster alone. */
+export const generatedRuleComment = " # generated for ";

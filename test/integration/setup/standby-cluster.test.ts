@@ -9,6 +9,7 @@ const files = "/var/lib/pg_replica";
 const hba = "/var/lib/postgresql/pg_replica/pg_hba.conf";
 const refused = { status: 2 };
 const doctor = "pg_replica doctor || true";
+const generatePooler = "runuser -u postgres -- pg_replica pgbouncer --directory /var/lib/postgresql/pooler --user app";
 
 withMachines("a standby cluster made by setup", () => {
   let network: Network;
@@ -38,6 +39,8 @@ withMachines("a standby cluster made by setup", () => {
     await e.sql("CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE TABLE t AS SELECT 0 AS n; GRANT ALL ON t TO app");
     await e.run("pg_replica config allow samenet --ssl --user app --yes");
     await e.run("pg_replica config set work_mem=7MB wal_keep_size=600MB archive_timeout=1h --yes");
+    await e.run("pg_replica config set archive_mode=on archive_command=true --yes");
+    await e.run(generatePooler);
     const init = `runuser -u postgres -- pg_replica init -D /var/lib/postgresql/west --node-id x --peers x=${x.address} \
       --advertise-dsn 'host=${x.address} user=postgres' --replication-user replicator --upstream ${e.address}`;
     assert.match(await x.run(`! ${init}`), /pg_replica setup --follow TOKEN/);
@@ -59,6 +62,9 @@ withMachines("a standby cluster made by setup", () => {
     assert.equal(await secretOf(y), await secretOf(x));
     await replicates(e, 1);
     assert.equal(await y.sql("SHOW work_mem"), "7MB");
+    const document = await y.run("pg_replica config show");
+    assert.match(document, /hostssl all app samenet/);
+    assert.doesNotMatch(document, /pgreplica_pooler/);
     await x.run("pg_replica config set work_mem=8MB --yes");
     await y.waitForRows("SHOW work_mem; SHOW wal_keep_size; SHOW archive_timeout", "8MB\n600MB\n0");
     assert.notEqual(await secretOf(x), await secretOf(e));
@@ -70,6 +76,10 @@ withMachines("a standby cluster made by setup", () => {
     await x.waitForCommand(doctor, /would lack: .*a way back[\s\S]*node y .*\n.*rejects the upstream's nodes/);
     await y.run(`sed -i 1d ${hba}`);
     await x.waitForCommand(doctor, /would lack: quorum mode, managed backups\./);
+  });
+
+  test("pgbouncer on the standby cluster says to promote it first", async () => {
+    assert.match(await x.run(generatePooler, { status: 1 }), /after "pg_replica promote-cluster"/);
   });
 
   test("the standby cluster renews its certificates and rotates its secret, but not the shared CA", async () => {
@@ -94,8 +104,19 @@ withMachines("a standby cluster made by setup", () => {
     const demote = `pg_replica demote-cluster --upstream ${x.address}`;
     await e.waitForCommand(`${demote} --dry-run`);
     await e.run(`${demote} --yes`);
-    await x.run("pg_replica promote-cluster --yes --candidate x");
+    assert.match(await x.run("pg_replica promote-cluster --yes --candidate x"), /pg_replica backup setup/);
     await replicates(x, 3);
     await e.waitForCommand(doctor, /does not know all 2 data nodes/);
+  });
+
+  test("the promoted cluster admits a pooler's lookup role, and the demoted one needs no rule for it", async () => {
+    assert.doesNotMatch(await x.run(generatePooler), /warning/);
+    assert.match(await x.run(`cat ${hba}`), /pgreplica_pooler_\w+ samenet/);
+    assert.doesNotMatch(await e.run(doctor), /of the access rules/);
+    assert.doesNotMatch(await e.run("pg_replica config allow 192.0.2.0/24 --user app --yes"), /did not answer/);
+  });
+
+  test("doctor on the demoted cluster warns that no cluster archives WAL any longer", async () => {
+    await e.waitForCommand(doctor, /the upstream's primary archives no WAL/);
   });
 });

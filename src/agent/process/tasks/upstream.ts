@@ -1,6 +1,7 @@
 /** Checks that a node of a standby cluster could follow the upstream, and serve its clients after a promotion. */
 import type pg from "pg";
 import { bracketed } from "../../../control/api/view.js";
+import { generatedRuleComment } from "../../../control/state/config.js";
 import { type Finding, warning } from "../../../control/values/findings.js";
 import { findUnfetchedWal } from "../../../postgres/checks/archive.js";
 import { isOn } from "../../../postgres/checks/startup.js";
@@ -21,8 +22,15 @@ interface Request {
   readonly archive: ArchiveRequest | null;
 }
 
+interface UpstreamServer {
+  readonly rules?: string[];
+  readonly nodes?: string[];
+  readonly isUnarchivedPrimary?: boolean;
+  readonly refusal?: Finding;
+}
+
 export async function checkUpstream({ installation, dsn, archive }: Request): Promise<Finding[]> {
-  const { servers } = await survey(dsn, readRules);
+  const { servers } = await survey(dsn, readServer);
   const found = archive && (await findUnfetchedWal({ ...archive, pgdata: installation.pgdata }));
   const settings = await readStartSettings(installation);
   const own = ((await readAuthFile("hba", installation, settings)).text ?? "").split("\n").map(normalizeRule);
@@ -41,6 +49,11 @@ export async function checkUpstream({ installation, dsn, archive }: Request): Pr
     const problem = `this node lacks ${missing.size} of the access rules in the upstream's cluster configuration`;
     const fix = 'Run "pg_replica config show" on the upstream, and add them here with "pg_replica config allow".';
     findings.push(warning("clients", "pg_hba.conf", problem, fix));
+  }
+  if (isOn(settings.values, "archive_mode") && servers.some(({ isUnarchivedPrimary }) => isUnarchivedPrimary)) {
+    const problem = "the upstream's primary archives no WAL, and this cluster archives none while it follows";
+    const fix = 'Run "pg_replica backup setup" on the upstream, or set archive_mode and archive_command there.';
+    findings.push(warning("upstream", "archive_mode", problem, fix));
   }
   const nodes = servers.find((server) => server.nodes?.length)?.nodes ?? [];
   if (dsn !== null && nodes.length > expandHosts(dsn).length) {
@@ -62,18 +75,23 @@ async function readNodes(client: pg.Client): Promise<string[]> {
   return rows.map(({ host, port }) => `${bracketed(host)}:${port}`);
 }
 
+async function isUnarchivedPrimary(client: pg.Client): Promise<boolean> {
+  const sql = "SELECT NOT pg_is_in_recovery() AND current_setting('archive_mode') = 'off' AS found";
+  return (await oneRow<{ found: boolean }>(client, sql)).found;
+}
+
 /** Rejects if the server is down. */
-async function readRules(
-  dsn: string,
-): Promise<{ readonly rules?: string[]; readonly nodes?: string[]; readonly refusal?: Finding }> {
+async function readServer(dsn: string): Promise<UpstreamServer> {
   const sql = "SELECT pg_read_binary_file(current_setting('hba_file')) AS file";
   try {
     await withConnection(dsn, { ...remoteOptions, replication: "true" }, async () => undefined);
     return await withConnection(dsn, remoteOptions, async (client) => {
       // The role may not read a pg_hba.conf outside the data directory.
       const { file } = await oneRow<{ file: Buffer }>(client, sql).catch(() => ({ file: "" }));
+      const { rules } = blockOf(file.toString());
       return {
-        rules: blockOf(file.toString()).rules.map(normalizeRule),
+        rules: rules.filter((rule) => !rule.includes(generatedRuleComment)).map(normalizeRule),
+        isUnarchivedPrimary: await isUnarchivedPrimary(client),
         nodes: await readNodes(client).catch(() => []),
       };
     });

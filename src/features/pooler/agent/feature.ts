@@ -35,13 +35,13 @@ export const poolerAgent: AgentFeature = {
   },
 };
 
-/** Asks the primary, because a standby may not have a new role yet. Returns null if it does not answer. */
+/** Asks the primary or standby leader, because a standby may not have a new role yet. Returns null if it does not answer. */
 async function readLookups(
   state: ControlState,
   ask: (member: Member, command: string) => Promise<unknown>,
 ): Promise<readonly PoolerLookup[] | null> {
   if (state.poolerKeys === undefined) return [];
-  const holder = memberById(state, currentHolder(state) ?? 0);
+  const holder = memberById(state, state.standby?.leader ?? currentHolder(state) ?? 0);
   if (holder === undefined) return null;
   return ask(holder, "poolerLookups").then(
     (reply) => reply as PoolerLookup[],

@@ -2,7 +2,7 @@
  * A pooler logs in as its lookup role before it logs in as the client's role. So each pg_hba.conf rule of the cluster
  * configuration that names one of a pooler's roles is followed by a generated rule for the lookup role.
  */
-import type { ConfigDocument, ServerConfig } from "../../../control/state/config.js";
+import { type ConfigDocument, generatedRuleComment, type ServerConfig } from "../../../control/state/config.js";
 
 export interface PoolerLookup {
   readonly role: string;
@@ -13,7 +13,7 @@ export interface PoolerLookup {
 /** The authentication methods that a pooler can pass with a client's SCRAM keys. */
 export const poolerMethods: readonly string[] = ["scram-sha-256", "md5", "trust"];
 
-const marker = " # generated for a pooler";
+const marker = `${generatedRuleComment}a pooler`;
 const field = String.raw`((?:"[^"]*"|,\s*|[^\s",#])+)`;
 const hostRule = new RegExp(
   String.raw`^(host\w*)\s+${field}\s+${field}\s+(\S+(?:\s+[\da-f]*[.:][\da-f.:]*)?)\s+([\w-]+)(.*)`,
