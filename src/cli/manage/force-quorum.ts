@@ -114,7 +114,7 @@ export async function runForceQuorum(
       "Data that only those nodes have will be lost. They must be down now and must never be started unchanged: two of",
     );
     terminal.print(
-      "them could continue as the old cluster, with a second primary. Move their state aside and join them again.",
+      "them could continue as the old cluster, with a second primary. Move their data directories aside before they join again.",
     );
     for (const line of describeLosses(state, own, readControlFile(pgdata), survivors)) terminal.print(line);
     if (await hasMissedGeneration(state, own.id, stateDir)) {

@@ -24,7 +24,7 @@ export function failoverOutlook(view: ViewWithFacts): Outlook {
   if (!view.quorum)
     return notReady(
       `${view.self.name} cannot reach a majority of the members`,
-      "Start the missing nodes, or ask another node.",
+      'Start the missing nodes, or ask another node. If most nodes are lost for good, see "pg_replica force-quorum --help".',
     );
   if (view.paused) return notReady("automatic failover is paused", 'Run "pg_replica resume".');
   const leader = leadingMember(view);

@@ -14,7 +14,10 @@ export async function offerRotation(agent: AgentClient, node: string, yes: boole
     terminal.note(`${keeps}; to replace them, see "pg_replica rotate" on a member, or docs/operating/credentials.md`);
     return;
   }
-  const answer = terminal.interactive && !yes ? await terminal.ask(`${keeps}. Replace them now? [y/N] `) : "";
+  const answer =
+    terminal.interactive && !yes
+      ? await terminal.ask(`${keeps}. Replace them now? This is unnecessary if its disks were destroyed. [y/N] `)
+      : "";
   if (!/^y(es)?$/i.test(answer.trim())) {
     terminal.note(
       `${keeps}; doctor warns until you run "pg_replica rotate all", or "pg_replica rotate --dismiss" if its disks were destroyed`,
