@@ -53,7 +53,14 @@ import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
 import { novoteTakenBack, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
-import { cascadeLoop, promotionInOtherSite, remoteSiteLost, taggedSecondSite, taggedStrictStandby } from "./sites.js";
+import {
+  cascadeAheadOfLog,
+  cascadeLoop,
+  promotionInOtherSite,
+  remoteSiteLost,
+  taggedSecondSite,
+  taggedStrictStandby,
+} from "./sites.js";
 import { electionDuringSharedStall, electionDuringStall } from "./stalls.js";
 import {
   aheadAfterFailover,
@@ -149,6 +156,7 @@ export const scenarios: readonly Scenario[] = [
   strandedLeader,
   stalledLeader,
   cascadeLoop,
+  cascadeAheadOfLog,
   handoverToThirdCluster,
   handoverOnLostNode,
   reinitAfterDemotion,

@@ -64,6 +64,28 @@ export const cascadeLoop: Scenario = {
   },
 };
 
+export const cascadeAheadOfLog: Scenario = {
+  name: "cascade-ahead-of-log",
+  text: "A cascaded standby that has received the next timeline is not pointed back at the old primary by its outdated agent.",
+  nodes: 5,
+  async run(script) {
+    const [primary, upstream, cascaded] = await script.trio();
+    const successor = script.hosts.find((host) => ![primary, upstream, cascaded].includes(host));
+    await script.tag(cascaded.id, { replicatefrom: upstream.config.nodeId });
+    await script.until("the cascade to form", () => cascaded.conninfo === upstream.id);
+
+    const frozenMs = 5 * script.leaseMs;
+    script.freezeAgent(cascaded.id, frozenMs);
+    script.cutAgents(cascaded.id);
+    script.agent(primary.id).propose({ type: "handover", from: script.state.current!, target: successor!.id });
+    const { timeline } = primary;
+    await script.until("the next timeline to arrive", () => cascaded.timeline > timeline, frozenMs);
+    await script.sleep(frozenMs + 2 * script.leaseMs);
+    script.expect(cascaded.conninfo === upstream.id, "the standby to keep its upstream");
+    script.reconnect();
+  },
+};
+
 export const remoteSiteLost: Scenario = {
   name: "remote-site-lost",
   text: "After the loss of a preferred second site, commits wait for little more than one lease.",
