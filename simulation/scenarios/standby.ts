@@ -193,6 +193,7 @@ export const replacedUpstreams: Scenario[] = Object.entries({
   rebuilt: { clusterId: "new" },
   "rolled-back": {},
   "on-same-timeline": {},
+  "rolled-back-and-failed-over": {},
 }).map(([how, change]) => ({
   name: `upstream-${how}`,
   text: `A standby cluster keeps the commits that its upstream has lost without a failover, until an operator sets the upstream again.`,
@@ -208,6 +209,10 @@ export const replacedUpstreams: Scenario[] = Object.entries({
     await script.until("the commit on every node", haveCommit);
     remote.rollBack(how === "on-same-timeline" ? branch.forkAt : flushed - 1, 3000);
     remote.identity = { ...remote.identity, ...change };
+    if (how === "rolled-back-and-failed-over") {
+      remote.stop(await script.until("the restored primary", () => remote.primary), 1000);
+      remote.promote(1);
+    }
     await script.sleep(20_000);
     script.expect(haveCommit(), "every node to keep the commit");
     script.agent(1).command("setUpstream", { upstream: remoteDsn });
@@ -237,7 +242,9 @@ function aheadOfLeader(event: "failover" | "rollback", result: string): Scenario
       if (event === "rollback") remote.rollBack(flushed - 1, 100);
       else {
         remote.stop(first, never);
+        // It was stopped only to make it lag.
         second.phase = "recovery";
+        second.hasFollowed = true;
         remote.promote(1);
       }
       script.reconnect();

@@ -20,6 +20,9 @@ interface LocalCluster extends ServerCluster {
 
 /** Only its WAL senders are the real model's. `RemoteSite` sets everything else. */
 class RemoteServer extends Server {
+  /** False from a stop until it has replayed new WAL. Until then, its promotion cannot be told from a restore. */
+  hasFollowed = true;
+
   protected override beforeStart(): "standby" {
     return "standby";
   }
@@ -124,7 +127,9 @@ export class RemoteSite {
       // The model may claim to stream before it has been rewound. It never gives up WAL that it has handed over.
       const hasDiverged = this.handedOver === null && server.branch !== source.branch;
       const mayFollow = source.phase === "primary" || isBehind || hasDiverged;
-      if (server.phase === "recovery" && mayFollow) server.copy(source.branch, source.flushed);
+      if (server.phase !== "recovery" || !mayFollow) continue;
+      server.hasFollowed ||= source.flushed > server.flushed;
+      server.copy(source.branch, source.flushed);
     }
   }
 
@@ -145,7 +150,8 @@ export class RemoteSite {
     next.markers.push({ at: next.end, token: { term: this.#term, index: 1 } });
     server.copy(next, next.end);
     server.phase = "primary";
-    this.failover = { timeline: parent.timeline, lsn: toLsn(flushed), to: next.timeline };
+    const failover = { timeline: parent.timeline, lsn: toLsn(flushed), to: next.timeline };
+    this.failover = server.hasFollowed ? failover : undefined;
     this.#cluster.world.note(`remote node ${server.id} is promoted at ${flushed} to timeline ${next.timeline}`);
     this.role = "primary";
     this.handedOver = null;
@@ -167,7 +173,6 @@ export class RemoteSite {
     this.#cluster.world.after(downMs, "remote restore", () => {
       for (const server of this.servers) server.phase = "recovery";
       this.promote(1, at === branch.forkAt);
-      this.failover = undefined;
     });
   }
 
@@ -189,6 +194,7 @@ export class RemoteSite {
     server.phase = "down";
     const life = ++server.life;
     (server as RemoteServer).disconnect();
+    (server as RemoteServer).hasFollowed = false;
     if (forMs === Number.POSITIVE_INFINITY) return;
     world.after(forMs, "remote start", () => {
       if (server.phase === "down" && server.life === life) server.phase = "recovery";
