@@ -148,3 +148,26 @@ export function oldestRecoverable(history: History): BackupSet | undefined {
     return !isGap && archivedAtMs !== null;
   });
 }
+
+/**
+ * Joins each branch to a successor that abandoned none of its archived WAL, as after force-quorum. The last commits before
+ * such a change are in a segment that only the successor has completed.
+ */
+export function joinContinued(branches: readonly Branch[]): Branch[] {
+  const joined: Branch[] = [];
+  for (const branch of branches) {
+    const last = joined.at(-1);
+    if (last === undefined || !continues(branch, last)) joined.push(branch);
+    else joined[joined.length - 1] = { ...branch, startedAtMs: last.startedAtMs };
+  }
+  return joined;
+}
+
+function continues(next: Branch, earlier: Branch): boolean {
+  const fork = next.forks.find(({ timeline }) => timeline === earlier.timeline);
+  const backup = backupsOn(earlier).at(-1);
+  if (next.database !== earlier.database || next.rival !== undefined || !fork || !backup) return false;
+  const left = segmentAt(next, fork.lsn);
+  const archived = [...(earlier.database.segments.get(earlier.timeline)?.keys() ?? [])];
+  return archived.every((segment) => segment < left) && reachOf(next, backup).segment > left;
+}

@@ -4,6 +4,7 @@ import {
   type BackupSet,
   backupsOn,
   type History,
+  joinContinued,
   oldestRecoverable,
   type RepositoryContents,
   reachOf,
@@ -56,7 +57,7 @@ export function listContents(contents: RepositoryContents) {
         stored_bytes: storedBytes,
       })),
   );
-  const recoverable = branches.flatMap((branch, index) => {
+  const recoverable = joinContinued(branches).flatMap((branch, index) => {
     const range = rangeOf(branch);
     if (range === null) return [];
     // A time belongs to the branch that was the cluster's then.

@@ -11,6 +11,7 @@ import {
   type Branch,
   backupsOn,
   type History,
+  joinContinued,
   type RepositoryContents,
   reachOf,
   segmentAt,
@@ -115,7 +116,10 @@ function undisputed(branch: Branch | undefined): History | undefined {
 
 function historyFor({ branches }: RepositoryContents, stop: Stop): Branch | undefined {
   if (stop.kind === "latest") return branches.at(-1);
-  if (stop.kind === "time") return branches.findLast(({ startedAtMs }) => startedAtMs <= stop.atMs) ?? branches[0];
+  if (stop.kind === "time") {
+    const joined = joinContinued(branches);
+    return joined.findLast(({ startedAtMs }) => startedAtMs <= stop.atMs) ?? joined[0];
+  }
   const reaching = branches.filter((branch) => {
     const backup = backupsOn(branch).findLast((one) => precedes(one, stop));
     return backup !== undefined && segmentAt(branch, stop.lsn) < reachOf(branch, backup).segment;

@@ -53,6 +53,32 @@ test("a time is restored on the branch that was the cluster's then, from a backu
   assert.equal(chosen({ kind: "latest" }), "third on 3");
 });
 
+/** At hour 12, force-quorum began timeline 4 in segment 11, which timeline 2 and its short-lived successor never completed. */
+function afterForceQuorum(ofSuccessor = [11, 12], lastOfOld = 10) {
+  const { abandoned } = repository();
+  const segments = new Map(abandoned.database.segments);
+  segments.set(2, new Map([...(segments.get(2) ?? []), [lastOfOld, 10 * hourMs]]));
+  segments.set(4, new Map(ofSuccessor.map((segment) => [segment, 13 * hourMs])));
+  const database = { ...abandoned.database, segments };
+  const forks = [...abandoned.forks, { timeline: 2, lsn: lsn(11) }, { timeline: 3, lsn: lsn(11) }];
+  const old = { ...abandoned, database };
+  const branches = [old, { database, timeline: 4, forks, startedAtMs: 12 * hourMs }];
+  return { databases: [database], branches, newestTimeline: 4, abandoned: old };
+}
+
+test("a time just before force-quorum is restored along the new cluster's timeline, and is listed", () => {
+  const contents = afterForceQuorum();
+  assert.equal(chosen(at(11), contents), "second on 4");
+  assert.deepEqual(listContents(contents).recoverable, [
+    { timeline: 4, from: "1970-01-01 02:00:00+00", until: "1970-01-01 13:00:00+00" },
+  ]);
+});
+
+test("a time stays on the earlier branch if its successor has abandoned archived WAL, or follows a gap", () => {
+  for (const contents of [afterForceQuorum([11, 12], 11), afterForceQuorum([12])])
+    assert.equal(chosen(at(9), contents), "second on 2");
+});
+
 test("a WAL position is refused only where two branches differ", () => {
   assert.equal(chosen({ kind: "lsn", lsn: lsn(3) }), "first on 3");
   assert.equal(chosen({ kind: "lsn", lsn: lsn(9) }), "second on 2");
