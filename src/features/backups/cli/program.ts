@@ -28,7 +28,13 @@ export const cli: CliPart = {
     "backup cancel": ["operating/backups.md#taking-and-listing-backups", "pg_replica backup cancel"],
     "backup disable": ["operating/backups.md#setting-up", "pg_replica backup disable"],
   },
-  doctor: ({ backups }) => backups && { data: { backups: backupReport(backups) }, lines: describeBackups(backups) },
+  doctor: ({ backups, standbyCluster }) =>
+    backups && {
+      data: { backups: backupReport(backups) },
+      lines: standbyCluster
+        ? ['A standby cluster takes no backups. "pg_replica backup list" shows its earlier ones.']
+        : describeBackups(backups),
+    },
   repositoryFiller: async (...args) => (await import("./join.js")).repositoryFiller(...args),
   cloneRepository: { isSetUp: (pgdata) => nodeRepository(pgdata) !== null, open: () => import("./from-repository.js") },
 };
