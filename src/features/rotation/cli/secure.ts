@@ -38,7 +38,7 @@ export async function runSecure(
     `The cluster now has ${result}. What is left to you:`,
     '  - Run "pg_replica rotate secret". Until then, copies of the former secret remain valid.',
     view.standbyCluster === undefined &&
-      "  - Unless a standby cluster or another program uses the former replication login, change its password or set NOLOGIN.",
+      "  - Unless a standby cluster or another program uses the former replication login, change its password.",
     keepers.length > 0
       ? "  - A node that joins with a token has a certificate from the new CA. If clients need yours, install it there too."
       : `  - Give ${files.ca} to the clients that should verify the servers.`,
