@@ -22,7 +22,9 @@ test("a server has ended whole when its postmaster took its file away and no pro
     await copyFile("/bin/cat", program);
     const hasEndedBeside = async (title: string): Promise<boolean> => {
       const left = spawn(program, [], { cwd: pgdata, argv0: title });
-      await once(left, "spawn");
+      // The kernel shows the title only after the "spawn" event, so wait for the program's echo.
+      left.stdin.write("\n");
+      await once(left.stdout, "data");
       const hasEnded = hasEndedWhole(pgdata);
       const ended = once(left, "exit");
       left.kill("SIGKILL");
