@@ -5,7 +5,7 @@ import { memberById, promotionOf } from "../../control/state/queries.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
-import { compareTokens, tokensEqual } from "../../control/values/token.js";
+import { tokensEqual } from "../../control/values/token.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { ServerError } from "../../postgres/errors.js";
 import { receiverConninfo } from "../../postgres/replication/follow.js";
@@ -101,8 +101,6 @@ export class Upstream {
     const state = this.#options.state();
     const token = this.token;
     if (token === null || !tokensEqual(state.current, token)) return;
-    // A cascaded standby can receive the next promotion's WAL before its agent has learned of that promotion.
-    if (compareTokens(this.#watch.last?.markerToken ?? token, token) > 0) return;
     // The archive cannot wait for the opening: that may depend on this standby, and `lacksWal` does not wait for it.
     const needsArchive = this.#isBehind() || this.#target?.archive === true;
     if (state.phase.kind !== "steady" && !(state.phase.kind === "granted" && needsArchive)) return;

@@ -254,7 +254,7 @@ export class Reconciler {
       case "leave":
         return this.#leave();
       case "none":
-        return this.#upstream.keep();
+        return action.isBehind ? undefined : this.#upstream.keep();
     }
   }
 

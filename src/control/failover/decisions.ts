@@ -273,5 +273,8 @@ export type NodeAction =
   | { readonly type: "release"; readonly token: Token; readonly text: string }
   /** Write a checkpoint, expire the lease, do a fast shutdown, and release with the shutdown checkpoint's end. */
   | { readonly type: "handover"; readonly token: Token; readonly text: string }
-  /** Deciding again before `againInMs` is useless unless the committed state changes. */
-  | { readonly type: "none"; readonly text: string; readonly againInMs?: Millis };
+  /**
+   * Deciding again before `againInMs` is useless unless the committed state changes. With `isBehind`, that state is outdated, so
+   * even the server's upstream must be left alone.
+   */
+  | { readonly type: "none"; readonly text: string; readonly againInMs?: Millis; readonly isBehind?: true };

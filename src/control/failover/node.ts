@@ -454,7 +454,8 @@ function isBehind({ state, pledge, pointedAt, promotedUnder, server }: NodeInput
 }
 
 function behind(): NodeAction {
-  return none("waiting to catch up with the replicated log: this node has acted on a newer token than it has applied");
+  const text = "waiting to catch up with the replicated log: this node has acted on a newer token than it has applied";
+  return { type: "none", text, isBehind: true };
 }
 
 function notMemberYet({ server }: NodeInput): NodeAction {

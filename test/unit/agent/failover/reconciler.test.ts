@@ -1185,6 +1185,20 @@ test("a standby gets the primary's addresses, which are refreshed when streaming
   assert.deepEqual(await look(null, "fd00::2", "10.0.0.2"), [], "a DNS gives them in another order each time");
 });
 
+test("a standby keeps its upstream while it has a newer marker than its agent's log", async () => {
+  const cluster = steadyCluster();
+  const { first } = cluster;
+  const seen = { primaryConninfo: "host=c", markerToken: { term: first.term + 1, index: first.index + 9 } };
+  const node = new Node(cluster, 2, { pointedAt: formatToken(first) }, seen);
+  node.reconciler.kick();
+  await settle();
+  await settle();
+  assert.deepEqual(node.events, []);
+  node.seen.markerToken = first;
+  node.reconciler.kick();
+  await waitForAgent("the node to follow the primary", () => node.events.includes("follow"));
+});
+
 test("a standby reads its archive only while nobody else has its WAL", async () => {
   const cluster = steadyCluster();
   const pointedAt = formatToken(cluster.first);
