@@ -8,6 +8,7 @@ import { applyCommand } from "../../../../src/control/consensus/state.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";
 import { emptyControlState } from "../../../../src/control/state/control-state.js";
 import type { CommandBody } from "../../../../src/control/state/entries.js";
+import { cli } from "../../../../src/features/backups/cli/program.js";
 import type { JobKind } from "../../../../src/features/backups/state/record.js";
 import { dueJob } from "../../../../src/features/backups/state/schedule.js";
 import { backupsView } from "../../../../src/features/backups/state/view.js";
@@ -106,6 +107,15 @@ test("the view has no secret, and shows a backup as overdue after two turns", ()
   const overdue = (days: number) => backupsView(cluster.state, new Map(), sunday + days * dayMs).backups?.overdue;
   assert.deepEqual([overdue(1.9), overdue(2.1)], [[], ["backup"]]);
   assert.doesNotMatch(JSON.stringify([backupsView(cluster.state, new Map(), 0), cluster.state.history]), /sesame/);
+});
+
+test("doctor shows no recoverable range on a standby cluster", () => {
+  const cluster = new Cluster();
+  cluster.runDue(sunday);
+  const view = backupsView(cluster.state, new Map(), sunday);
+  const text = (more: object) => cli.doctor?.({ ...view, ...more } as never)?.lines.join("\n") ?? "";
+  assert.match(text({}), /^Recoverable: /m);
+  assert.match(text({ standbyCluster: {} }), /^A standby cluster takes no backups\.[^\n]*$/);
 });
 
 test("the section is checked, and needs the newest protocol", () => {
