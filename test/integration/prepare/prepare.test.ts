@@ -334,6 +334,8 @@ describe("a standby that is behind the fork", () => {
     assert.match(result.text, new RegExp(`repaired ${segment}`));
     standby.standAlone();
     await standby.start();
+    // A standby accepts connections as soon as it is consistent, and goes on replaying.
+    await standby.waitForTrue(`pg_last_wal_replay_lsn() >= '${(fork as string).split("\t")[1]}'`);
     assert.equal(await standby.value("SELECT count(*)::int FROM kept"), 5000);
     await standby.stop();
     await startsAndStreams(standby, primary);
