@@ -85,7 +85,7 @@ function summarize(outcomes: readonly Outcome[], noSkips: boolean, seconds: numb
   for (const { job, test, detail } of failed) {
     const [error = ""] = detail.split("\n---- the end of ");
     const lines = error.split("\n").filter((line) => line.trim() !== "" && !/^\s+at .*node:/.test(line));
-    console.log(`failed: ${describeJob(job)}: ${test}\n    ${lines.slice(0, 6).join("\n    ").slice(0, 500)}`);
+    console.log(`failed: ${describeJob(job)}: ${test}\n    ${lines.join(" ").replace(/\s+/g, " ").slice(0, 700)}`);
   }
   console.log(
     `${withStatus("passed").length} passed, ${failed.length} failed, ${withStatus("skipped").length} skipped ` +
