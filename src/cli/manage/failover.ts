@@ -151,7 +151,7 @@ export async function runPause(
   options: ChangeOptions,
   terminal: Terminal,
 ): Promise<void> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   const what = paused ? "pause automatic failover" : "resume automatic failover";
   if (view.paused === paused) {
     terminal.print(paused ? "automatic failover is already paused" : "automatic failover is already on");

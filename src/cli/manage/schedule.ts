@@ -1,6 +1,6 @@
 /** `switchover --scheduled`, and `flush`, which cancels scheduled operations. */
 
-import { type AgentClient, memberNamed, readInformedView, readView } from "../client/agent-client.js";
+import { type AgentClient, memberNamed, readInformedView } from "../client/agent-client.js";
 import { dryRun } from "../client/preflight.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
@@ -25,7 +25,7 @@ export async function runSchedule(agent: AgentClient, options: ScheduleOptions, 
 }
 
 export async function runFlush(agent: AgentClient, options: ChangeOptions, terminal: Terminal): Promise<void> {
-  const { scheduled } = await readView(agent);
+  const { scheduled } = await readInformedView(agent);
   if (scheduled === null) {
     throw new CliError("not-scheduled", "no switchover is scheduled", "", exitCodes.refused);
   }
@@ -42,7 +42,7 @@ export async function runFlushRestarts(
   options: ChangeOptions,
   terminal: Terminal,
 ): Promise<void> {
-  const view = await readView(agent);
+  const view = await readInformedView(agent);
   const members = node === null ? view.members : [memberNamed(view, node)];
   const names = members.filter(({ scheduledRestart }) => scheduledRestart !== undefined).map(({ name }) => name);
   if (names.length === 0) throw new CliError("not-scheduled", "no restart is scheduled", "", exitCodes.refused);

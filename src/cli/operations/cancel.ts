@@ -1,6 +1,6 @@
 /** `operation cancel`. */
 import { describeStatus, isActive, operationName } from "../../control/operations/progress.js";
-import { type AgentClient, readView } from "../client/agent-client.js";
+import { type AgentClient, readInformedView, readView } from "../client/agent-client.js";
 import { dryRun } from "../client/preflight.js";
 import { propose } from "../client/propose.js";
 import { printable } from "../output/formats.js";
@@ -16,7 +16,7 @@ export async function runCancel(
   options: ChangeOptions,
   terminal: Terminal,
 ): Promise<void> {
-  const operation = operationIn(await readView(agent), wanted);
+  const operation = operationIn(await readInformedView(agent), wanted);
   const { id, plan, status } = operation;
   const name = operationName(operation);
   if (options.dryRun || !isActive(operation)) await dryRun(agent, "cancelOperation", { id }, terminal);

@@ -1,6 +1,6 @@
 /** `backup setup` and `backup disable`. Both can be repeated after an interruption. */
 import { randomUUID } from "node:crypto";
-import { type AgentClient, readInformedView, readView } from "../../../cli/client/agent-client.js";
+import { type AgentClient, readInformedView } from "../../../cli/client/agent-client.js";
 import { CliError, exitCodes } from "../../../cli/errors.js";
 import { runRestart } from "../../../cli/manage/restart.js";
 import { agentOf, type ChangeFlags, changeOf } from "../../../cli/options/options.js";
@@ -211,7 +211,7 @@ async function needsRestart(agent: AgentClient, nodes: readonly string[]): Promi
 /** archive_mode changes only at a restart. Until then, a command that does nothing keeps the WAL from piling up. */
 export async function runBackupDisable(flags: ChangeFlags, terminal: Terminal): Promise<void> {
   const agent = await agentOf(flags);
-  const { backups } = await readView(agent);
+  const { backups } = await readInformedView(agent);
   const current = (await agent.call("configGet")).document.postgresql?.parameters ?? {};
   const { archive_command: archiving = "", restore_command: restoring = "" } = current;
   if (backups === undefined && !isOwnCommand(archiving)) return terminal.print("backups are not set up");
