@@ -2,6 +2,7 @@
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import type { ControlState } from "../../control/state/control-state.js";
+import { readTextSync } from "../../storage/limited-read.js";
 
 const v8Major = Number.parseInt(process.versions.v8, 10);
 
@@ -52,19 +53,41 @@ const firstAfterMs = 20_000;
 const shortestPauseMs = 60_000;
 const longestPauseMs = 5 * 60_000;
 const growthBytes = 512 * 1024;
-/** Shrinking stops the agent for about 50 ms, and much longer on a busy machine, which a shorter lease cannot spare. */
-const leastLeaseMs = 2000;
+/** The processor time for which shrinking stops the agent. */
+const shrinkMs = 50;
+/** While another voter is down, a pause of a fifth of the lease deposes the leader. The rest is a margin for peaks of load. */
+const pausesPerLease = 25;
+
+/**
+ * Returns a function that tells how many times longer this thread's work has taken since the last call, because it had to wait for
+ * a processor. The answer is 1 if the kernel keeps no such statistics.
+ */
+export function watchSlowdown(read: () => string = () => readTextSync("/proc/self/schedstat")): () => number {
+  let last = { ran: 0, waited: 0 };
+  return () => {
+    try {
+      const [ran = 0, waited = 0] = read().split(" ").map(Number);
+      const slowdown = ran > last.ran ? 1 + (waited - last.waited) / (ran - last.ran) : 1;
+      last = { ran, waited };
+      return slowdown;
+    } catch {
+      return 1;
+    }
+  };
+}
 
 /** Returns a job that collects garbage when it is due. By itself, V8 would first let the heap grow by several MB. */
 export function garbageCollector(
   heap: Heap,
   now: () => number,
   state: () => Pick<ControlState, "phase" | "handover" | "leaseMs"> | null,
+  slowdown: () => number,
 ): () => void {
   let last = { atMs: now(), oldBytes: 0 };
   return () => {
     const cluster = state();
     const sinceMs = now() - last.atMs;
+    const leastLeaseMs = pausesPerLease * shrinkMs * slowdown();
     const isCalm = cluster?.phase.kind === "steady" && cluster.handover === null && cluster.leaseMs >= leastLeaseMs;
     const isWorthIt = () =>
       sinceMs >= (last.oldBytes === 0 ? firstAfterMs : shortestPauseMs) &&

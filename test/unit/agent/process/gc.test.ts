@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { garbageCollector, lookAtHeapEveryMs, v8Heap } from "../../../../src/agent/process/gc.js";
+import { garbageCollector, lookAtHeapEveryMs, v8Heap, watchSlowdown } from "../../../../src/agent/process/gc.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";
 
 for (const shrink of [false, true]) {
@@ -19,7 +19,7 @@ for (const shrink of [false, true]) {
 }
 
 /** Returns the seconds at which a heap that grows by `bytesPerLook` is collected, in the first 400. */
-function collections(bytesPerLook: number, changes: object = {}, shrinks = true): number[] {
+function collections(bytesPerLook: number, changes: object = {}, shrinks = true, slowdown = 1.2): number[] {
   const state = { phase: { kind: "steady" }, handover: null, leaseMs: 3000, ...changes } as ControlState;
   const seconds: number[] = [];
   let nowMs = 0;
@@ -33,6 +33,7 @@ function collections(bytesPerLook: number, changes: object = {}, shrinks = true)
     { oldBytes: () => 8e6 + garbage, collect },
     () => nowMs,
     () => state,
+    () => slowdown,
   );
   while (nowMs < 400_000) {
     nowMs += lookAtHeapEveryMs;
@@ -52,4 +53,15 @@ test("during a failover or switchover, or with a short lease, only the shorter c
   for (const changes of [{ phase: { kind: "recruit" } }, { handover: {} }, { leaseMs: 1000 }]) {
     assert.deepEqual(collections(1e6, changes, false), [300]);
   }
+});
+
+test("on a busy machine, the agent shrinks only if its lease can spare the longer pause", () => {
+  assert.deepEqual(collections(1e6, {}, false, 5), [300]);
+  assert.equal(collections(1e6, { leaseMs: 10_000 }, true, 5)[0], 20);
+});
+
+test("the slowdown covers the time since the last look, and is 1 without statistics", () => {
+  const lines = ["100 900 7\n", "300 1000 9\n", "300 1000 9\n", "0 0 0\n"];
+  const slowdown = watchSlowdown(() => lines.shift() ?? assert.fail("no such file"));
+  assert.deepEqual(Array.from({ length: 5 }, slowdown), [10, 1.5, 1, 1, 1]);
 });
