@@ -5,12 +5,12 @@ import "../../support/features.js";
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
-import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { decodeState } from "../../../src/control/consensus/codec.js";
 import { openRaftStorage, readMeta } from "../../../src/storage/index.js";
 import type { Meta } from "../../../src/storage/types.js";
+import { bundled } from "../../harness/bundled.js";
 import { account, own } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
@@ -21,7 +21,7 @@ const { underLoad } = useCluster();
 
 const deadlineMs = 60_000;
 const former = "before-force-quorum";
-const driver = join(dirname(fileURLToPath(import.meta.url)), "force-quorum-driver.js");
+const driver = await bundled(new URL("./force-quorum-driver.js", import.meta.url));
 
 async function forceQuorum(cluster: DemoCluster, name: string, ...more: string[]) {
   return forceQuorumIn(cluster, cluster.node(name).pgdata, ...more);

@@ -12,12 +12,12 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { fileURLToPath } from "node:url";
 import { clone, requireRoomToClone } from "../../../src/postgres/bootstrap/clone.js";
 import { journalPath, writeJournal } from "../../../src/postgres/prepare/journal.js";
 import { Room } from "../../../src/postgres/prepare/room.js";
+import { bundled } from "../../harness/bundled.js";
 import { account, bindir, own, temporaryDirectory } from "../../harness/installation.js";
 import { caughtUp, RejoinServer, segmentsToArchiveAgain } from "./servers.js";
 import { smallDisk } from "./small-disk.js";
@@ -28,7 +28,7 @@ let b: RejoinServer;
 
 /** About 24 MB. */
 const ballast = "SELECT repeat(md5(n::text), 30) AS t FROM generate_series(1, 24000) n";
-const driver = join(dirname(fileURLToPath(import.meta.url)), "clone-driver.js");
+const driver = await bundled(new URL("./clone-driver.js", import.meta.url));
 
 function runDriver(input: Record<string, unknown>): Promise<{ status: number | null; text: string; out: string }> {
   const child = spawn(process.execPath, [driver, JSON.stringify({ bindir, user: account, ...input })], {

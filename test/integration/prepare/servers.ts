@@ -1,10 +1,10 @@
 // Servers without the extension, on which the tests run `prepare` to rewind or rebuild them.
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { join } from "node:path";
 import type pg from "pg";
 import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
+import { bundled } from "../../harness/bundled.js";
 import { account, bindir, own, runTool } from "../../harness/installation.js";
 import { findPlace, type Place, Server } from "../../harness/server.js";
 import { signal } from "../../signal.js";
@@ -160,7 +160,7 @@ export class RejoinServer extends Server {
   }
 
   /** Runs `prepare` in a process group of its own; kills the group at a step or after a time when asked to. */
-  prepare(
+  async prepare(
     options: Partial<Omit<DriverInput, "pgdata" | "stateDir" | "bindir" | "user">> & { killAfterMs?: number } = {},
   ): Promise<Run> {
     const input: DriverInput = {
@@ -176,7 +176,7 @@ export class RejoinServer extends Server {
       bindir,
       user: account,
     };
-    const driver = join(dirname(fileURLToPath(import.meta.url)), "driver.js");
+    const driver = await bundled(new URL("./driver.js", import.meta.url));
     const child = spawn(process.execPath, [driver, JSON.stringify(input)], { detached: true, cwd: "/" });
     let timer: NodeJS.Timeout | undefined;
     let text = "";
