@@ -13,7 +13,8 @@ export type WatchIdleCores = () => Promise<number>;
 
 /** A place stays empty for this long after each file, and a third of the files take less than ten seconds. */
 const watchMs = 1000;
-const neededCores = 0.6;
+/** The idle cores that the first additional file needs, and those that each further one needs. */
+const neededCores = { first: 0.6, further: 1 };
 
 export const watchIdleCores: WatchIdleCores = async () => {
   const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle + times.nice, 0);
@@ -37,7 +38,8 @@ export async function runAdmitted<Job>(
   for (const job of jobs) {
     while (running.size >= least) {
       const idleCores = await Promise.race([...running, ...(running.size < most ? [watch()] : [])]);
-      if (typeof idleCores === "number" && idleCores >= neededCores) break;
+      const needed = running.size === least ? neededCores.first : neededCores.further;
+      if (typeof idleCores === "number" && idleCores >= needed) break;
     }
     const started: Promise<unknown> = run(job).finally(() => running.delete(started));
     running.add(started);
