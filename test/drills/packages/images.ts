@@ -1,5 +1,6 @@
 // The root file systems and packages that the package tests share. Each is built once and kept in the cache.
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { cache, execute, type Image, Machine, shell } from "./machine.js";
@@ -23,22 +24,35 @@ export function on({ suite }: Release): { readonly skip: string | false } {
   };
 }
 
-/** `create` makes the directory at the path that it is given. An interrupted run leaves no partial entry. */
+/**
+ * `create` makes the directory at the path that it is given. An interrupted run leaves no partial entry.
+ * Test files that need the same entry wait for the first one to make it.
+ */
 export async function cached(name: string, create: (path: string) => Promise<unknown>): Promise<string> {
   const path = join(cache, name);
   if (existsSync(path)) return path;
   mkdirSync(cache, { recursive: true });
+  const unlock = await lock(`${path}.lock`);
   const work = mkdtempSync(join(cache, "partial-"));
   try {
+    if (existsSync(path)) return path;
     await create(join(work, name));
     renameSync(join(work, name), path);
-  } catch (error) {
-    // Another test file may have been quicker.
-    if (!existsSync(path)) throw error;
+    return path;
   } finally {
+    unlock();
     rmSync(work, { recursive: true });
   }
-  return path;
+}
+
+/** Waits for the lock, which ends at the latest with this process. Returns a function that releases it. */
+async function lock(file: string): Promise<() => void> {
+  const holder = spawn("flock", [file, "sh", "-c", "echo && exec cat"], { stdio: ["pipe", "pipe", "inherit"] });
+  await Promise.race([
+    once(holder.stdout, "data"),
+    once(holder, "exit").then(() => Promise.reject(new Error(`could not lock file "${file}"`))),
+  ]);
+  return () => void holder.stdin.end();
 }
 
 /** A minimal installation, with no compiler, Node.js, PostgreSQL, curl or systemd. */
