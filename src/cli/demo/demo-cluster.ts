@@ -159,8 +159,9 @@ export class DemoNode {
     });
   }
 
-  /** Deletes the data directory. The host must be off. */
+  /** Turns the host off and deletes the data directory. An agent that has outlived its server would still write there. */
   async wipe(): Promise<void> {
+    await this.killHost();
     await rm(this.pgdata, { recursive: true, force: true });
   }
 

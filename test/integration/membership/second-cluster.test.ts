@@ -22,7 +22,6 @@ const init = (cluster: DemoCluster) =>
 
 scenario("a first node that lost its disk cannot keep a second cluster running", async (cluster) => {
   const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
-  await a.killHost();
   await a.wipe();
   const survivor = await cluster.waitForPrimary(["b", "c"]);
   await ask(cluster, survivor.name, "CREATE TABLE orders AS SELECT 1 AS id");
@@ -54,7 +53,6 @@ scenario("a first node that lost its disk cannot keep a second cluster running",
     );
   await waitFor("a to refuse writes", isRefused, 30_000);
 
-  await a.killHost();
   await a.wipe();
   await cluster.join("a", "b");
   await cluster.waitForHealthy();
