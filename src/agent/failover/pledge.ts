@@ -152,11 +152,11 @@ export class Pledger {
   /** A marker that could not be read is inferred from the log, which lacks that of an interrupted promotion. */
   #hasNewerMarker(report: Report): boolean {
     const seen = this.#components.watch.last;
-    if (report.kind !== "position" || report.token === null || !seen?.markerToken) return false;
+    if (report.kind !== "position" || !seen?.markerToken) return false;
     return (
       seen.timeline === report.timeline &&
       seen.replayLsn === report.lsn &&
-      compareTokens(seen.markerToken, report.token) > 0
+      (report.token === null || compareTokens(seen.markerToken, report.token) > 0)
     );
   }
 

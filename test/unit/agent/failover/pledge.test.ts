@@ -137,15 +137,17 @@ test("a standby whose delay is removed during a failover pledges again before it
 });
 
 test("a standby that reads a newer marker than it has reported reports again", async () => {
-  const node = new Standby();
-  node.seen = { ...node.seen, markerToken: { term: 1, index: 1 } };
-  await node.answer();
-  node.seen = { ...node.seen, markerToken: node.from };
-  await node.observe();
-  node.pledger.repeatReport();
-  assert.equal(node.pledger.pledgedFor, null);
-  await node.answer();
-  assert.deepEqual([node.pledger.pledgedFor, node.reports.at(-1)], [node.token, node.reportOf()]);
+  for (const markerToken of [{ term: 1, index: 1 }, null]) {
+    const node = new Standby();
+    node.seen = { ...node.seen, markerToken };
+    await node.answer();
+    node.seen = { ...node.seen, markerToken: node.from };
+    await node.observe();
+    node.pledger.repeatReport();
+    assert.equal(node.pledger.pledgedFor, null);
+    await node.answer();
+    assert.deepEqual([node.pledger.pledgedFor, node.reports.at(-1)], [node.token, node.reportOf()]);
+  }
 });
 
 test("a pledge waits for WAL only if the old primary's shutdown checkpoint is known", async () => {
