@@ -8,10 +8,13 @@ import type { AgentHost } from "../../world/agent/host.js";
 import type { Cluster } from "../../world/cluster/cluster.js";
 import { hostOf } from "../../world/conditions/addresses.js";
 
+/** No major upgrade leads to either of these. */
+const foreign = { versionNum: 140_000, systemIdentifier: "999" };
+
 /** Each of these makes a server unfit for `add_node`. */
 const defects: ReadonlyArray<Partial<Candidate>> = [
-  { versionNum: 160_000 },
-  { systemIdentifier: "2" },
+  { versionNum: foreign.versionNum },
+  { systemIdentifier: foreign.systemIdentifier },
   { inRecovery: false },
   { isLoaded: false },
   { nodeId: "" },
@@ -50,8 +53,8 @@ function invite(cluster: Cluster, host: AgentHost, peers: AgentConfig["peers"]):
 export function drawWrongSettings({ cluster, config, meta, id }: AgentHost): Partial<AgentConfig> | null {
   if (meta !== null || id === 1 || !cluster.chance(0.3)) return null;
   return cluster.random.pick([
-    { server: { ...config.server, systemIdentifier: "2" } },
-    { server: { ...config.server, versionNum: 160_000 } },
+    { server: { ...config.server, systemIdentifier: foreign.systemIdentifier } },
+    { server: { ...config.server, versionNum: foreign.versionNum } },
     { advertiseDsn: "host='" },
   ]);
 }
