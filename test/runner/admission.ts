@@ -13,8 +13,7 @@ export type WatchIdleCores = () => Promise<number>;
 
 /** A place stays empty for this long after each file, and a third of the files take less than ten seconds. */
 const watchMs = 1000;
-/** The idle cores that the first additional file needs, and those that each further one needs. */
-const neededCores = { first: 0.6, further: 1 };
+const neededCores = 0.6;
 
 export const watchIdleCores: WatchIdleCores = async () => {
   const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle + times.nice, 0);
@@ -38,8 +37,7 @@ export async function runAdmitted<Job>(
   for (const job of jobs) {
     while (running.size >= least) {
       const idleCores = await Promise.race([...running, ...(running.size < most ? [watch()] : [])]);
-      const needed = running.size === least ? neededCores.first : neededCores.further;
-      if (typeof idleCores === "number" && idleCores >= needed) break;
+      if (typeof idleCores === "number" && idleCores >= neededCores) break;
     }
     const started: Promise<unknown> = run(job).finally(() => running.delete(started));
     running.add(started);

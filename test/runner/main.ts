@@ -19,7 +19,7 @@ const usage = `usage: npm run tests -- [options] [FILE or FOLDER]...
   --tier NAME     only this tier: ${tiers.join(" or ")}
   --changed REF   only the files that the changes since this commit are likely to affect, each on one version
   --postgres N    run each integration test once, on this major version
-  --jobs N        files at a time (default: one per core, and up to two more integration tests while there is time for them)
+  --jobs N        files at a time (default: one per core, and one more integration test while there is time for it)
   --no-skips      fail if a test is skipped that test/runner/skips.ts does not list
   --list          print what would run`;
 
@@ -69,7 +69,7 @@ async function runAll(jobs: readonly Job[], concurrency: number | undefined): Pr
     foreground.filter(({ alone }) => alone),
     1,
   );
-  await drain(sharing(false), concurrency ?? cores, concurrency ?? cores + 2);
+  await drain(sharing(false), concurrency ?? cores, concurrency ?? cores + 1);
   await background;
   return outcomes;
 }

@@ -24,7 +24,3 @@ test("a busy machine runs the least number of files at once", async () => {
 test("an idle machine runs more files, up to the limit", async () => {
   assert.deepEqual(await observe(1), { started: [1, 2, 3, 4, 5, 6], greatest: 4, running: 0 });
 });
-
-test("a second additional file needs a whole idle core", async () => {
-  assert.equal((await observe(0.7)).greatest, 3);
-});
