@@ -6,12 +6,13 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
 import { type Branch, strayed, strayedFrom } from "../../control/failover/lineage/lineage.js";
+import { compareMarkers } from "../../control/failover/positions.js";
 import { confirmsCommits, isDelayedStandby } from "../../control/membership/delay.js";
 import type { Report } from "../../control/state/promotion.js";
 import { isElectable, lastFollowable, memberById } from "../../control/state/queries.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
-import { compareTokens, tokensEqual } from "../../control/values/token.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import { replayedAll } from "../../postgres/observe/observe.js";
 import type { PledgeResult } from "../../postgres/replication/pledge.js";
@@ -156,7 +157,7 @@ export class Pledger {
     return (
       seen.timeline === report.timeline &&
       seen.replayLsn === report.lsn &&
-      (report.token === null || compareTokens(seen.markerToken, report.token) > 0)
+      compareMarkers(seen.markerToken, report.token) > 0
     );
   }
 

@@ -100,7 +100,7 @@ export function comparePositions(a: Position, b: Position): number {
   return byToken !== 0 ? byToken : compareLsn(a.lsn, b.lsn);
 }
 
-function compareMarkers(a: Token | null, b: Token | null): number {
+export function compareMarkers(a: Token | null, b: Token | null): number {
   if (a === null || b === null) return Number(a !== null) - Number(b !== null);
   return compareTokens(a, b);
 }
