@@ -14,6 +14,7 @@ bool		pg_replica_enabled = true;
 int			pg_replica_synchronous = SYNCHRONOUS_ASYNC;
 char	   *pg_replica_replication_user = NULL;
 char	   *pg_replica_state_dir = NULL;
+int			pg_replica_lease_wait_ms = 10000;
 int			pg_replica_connection_wait_ms = 1000;
 char	   *pg_replica_marker_key = NULL;
 int			pg_replica_required_standbys = -1;

@@ -14,6 +14,7 @@ extern bool pg_replica_enabled;
 extern int	pg_replica_synchronous;
 extern char *pg_replica_replication_user;
 extern char *pg_replica_state_dir;
+extern int	pg_replica_lease_wait_ms;
 extern int	pg_replica_connection_wait_ms;
 extern char *pg_replica_marker_key;
 extern int	pg_replica_required_standbys;

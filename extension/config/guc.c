@@ -50,6 +50,7 @@ static int	pg_replica_rebuild_max_rate_kb = 0;
 static char *pg_replica_clone_command = NULL;
 static int	pg_replica_clone_from = 0;
 int			pg_replica_wal_space_reserve_mb = 64;
+int			pg_replica_failover_delay_ms = 4000;
 int			pg_replica_unresponsive_timeout_ms = 15000;
 int			pg_replica_crash_recovery_timeout_ms = 30000;
 int			pg_replica_pre_promote_timeout_ms = 30000;
@@ -566,14 +567,26 @@ define_failover(void)
 							 &pg_replica_synchronous, SYNCHRONOUS_ASYNC, synchronous_options,
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.failover_timeout_ms",
-							"How long the primary may write without hearing from a majority.",
-							"The duration of the primary's lease: after this time without a renewal it stops writing, and "
-							"the others may take over. All other intervals are derived from it.",
+							"How long the primary may acknowledge commits without hearing from a majority.",
+							"The duration of the primary's lease. After this time without a renewal, writes wait (see "
+							"pg_replica.lease_wait), and a failover begins after a further pg_replica.failover_delay. Heartbeat "
+							"and renewal intervals are derived from it.",
 							&pg_replica_failover_timeout_ms, 3000, 500, 600000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+	DefineCustomIntVariable("pg_replica.failover_delay",
+							"How long a primary may stay silent after its lease has timed out before it is replaced.",
+							"Does not apply if the primary has released its lease or is known to be down. 0 replaces it as soon "
+							"as the lease has timed out. A number without a unit is in milliseconds.",
+							&pg_replica_failover_delay_ms, 4000, 0, 3600000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+	DefineCustomIntVariable("pg_replica.lease_wait",
+							"How long writes and new connections wait for the renewal of a lease that has timed out.",
+							"After this time, or as soon as the node learns that it is being replaced, writes are refused. Keep "
+							"it above pg_replica.failover_delay. 0 disables the wait. A number without a unit is in milliseconds.",
+							&pg_replica_lease_wait_ms, 10000, 0, 3600000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.unresponsive_timeout",
 							"How long a running primary may be unresponsive before a healthy standby replaces it.",
 							"Applies to stalled storage and hung processes. Dead hosts and network partitions are governed "
-							"by pg_replica.failover_timeout_ms. A number without a unit is in milliseconds.",
+							"by pg_replica.failover_timeout_ms and pg_replica.failover_delay. A number without a unit is in "
+							"milliseconds.",
 							&pg_replica_unresponsive_timeout_ms, 15000, 500, 3600000, PGC_SIGHUP, GUC_UNIT_MS,
 							NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.crash_recovery_timeout",
@@ -683,7 +696,7 @@ static const char *const all_settings[] = {
 	"pg_replica.http_port", "pg_replica.secret_file", "pg_replica.tls_cert_file", "pg_replica.tls_key_file",
 	"pg_replica.tls_ca_file", "pg_replica.http_token_file", "pg_replica.http_config_token_file", "pg_replica.http_tls_cert_file",
 	"pg_replica.http_tls_key_file", "pg_replica.http_tls_ca_file", "pg_replica.http_protect_reads", "pg_replica.synchronous", "pg_replica.failover_timeout_ms",
-	"pg_replica.clone_command", "pg_replica.clone_from",
+	"pg_replica.failover_delay", "pg_replica.lease_wait", "pg_replica.clone_command", "pg_replica.clone_from",
 	"pg_replica.maximum_lag_on_failover", "pg_replica.maximum_lag_time_on_failover",
 	"pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
 	"pg_replica.connection_wait", "pg_replica.on_role_change", "pg_replica.pre_promote",

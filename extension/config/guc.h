@@ -51,6 +51,7 @@ extern char *pg_replica_node_path;
 extern int	pg_replica_maximum_lag_kb;
 extern int	pg_replica_maximum_lag_time_ms;
 extern int	pg_replica_wal_space_reserve_mb;
+extern int	pg_replica_failover_delay_ms;
 extern int	pg_replica_unresponsive_timeout_ms;
 extern int	pg_replica_crash_recovery_timeout_ms;
 extern int	pg_replica_pre_promote_timeout_ms;
