@@ -2,7 +2,6 @@
 # Time from a fault to the first acknowledged write of a client, compared with bare PostgreSQL in the same run.
 #   bench/failover.sh [--json] [--rounds N] [--cause postmaster|host|silent|hung|disk|switchover|all] [--nodes N]
 #                     [--failover-timeout-ms N]
-#   bench/failover.sh --sizes [--json] [--rounds N] [--ends] [--beside COMMIT]   3 to 9 nodes, each with the same CPU share (root)
 #   bench/failover.sh --busy [--json] [--resume] [--help]   under load, beside bare PostgreSQL and Debian 13's Patroni
 # Exit code 0: within budget; 1: over budget; 2: it could not be measured.
 set -euo pipefail

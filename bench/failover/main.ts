@@ -8,24 +8,19 @@ import { runBenchmark } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
 import { stealPercentSoFar } from "../lib/steal.js";
 import { measureFullDisk } from "./disk.js";
-import { type FailoverOptions, readOptions } from "./options.js";
+import { readOptions } from "./options.js";
 import { evaluate, isHeld } from "./result.js";
 import { measure } from "./run.js";
 import { show } from "./show.js";
-import { compareSizes } from "./sizes.js";
 
-async function runOnce(options: FailoverOptions): Promise<number> {
+async function main(): Promise<number> {
+  const options = readOptions(process.argv.slice(2));
   const summaries = new Map([...(await measureFullDisk(options)), ...(await measure(options, options))]);
   const result = evaluate(options, summaries);
   show(result);
   const load = loadavg().map((one) => round(one, 2));
   if (options.json) console.log(JSON.stringify({ ...result, load, stealPercent: stealPercentSoFar() }));
   return isHeld(result) ? 0 : 1;
-}
-
-async function main(): Promise<number> {
-  const options = readOptions(process.argv.slice(2));
-  return options.sizes ? compareSizes(options) : runOnce(options);
 }
 
 runBenchmark("failover", main);

@@ -6,12 +6,6 @@ import type { Programs } from "./run.js";
 
 export interface FailoverOptions extends Conditions, Programs {
   readonly json: boolean;
-  /** Alternate between several cluster sizes, giving each server the same CPU share. */
-  readonly sizes: boolean;
-  /** With `sizes`: another commit to measure in the same run. */
-  readonly beside?: string;
-  /** With `sizes`: only the smallest and the largest. */
-  readonly ends?: true;
 }
 
 const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|all] [--nodes N] [--failover-timeout-ms N]
@@ -22,9 +16,6 @@ const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|al
   --failover-timeout-ms  pg_replica.failover_timeout_ms, from 500 (default 2000)
   --bundle   measure this pg_replica.mjs instead of the installed one
   --quorum   with pg_replica.synchronous = quorum
-  --sizes    3, 5, 7 and 9 nodes as on hosts of their own, each with the same share of a processor (root); cause: postmaster
-  --ends     with --sizes, only 3 and 9 nodes
-  --beside   with --sizes, also measure this commit of pg_replica
   --busy     under load, beside bare PostgreSQL and Patroni; see --busy --help
   --keep     leave the servers' folder (with their logs) where it is`;
 
@@ -38,9 +29,6 @@ export function readOptions(args: readonly string[]): FailoverOptions {
       cause: { type: "string" },
       nodes: { type: "string" },
       "failover-timeout-ms": { type: "string" },
-      sizes: { type: "boolean", default: false },
-      ends: { type: "boolean", default: false },
-      beside: { type: "string" },
       bindir: { type: "string" },
       bundle: { type: "string" },
       keep: { type: "boolean", default: false },
@@ -52,17 +40,11 @@ export function readOptions(args: readonly string[]): FailoverOptions {
     console.log(usage);
     process.exit(0);
   }
-  const { json, keep, quorum, sizes, nodes, "failover-timeout-ms": timeout } = values;
-  if (sizes && (nodes ?? timeout) !== undefined) throw new Error("--sizes has its own sizes and timeouts");
-  if (!sizes && (values.ends || values.beside !== undefined)) throw new Error("--ends and --beside need --sizes");
-  if (sizes && values.cause?.split(",").includes("disk"))
-    throw new Error("--cause disk cannot be combined with --sizes");
+  const { json, keep, quorum, nodes, "failover-timeout-ms": timeout } = values;
   return {
-    ...{ json, keep, quorum, sizes },
-    ...(values.ends && { ends: true }),
-    ...(values.beside !== undefined && { beside: values.beside }),
+    ...{ json, keep, quorum },
     rounds: numberIn("--rounds", values.rounds, 1, 1000),
-    causes: readCauses(values.cause ?? (sizes ? "postmaster" : "all")),
+    causes: readCauses(values.cause ?? "all"),
     nodes: numberIn("--nodes", nodes ?? "3", 3, 9),
     failoverTimeoutMs: numberIn("--failover-timeout-ms", timeout ?? "2000", 500, 600_000),
     bindir: findBindir(values.bindir),

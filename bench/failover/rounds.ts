@@ -16,20 +16,12 @@ const writesBefore = 50;
 /** The id of the first row of the next round: rows of earlier rounds stay. */
 let nextId = 1;
 
-interface Hosts {
-  /**
-   * Called before the fault, once the client is writing. It may slow the servers down.
-   * @returns a function that undoes this
-   */
-  readonly confine?: (() => () => void) | undefined;
-}
-
-export interface BareScene extends Hosts {
+export interface BareScene {
   readonly pair: BarePair;
 }
 
 /** One cluster, and the client that writes to it. */
-export interface Scene extends Hosts {
+export interface Scene {
   readonly subject: Subject;
   /** How long the client waits for a reply before it gives up on a server. */
   readonly clientDeadlineMs: number;
@@ -149,30 +141,24 @@ export async function bareSwitchedOver(scene: BareScene): Promise<number> {
   return gap;
 }
 
-type Client = Pick<WriterOptions, "servers" | "attemptTimeoutMs" | "leavesSilent"> & Hosts;
+type Client = Pick<WriterOptions, "servers" | "attemptTimeoutMs" | "leavesSilent">;
 
-function clientOf({ subject, clientDeadlineMs, confine }: Scene): Client {
-  return { servers: subject.servers, attemptTimeoutMs: clientDeadlineMs, leavesSilent: true, confine };
+function clientOf({ subject, clientDeadlineMs }: Scene): Client {
+  return { servers: subject.servers, attemptTimeoutMs: clientDeadlineMs, leavesSilent: true };
 }
 
 /** @param measure receives the client, and the server instance that it has been writing to */
 async function withWriter<T>(
-  { confine, ...client }: Client,
+  client: Client,
   measure: (writer: ClusterWriter, before: string) => Promise<T>,
 ): Promise<T> {
   const returning = "pg_postmaster_start_time()";
   const writer = new ClusterWriter({ ...client, table, firstId: nextId, pauseMs: 1, returning });
-  let free: (() => void) | undefined;
   writer.start();
   try {
     await waitForWriter(writer, "the client to write", () => writer.acknowledged.length >= writesBefore);
-    free = confine?.();
-    // A write that was waiting during the preparation must not count as part of the gap.
-    const written = writer.acknowledged.length;
-    await waitForWriter(writer, "the client to continue", () => writer.acknowledged.length > written);
     return await measure(writer, writer.last?.returned ?? "");
   } finally {
-    free?.();
     await writer.stop();
     nextId += writer.acknowledged.length + writer.indeterminate.length + 1_000_000;
   }
@@ -202,6 +188,6 @@ async function waitForWriter(writer: ClusterWriter, what: string, done: () => bo
   await waitFor(what, () => done() || writer.describe(), deadlineMs, 10);
 }
 
-function pairClient({ pair, confine }: BareScene): Client {
-  return { servers: pair.servers.map((server) => ({ name: server.name, config: pair.config(server) })), confine };
+function pairClient({ pair }: BareScene): Client {
+  return { servers: pair.servers.map((server) => ({ name: server.name, config: pair.config(server) })) };
 }

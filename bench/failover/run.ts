@@ -1,6 +1,6 @@
 /** Runs all rounds on one cluster and one bare pair. */
 
-import { chmod, copyFile, mkdir, writeFile } from "node:fs/promises";
+import { chmod, copyFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoOptions } from "../../src/cli/demo/demo-cluster.js";
@@ -8,9 +8,7 @@ import { serverConfig, waitForQuorum } from "../../src/cli/demo/demo-failover.js
 import { createCluster } from "../../test/harness/cluster.js";
 import { inDirectory, note, unlessStopped } from "../lib/run.js";
 import { summarize } from "../lib/statistics.js";
-import { serverProcesses } from "../resources/processes.js";
 import { BarePair } from "./bare-pair.js";
-import type { ProcessorShares } from "./cpu-shares.js";
 import { type Conditions, clientDeadlineMs, type Kind, kindNames, kindsOf, type Summaries } from "./result.js";
 import {
   type BareScene,
@@ -30,8 +28,6 @@ export interface Programs {
   readonly bindir: string;
   /** A build of pg_replica to use instead of the installed one. */
   readonly bundle: string | null;
-  /** The command that belongs to `bindir`, if that has another commit installed. */
-  readonly program?: readonly [string, string];
   /** Keep the servers' directory afterwards. */
   readonly keep: boolean;
 }
@@ -42,52 +38,7 @@ export const serverSettings = { shared_buffers: "32MB", max_wal_size: "256MB" };
 export async function measure(conditions: Conditions, programs: Programs): Promise<Summaries> {
   if (kindsOf(conditions.causes).length === 0) return new Map();
   return inDirectory(programs.keep, async (directory) => {
-    const stage = await Stage.create(conditions, programs, directory);
-    const run = async () => {
-      await stage.start();
-      for (let number = 1; number <= conditions.rounds; number++) await stage.round(number);
-      return stage.summaries;
-    };
-    try {
-      return await unlessStopped(run());
-    } finally {
-      await stage.stop();
-    }
-  });
-}
-
-/** A cluster, its bare baseline, and their results so far. */
-export class Stage {
-  readonly #cluster: DemoCluster;
-  readonly #pair: BarePair;
-  readonly #shares: ProcessorShares | null;
-  readonly #rounds: Rounds;
-  #runs: Runs = [];
-
-  private constructor(
-    readonly conditions: Conditions,
-    cluster: DemoCluster,
-    pair: BarePair,
-    shares: ProcessorShares | null,
-  ) {
-    this.#cluster = cluster;
-    this.#pair = pair;
-    this.#shares = shares;
-    this.#rounds = new Rounds(conditions, cluster);
-  }
-
-  /** Starts nothing until `start()`. @param shares each server's CPU share during a round, or null for no limit */
-  static async create(
-    conditions: Conditions,
-    programs: Programs,
-    directory: string,
-    shares: ProcessorShares | null = null,
-  ): Promise<Stage> {
-    // The servers' user must be able to traverse this directory.
-    await mkdir(directory, { recursive: true, mode: 0o711 });
-    // The wait for a crashed primary's last commit does not depend on the number of nodes, and would hide what does.
-    const settings = shares === null ? {} : { "pg_replica.crash_recovery_timeout": "0" };
-    const cluster = await makeCluster(conditions, programs, join(directory, "c"), { settings });
+    const cluster = await makeCluster(conditions, programs, join(directory, "c"));
     const pair = await BarePair.prepare({
       directory: join(directory, "b"),
       bindir: programs.bindir,
@@ -96,40 +47,23 @@ export class Stage {
       // These standbys and the primary form a majority, as in the product.
       acknowledgements: conditions.quorum ? Math.floor(conditions.nodes / 2) : 0,
     });
-    return new Stage(conditions, cluster, pair, shares);
-  }
-
-  get summaries(): Summaries {
-    return this.#rounds.summaries;
-  }
-
-  async start(): Promise<void> {
-    const pair = this.#pair;
-    const scene = await startScene(this.conditions, this.#cluster);
-    note("creating a primary and a standby without pg_replica");
-    await pair.start();
-    await prepareTable(pair.config(pair.primary), table);
-    const confined = { ...scene, confine: () => this.#confine(this.#cluster.nodes) };
-    this.#runs = runsOf(this.conditions, confined, { pair, confine: () => this.#confine(pair.servers) });
-  }
-
-  round(number: number): Promise<void> {
-    return this.#rounds.run(number, this.#runs);
-  }
-
-  async stop(): Promise<void> {
-    await this.#pair.stop();
-    await this.#cluster.stop();
-  }
-
-  #confine(hosts: ReadonlyArray<{ readonly pgdata: string; readonly supervisorPid?: number | null }>): () => void {
-    if (this.#shares === null) return () => {};
-    const pidsOf = ({ pgdata, supervisorPid }: (typeof hosts)[number]) => [
-      ...(supervisorPid ? [supervisorPid] : []),
-      ...serverProcesses(pgdata).map(({ pid }) => pid),
-    ];
-    return this.#shares.limit(new Map(hosts.map((host) => [host.pgdata, pidsOf(host)])));
-  }
+    const run = async () => {
+      const scene = await startScene(conditions, cluster);
+      note("creating a primary and a standby without pg_replica");
+      await pair.start();
+      await prepareTable(pair.config(pair.primary), table);
+      const runs = runsOf(conditions, scene, { pair });
+      const rounds = new Rounds(conditions, cluster);
+      for (let number = 1; number <= conditions.rounds; number++) await rounds.run(number, runs);
+      return rounds.summaries;
+    };
+    try {
+      return await unlessStopped(run());
+    } finally {
+      await pair.stop();
+      await cluster.stop();
+    }
+  });
 }
 
 export async function startScene({ nodes, failoverTimeoutMs }: Conditions, cluster: DemoCluster): Promise<Scene> {
@@ -184,7 +118,7 @@ export class Rounds {
 
 export async function makeCluster(
   { nodes, failoverTimeoutMs, quorum }: Conditions,
-  { bindir, bundle, program }: Programs,
+  { bindir, bundle }: Programs,
   directory: string,
   more: Pick<DemoOptions, "host" | "settings"> = {},
 ): Promise<DemoCluster> {
@@ -197,7 +131,7 @@ export async function makeCluster(
     "pg_replica.unresponsive_timeout": String(failoverTimeoutMs),
     ...more.settings,
   };
-  if (bundle === null) return createCluster({ ...common, settings, ...(program && { program }) });
+  if (bundle === null) return createCluster({ ...common, settings });
   const copy = `${directory}.mjs`;
   await copyFile(bundle, copy);
   await chmod(copy, 0o644);

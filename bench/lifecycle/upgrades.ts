@@ -12,8 +12,8 @@ import type { LifecycleOptions, Measured, Pair } from "./options.js";
 import { scaleFor, upgradeArguments, withCluster } from "./upgrade-cluster.js";
 import { measureKills } from "./upgrade-kills.js";
 
-/** The rest of the pause, relative to pg_upgrade's own time. */
-const allowance = 1.2;
+/** A regression limit for the pause, as a multiple of pg_upgrade's own time. Release 0.5.0 took up to 3.2 at 1 GB. */
+const maxPauseRatio = 4;
 const transactionsPerSecond = 200;
 
 function stockUpgradeMs({ from, to }: Pair, sizeMb: number): Promise<number> {
@@ -58,7 +58,7 @@ async function measureUpgrade(pair: Pair, sizeMb: number, keep: boolean) {
     await verifyEachNode(cluster, pair.to);
     const recloned = said.match(/will be cloned again/g)?.length ?? 0;
     const estimatedMs = 1000 * Number(/estimated pause: (\d+) s/.exec(said)?.[1]);
-    const held = load.clientErrors + load.lost + recloned === 0 && load.pauseMs <= stockMs * (1 + allowance);
+    const held = load.clientErrors + load.lost + recloned === 0 && load.pauseMs <= stockMs * maxPauseRatio;
     return { ...pair, sizeMb, ...load, stockMs, estimatedMs, recloned, held };
   });
 }

@@ -1,9 +1,7 @@
 /** The sections of docs/reference/performance.md about failovers. */
 
-import type { FailoverResult as Measured } from "../failover/result.js";
-import type { Flatness, MeasuredSizes } from "../failover/sizes-result.js";
-import { describeRange, medianInterval, percentile } from "../lib/statistics.js";
-import { describeRun, type Kept, stealClause, table } from "./parts.js";
+import { describeRange, percentile } from "../lib/statistics.js";
+import { type Kept, stealClause, table } from "./parts.js";
 import { barPlot } from "./plot.js";
 
 /** Of what `bench/failover/main.ts` prints, what is shown here. */
@@ -69,40 +67,4 @@ function causeTable({ command, measuredOn, result }: Kept<FailoverResult>): stri
 \`${command}\`, ${measuredOn}; load ${result.load[0] ?? "?"} at the end${stealClause(result.stealPercent)}.`;
 }
 
-function flatnessText(flat: Flatness | null): string {
-  if (flat === null) return "";
-  return ` From 3 to 9 nodes the medians of a killed postmaster differ by a factor of ${flat.ratio.toFixed(2)}.`;
-}
-
-export function sizesSection(kept: Kept<MeasuredSizes>, plots: Map<string, string>): string {
-  const { result } = kept;
-  const { points, flat, share } = result;
-  const title = `Postmaster killed, ${share} of a processor for each server: median, ms`;
-  plots.set("failover-sizes.svg", barPlot(title, points.map(barOf("postmasterKilledMs", nodesOf))));
-  const cells = points.map((point) => [
-    nodesOf(point),
-    milliseconds(point.postmasterKilledMs),
-    medianInterval(point.values.postmaster ?? [])
-      .map(Math.round)
-      .join(" to "),
-    milliseconds(point.barePromoteMs),
-    `${point.postmasterRatio} x`,
-  ]);
-  return `## Failover by size, with equal CPU per node
-
-Here each server has ${share} of a processor, regardless of cluster size. This makes every failover
-slow, but allows a fair comparison. \`crash_recovery_timeout\` is 0, so that no round waits for the old primary. The sizes alternate, ${points[0]?.rounds ?? 0} rounds each.${flatnessText(flat)}
-
-![${title}](../images/failover-sizes.svg)
-
-${table([["", "postmaster killed, median", "95 % interval", "bare", "ratio to bare"], ...cells])}
-
-${describeRun(kept)}`;
-}
-
-const nodesOf = ({ nodes }: Measured) => `${nodes} nodes`;
-const milliseconds = (value: number | null) => (value === null ? "" : `${value.toFixed(0)} ms`);
-
-function barOf(key: "postmasterKilledMs" | "hostKilledMs", label: (point: Measured) => string) {
-  return (point: Measured) => ({ label: label(point), value: point[key] ?? 0, text: milliseconds(point[key]) });
-}
+const milliseconds = (value: number) => `${value.toFixed(0)} ms`;

@@ -14,13 +14,11 @@ const usage = `report.sh [--measure [${names.join(",")}]] [--resume]
 const commands: Readonly<Record<keyof Results, string>> = {
   overhead: "bench/overhead.sh --json",
   control: "bench/overhead.sh --control --json",
-  instructions: "bench/instructions.sh --only stock,current --json",
   quorum: "bench/quorum.sh --json",
   footprint: "bench/footprint.sh --json",
   busy: "bench/failover.sh --busy --rounds 10,switchover=3,patroni:crash=5,patroni:host=1,bare:host=0,wal=0,pg_replica:wal=2 --json",
   failover: "bench/failover.sh --rounds 31 --json",
   "failover-quorum": "bench/failover.sh --quorum --rounds 31 --cause postmaster,host,switchover --json",
-  sizes: "bench/failover.sh --sizes --rounds 61 --json",
   scale: "bench/scale.sh --json",
   upgrades: "bench/lifecycle.sh --only upgrades --json",
   restores: "bench/lifecycle.sh --only restores --sizes 1000 --json",

@@ -1,23 +1,20 @@
 /** docs/reference/performance.md and its plots, out of results that were kept. */
 
 import type { BusyResult } from "../busy/result.js";
-import type { MeasuredSizes } from "../failover/sizes-result.js";
-import type { InstructionsResult } from "../instructions/result.js";
 import type { FootprintResult } from "../resources/footprint-result.js";
 import { comparison, partNames, parts } from "../resources/footprint-result.js";
 import type { SaturatedResult, SoakResult } from "../resources/soak-result.js";
 import type { ScaleResult } from "../scale/result.js";
 import { busySection } from "./busy.js";
 import { type ClientsResult, clientsSection } from "./clients.js";
-import { type FailoverResult, failoverQuorumParagraph, failoverSection, sizesSection } from "./failover.js";
+import { type FailoverResult, failoverQuorumParagraph, failoverSection } from "./failover.js";
 import { type LifecycleResult, restoresSection, upgradesSection } from "./lifecycle.js";
 import { saturatedSection, soakSection } from "./long.js";
-import { describeRun, type Kept, megabytes, table } from "./parts.js";
+import { describeMachine, describeRun, type Kept, megabytes, table } from "./parts.js";
 import { barPlot } from "./plot.js";
 import { scaleSection } from "./scale.js";
 import { type SitesResult, sitesSection } from "./sites.js";
 import {
-  instructionsSection,
   type OverheadResult,
   overheadControlParagraph,
   overheadSection,
@@ -29,12 +26,10 @@ import {
 export interface Results {
   readonly overhead?: Kept<OverheadResult>;
   readonly control?: Kept<OverheadResult>;
-  readonly instructions?: Kept<InstructionsResult>;
   readonly footprint?: Kept<FootprintResult>;
   readonly busy?: Kept<BusyResult>;
   readonly failover?: Kept<FailoverResult>;
   readonly "failover-quorum"?: Kept<FailoverResult>;
-  readonly sizes?: Kept<MeasuredSizes>;
   readonly quorum?: Kept<QuorumResult>;
   readonly scale?: Kept<ScaleResult>;
   readonly upgrades?: Kept<LifecycleResult>;
@@ -49,13 +44,11 @@ export interface Results {
 export const resultNames = [
   "overhead",
   "control",
-  "instructions",
   "quorum",
   "footprint",
   "busy",
   "failover",
   "failover-quorum",
-  "sizes",
   "scale",
   "upgrades",
   "restores",
@@ -68,7 +61,6 @@ export const resultNames = [
 /** Those that take too long, or need too much, to be measured without being named. */
 export const namedOnly: ReadonlySet<keyof Results> = new Set([
   "busy",
-  "sizes",
   "scale",
   "upgrades",
   "restores",
@@ -85,12 +77,10 @@ export interface Report {
 export function report(results: Results): Report {
   const plots = new Map<string, string>();
   const sections = [
-    intro,
     ...(results.busy === undefined ? [] : [busySection(results.busy, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
     ...(results["failover-quorum"] === undefined ? [] : [failoverQuorumParagraph(results["failover-quorum"])]),
     ...(results.clients === undefined ? [] : [clientsSection(results.clients)]),
-    ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
     ...(results.sites === undefined ? [] : [sitesSection(results.sites)]),
     ...(results.scale === undefined ? [] : [scaleSection(results.scale)]),
     ...(results.upgrades === undefined ? [] : [upgradesSection(results.upgrades)]),
@@ -98,24 +88,37 @@ export function report(results: Results): Report {
     ...(results.overhead === undefined ? [] : [overheadSection(results.overhead, plots)]),
     ...(results.control === undefined ? [] : [overheadControlParagraph(results.control)]),
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
-    ...(results.instructions === undefined ? [] : [instructionsSection(results.instructions)]),
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
     ...(results.saturated === undefined ? [] : [saturatedSection(results.saturated)]),
     ...(results.soak === undefined ? [] : [soakSection(results.soak)]),
     again,
   ];
-  return { page: `${sections.join("\n\n")}\n`, plots };
+  const machine = usualMachine(results);
+  const body = sections.join("\n\n");
+  if (machine === undefined) return { page: `${intro}\n\n${body}\n`, plots };
+  const note = `Unless a section names another, the machine has ${machine}.`;
+  return { page: `${intro}\n\n${note}\n\n${body.replaceAll(`${machine}, `, "")}\n`, plots };
+}
+
+/** The machine of the most results, which the page describes only once. */
+function usualMachine(results: Results): string | undefined {
+  const machines = resultNames.flatMap((name) => {
+    const result = results[name]?.result;
+    return result !== undefined && "machine" in result ? [describeMachine(result.machine)] : [];
+  });
+  const count = (machine: string) => machines.filter((other) => other === machine).length;
+  return [...machines].sort((a, b) => count(b) - count(a))[0];
 }
 
 const intro = `# Performance
 
-This page reports failover times, overhead and footprint, each with the command and the machine that measured it. All nodes and clients share that
+This page reports failover times, overhead and footprint, each with the command that measured it. All nodes and clients share one
 machine, so compare each figure with its baseline. [Benchmarking](../contributing/benchmarking.md) describes the methods.`;
 
 const again = `## Repeating the measurements
 
 \`bench/report.sh --measure\` runs the benchmarks, saves their results in \`bench/results/\` and writes this page. Use an idle machine. Add a
-name to run only that benchmark. \`busy\`, \`sizes\`, \`scale\`, \`upgrades\`, \`restores\`, \`saturated\` and \`soak\` run only when named.`;
+name to run only that benchmark. \`busy\`, \`scale\`, \`upgrades\`, \`restores\`, \`saturated\` and \`soak\` run only when named.`;
 
 function residentPart(result: FootprintResult): string {
   const rows = comparison(result);

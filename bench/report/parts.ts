@@ -13,11 +13,14 @@ interface Measured {
   readonly loadBefore: readonly number[];
 }
 
+export function describeMachine({ cores, cpu, kernel, postgres, node, memoryBytes }: Machine): string {
+  return `${cores} cores (${cpu}), ${megabytes(memoryBytes)}, Linux ${kernel}, PostgreSQL ${postgres}, Node ${node}`;
+}
+
 /** The end of a section: the command, the date and the machine. */
 export function describeRun({ command, measuredOn, result }: Kept<Measured>): string {
   const { machine, loadBefore } = result;
-  const { cores, cpu, kernel, postgres, node, memoryBytes, stealPercent } = machine;
-  return `\`${command}\`, ${measuredOn}; ${cores} cores (${cpu}), ${megabytes(memoryBytes)}, Linux ${kernel}, PostgreSQL ${postgres}, Node ${node}, load ${loadBefore[0] ?? "?"} before${stealClause(stealPercent)}.`;
+  return `\`${command}\`, ${measuredOn}; ${describeMachine(machine)}, load ${loadBefore[0] ?? "?"} before${stealClause(machine.stealPercent)}.`;
 }
 
 export function stealClause(percent: number | undefined): string {

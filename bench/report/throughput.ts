@@ -1,5 +1,4 @@
 /** The sections of docs/reference/performance.md about throughput. */
-import { type InstructionsResult, rowsOf } from "../instructions/result.js";
 import { isBiased, type Kind, type KindResult, kindNames, kinds } from "../throughput/overhead-result.js";
 import {
   type Kind as QuorumKind,
@@ -28,19 +27,6 @@ ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}. A ratio
 ![Throughput with pg_replica, relative to stock PostgreSQL](../images/overhead.svg)
 
 ${throughputTable(measured(result, kinds, kindNames))}
-
-${describeRun(kept)}`;
-}
-
-export function instructionsSection(kept: Kept<InstructionsResult>): string {
-  const { result } = kept;
-  const { "0.1.0": _older, ...counts } = result.counts;
-  return `## Instructions per transaction
-
-What one backend executes in user space, counted with callgrind over ${result.transactions} prepared transactions. Time in the kernel, waits for
-the client or a standby, and other processes are not counted.
-
-${table(rowsOf(counts))}
 
 ${describeRun(kept)}`;
 }

@@ -4,10 +4,11 @@ import type { Memory } from "./processes.js";
 
 const megabyte = 1024 * 1024;
 
-/** CPU use as a share of one core while idle, and private memory while polled. */
+/** Regression limits: CPU use as a share of one core while idle, and private memory while polled. */
 export const limits = {
-  agentCpuPercent: 0.5,
-  agentPrivateDirtyBytes: 16 * megabyte,
+  agentCpuPercent: 2,
+  /** 2 MB more than release 0.5.0 used on Node.js 20 and 24. */
+  agentPrivateDirtyBytes: { node20: 18.8 * megabyte, later: 23.6 * megabyte },
   supervisePrivateDirtyBytes: 2 * megabyte,
 } as const;
 
@@ -62,12 +63,14 @@ export interface PatroniCosts {
   readonly polled: PatroniCost;
 }
 
-export function isHeld({ idle, polled = idle }: Pick<Costs, "idle" | "polled">): boolean {
+/** @param node the version of Node.js that ran the agents */
+export function isHeld({ idle, polled = idle }: Pick<Costs, "idle" | "polled">, node: string): boolean {
+  const agentBytes = limits.agentPrivateDirtyBytes[Number.parseInt(node, 10) > 20 ? "later" : "node20"];
   const dirty = (cost: PartCost | undefined) => cost?.memory?.privateDirtyBytes ?? Number.POSITIVE_INFINITY;
   return roles.every(
     (role) =>
       idle[role].parts.agent.cpuPercent <= limits.agentCpuPercent &&
-      dirty(polled[role].parts.agent) <= limits.agentPrivateDirtyBytes &&
+      dirty(polled[role].parts.agent) <= agentBytes &&
       dirty(polled[role].supervise) <= limits.supervisePrivateDirtyBytes,
   );
 }

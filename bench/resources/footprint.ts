@@ -191,7 +191,8 @@ async function main(): Promise<number> {
   };
   try {
     const costs = await measure(subjects, seconds);
-    const held = isHeld(costs) && isHeld(costs.packaged ?? costs);
+    const { packaged } = costs;
+    const held = isHeld(costs, process.versions.node) && (packaged === undefined || isHeld(packaged, packaged.node));
     const result = { nodes, seconds, limits, held, ...costs, machine: machine(bindir), loadBefore };
     show(result);
     if (json) console.log(JSON.stringify(result));

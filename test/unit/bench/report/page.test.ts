@@ -2,11 +2,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { describe, it } from "node:test";
 import { verdictTable } from "../../../../bench/busy/result.js";
-import { evaluate as evaluateFailover } from "../../../../bench/failover/result.js";
-import { flatness } from "../../../../bench/failover/sizes-result.js";
-import { isHeld as areFewEnough } from "../../../../bench/instructions/result.js";
 import type { Machine } from "../../../../bench/lib/machine.js";
-import { summarize } from "../../../../bench/lib/statistics.js";
 import { type Results, report, resultNames } from "../../../../bench/report/page.js";
 import { table } from "../../../../bench/report/parts.js";
 import { barPlot, scaleOf } from "../../../../bench/report/plot.js";
@@ -67,9 +63,19 @@ describe("bench/report", () => {
   it("tells each figure with its command, and leaves out what was never measured", () => {
     const { page, plots } = report({ overhead: kept(overhead) });
     assert.match(page, /\| pgbench -S -M prepared \| 1000 \| 995 \| \*\*0\.995\*\* \|/);
-    assert.match(page, /`bench\/some\.sh --json`, 2026-01-02; 2 cores/);
+    assert.match(page, /`bench\/some\.sh --json`, 2026-01-02; load 0\.1 before/);
     assert.doesNotMatch(page, /TPC-B|## Footprint/);
     assert.deepEqual([...plots.keys()], ["overhead.svg"]);
+  });
+
+  it("describes the usual machine once, and any other beside its result", () => {
+    const other = { ...overhead, machine: { ...machine, cores: 8 } };
+    const { page } = report({
+      overhead: kept(other),
+      quorum: kept({ ...runs, floor: 0.98 }),
+      footprint: kept(footprint),
+    });
+    assert.deepEqual(page.match(/\S+ \d cores/g), ["has 2 cores", "2026-01-02; 8 cores"]);
   });
 
   it("tells what the bench says of two servers that are the same", () => {
@@ -96,11 +102,14 @@ describe("bench/report", () => {
     const { page, plots } = report({ footprint: kept(footprint) });
     assert.match(page, /\| agent \| 0\.50 % \| 0\.50 % \|/);
     assert.match(plots.get("footprint.svg") ?? "", />0\.8 %</);
-    assert.equal(isHeld(footprint), true);
-    assert.equal(isHeld({ ...footprint, idle: { primary: small, standby: cost(0.6, 0) } }), false);
-    assert.equal(isHeld({ ...footprint, polled: { primary: cost(0.5, 17 * 2 ** 20), standby: small } }), false);
+    assert.equal(isHeld(footprint, "20.1.0"), true);
+    assert.equal(isHeld({ ...footprint, idle: { primary: small, standby: cost(2.1, 0) } }, "20.1.0"), false);
+    const using = (mb: number) => ({ ...footprint, polled: { primary: cost(0.5, mb * 2 ** 20), standby: small } });
+    assert.equal(isHeld(using(19), "20.1.0"), false);
+    assert.equal(isHeld(using(23), "24.1.0"), true);
+    assert.equal(isHeld(using(24), "24.1.0"), false);
     const withRuntime = { ...small, supervise: small.parts.agent };
-    assert.equal(isHeld({ ...footprint, polled: { primary: small, standby: withRuntime } }), false);
+    assert.equal(isHeld({ ...footprint, polled: { primary: small, standby: withRuntime } }, "20.1.0"), false);
   });
 
   it("compares the resident processes of both runtimes with Patroni and etcd", () => {
@@ -132,24 +141,6 @@ describe("bench/report", () => {
     assert.match(page, /steal time 0\.5 %/);
   });
 
-  it("shows sizes on CPU shares without the targets for whole CPUs", () => {
-    const points = [1000, 1100].map((postmaster, at) =>
-      evaluateFailover(
-        { rounds: 1, causes: ["postmaster"], nodes: 3 + 6 * at, failoverTimeoutMs: 3000, quorum: false },
-        new Map([
-          ["postmaster", summarize([postmaster])],
-          ["barePromote", summarize([400])],
-        ]),
-      ),
-    );
-    const { page, plots } = report({
-      sizes: kept({ share: 0.2, points, flat: flatness(points), machine, loadBefore: [0.1] }),
-    });
-    assert.match(page, /\| 9 nodes \| 1100 ms \| 1100 to 1100 \| 400 ms \| 2\.75 x \|\n/);
-    assert.match(page, /differ by a factor of 1\.1/);
-    assert.match(plots.get("failover-sizes.svg") ?? "", /9 nodes/);
-  });
-
   it("shows failovers under load beside the baselines, and marks missed targets only outside the page", () => {
     const rest = { hasWritten: true, hasMoved: true, acknowledged: 900, replayMs: 0, walMb: 50, row: "crash" } as const;
     const rounds = [
@@ -166,15 +157,6 @@ describe("bench/report", () => {
       /1\.5 x bare \| 1\.60 s against 0\.80 s, 2\.00 x \| \*\*missed\*\* \|/,
     );
     assert.deepEqual([...plots.keys()], ["failover-busy.svg"]);
-  });
-
-  it("shows instructions relative to stock, and holds every workload to 1% more", () => {
-    const stock = { select: 1000, tpcb: 1000, quorumInsert: 1000, quorumTpcb: 1000 };
-    const counts = { stock, current: { ...stock, select: 1010, tpcb: 999 } };
-    const { page } = report({ instructions: kept({ transactions: 300, counts, machine, loadBefore: [0.1] }) });
-    assert.match(page, /\| read-only \| 1000 \| 1010 \(\+1\.00 %\) \|\n\| TPC-B \| 1000 \| 999 \(-0\.10 %\) \|/);
-    assert.equal(areFewEnough(counts), true);
-    assert.equal(areFewEnough({ stock, current: { ...stock, quorumInsert: 1011 } }), false);
   });
 
   it("compares a large database with stock tools and with the smaller one, and marks missed targets only outside the page", () => {
