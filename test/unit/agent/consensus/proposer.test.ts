@@ -3,14 +3,16 @@ import { test } from "node:test";
 import { Proposer } from "../../../../src/agent/consensus/proposer.js";
 import type { RaftDriver } from "../../../../src/agent/consensus/raft-driver.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import type { Clock } from "../../../../src/agent/runtime/clock.js";
 import type { Command, CommandBody, Outcome } from "../../../../src/control/state/entries.js";
 import type { AppMessage } from "../../../../src/transport/types.js";
 import { accepted, settle, waitForAgent } from "../fakes.js";
+import { SteppedClock } from "../stepped-clock.js";
 
 const release: CommandBody = { type: "release", token: { term: 2, index: 7 }, shutdownLsn: null, text: "t" };
 const tooNew: Outcome = { ok: false, code: "old-member", message: "b does not know it" };
 
-function proposer(answers: Outcome[]) {
+function proposer(answers: Outcome[], clock: Clock = systemClock) {
   const status = { role: "leader", leader: 1, term: 1 };
   const sent: Array<{ to: number; message: AppMessage }> = [];
   const proposed: unknown[] = [];
@@ -23,12 +25,7 @@ function proposer(answers: Outcome[]) {
     },
   };
   const transport = { sendApp: (to: number, message: AppMessage) => sent.push({ to, message }) };
-  const made = new Proposer(
-    { clock: systemClock, random: Math.random },
-    "a",
-    driver as unknown as RaftDriver,
-    transport,
-  );
+  const made = new Proposer({ clock, random: Math.random }, "a", driver as unknown as RaftDriver, transport);
   return { made, status, sent, proposed };
 }
 
@@ -72,9 +69,19 @@ test("a command that a member does not know yet is not sent to the leader, which
   assert.deepEqual(sent, []);
 });
 
-test("a late reply is dropped", () => {
-  const { made } = proposer([]);
-  made.answered(99, accepted);
+test("a reply that arrives after its command timed out does not answer the next command", async () => {
+  const clock = new SteppedClock();
+  const { made, status, sent } = proposer([], clock);
+  Object.assign(status, { role: "follower", leader: 2 });
+  const requestId = (at: number) => (sent[at]!.message as { requestId: number }).requestId;
+  const first = await clock.finish(made.submit(release));
+  assert.equal(first.ok || first.code, "timeout");
+
+  const second = made.submit(release);
+  const refused: Outcome = { ok: false, code: "stale-token", message: "no" };
+  made.answered(requestId(0), accepted);
+  made.answered(requestId(1), refused);
+  assert.deepEqual(await clock.finish(second), refused);
 });
 
 test("a forwarded release is repeated for the next leader, but an operator's command is not", async () => {
