@@ -35,8 +35,11 @@ const keepAliveMs = 5000;
 /** Frames up to this size are combined into one write. */
 const smallBytes = 16 * 1024;
 
+/** The time that this many bytes take on a very slow link. */
+export const transferMs = (bytes: number) => Math.floor(bytes / 32);
+
 /** How long a peer has to read the last frame. That can be an answer of several megabytes, on a slow link. */
-const lingerMs = (bytes: number) => Math.min(1000 + Math.floor(bytes / 32), 30_000);
+const lingerMs = (bytes: number) => Math.min(1000 + transferMs(bytes), 30_000);
 
 export class Connection {
   readonly gossip = new GossipStream();
@@ -46,6 +49,7 @@ export class Connection {
   readonly #outboxBytes: number;
   #waiting: Waiting[] = [];
   #waitingBytes = 0;
+  #sentBytes = 0;
   #full = false;
   #flushing = false;
   #ended = false;
@@ -74,6 +78,11 @@ export class Connection {
     return this.#waitingBytes;
   }
 
+  /** The size of all frames so far, including those that are still queued. */
+  get sentBytes(): number {
+    return this.#sentBytes;
+  }
+
   send(frame: object, droppable = false): void {
     this.sendBytes(encodeFrame(frame), droppable);
   }
@@ -90,6 +99,7 @@ export class Connection {
   #enqueue(frame: Waiting): void {
     if (this.#ended) return;
     this.#waiting.push(frame);
+    this.#sentBytes += frame.bytes.length;
     this.#waitingBytes += frame.bytes.length;
     while (this.#waitingBytes > this.#outboxBytes && this.#waiting.length > 1) this.#dropOldest();
     this.#flushSoon();

@@ -24,6 +24,7 @@ export interface IncomingEvents {
   legacySecretsOf(id: NodeId): readonly Uint8Array[];
   /** @param version the peer's newest protocol version */
   onMember(link: IncomingLink, peer: PeerIdentity, version: number): void;
+  onHeard?(id: NodeId, isPing: boolean): void;
   onEnd(link: IncomingLink): void;
 }
 
@@ -196,7 +197,8 @@ export class IncomingLink {
   watchSilence(): void {
     if (this.peer === null) return;
     this.#silentTicks += 1;
-    if (this.#silentTicks > this.#tuning.maxUnansweredPings * 2) this.#connection.close();
+    if (this.#silentTicks > this.#tuning.maxUnansweredPings * 2)
+      this.#connection.close(reconnectFrame(this.#acceptor.peerVersion));
   }
 
   #closeAfter(ms: number): void {
@@ -207,6 +209,7 @@ export class IncomingLink {
   #onMemberFrame(peer: PeerIdentity, frame: unknown): void {
     this.#silentTicks = 0;
     const parsed = parseMemberFrame(frame);
+    this.#events.onHeard?.(peer.id, parsed.t === "ping");
     const { events, self } = this.#options;
     switch (parsed.t) {
       case "ping":

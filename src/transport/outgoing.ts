@@ -1,18 +1,21 @@
-/** The outgoing link to one peer. It connects, performs the handshake and checks that the peer still responds. */
-import type { Socket } from "node:net";
+/**
+ * The outgoing link to one peer. It keeps one connection established, and replaces it when it stops working.
+ *
+ * TCP doubles the time between retransmissions, so after an outage a connection can stay silent for as long again. If a
+ * firewall has forgotten it, it never recovers. When a pong is overdue, the link therefore dials a second connection, and
+ * uses whichever the peer answers first. A peer that was only paused or busy answers the old one first, so a false alarm
+ * loses no message.
+ */
 import { splitAddress } from "../control/api/view.js";
 import type { Message, NodeId } from "../raft/types.js";
-import { Connection, describeEnding, type Ending } from "./connection.js";
-import { certifies, foreignKey, hasAcceptedKey, isAccepted, presented } from "./credentials.js";
-import { dial } from "./dialing.js";
+import { describeEnding, type Ending } from "./connection.js";
+import { DialedConnection } from "./dialed.js";
 import { errorCode } from "./errors.js";
-import { encodeFrame, FrameError, maxFrameBytes } from "./frames.js";
-import { Dialer, describePeer, HandshakeError } from "./handshake.js";
+import { encodeFrame, maxFrameBytes } from "./frames.js";
 import type { Problems } from "./problems.js";
-import { RoundTrip } from "./round-trip.js";
 import type { Tuning } from "./tuning.js";
-import type { AppMessage, PeerIdentity, TransportOptions } from "./types.js";
-import { parseMemberFrame, raftFrame, reconnectFrame } from "./wire.js";
+import type { AppMessage, TransportOptions } from "./types.js";
+import { raftFrame } from "./wire.js";
 
 export interface OutgoingEvents {
   /** @param version the peer's newest protocol version */
@@ -45,6 +48,9 @@ function describeFailure(ending: Ending, opened: boolean, wasEstablished: boolea
   return isHangUp ? `it ${hungUp}` : describeEnding(ending);
 }
 
+/** Ping even an active peer every Nth interval, because a firewall may have dropped one of the two links. */
+const pingHeardEvery = 4;
+
 export class OutgoingLink {
   readonly address: string;
   /** The address last dialed, which may be an alternative address. */
@@ -55,22 +61,14 @@ export class OutgoingLink {
   readonly #problems: Problems;
   readonly #events: OutgoingEvents;
   readonly #key: string;
-  #connection: Connection | null = null;
-  #socket: Socket | null = null;
-  #secret: Uint8Array | null = null;
-  #established = false;
-  #peerUsesLegacySecrets = false;
-  #peerVersion = 0;
-  /** True if either side ends the current connection only to replace it. */
-  #isReplaced = false;
+  /** The established connection. Only this one carries messages. */
+  #current: DialedConnection | null = null;
+  #attempt: DialedConnection | null = null;
   #failure: string | null = null;
-  /** The socket whose connection attempt is still unanswered, or null. */
-  #unheard: Socket | null = null;
   #retry: NodeJS.Timeout | null = null;
-  #timer: NodeJS.Timeout | null = null;
+  #silence: NodeJS.Timeout | undefined;
   #delayMs: number;
-  #unanswered = 0;
-  #roundTrip = new RoundTrip();
+  #beatsSincePing = 0;
   #stopped = false;
 
   constructor(
@@ -92,7 +90,7 @@ export class OutgoingLink {
   }
 
   get established(): boolean {
-    return this.#established;
+    return this.#current !== null;
   }
 
   /** Why the last attempt or connection ended. Null if the link is up or no attempt has finished. */
@@ -101,16 +99,16 @@ export class OutgoingLink {
   }
 
   get roundTripMs(): number | null {
-    return this.#established ? this.#roundTrip.estimateMs : null;
+    return this.#current?.roundTrip.estimateMs ?? null;
   }
 
   /** True while the link is up and the peer uses comment lines as secrets. */
   get peerUsesLegacySecrets(): boolean {
-    return this.#established && this.#peerUsesLegacySecrets;
+    return this.#current?.dialer.peerUsesLegacySecrets === true;
   }
 
   get isAwaitingAnswer(): boolean {
-    return this.#unanswered > 0;
+    return (this.#current?.unansweredBeats ?? 0) > 0;
   }
 
   start(): void {
@@ -119,37 +117,30 @@ export class OutgoingLink {
 
   stop(): void {
     this.#stopped = true;
-    if (this.#retry !== null) clearTimeout(this.#retry);
-    this.#retry = null;
-    this.#connection?.close();
+    this.#cancelRetry();
+    clearTimeout(this.#silence);
+    this.#attempt?.close();
+    this.#current?.close();
   }
 
   /** Reconnects without waiting for the backoff, because the peer has just shown that it is up. */
   hurry(): void {
     this.#delayMs = this.#options.reconnectMinMs;
-    if (this.#unheard !== null) this.#connection?.close();
-    if (this.#retry === null) return;
-    clearTimeout(this.#retry);
-    this.#retry = null;
+    if (this.#attempt?.connection === null) this.#attempt.close();
     this.#dial();
   }
 
   /** Reconnects if the link's secret or key is no longer accepted, or the CAs or the optional credential have changed. */
   credentialsChanged(isOtherTrust: boolean): void {
-    const credentials = this.#options.credentials();
-    // The end of a handshake checks the key.
-    const hasKey = !this.#established || this.#socket === null || hasAcceptedKey(this.#socket, credentials);
-    if (!isOtherTrust && hasKey && isAccepted(this.#secret, credentials)) return;
-    this.#replace(this.#established ? reconnectFrame(this.#peerVersion) : null);
-  }
-
-  #replace(last: object | null): void {
-    this.#isReplaced = true;
-    this.#connection?.close(last);
+    for (const dialed of [this.#attempt, this.#current]) {
+      if (dialed === null || (!isOtherTrust && dialed.hasAcceptedCredentials)) continue;
+      dialed.isReplaced = true;
+      dialed.closeToReconnect();
+    }
   }
 
   sendRaft(message: Message): void {
-    if (!this.#established) return;
+    if (this.#current === null) return;
     this.#send(
       raftFrame(message),
       message.type === "AppendEntries" || message.type === "InstallSnapshot",
@@ -158,8 +149,9 @@ export class OutgoingLink {
   }
 
   sendApp(message: AppMessage): void {
-    if (!this.#established) return;
-    if (message.kind === "gossip") this.#connection?.sendGossip(message.gossip, this.#peerVersion);
+    if (this.#current === null) return;
+    if (message.kind === "gossip")
+      this.#current.connection?.sendGossip(message.gossip, this.#current.dialer.peerVersion);
     else this.#send({ t: "app", message }, false, message.kind);
   }
 
@@ -172,7 +164,47 @@ export class OutgoingLink {
       );
       return;
     }
-    this.#connection?.sendBytes(bytes, droppable);
+    this.#current?.connection?.sendBytes(bytes, droppable);
+  }
+
+  /**
+   * Call once per ping interval. A vanished host sends no FIN, and TCP takes minutes to notice that. Missed pings are
+   * counted instead of timed, so that a process that was itself frozen does not drop its peers when it resumes.
+   *
+   * @param isHeard true if recent traffic from the peer makes most pings unnecessary
+   */
+  beat(isHeard: boolean): void {
+    const current = this.#current;
+    this.#beatsSincePing += 1;
+    if (current === null || (isHeard && this.#beatsSincePing < pingHeardEvery)) return;
+    if (current.unansweredBeats >= this.#tuning.maxUnansweredPings) {
+      current.closeToReconnect();
+      return;
+    }
+    current.unansweredBeats += 1;
+    this.#ping();
+  }
+
+  /** Call for each frame from the peer. Members gossip regularly, so silence is the first sign of an outage. */
+  heard(isPing: boolean): void {
+    if (this.#stopped) return;
+    clearTimeout(this.#silence);
+    this.#silence = setTimeout(() => this.#probe(), this.#tuning.silenceMs);
+    // The peer may be asking because it hears nothing from this node.
+    if (isPing && this.#beatsSincePing > 0) this.#probe();
+  }
+
+  #probe(): void {
+    if (this.#current?.isAwaitingPong === false) this.#ping();
+  }
+
+  #ping(): void {
+    this.#beatsSincePing = 0;
+    this.#current?.ping();
+  }
+
+  get #needsConnection(): boolean {
+    return this.#current === null || this.#current.isOverdue;
   }
 
   /** In turns. */
@@ -181,153 +213,55 @@ export class OutgoingLink {
     return other ?? this.address;
   }
 
+  /** One attempt at a time, so that a paused peer finds only one for each handshake timeout when it resumes. */
   #dial(): void {
-    this.#place = this.#nextPlace();
+    this.#cancelRetry();
+    if (this.#attempt !== null || !this.#needsConnection) return;
+    this.#place = this.#current?.address ?? this.#nextPlace();
     const { host, port } = splitAddress(this.#place);
     if (host === "" || port < 1 || port > 65_535) {
       this.#problems.report(this.#key, `member ${this.#id} has the address "${this.#place}", which is not host:port`);
       return;
     }
-    const { secret, tls } = presented(this.#options.credentials());
-    this.#secret = secret;
-    const { self, protocol } = this.#options;
-    const dialer = new Dialer({
-      self,
-      to: this.#id,
-      secret,
-      check: (peer) => this.#check(peer, socket),
-      onSuperseded: (why) => this.#options.events.onSuperseded?.(`the peer at ${this.#place} says that ${why}`),
-      ...(protocol === undefined ? {} : { protocol }),
-    });
-    let opened = false;
-    const onOpen = () => {
-      opened = true;
-      this.#roundTrip = new RoundTrip();
-      this.#request(dialer.hello);
-    };
-    const socket: Socket = dial(host, port, tls, onOpen, this.#tuning.addressTimeoutMs);
-    const connection: Connection = new Connection(socket, this.#tuning.outboxBytes, {
-      onFrame: (frame) => {
-        if (this.#established) this.#onAnswer(connection, frame);
-        else this.#onHandshake(dialer, frame);
+    const dialed: DialedConnection = new DialedConnection(this.#id, this.#place, this.#options, this.#tuning, {
+      isNeeded: () => this.#needsConnection,
+      onEstablished: () => this.#onEstablished(dialed),
+      onApp: (message) => {
+        this.heard(false);
+        this.#events.onApp(message);
       },
-      onEnd: (ending) => this.#onEnd(ending, opened),
+      onOverdue: () => this.#dial(),
+      onEnd: (ending) => this.#onEnd(dialed, ending),
     });
-    this.#connection = connection;
-    this.#socket = socket;
-    this.#watchAttempts(socket, connection);
-    this.#timer = setTimeout(() => {
-      if (opened) connection.fail(`did not complete the handshake within ${this.#tuning.handshakeTimeoutMs} ms`);
-      else connection.close();
-    }, this.#tuning.handshakeTimeoutMs);
+    this.#attempt = dialed;
   }
 
-  /** TCP retransmits a SYN lost in a partition after 1 s, 3 s and 7 s, so a new attempt gets through sooner. */
-  #watchAttempts(socket: Socket, connection: Connection): void {
-    this.#unheard = socket;
-    let timer: NodeJS.Timeout | undefined;
-    const heard = () => {
-      clearTimeout(timer);
-      // This attempt may end after the next one has started.
-      if (this.#unheard === socket) this.#unheard = null;
-    };
-    // Start the timer only after name resolution, which may take longer.
-    socket.on("connectionAttempt", () => {
-      clearTimeout(timer);
-      timer = setTimeout(() => connection.close(), this.#tuning.connectTimeoutMs);
-    });
-    socket.once("connect", heard).once("close", heard);
-  }
-
-  #check(peer: PeerIdentity, socket: Socket): void {
-    if (peer.id !== this.#id) {
-      throw new HandshakeError(`is ${describePeer(peer)}, not member ${this.#id}: correct the address of one of them`);
-    }
-    if (peer.clusterId !== this.#options.self.clusterId) {
-      throw new HandshakeError(
-        `belongs to cluster "${peer.clusterId}", but this node belongs to cluster "${this.#options.self.clusterId}"`,
-      );
-    }
-    if (!certifies(socket, peer.name)) {
-      throw new HandshakeError(`is ${describePeer(peer)}, and its certificate was not issued for that name`);
-    }
-    if (!hasAcceptedKey(socket, this.#options.credentials())) throw new HandshakeError(foreignKey);
-    const verdict = this.#options.accepts(peer);
-    if (!verdict.ok) throw new HandshakeError(`is ${describePeer(peer)}, which is not accepted: ${verdict.why}`);
-  }
-
-  /** Sends a frame that the peer answers at once, and times the answer. */
-  #request(frame: object): void {
-    this.#roundTrip.sent(performance.now());
-    this.#connection?.send(frame);
-  }
-
-  #onHandshake(dialer: Dialer, frame: unknown): void {
-    this.#roundTrip.answered(performance.now());
-    const reply = dialer.receive(frame);
-    if (reply !== null) {
-      this.#request(reply);
-      return;
-    }
-    if (this.#timer !== null) clearTimeout(this.#timer);
-    if (this.#connection !== null) this.#connection.frameLimitBytes = maxFrameBytes;
-    this.#established = true;
-    this.#isReplaced = false;
-    this.#peerVersion = dialer.peerVersion;
-    this.#peerUsesLegacySecrets = dialer.peerUsesLegacySecrets;
+  #onEstablished(dialed: DialedConnection): void {
+    const old = this.#current;
+    this.#current = dialed;
+    this.#attempt = null;
+    // The peer has closed its end already, so no message on the old connection can follow one on the new.
+    old?.close();
     this.#failure = null;
     this.#delayMs = this.#options.reconnectMinMs;
-    this.#unanswered = 0;
     this.#problems.wellAgain(this.#key);
-    this.#events.onUp(dialer.peerVersion);
+    this.#events.onUp(dialed.dialer.peerVersion);
   }
 
-  /**
-   * A vanished host sends no FIN, and TCP takes minutes to notice that or to resume after a partition. Missed pings are
-   * counted instead of timed, so that a process that was itself frozen does not drop its peers when it resumes.
-   */
-  ping(): void {
-    if (!this.#established) return;
-    if (this.#unanswered >= this.#tuning.maxUnansweredPings) {
-      this.#connection?.close();
-      return;
-    }
-    this.#unanswered += 1;
-    this.#request({ t: "ping" });
-  }
-
-  #onAnswer(connection: Connection, frame: unknown): void {
-    const answer = parseMemberFrame(frame);
-    if (answer.t === "raft" && answer.message.from === this.#id && answer.message.to === this.#options.self.id) {
-      this.#options.events.onRaft(answer.message);
-      return;
-    }
-    if (answer.t === "app" || answer.t === "changes") {
-      this.#events.onApp(connection.gossip.decode(answer));
-      return;
-    }
-    if (answer.t === "reconnect") {
-      this.#replace(null);
-      return;
-    }
-    if (answer.t !== "pong")
-      throw new FrameError("sent a ping, or a message of another node, on a connection that it did not open");
-    this.#roundTrip.answered(performance.now());
-    this.#unanswered = 0;
-  }
-
-  #onEnd(ending: Ending, opened: boolean): void {
-    if (this.#timer !== null) clearTimeout(this.#timer);
-    this.#timer = null;
-    const wasEstablished = this.#established;
-    this.#established = false;
-    this.#connection = null;
-    this.#socket = null;
+  #onEnd(dialed: DialedConnection, ending: Ending): void {
+    if (dialed === this.#current) this.#current = null;
+    else if (dialed === this.#attempt) this.#attempt = null;
+    else return;
     if (this.#stopped) return;
+    this.#retryLater();
+    if (this.#current !== null) return;
+    const opened = dialed.stage !== "connecting";
+    const wasEstablished = dialed.stage === "established";
     this.#failure = describeFailure(ending, opened, wasEstablished);
     this.#reportEnding(ending, opened, wasEstablished);
-    this.#retryLater();
-    if (wasEstablished && !this.#isReplaced) this.#events.onDown();
+    // The peer closes the old connection when it accepts the proof, and that can arrive before its welcome.
+    const isReplaced = dialed.isReplaced || this.#attempt?.stage === "proved";
+    if (wasEstablished && !isReplaced) this.#events.onDown();
   }
 
   #reportEnding(ending: Ending, opened: boolean, wasEstablished: boolean): void {
@@ -344,9 +278,12 @@ export class OutgoingLink {
   #retryLater(): void {
     const delayMs = this.#delayMs * (0.5 + this.#tuning.random() / 2);
     this.#delayMs = Math.min(this.#delayMs * 2, this.#options.reconnectMaxMs);
-    this.#retry = setTimeout(() => {
-      this.#retry = null;
-      this.#dial();
-    }, delayMs);
+    this.#cancelRetry();
+    this.#retry = setTimeout(() => this.#dial(), delayMs);
+  }
+
+  #cancelRetry(): void {
+    if (this.#retry !== null) clearTimeout(this.#retry);
+    this.#retry = null;
   }
 }

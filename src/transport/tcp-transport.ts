@@ -24,9 +24,6 @@ export function createTransport(options: TransportOptions, tuning: Partial<Tunin
   );
 }
 
-/** Ping even an active peer every Nth interval, because a firewall may have dropped one of the two links. */
-const pingHeardEvery = 4;
-
 class TcpTransport implements Transport {
   readonly #options: TransportOptions;
   readonly #tuning: Tuning;
@@ -42,7 +39,6 @@ class TcpTransport implements Transport {
   readonly #present = new Set<NodeId>();
   readonly #announced = new WeakSet<IncomingLink>();
   readonly #spoken = new Map<NodeId, number>();
-  #beats = 0;
   #stopBeat: (() => void) | null = null;
   #stopped = false;
 
@@ -70,11 +66,9 @@ class TcpTransport implements Transport {
 
   /** One timer serves all links, to reduce wakeups here and on the peers. */
   #beat(): void {
-    this.#beats += 1;
     for (const [id, link] of this.#outgoing) {
-      // Recent traffic from a peer makes most pings unnecessary.
       const isHeard = this.#incoming.get(id)?.isHeard === true && !link.isAwaitingAnswer;
-      if (!isHeard || this.#beats % pingHeardEvery === 0) link.ping();
+      link.beat(isHeard);
       // A peer that has lost only one of its links is still there.
       if (isHeard || link.established) this.#present.add(id);
       if (!link.established) this.#announceReturnLink(id);
@@ -220,6 +214,7 @@ class TcpTransport implements Transport {
       placeOf: (id) => this.#incoming.get(id)?.remote ?? null,
       legacySecretsOf: (id) => this.#legacySecretsOf(id),
       onMember: (member, peer, version) => this.#onMember(member, peer, version),
+      onHeard: (id, isPing) => this.#outgoing.get(id)?.heard(isPing),
       onEnd: (ended) => this.#onIncomingEnd(ended),
     });
     this.#strangers.add(link);
@@ -237,7 +232,8 @@ class TcpTransport implements Transport {
     this.#incoming.set(peer.id, link);
     this.#present.add(peer.id);
     this.#spoken.set(peer.id, version);
-    // A peer opens only one link, so the older one is half-open and closing it is not a disconnect.
+    // The peer has given up its older connection, so closing it is not a disconnect. Messages that are still on their
+    // way there must not arrive after newer ones.
     old?.close();
     const outgoing = this.#outgoing.get(peer.id);
     if (outgoing === undefined) return;

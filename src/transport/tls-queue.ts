@@ -15,6 +15,8 @@ export interface TlsQueueOptions {
 
 /** The pause after a handshake, as a multiple of its duration. */
 const restFactor = 3;
+/** A handshake seems to take seconds if this process is paused during it, and members then need to reconnect. */
+const maxRestMs = 300;
 
 export class TlsQueue {
   readonly #options: TlsQueueOptions;
@@ -61,7 +63,7 @@ export class TlsQueue {
     this.#options.start(socket);
     // The data that it sent is processed before other pending work.
     setImmediate(() => {
-      const restMs = (this.#nowMs() - startedMs) * restFactor;
+      const restMs = Math.min((this.#nowMs() - startedMs) * restFactor, maxRestMs);
       setTimeout(() => {
         this.#busy = false;
         this.#next();

@@ -76,7 +76,7 @@ export interface TransportEvents {
   onGuest(request: GuestRequest, peer: GuestPeer): Promise<GuestResponse>;
   /** A connection to the member was established, possibly to a new agent process. */
   onConnect?(peer: NodeId): void;
-  /** An established connection ended. Not called for failed attempts, or when new credentials close it. */
+  /** An established connection ended. Not called for failed attempts, or when it is only being replaced. */
   onDisconnect(peer: NodeId): void;
   /** Reports a rejected or faulty peer, once per peer and cause. */
   onProblem(text: string): void;

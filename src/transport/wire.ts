@@ -14,8 +14,8 @@ export type MemberFrame =
   | { readonly t: "reconnect" };
 
 /**
- * The last frame on a link that is closed for new credentials, or null if the peer does not know it. Without it, the
- * peer would conclude that this process has ended, and start an election.
+ * The last frame on a link that is closed for new credentials or for silence, or null if the peer does not know it.
+ * Without it, the peer would conclude that this process has ended, and start an election.
  */
 export function reconnectFrame(protocol: number): MemberFrame | null {
   return protocol >= 3 ? { t: "reconnect" } : null;
