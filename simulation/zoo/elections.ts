@@ -68,7 +68,7 @@ export const elections: readonly Mutant[] = [
     "R23",
     "A leader that nobody answers stays in office.",
     "node",
-    `if (s.now - Math.max(quorumContactMs(s), s.retimedAtMs) >= quorumTimeoutMs(s)) {`,
+    `if (s.now - Math.max(quorumContactMs(s), s.retimedAtMs) >= checkQuorumTimeouts * s.options.electionTimeoutMs) {`,
     `if (s.now < 0) {`,
   ),
   raft(

@@ -19,7 +19,17 @@ export function electionTimeout(s: NodeState): void {
 
 export function preCampaign(s: NodeState): void {
   becomePreCandidate(s);
-  for (const to of votersBesides(s)) {
+  requestPreVotes(s);
+  countVotes(s);
+}
+
+/**
+ * Asks the voters that have not answered. This is repeated at the heartbeat interval, so that an election follows the end of
+ * an outage without waiting for another timeout (R20).
+ */
+export function requestPreVotes(s: NodeState): void {
+  s.heartbeatDeadlineMs = s.now + s.options.heartbeatIntervalMs;
+  for (const to of votersBesides(s).filter((id) => !s.votes.has(id))) {
     s.send({
       type: "PreVote",
       from: s.id,
@@ -30,7 +40,6 @@ export function preCampaign(s: NodeState): void {
       ...memoryOf(s, to),
     });
   }
-  countVotes(s);
 }
 
 /** Campaigns in the next term. `transfer` is true if the leader requested it. */
@@ -140,11 +149,21 @@ export function onRequestVote(s: NodeState, m: MessageOf<"RequestVote">): void {
  */
 export function onPreVote(s: NodeState, m: MessageOf<"PreVote">): void {
   const granted = m.term > s.term && s.log.isUpToDate(m.lastIndex, m.lastTerm);
-  if (granted && s.role === "preCandidate" && comesFirst(s, m)) becomeFollower(s, s.term, 0);
+  if (granted && s.role === "preCandidate" && comesFirst(s, m)) yieldCampaign(s);
   const term = granted ? m.term : s.term;
   const told = granted ? {} : removalOf(s, m.from);
   const response = { type: "PreVoteResponse", from: s.id, to: m.from, term, granted } as const;
   s.sendAfterPersist({ ...response, ...memoryOf(s, m.from), ...told });
+}
+
+/**
+ * A node that can send but not receive asks again and again, and never wins. So after yielding, this node gets one
+ * undisturbed attempt: its timer takes up to two election timeouts, and the pre-vote up to one more (R24).
+ */
+function yieldCampaign(s: NodeState): void {
+  if (s.yielded?.term === s.term && s.now - s.yielded.atMs < 3 * s.options.electionTimeoutMs) return;
+  s.yielded = { term: s.term, atMs: s.now };
+  becomeFollower(s, s.term, 0);
 }
 
 /** Between equal logs, the lower ID wins. The other node's log is already known to be up to date. */

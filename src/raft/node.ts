@@ -12,6 +12,7 @@ import {
   onRequestVoteResponse,
   onToldRemoved,
   preCampaign,
+  requestPreVotes,
   tellIfRemoved,
 } from "./election.js";
 import { RaftOptionsError } from "./errors.js";
@@ -54,6 +55,12 @@ import type {
 const maxTermLead = 2 ** 32;
 
 /**
+ * A leader steps down after this many election timeouts without a majority (R23). That is longer than the primary's lease,
+ * so followers that return in time can renew it without an election.
+ */
+const checkQuorumTimeouts = 3;
+
+/**
  * Builds a node from what storage held at start. It comes up as a follower and trusts nothing volatile (R52).
  *
  * @throws RaftOptionsError on options that no node can run with.
@@ -85,6 +92,7 @@ class Node implements RaftNode {
     receiveEarlyPreVotes(s);
     if (s.role === "leader") tickLeader(s);
     else if (now >= s.electionDeadlineMs) electionTimeout(s);
+    else if (s.role === "preCandidate" && now >= s.heartbeatDeadlineMs) requestPreVotes(s);
   }
 
   step(message: Message, now: Millis): void {
@@ -199,8 +207,10 @@ class Node implements RaftNode {
 
 function tickLeader(s: NodeState): void {
   // Without responses from a majority, another leader may have been elected, so stop accepting proposals (R23).
-  if (s.now - Math.max(quorumContactMs(s), s.retimedAtMs) >= quorumTimeoutMs(s)) {
+  if (s.now - Math.max(quorumContactMs(s), s.retimedAtMs) >= checkQuorumTimeouts * s.options.electionTimeoutMs) {
     becomeFollower(s, s.term, 0);
+    // This node may be the only one whose log can win, so it must be asking when the others return.
+    s.electionDeadlineMs = s.now + s.options.heartbeatIntervalMs;
     return;
   }
   // A stalled leader hands over once the others commit without it. If they cannot, no other leader would do better (R28).
@@ -212,15 +222,6 @@ function tickLeader(s: NodeState): void {
   abortOverdueTransfer(s);
   forgetOverdueDepartures(s);
   if (s.now >= s.heartbeatDeadlineMs && !s.heartbeatQueued) broadcastHeartbeat(s);
-}
-
-function quorumTimeoutMs(s: NodeState): Millis {
-  const { electionTimeoutMs } = s.options;
-  // If the storage is shared, no election could follow until it recovers (R28).
-  if (s.isWriteStalled()) return 3 * electionTimeoutMs;
-  // A leader whose own heartbeat is late gives the followers time to answer it, until all of them must have timed out.
-  const isAnswerOverdue = s.now - s.askedAtMs >= electionTimeoutMs / 2 && quorumContactMs(s) < s.askedAtMs;
-  return (isAnswerOverdue ? 1 : 2) * electionTimeoutMs;
 }
 
 /** How long the outstanding write has kept this leader from applying a committed entry. */
@@ -275,7 +276,8 @@ function receiveEarlyPreVotes(s: NodeState): void {
 
 function ignoresVoteRequest(s: NodeState, m: MessageOf<"PreVote"> | MessageOf<"RequestVote">): boolean {
   if (m.type === "RequestVote" && m.transfer) return false;
-  return inRestartGrace(s) || (m.term > s.term && isSticky(s));
+  // A leader that asks for votes has stepped down, so there is nobody to protect.
+  return inRestartGrace(s) || (m.term > s.term && m.from !== s.leader && isSticky(s));
 }
 
 /** A pre-vote, and a response that grants it, carry a term that no node has entered yet (R6). */

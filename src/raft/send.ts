@@ -41,7 +41,6 @@ function sendAppend(s: NodeState, peer: Progress, evenEmpty: boolean): boolean {
 export function broadcastHeartbeat(s: NodeState): void {
   s.heartbeatDeadlineMs = s.now + s.options.heartbeatIntervalMs;
   s.heartbeatQueued = true;
-  if (quorumContactMs(s) >= s.askedAtMs) s.askedAtMs = s.now;
   const holdings = holdingsOf(s);
   for (const peer of s.peers) {
     s.send({

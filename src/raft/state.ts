@@ -86,6 +86,8 @@ export class NodeState {
   removedAt: LogIndex = 0;
   /** What this node knows of its peers' disks, whatever its role (R51). */
   readonly remembered = new Map<NodeId, PeerMemory>();
+  /** When this node last gave up a pre-vote in favor of another node's. */
+  yielded: { readonly term: Term; readonly atMs: Millis } | null = null;
 
   // Leading.
   /** Ascending by id, without this node. */
@@ -94,9 +96,8 @@ export class NodeState {
   termStartIndex: LogIndex = 0;
   electedAtMs: Millis = 0;
   electionElapsedMs: Millis = 0;
+  /** A pre-candidate uses it to repeat its requests. */
   heartbeatDeadlineMs: Millis = 0;
-  /** When the first heartbeat since the last contact with a majority was sent. */
-  askedAtMs: Millis = Number.NEGATIVE_INFINITY;
   /** True while heartbeats are queued for the next Ready. No more are queued until then (R28). */
   heartbeatQueued = false;
   uncommittedBytes = 0;

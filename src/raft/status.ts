@@ -1,5 +1,6 @@
 /** Builds a deep copy of a node's observable state. */
 import { isLearner, isVoter } from "./configuration.js";
+import { quorumContactMs } from "./send.js";
 import type { NodeState } from "./state.js";
 import type { Status } from "./types.js";
 
@@ -29,6 +30,7 @@ export function statusOf(s: NodeState): Status {
     termCommitted: s.termCommitted(),
     electedAtMs: leads ? s.electedAtMs : 0,
     electionElapsedMs: leads ? s.electionElapsedMs : 0,
+    quorumContactMs: leads ? quorumContactMs(s) : 0,
     removedAt: s.removedAt,
   };
 }

@@ -217,6 +217,8 @@ export interface Status {
    * an earlier leader may still be running for leaseMs - electionElapsedMs after `electedAtMs`.
    */
   electionElapsedMs: Millis;
+  /** Leader only: the latest time since which a majority has answered. */
+  quorumContactMs: Millis;
   /**
    * If not 0, the index at which a peer reports that this node was removed. The node then does not campaign (R38).
    * Contact from a leader resets it.

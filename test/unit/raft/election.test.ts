@@ -140,30 +140,55 @@ test("R22: a leader of an older term learns of ours from the answer", () => {
   assert.equal(answer?.to, 3);
 });
 
-test("R23: a leader that no majority answers steps down after one election timeout", () => {
+test("R23: a leader that no majority answers steps down after three election timeouts", () => {
   const net = new Network([1, 2, 3]);
   net.elect(1);
   net.partition([1], [2, 3]);
-  net.run(electionTimeoutMs);
-  assert.equal(net.status(1).role, "follower");
+  net.run(3 * electionTimeoutMs);
+  assert.notEqual(net.status(1).role, "leader");
   const refused = net.node(1).propose(new Uint8Array(1), net.now);
   assert.equal(refused.ok, false);
 });
 
-test("R23: a leader whose heartbeat is late waits for the answers", () => {
-  for (const [isCutOff, role] of [
-    [false, "leader"],
-    [true, "follower"],
-  ] as const) {
+test("R23: a leader whose majority returns within a lease keeps its term", () => {
+  const net = new Network([1, 2, 3]);
+  net.elect(1);
+  const { term } = net.status(1);
+  net.partition([1], [2, 3]);
+  net.partition([2], [3]);
+  net.run((8 / 3) * electionTimeoutMs);
+  net.heal();
+  net.partition([1, 2], [3]);
+  net.run(4 * electionTimeoutMs);
+  assert.deepEqual([net.leaders(), net.status(1).term], [[1], term]);
+});
+
+test("R20: an election follows the end of an outage without another timeout", () => {
+  for (const timeouts of [3, 3.5, 4, 4.5, 5, 9]) {
     const net = new Network([1, 2, 3]);
     net.elect(1);
-    if (isCutOff) net.partition([1], [2, 3]);
-    net.now += electionTimeoutMs;
-    net.node(1).tick(net.now);
-    assert.equal(net.status(1).role, "leader");
+    net.partition([1], [2, 3]);
+    net.partition([2], [3]);
+    // Only the former leader has this entry, so no other node can win its vote.
+    net.node(1).propose(new Uint8Array(1), net.now);
+    net.run(timeouts * electionTimeoutMs);
+    net.heal();
+    net.partition([1, 2], [3]);
     net.run(electionTimeoutMs / 2);
-    assert.equal(net.status(1).role, role);
+    assert.deepEqual(net.leaders(), [1], `after ${timeouts} timeouts`);
   }
+});
+
+test("R24: a pre-candidate does not keep yielding to a node that never wins", () => {
+  const net = new Network([1, 2, 3]);
+  const node = net.node(2);
+  const roleAfterRequest = () => {
+    node.campaign(net.now);
+    const { term, lastIndex, lastTerm } = node.status();
+    node.step({ type: "PreVote", from: 1, to: 2, term: term + 1, lastIndex, lastTerm }, net.now);
+    return node.status().role;
+  };
+  assert.deepEqual([roleAfterRequest(), roleAfterRequest()], ["follower", "preCandidate"]);
 });
 
 test("R6, R19, R20: a node that was cut off comes back without disturbing the leader", () => {

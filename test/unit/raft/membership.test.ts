@@ -140,7 +140,7 @@ test("R26: a node that is missing only from an uncommitted configuration may cam
   net.elect(1);
   net.partition([1], [2]);
   change(net, 1, remove(1));
-  net.run(2 * electionTimeoutMs);
+  net.run(3 * electionTimeoutMs);
   assert.equal(net.status(1).role, "follower");
   net.heal();
   net.run(20 * electionTimeoutMs);

@@ -91,7 +91,7 @@ test("R51: what a leader knew of its followers it still knows when it leads no m
   net.settle();
   net.partition([1], [2]);
   net.crash(3);
-  net.run(2 * electionTimeoutMs);
+  net.run(3 * electionTimeoutMs);
   assert.notEqual(net.status(1).role, "leader");
   net.get(3).disk = old;
   net.restart(3);

@@ -533,6 +533,6 @@ test("R23: a new peer counts as just heard from, or the leader would depose itse
   assert.ok(net.node(1).proposeConfChange(change("addVoter", 2), net.now).ok);
   net.run(E / 2);
   assert.equal(net.status(1).role, "leader");
-  net.run(E);
+  net.run(2.5 * E);
   assert.equal(net.status(1).role, "follower", "but not for longer than anybody else");
 });
