@@ -112,6 +112,15 @@ export class Network {
     this.#cutBetween(side, false);
   }
 
+  /** Cuts each of these nodes off from every other node. */
+  isolate(count: number, nodes: readonly number[]): void {
+    for (const node of nodes) {
+      const side = new Uint8Array(count + 1);
+      side[node] = 1;
+      this.#cutBetween(side, false);
+    }
+  }
+
   #cutBetween(side: Uint8Array, oneWay: boolean): void {
     for (let from = 1; from < side.length; from++) {
       for (let to = 1; to < side.length; to++) {

@@ -31,6 +31,7 @@ import {
   restoreWithoutPrimary,
   staleRestorePlan,
 } from "./generations.js";
+import { hiccups } from "./hiccups.js";
 import { slowPrePromote } from "./hooks.js";
 import {
   delayedInAsyncMode,
@@ -53,6 +54,7 @@ import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
 import { novoteTakenBack, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
+import { silences } from "./silence.js";
 import {
   cascadeAheadOfLog,
   cascadeLoop,
@@ -166,4 +168,6 @@ export const scenarios: readonly Scenario[] = [
   unmarkedTimeline,
   slowPrePromote,
   shortDrains,
+  ...hiccups,
+  ...silences,
 ];

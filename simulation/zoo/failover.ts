@@ -60,11 +60,11 @@ export const failover: readonly Mutant[] = [
   exposedBy(
     failoverAfterRenewal,
     bug(
-      "lease-granted-on-suspicion",
-      "4.6",
-      "The silence that starts a failover also ends the wait for the old lease.",
+      "lease-granted-early",
+      "4.1",
+      "The wait for the old lease ends a tenth too soon.",
       "src/control/failover/lease.js",
-      { "if (now > waitUntilMs)": "if (now > this.suspectAtMs(state))" },
+      { "if (now > waitUntilMs)": "if (now > waitUntilMs - state.leaseMs / 10)" },
     ),
   ),
   bug(

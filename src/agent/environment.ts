@@ -91,6 +91,8 @@ export interface Network {
   addressesOf(host: string): Promise<readonly string[] | null>;
   /** Returns null if the server's port at `dsn` accepts a connection, or cannot be tested without a login. */
   whyNoConnection(dsn: string, timeoutMs: number): Promise<string | null>;
+  /** True if the member's host answers that neither its server nor its agent is listening. */
+  refusesConnections(member: { readonly dsn: string; readonly address: string }, timeoutMs: number): Promise<boolean>;
   /** Returns null if a primary answers at `dsn`. */
   readonly whyNoPrimary: (dsn: string) => Promise<string | null>;
   /** Returns why a base backup of that server would fail, or null. */

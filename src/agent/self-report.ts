@@ -1,6 +1,9 @@
 /** What a node reports about itself: its gossip and its view, gathered from its components. */
 
 import { electionFacts, type ViewWithFacts } from "../control/api/rehearsal.js";
+import { defaultFailoverDelayMs } from "../control/failover/silence.js";
+import { currentHolder } from "../control/state/queries.js";
+import type { Millis } from "../raft/types.js";
 import type { Components, Owner } from "./components.js";
 import { buildGossip, buildView } from "./view.js";
 
@@ -14,12 +17,21 @@ export function sendGossip(node: Components, agent: Owner): void {
   const { promotionWait } = node.reconciler;
   const gossip = Object.assign(
     buildGossip(viewSources(node, agent)),
+    { failoverDelayMs: failoverDelayMs(node) },
     node.lastCommit.gossip(),
     node.reachability.gossip(),
     node.volumes.gossip(),
     node.attached?.successors.gossip(),
   );
   node.router.sendGossip(Object.assign(gossip, node.health.gossip(), promotionWait && { promotionWait }));
+}
+
+/** Nobody should wait for a primary whose own agent knows that it has exited, restarted as a standby or hung. */
+function failoverDelayMs({ config, state, selfId, reconciler, health }: Components): Millis {
+  const isPrimary = state().phase.kind === "steady" && currentHolder(state()) === selfId;
+  const hasFailed = () =>
+    reconciler.serverGone || reconciler.observation?.inRecovery === true || health.unfit() !== null;
+  return isPrimary && hasFailed() ? 0 : (config().failoverDelayMs ?? defaultFailoverDelayMs);
 }
 
 function viewSources(node: Components, agent: Owner): Parameters<typeof buildView>[0] {

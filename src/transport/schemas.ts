@@ -121,6 +121,7 @@ const coreGossip = {
   applied: integer,
   lease: v.nullable(v.object({ token, remainingMs: millis })),
   endOf: v.exactOptional(v.nullable(token)),
+  failoverDelayMs: v.exactOptional(integer),
   crashWaitMs: v.exactOptional(integer),
   lastCommit: v.exactOptional(v.object({ token, lsn })),
   walOffer: v.exactOptional(

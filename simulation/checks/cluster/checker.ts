@@ -286,6 +286,8 @@ export class Checker implements ClusterObserver {
     if (command.type === "begin" && command.reason === "open-timeout") {
       this.waits.checkOpenTimeout(before, command.atMs);
     }
+    // The standbys stop streaming now, so a commit that the primary could still acknowledge would be lost.
+    if (command.type === "begin" && command.reason === "lease-expired") this.#checkLeasesEndWithin(0, "early-begin");
     if (command.type === "cancelHandover") this.waits.checkCancellation(before, command.text, command.atMs);
     if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
     if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);

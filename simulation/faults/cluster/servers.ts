@@ -58,12 +58,13 @@ function paceFaults(cluster: Cluster, writableAtMs: number): void {
   if (world.healed) return;
   const isUp = writableAtMs < 0 && nowMs < 3 * knobs.leaseMs ? cluster.canFailOver : cluster.writable !== undefined;
   const lastMs = isUp || cluster.truth.standby !== undefined ? nowMs : writableAtMs;
-  if (nowMs - lastMs > cluster.knobs.pauseFaultsAfterMs) {
+  const limitMs = cluster.knobs.pauseFaultsAfterMs + cluster.knobs.failoverDelayMs;
+  if (nowMs - lastMs > limitMs) {
     world.faultsPausedUntilMs = Math.max(world.faultsPausedUntilMs, nowMs + 0.3 * knobs.leaseMs);
     world.network.unite();
     cluster.dataPartition.clear();
     // The last primary would win the election, so it returns only if the others cannot do without it.
-    const isStuck = nowMs - lastMs > cluster.knobs.pauseFaultsAfterMs + knobs.leaseMs;
+    const isStuck = nowMs - lastMs > limitMs + knobs.leaseMs;
     for (const server of cluster.servers)
       if (isStuck || server?.id !== cluster.truth.lastGranted?.holder) server?.start();
   }
@@ -156,7 +157,7 @@ function failOverTwice(cluster: Cluster): void {
 }
 
 function switchOff(cluster: Cluster, server: Server, leases: number): void {
-  server.offUntilMs = cluster.world.nowMs + leases * cluster.world.knobs.leaseMs;
+  server.offUntilMs = cluster.world.nowMs + leases * cluster.world.knobs.leaseMs + cluster.knobs.failoverDelayMs;
   cluster.crashHost(server.id);
 }
 

@@ -189,6 +189,7 @@ export class AgentHost extends Server<HostCluster> {
       advertiseDsn: `host=n${id}`,
       synchronous: quorum ? "quorum" : "async",
       failoverTimeoutMs: cluster.world.knobs.leaseMs,
+      failoverDelayMs: knobs.failoverDelayMs,
       unresponsiveTimeoutMs: knobs.unresponsiveTimeoutMs,
       crashRecoveryTimeoutMs: knobs.crashRecoveryTimeoutMs,
       maximumLagOnFailover: cluster.world.healed ? -1 : cluster.knobs.maximumLag,

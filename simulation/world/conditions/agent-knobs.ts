@@ -34,5 +34,8 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     adoptsFirstNode: random.chance(0.1),
     nodeMaintenanceEveryMs: random.chance(0.2) ? leaseMs * random.between(0.3, 2) : Number.POSITIVE_INFINITY,
     crashRecoveryTimeoutMs: leaseMs * random.pick([0, 2, 10, 10, 10]),
+    /** The last value of each is the default. Shorter delays leave time for more failovers in a schedule. */
+    failoverDelayMs: Math.round(leaseMs * random.pick([0, 0, 0.25, 4 / 3])),
+    leaseWaitMs: leaseMs * random.pick([0, 1, 10 / 3, 10 / 3]),
   };
 }

@@ -37,6 +37,8 @@ export function clusterMarks() {
     rejoinDone: 0,
     writeRefusedByFence: 0,
     ackRefusedByFence: 0,
+    writeWaitedForLease: 0,
+    ackWaitedForLease: 0,
     writeAcked: 0,
     writeWaitedForStandbys: 0,
     writePromised: 0,

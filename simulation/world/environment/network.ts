@@ -52,6 +52,12 @@ export function modelNetwork(cluster: Cluster, process: AgentProcess): Network {
       if (other === undefined || !host.reaches(other)) return process.call(timeoutMs, "connect", () => "no answer");
       return process.call(2 * oneWayMs, "connect", () => (other.alive ? null : "connection refused"));
     },
+    refusesConnections: ({ dsn }, timeoutMs) => {
+      const other = cluster.servers[hostOf(dsn)];
+      const answers = other && host.reaches(other) && world.linked(id, other.id) && other.offUntilMs <= world.nowMs;
+      if (!answers) return process.call(timeoutMs, "connect", () => false);
+      return process.call(4 * oneWayMs, "connect", () => !other.alive && !other.machine.running);
+    },
     whyNoPrimary,
     whyNotCopyable: whyNoPrimary,
     isAuthenticated: () => true,

@@ -132,6 +132,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   rejectingSinceMs: number | null = null;
   /** When the server was last repointed or received WAL. */
   #activeAtMs = 0;
+  /** The sessions that wait for a renewal. Each checks the fence again when it wakes. */
+  #leaseWaiters: Array<() => void> = [];
   #reconnecting = false;
   #flushing = false;
   #replaying = false;
@@ -215,6 +217,21 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     return outOfRecovery && this.lease.open && this.isLive();
   }
 
+  /** Returns true if the lease has only timed out, in which case `retry` runs when it changes or the wait ends. */
+  #awaitsRenewal(retry: () => void): boolean {
+    if (this.phase !== "primary" || !this.lease.open || this.isLive()) return false;
+    const leftMs =
+      this.lease.deadlineMs + this.cluster.knobs.leaseWaitMs - this.machine.clock(this.cluster.world.nowMs);
+    if (leftMs <= 0) return false;
+    if (this.#leaseWaiters.length === 0) this.later(leftMs + 1, "lease_wait ends", () => this.#wakeLeaseWaiters());
+    this.#leaseWaiters.push(retry);
+    return true;
+  }
+
+  #wakeLeaseWaiters(): void {
+    for (const retry of this.#leaseWaiters.splice(0)) retry();
+  }
+
   /** The supervisor rejects an older token. The same token leaves the lease unchanged. */
   grantLease(token: Token): boolean {
     const { lease } = this;
@@ -222,12 +239,14 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     if (lease.token !== null && tokensEqual(lease.token, token)) return true;
     if (lease.token !== null && compareTokens(token, lease.token) < 0) return false;
     this.lease = { token, deadlineMs: 0, open: false };
+    this.#wakeLeaseWaiters();
     return true;
   }
 
   extendLease(token: Token, deadlineMs: number): void {
     if (!this.alive || !tokensEqual(this.lease.token, token)) return;
     this.lease.deadlineMs = Math.max(this.lease.deadlineMs, deadlineMs);
+    this.#wakeLeaseWaiters();
   }
 
   openLease(token: Token): boolean {
@@ -240,6 +259,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   expireLease(): void {
     this.lease.deadlineMs = 0;
     this.lease.open = false;
+    this.#wakeLeaseWaiters();
   }
 
   // ---- writing
@@ -266,6 +286,10 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   /** A client's commit: checked at its execution and again before it is acknowledged. */
   write(): void {
     const { marks } = this.cluster;
+    if (this.#awaitsRenewal(() => this.write())) {
+      marks.writeWaitedForLease++;
+      return;
+    }
     if (!this.mayWrite()) {
       marks.writeRefusedByFence++;
       return;
@@ -288,6 +312,10 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
 
   acknowledge(at: number): void {
     const { marks, observer } = this.cluster;
+    if (this.#awaitsRenewal(() => this.acknowledge(at))) {
+      marks.ackWaitedForLease++;
+      return;
+    }
     if (
       !(this.phase === "primary" || this.phase === "stopping" || this.orphans) ||
       !this.lease.open ||
@@ -530,6 +558,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     for (const session of [...this.downstreams.values()]) endSession(cluster, session);
     this.phase = "down";
     this.life++;
+    this.#wakeLeaseWaiters();
     this.retained.readerHorizon = null;
     this.conninfo = 0;
     this.rejectingSinceMs = null;

@@ -2,7 +2,8 @@
  * The Raft leader's half of a failover. `reconciler.ts` is each node's half.
  *
  * 1. The leader confirms each renewal of the primary's lease with a quorum (`renewal`).
- * 2. When the renewals stop or the lease is released, it proposes `begin`, which creates a new token (`evaluate`).
+ * 2. When the lease is released, or the primary stays silent after its end, it proposes `begin`, which creates a new
+ *    token (`evaluate`).
  * 3. It collects the positions that the standbys report for that token (`report`).
  * 4. It proposes `promote` for the best node, and `grant` once the old lease has ended (`evaluate` again).
  *
@@ -25,20 +26,24 @@ import {
   type Unsynced,
   whyCommitsWait,
 } from "../../control/failover/quorum/set-change.js";
+import { failoverDelayOf, type Silence, SilenceClock } from "../../control/failover/silence.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Command, CommandBody } from "../../control/state/entries.js";
 import type { Report } from "../../control/state/promotion.js";
-import { isReleased } from "../../control/state/queries.js";
+import { currentHolder, isReleased, memberById } from "../../control/state/queries.js";
 import type { Token } from "../../control/values/token.js";
 import { compareTokens, formatToken } from "../../control/values/token.js";
 import type { LogIndex, NodeId, ReadState, ReadToken, Status } from "../../raft/types.js";
 import type { AppMessageOf } from "../../transport/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
+import type { Network } from "../environment.js";
 import { Pacing } from "./pacing.js";
+import { RefusalProbe } from "./refusal-probe.js";
 
 export interface LeaderLoopOptions extends NodeContext {
   readonly driver: RaftDriver;
+  readonly network: Pick<Network, "refusesConnections">;
   readonly latency: { readonly longestMs: number };
   readonly router: { send(to: NodeId, message: AppMessageOf<"renewed" | "renewRefused">): void };
 }
@@ -53,6 +58,11 @@ export class LeaderLoop {
   readonly #grantor = new LeaseGrantor();
   readonly #outage = new OutageClock();
   readonly #pacing: Pacing;
+  readonly #refusal: RefusalProbe;
+  #silenceClock = new SilenceClock();
+  #silence: Silence | null = null;
+  /** The number of this leader's `begin` entries whose outcome is not known yet. */
+  #pendingBegins = 0;
   #leading = false;
   #term = 0;
   #stopTimer: (() => void) | null = null;
@@ -73,6 +83,7 @@ export class LeaderLoop {
   constructor(options: LeaderLoopOptions) {
     this.#options = options;
     this.#pacing = new Pacing(options, () => this.evaluate());
+    this.#refusal = new RefusalProbe(options.clock, options.network);
   }
 
   // 1. Renewals
@@ -82,6 +93,11 @@ export class LeaderLoop {
     const { state } = this.#options.driver;
     if (!this.#leading) {
       this.#options.router.send(from, { kind: "renewRefused", token, why: "this node is not the Raft leader" });
+      return;
+    }
+    // The primary would acknowledge its waiting commits just as the standbys stop streaming.
+    if (this.#pendingBegins > 0) {
+      this.#options.router.send(from, { kind: "renewRefused", token, why: "a failover has been proposed" });
       return;
     }
     const answer = this.#grantor.request({ state, from, token, stampNs, now: this.#options.clock.now() });
@@ -113,6 +129,7 @@ export class LeaderLoop {
     this.#countOpenAttempts(state);
     if (!this.#leading) return;
     this.#notePhase(state);
+    this.#observeSilence(state, status);
     this.#promoteAhead();
     if (this.#giveWayIfBlocked(state, status) || this.#pacing.isPending) return;
     const now = this.#options.clock.now();
@@ -146,6 +163,12 @@ export class LeaderLoop {
     const key = JSON.stringify(action.command);
     if (this.#pacing.isPaused(key)) return;
     const proposal = driver.propose(this.#stamped(action.command));
+    if (action.command.type === "begin") {
+      this.#pendingBegins += 1;
+      void proposal.then(() => {
+        this.#pendingBegins -= 1;
+      });
+    }
     const next = action.next === undefined ? null : driver.propose(this.#stamped(action.next));
     // The state shows whether the second command was accepted. If it was not, the next pass decides again.
     this.#pacing.track(key, describeCommand(action.command), next === null ? proposal : next.then(() => proposal));
@@ -219,6 +242,9 @@ export class LeaderLoop {
       this.#phase = { key: "", sinceMs: 0 };
       this.#forgetReports(null);
       // Only a leader maintains these timestamps, so those of an earlier term are stale.
+      this.#silenceClock = new SilenceClock();
+      this.#silence = null;
+      this.#refusal.reset();
       this.#handoverSinceMs = null;
       this.#unsynced = noneUnsynced;
       this.#pacing.termBegan();
@@ -271,7 +297,8 @@ export class LeaderLoop {
         progress: status.progress,
       },
       lastAcceptedMs: this.#grantor.lastAcceptedOf(state),
-      suspectAtMs: this.#grantor.suspectAtMs(state),
+      silence: this.#silence,
+      failoverDelayMs: this.#refusal.isRefused ? 0 : this.#failoverDelayMs(state),
       mayGrant: this.#grantor.mayGrant(state, now),
       reports: this.#reports,
       gossip: this.#options.gossip,
@@ -285,6 +312,21 @@ export class LeaderLoop {
       isUnderstood: (command) => this.#options.driver.refusalOf(this.#stamped(command)) === null,
       unsyncedSinceMs: this.#unsynced.sinceMs,
     };
+  }
+
+  #observeSilence(state: ControlState, { quorumContactMs }: Status): void {
+    const { leaseMs, phase } = state;
+    const now = this.#options.clock.now();
+    const leaseEndMs = this.#grantor.leaseEndMs(state);
+    this.#silence = this.#silenceClock.measure({ now, leaseMs, leaseEndMs, quorumContactMs });
+    const isInDelay = this.#silence !== null && this.#silence.observedMs < this.#failoverDelayMs(state);
+    const primary = isInDelay && phase.kind === "steady" ? memberById(state, currentHolder(state) ?? 0) : undefined;
+    if (primary === undefined) this.#refusal.reset();
+    else this.#refusal.poll(primary, leaseMs / 2);
+  }
+
+  #failoverDelayMs(state: ControlState): number {
+    return failoverDelayOf(state, this.#options.gossip, this.#options.config().failoverDelayMs);
   }
 
   #notePhase(state: ControlState): void {

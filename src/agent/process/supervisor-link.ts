@@ -63,6 +63,7 @@ export const configSchema = v.object({
   drainTimeoutMs: v.exactOptional(v.number()),
   prePromoteTimeoutMs: v.exactOptional(v.number()),
   unresponsiveTimeoutMs: v.exactOptional(v.number()),
+  failoverDelayMs: v.exactOptional(v.number()),
   crashRecoveryTimeoutMs: v.exactOptional(v.number()),
   stateDir: v.string(),
   tags: v.pipe(

@@ -38,7 +38,7 @@ import { HttpEndpoint } from "./http-endpoint.js";
 import { LocalSocket, localSocketPath } from "./local-socket.js";
 import { noServer } from "./no-server.js";
 import type { Parts } from "./parts.js";
-import { whyNoConnection } from "./port-probe.js";
+import { refusesConnections, whyNoConnection } from "./port-probe.js";
 import { Provisioning } from "./provisioning/provisioning.js";
 import { createProbes, createWitnessProbes } from "./readiness-probes.js";
 import { createRestartProbes } from "./restart-probes.js";
@@ -222,6 +222,7 @@ function sockets(
     },
     addressesOf: async (host) => (isIP(host) === 0 ? addressesOf(host) : []),
     whyNoConnection,
+    refusesConnections,
     whyNoPrimary,
     whyNotCopyable: (dsn) => {
       const { server, stateDir } = config();

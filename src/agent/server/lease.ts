@@ -170,13 +170,12 @@ export class LeaseKeeper {
   }
 
   /**
-   * Call on every tick. With less than half of the lease left, renews once per heartbeat interval. A change of Raft leader
-   * loses three round trips' worth of renewals, which on a slow network leaves no time to wait for the next regular one.
+   * Call on every tick. With less than half of the lease left, or none, renews once per heartbeat interval. Renewals are
+   * being lost, and clients will soon be waiting for the first one that gets through.
    */
   renewIfLow(): void {
     const leaseMs = this.#options.leaseMs();
-    const remainingMs = this.remainingMs();
-    if (remainingMs === 0 || remainingMs >= leaseMs / 2) return;
+    if (this.#token === null || this.remainingMs() >= leaseMs / 2) return;
     if (this.#options.clock.now() - this.#sentAtMs >= leaseTimings(leaseMs).heartbeatIntervalMs) this.renew();
   }
 

@@ -64,7 +64,7 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
 }
 
 /**
- * After this long without gossip, the host counts as lost. One that was lost with its lease has been silent for 0.7 D
+ * After this long without gossip, the host counts as lost. One that was lost with its lease has been silent for 0.8 D
  * when the failover begins, and must not delay it. One that outlived its server may be restarting the agent too.
  */
 function silenceLimitMs({ lease, role }: Gossip, leaseMs: Millis): Millis {

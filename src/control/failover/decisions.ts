@@ -17,8 +17,9 @@ import type { Token } from "../values/token.js";
 import type { LagLimits } from "./lag.js";
 import type { GrantAnswer } from "./lease.js";
 import type { LossClaim } from "./lineage/loss.js";
+import type { SilenceInput } from "./silence.js";
 
-export interface LeaderInput extends LagLimits {
+export interface LeaderInput extends LagLimits, SilenceInput {
   readonly now: Millis;
   readonly selfId: NodeId;
   readonly state: ControlState;
@@ -38,8 +39,6 @@ export interface LeaderInput extends LagLimits {
   };
   /** `LeaseGrantor.lastAcceptedOf(state)`: when a renewal of the newest granted token was last accepted in this term. */
   readonly lastAcceptedMs: Millis | null;
-  /** `LeaseGrantor.suspectAtMs(state)`: the time at which the holder's silence starts a failover. */
-  readonly suspectAtMs: Millis;
   /** `LeaseGrantor.mayGrant(state, now)`: whether no earlier lease can still be running. */
   readonly mayGrant: GrantAnswer;
   /** Answers to the recruit of `state.current`. */
@@ -55,8 +54,6 @@ export interface LeaderInput extends LagLimits {
   readonly firstReportMs: Millis | null;
   /** The number of consecutive promotions that were retried because the node did not become writable. */
   readonly openAttempts: number;
-  /** The longest round trip to a connected peer; 0 if omitted. */
-  readonly roundTripMs?: Millis;
   /** Whether every member's release can apply the command; true if omitted. */
   readonly isUnderstood?: (command: CommandBody) => boolean;
   /** `trackUnsynced`: when each data node stopped streaming from the current primary. */

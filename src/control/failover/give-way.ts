@@ -21,7 +21,8 @@ export function giveWay(input: LeaderInput): Transfer | null {
   const { state, raft, now } = input;
   // A new leader times the standbys afresh, so this one must first have had the time to reduce the set.
   const reducedAtMs = Math.max(...input.unsyncedSinceMs.values()) + longStall * state.leaseMs;
-  const stuckSinceMs = Math.min(input.suspectAtMs, ...(whyCommitsWait(input) === null ? [] : [reducedAtMs]));
+  const lostAtMs = now + input.failoverDelayMs - (input.silence?.observedMs ?? 0);
+  const stuckSinceMs = Math.min(lostAtMs, ...(whyCommitsWait(input) === null ? [] : [reducedAtMs]));
   const steadySinceMs = Math.max(stuckSinceMs, raft.electedAtMs);
   const sinceMs = state.phase.kind === "steady" ? steadySinceMs : input.phaseSinceMs;
   return now - sinceMs > giveWayAfterMs(state.leaseMs) ? toBetterConnected(input) : null;

@@ -28,19 +28,6 @@ export function aliveElectors(input: LeaderInput): readonly Member[] {
   return electors(input).filter(({ id }) => id !== holder && isActive(input, id) && !onlyVotes(input, id));
 }
 
-/** True if the primary may have missed its renewals only for lack of a Raft leader. A new leader gives it time for one. */
-export function mayRenewYet(input: LeaderInput): boolean {
-  const leaseMs = longestLeaseMs(input.state);
-  const { gossipEveryMs } = leaseTimings(leaseMs);
-  // Long enough for the next renewal, which is a fifth of the lease away at most.
-  const nextRenewalMs = 3 * Math.floor(leaseMs / 10);
-  const holder = currentHolder(input.state);
-  const electedMs = input.now - input.raft.electedAtMs;
-  if (holder === null || electedMs >= nextRenewalMs + (input.roundTripMs ?? 0)) return false;
-  if (!heardWithin(input, holder, nextRenewalMs)) return electedMs < 2 * gossipEveryMs;
-  return input.gossip.get(holder)?.gossip.role === "primary";
-}
-
 /** A live holder is expected to stop renewing during a switchover. */
 export function isHandingOver(input: LeaderInput): boolean {
   if (input.state.handover === null || isHandoverLate(input)) return false;
@@ -72,8 +59,8 @@ export function mayHolderResume(input: LeaderInput): boolean {
 }
 
 /**
- * True if the promoted node has sent no renewal, gossip or Raft reply. This only starts an election; the grant still
- * waits for its lease.
+ * True if the promoted node has sent no renewal, gossip or Raft reply for as long as a lease can last. The failover delay
+ * does not apply, because the clients are already without a primary.
  */
 export function isPromotedSilent(input: LeaderInput): boolean {
   const { state, phaseSinceMs, now } = input;
@@ -81,7 +68,7 @@ export function isPromotedSilent(input: LeaderInput): boolean {
   if (holder === null || isActive(input, holder)) return false;
   const renewedMs = state.phase.kind === "granted" ? input.lastAcceptedMs : null;
   const heardMs = Math.max(phaseSinceMs, renewedMs ?? 0, input.gossip.get(holder)?.receivedAtMs ?? 0);
-  return now - heardMs >= leaseTimings(longestLeaseMs(state)).suspectAfterMs;
+  return now - heardMs > leaseTimings(longestLeaseMs(state)).waitOutMs;
 }
 
 export function isJustGranted(input: LeaderInput): boolean {

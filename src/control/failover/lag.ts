@@ -67,8 +67,8 @@ export function primaryEnd(
   if (history === undefined || written === null || !tokensEqual(history.token, lastGranted?.token ?? null))
     return { lsn: written, history: undefined };
   // No failover takes this long to begin, so this node may have lost touch with a primary that went on committing.
-  const isOutdated =
-    outageSinceMs - history.heardMs > holderWaitMs(leaseMs) && compareLsn(written, history.writeLsn) > 0;
+  const longestSilenceMs = holderWaitMs(leaseMs) + (heard?.gossip.failoverDelayMs ?? 0);
+  const isOutdated = outageSinceMs - history.heardMs > longestSilenceMs && compareLsn(written, history.writeLsn) > 0;
   if (isOutdated) return { lsn: written, history: undefined };
   return { lsn: latest([history.marks.at(-1)?.lsn ?? null, ...commits]), history };
 }

@@ -32,12 +32,12 @@ import {
   isPromotedSilent,
   isRestarting,
   mayHolderResume,
-  mayRenewYet,
   openTimeoutMs,
   openTimeoutStartMs,
 } from "./holder.js";
 import { setChange, whyCommitsWait } from "./quorum/set-change.js";
 import { setForPromotion } from "./quorum/sync-set.js";
+import { isPrimaryLost } from "./silence.js";
 import { isInterim, returnToPreferredSite } from "./sites/preference.js";
 import { electStandbyLeader, whyNoStandbyLeader } from "./standby-leader.js";
 import { replacementOfStranded } from "./stranded.js";
@@ -131,13 +131,9 @@ export const failoverTable: readonly FailoverRow[] = [
   {
     name: "lease expired",
     phases: ["steady"],
-    when: "no renewal for 0.9 D, another node can be promoted, and no switchover, restart or new leader explains the silence",
+    when: "the lease and the failover delay are over, another node can be promoted, and no switchover or restart explains the silence",
     act: (input) =>
-      input.now >= input.suspectAtMs &&
-      hasAlternative(input) &&
-      !isHandingOver(input) &&
-      !isRestarting(input) &&
-      !mayRenewYet(input)
+      isPrimaryLost(input) && hasAlternative(input) && !isHandingOver(input) && !isRestarting(input)
         ? automatic(
             input,
             "lease-expired",
@@ -162,7 +158,7 @@ export const failoverTable: readonly FailoverRow[] = [
     when: "the holder has reported no preparation for max(2 D, 10 s) and still renews",
     act: (input) => {
       const { handover } = input.state;
-      if (handover === null || !isHandoverLate(input) || input.now >= input.suspectAtMs) return null;
+      if (handover === null || !isHandoverLate(input) || input.silence !== null) return null;
       const limit = `${plannedLimitMs(input.state.leaseMs) / 1000} s`;
       const text = `The switchover was canceled: ${holderName(input)} was not ready to stop within ${limit}. It must complete a checkpoint first, and remains the primary.`;
       return propose({ type: "cancelHandover", from: handover.from, text });
@@ -178,7 +174,7 @@ export const failoverTable: readonly FailoverRow[] = [
   {
     name: "promoted is gone",
     phases: ["promoted", "granted"],
-    when: "the promoted node was not heard of for 0.9 D, and somebody else can be promoted",
+    when: "the promoted node was not heard of for W, and somebody else can be promoted",
     act: (input) =>
       isPromotedSilent(input) && hasAlternative(input)
         ? automatic(
@@ -366,7 +362,7 @@ const transferSlack = 16;
 function transfer(input: LeaderInput): LeaderAction | null {
   const holder = currentHolder(input.state);
   if (holder === null || holder === input.selfId || input.state.handover !== null) return null;
-  if (input.now >= input.suspectAtMs) return null;
+  if (input.silence !== null) return null;
   // An election costs every node CPU time, so let clients reconnect to the new primary first.
   if (input.now - input.phaseSinceMs < input.state.leaseMs / 4) return null;
   if (!input.raft.voters.includes(holder) || input.raft.votersOutgoing.length > 0) return null;

@@ -22,7 +22,6 @@ export interface LeaseTimings {
   readonly renewEveryMs: Millis;
   /** W: how long a grantor waits on its own clock until a lease of D has ended on the holder's. */
   readonly waitOutMs: Millis;
-  readonly suspectAfterMs: Millis;
   /** The longest time between two probes of the primary's server. */
   readonly probeEveryMs: Millis;
   readonly gossipEveryMs: Millis;
@@ -35,7 +34,6 @@ export function leaseTimings(leaseMs: Millis): LeaseTimings {
     electionTimeoutMs: Math.floor((leaseMs * 3) / 8),
     renewEveryMs: fraction(leaseMs, 5),
     waitOutMs: Math.ceil((leaseMs * 101) / 99),
-    suspectAfterMs: Math.floor((leaseMs * 9) / 10),
     probeEveryMs: fraction(leaseMs, 4),
     gossipEveryMs: fraction(leaseMs, 20),
   };
@@ -146,24 +144,21 @@ export class LeaseGrantor {
     if (this.#leadership === null) return { ok: false, why: "this node is not the Raft leader" };
     if (state.lastGranted === null) return { ok: true, why: "no lease was ever granted" };
     if (isReleased(state)) return { ok: true, why: "the last lease was released by its holder" };
-    // A holder that has not yet applied a shorter lease still uses the longer one.
-    const { waitOutMs } = leaseTimings(longestLeaseMs(state));
-    const { electedAtMs, electionElapsedMs } = this.#leadership;
-    const holdUntilMs = electedAtMs + Math.max(0, waitOutMs - electionElapsedMs);
-    const waitUntilMs = Math.max(holdUntilMs, (this.#lastAcceptedMs ?? Number.NEGATIVE_INFINITY) + waitOutMs);
+    const waitUntilMs = this.leaseEndMs(state);
     if (now > waitUntilMs) return { ok: true, why: "every earlier lease has run out" };
     const leftMs = waitUntilMs - now;
     const why = `the old primary may accept writes for another ${Math.ceil(leftMs)} ms`;
     return { ok: false, why, againInMs: Math.floor(leftMs) + 1 };
   }
 
-  /** The time at which the holder's silence starts a failover. The grant waits longer; see {@link mayGrant}. */
-  suspectAtMs(state: ControlState): Millis {
+  /** The latest time at which a lease that this leader or an earlier one has confirmed can end. */
+  leaseEndMs(state: ControlState): Millis {
     if (this.#leadership === null) return Number.POSITIVE_INFINITY;
+    // A holder that has not yet applied a shorter lease still uses the longer one.
+    const { waitOutMs } = leaseTimings(longestLeaseMs(state));
     const { electedAtMs, electionElapsedMs } = this.#leadership;
-    const heardMs = Math.max(this.#lastAcceptedMs ?? Number.NEGATIVE_INFINITY, electedAtMs - electionElapsedMs);
-    // A holder that has not yet applied a shorter lease still renews at the longer interval.
-    return heardMs + leaseTimings(longestLeaseMs(state)).suspectAfterMs;
+    const holdUntilMs = electedAtMs + Math.max(0, waitOutMs - electionElapsedMs);
+    return Math.max(holdUntilMs, (this.#lastAcceptedMs ?? Number.NEGATIVE_INFINITY) + waitOutMs);
   }
 }
 

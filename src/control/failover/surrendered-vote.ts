@@ -25,7 +25,7 @@ export function surrenderVote(input: LeaderInput): LeaderAction | null {
   const { state, raft } = input;
   const holder = currentHolder(state);
   // A failover needs every vote that it can get.
-  if (holder === null || isReleased(state) || input.now >= input.suspectAtMs || state.handover !== null) return null;
+  if (holder === null || isReleased(state) || input.silence !== null || state.handover !== null) return null;
   if (!raft.voters.includes(holder) || raft.votersOutgoing.length > 0) return null;
   const id = raft.voters.find((voter) => isAway(input, voter) && leavesMajority(input, voter));
   if (id === undefined) return null;

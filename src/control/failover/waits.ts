@@ -13,7 +13,6 @@ import {
   isHolderBack,
   isRestarting,
   mayHolderResume,
-  mayRenewYet,
   retryDelayMs,
 } from "./holder.js";
 import { longestLeaseMs } from "./lease.js";
@@ -43,8 +42,12 @@ export function whyPrimaryIsAwaited(input: LeaderInput): string | null {
   if (unclaimedPermit(input.state) !== null && (input.state.paused || !hasAlternative(input))) {
     return `${name} has shut down; waiting for it: ${whyNobodyElse(input)}`;
   }
-  if (input.now < input.suspectAtMs || mayRenewYet(input)) return reportedWait(input);
+  if (input.silence === null) return reportedWait(input);
   if (isHandingOver(input)) return `waiting for ${name} to shut down for the switchover`;
+  if (!input.state.paused && hasAlternative(input)) {
+    const leftMs = Math.max(0, Math.ceil(input.failoverDelayMs - input.silence.observedMs));
+    return `${name} has not renewed its lease; a failover begins unless it does within ${leftMs} ms (pg_replica.failover_delay)`;
+  }
   return `${name} is not responding as the primary; waiting for it: ${whyNobodyElse(input)}`;
 }
 

@@ -106,6 +106,8 @@ export interface Gossip {
    * means that all WAL from that server is replayed and no more will arrive.
    */
   readonly endOf?: Token | null;
+  /** This node's `pg_replica.failover_delay`, or 0 if it is a primary that cannot continue. Absent before 0.6.0. */
+  readonly failoverDelayMs?: Millis;
   /** How long an election waits for this node's server if only it may have some commits. Absent before 0.4.0. */
   readonly crashWaitMs?: Millis;
   /** From the last primary while it has no lease: no commit that it acknowledged under `token` ends after `lsn`. */

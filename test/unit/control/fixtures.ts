@@ -161,7 +161,8 @@ export function leaderInput(state: ControlState, change: LeaderChange = {}): Lea
     selfId: 1,
     state,
     lastAcceptedMs: 99_990,
-    suspectAtMs: Number.POSITIVE_INFINITY,
+    silence: null,
+    failoverDelayMs: 4000,
     mayGrant: { ok: false, why: "the old lease may be running" },
     reports: new Map(),
     gossip: new Map(),
@@ -244,3 +245,6 @@ export function settleSet(cluster: Cluster, lsn = "0/150"): void {
   const { version } = cluster.state.durability;
   cluster.apply({ type: "settleSetChange", token: cluster.state.current as Token, version, lsn });
 }
+
+/** The primary has been silent for exactly the failover delay of `leaderInput`. */
+export const silent = { silence: { observedMs: 4000, contactForMs: 4000 } };

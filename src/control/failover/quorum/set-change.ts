@@ -21,7 +21,7 @@ import { lsnDifference } from "../../values/lsn.js";
 import type { Token } from "../../values/token.js";
 import { formatToken, tokensEqual } from "../../values/token.js";
 import type { LeaderAction, LeaderInput } from "../decisions.js";
-import { leaseTimings, longestLeaseMs } from "../lease.js";
+import { longestLeaseMs } from "../lease.js";
 import { heardWithin, isActive, onlyVotes } from "../positions.js";
 import { keepsPolicy, quorumPolicy, setDespiteTags, strongestSet } from "./sync-set.js";
 
@@ -57,7 +57,7 @@ function changeTo(state: ControlState, token: Token, set: SyncSet): CommandBody 
 }
 
 function renews({ now, lastAcceptedMs, state }: LeaderInput): boolean {
-  return lastAcceptedMs !== null && now - lastAcceptedMs < leaseTimings(longestLeaseMs(state)).suspectAfterMs;
+  return lastAcceptedMs !== null && now - lastAcceptedMs < 0.9 * longestLeaseMs(state);
 }
 
 /**

@@ -33,6 +33,7 @@ class FakeDriver {
   readonly transfers: NodeId[] = [];
   confChanges = 0;
   rounds = 0;
+  quorumContactMs = 0;
   answer: (command: Command) => Promise<Outcome> = async () => ({ ok: true });
 
   constructor(readonly cluster: Cluster) {
@@ -56,6 +57,7 @@ class FakeDriver {
       termCommitted: true,
       electedAtMs: this.electedAtMs,
       electionElapsedMs: 0,
+      quorumContactMs: this.quorumContactMs,
     } as unknown as Status;
   }
 
@@ -127,6 +129,7 @@ function loopWith(
             : { to, token: message.token, refusal: message.why },
         ),
     },
+    network: { refusesConnections: async () => false },
     latency: { longestMs: 0 },
   });
   return { loop, answers, log, heard };
@@ -141,6 +144,25 @@ function steady(): { driver: FakeDriver; token: Token } {
 function confirmed(driver: FakeDriver): ReadState {
   return { token: { term: driver.term, sequence: driver.rounds }, index: 50 };
 }
+
+test("a renewal is refused while a failover is proposed, and accepted again if the proposal fails", async () => {
+  const { driver, token } = steady();
+  let refuse = (_outcome: Outcome): void => undefined;
+  driver.answer = () =>
+    new Promise((resolve) => {
+      refuse = resolve;
+    });
+  driver.electedAtMs = 0;
+  const { loop, answers } = loopWith(driver, { ...nodeContext.clock, now: () => driver.quorumContactMs });
+  for (; driver.quorumContactMs < 2 * leaseMs; driver.quorumContactMs += 1000) loop.evaluate();
+  assert.equal(driver.proposed[0]?.type, "begin");
+  loop.renewal(2, token, "1");
+  assert.deepEqual([driver.rounds, answers[0]?.refusal], [0, "a failover has been proposed"]);
+  refuse({ ok: false, code: "transferring", message: "refused" });
+  await settle();
+  loop.renewal(2, token, "2");
+  assert.equal(driver.rounds, 1);
+});
 
 test("a proposal that is refused is not repeated in a tight loop: each would be an entry in every log", async () => {
   const driver = new FakeDriver(newCluster(["a", "b", "c"], leaseMs));
@@ -849,7 +871,7 @@ test("a wait that ends and recurs is logged again", async () => {
   const { clock, loop, log, tickAfter } = leaderOf(cluster);
   for (let episode = 0; episode < 2; episode += 1) {
     await tickAfter(0);
-    await clock.advance(1000);
+    await clock.advance(1100);
     loop.evaluate();
   }
   const line = "info: a is not responding as the primary; waiting for it: automatic failover is paused";

@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { Reachability } from "../../../../src/agent/peers/reachability.js";
-import { whyNoConnection } from "../../../../src/agent/process/port-probe.js";
+import { refusesConnections, whyNoConnection } from "../../../../src/agent/process/port-probe.js";
 import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
@@ -111,4 +111,21 @@ test("the port probe tells an open port from a closed one, and leaves other addr
   for (const dsn of ["host=/tmp", "host=127.0.0.1,127.0.0.1", "service=x host=127.0.0.1", "user=x"]) {
     assert.equal(await whyNoConnection(`${dsn} port=${port}`, 60_000), null, dsn);
   }
+});
+
+test("a host counts as refusing connections only if neither its server nor its agent listens", async (t) => {
+  const listen = async () => {
+    const server = createServer((socket) => socket.resume()).listen(0, "127.0.0.1");
+    await once(server, "listening");
+    return { server, port: (server.address() as AddressInfo).port };
+  };
+  const [open, closed] = [await listen(), await listen()];
+  t.after(() => open.server.close());
+  await once(closed.server.close(), "close");
+  const refuses = (server: number, agent: number, host = "127.0.0.1") =>
+    refusesConnections({ dsn: `host=${host} port=${server}`, address: `127.0.0.1:${agent}` }, 60_000);
+  assert.equal(await refuses(closed.port, closed.port), true);
+  assert.equal(await refuses(open.port, closed.port), false);
+  assert.equal(await refuses(closed.port, open.port), false);
+  assert.equal(await refuses(closed.port, closed.port, "/tmp"), false, "the server cannot be tested");
 });

@@ -262,7 +262,7 @@ test("a supervisor that fails once does not end the renewals", async () => {
   assert.equal(sent.length, 1);
 });
 
-test("with less than half of the lease left, it is renewed once per heartbeat interval", async () => {
+test("with less than half of the lease left, or none, it is renewed once per heartbeat interval", async () => {
   const { lease, sent, clocks } = keeper();
   await lease.hold(token);
   lease.confirmed(token, sent.pop()?.stampNs ?? "");
@@ -274,7 +274,7 @@ test("with less than half of the lease left, it is renewed once per heartbeat in
     await settle();
     counts.push(sent.length);
   }
-  assert.deepEqual(counts, [0, 1, 1, 2, 2]);
+  assert.deepEqual(counts, [0, 1, 1, 2, 3]);
 });
 
 /** Holds `token` with a confirmed lease, on a manual clock that still reads 0. */

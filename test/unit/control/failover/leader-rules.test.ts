@@ -2,10 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
-import { Cluster, leaderInput, quorumCluster, steadyCluster } from "../fixtures.js";
+import { Cluster, leaderInput, quorumCluster, silent, steadyCluster } from "../fixtures.js";
 import { type Change, decide, grantTo, heard, now, pause, release, responding, retag } from "../leader-fixtures.js";
 
-const silent = { suspectAtMs: now };
 const backAsStandby = (agoMs?: number) => ({ gossip: heard({ 1: { role: "standby" } }, agoMs) });
 
 function shutDownWithPermit(names?: readonly string[]) {

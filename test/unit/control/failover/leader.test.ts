@@ -14,6 +14,7 @@ import {
   newMember,
   position,
   quorumCluster,
+  silent,
   steadyCluster,
   tags,
 } from "../fixtures.js";
@@ -44,7 +45,6 @@ function reports(given: Record<number, Report>): ReadonlyMap<number, Report> {
   return new Map(Object.entries(given).map(([id, report]) => [Number(id), report]));
 }
 
-const suspect = { suspectAtMs: 100_000 } as const;
 const release = (cluster: Cluster, token: Token, shutdownLsn: string | null = null) =>
   cluster.apply({ type: "release", token, shutdownLsn, text: "" });
 
@@ -67,32 +67,26 @@ test("an idle leader in the steady phase waits without a message", () => {
   assert.deepEqual(decideLeader(leaderInput(steadyCluster().state)), { type: "wait", text: "" });
 });
 
-test("silence of the holder begins a failover at 0.9 D, not before, and not while paused", () => {
+test("silence of the holder begins a failover after the lease and the delay, and not while paused", () => {
   const cluster = steadyCluster();
-  assert.equal(begins(decideLeader(leaderInput(cluster.state, suspect))), "lease-expired");
-  waits(decideLeader(leaderInput(cluster.state, { suspectAtMs: 100_001 })), /^$/);
+  assert.equal(begins(decideLeader(leaderInput(cluster.state, silent))), "lease-expired");
+  waits(decideLeader(leaderInput(cluster.state, { silence: null, failoverDelayMs: 0 })), /^$/);
+  waits(decideLeader(leaderInput(cluster.state, { ...silent, failoverDelayMs: 4001 })), /unless it does within 1 ms/);
   cluster.apply({ type: "pause", paused: true });
-  waits(decideLeader(leaderInput(cluster.state, suspect)), /failover is paused/);
+  waits(decideLeader(leaderInput(cluster.state, silent)), /failover is paused/);
 });
 
-test("a live primary has 0.3 D to renew with a new leader before it is replaced", () => {
+test("without a delay, a new leader still gives the primary the time for one renewal", () => {
   const { state } = steadyCluster();
-  const hear = (role: "primary" | "stopped", receivedAtMs: number) =>
-    new Map([[1, { receivedAtMs, gossip: gossip(1, { role }) }]]);
-  const decide = (electedAtMs: number, heard = hear("primary", 99_980)) =>
-    decideLeader(leaderInput(state, { ...suspect, selfId: 2, gossip: heard, raft: { electedAtMs } }));
-  waits(decide(99_999), /^$/);
-  waits(decide(99_701), /^$/);
-  assert.equal(begins(decide(99_700)), "lease-expired");
-  assert.equal(begins(decide(99_999, hear("stopped", 99_980))), "lease-expired", "its server is gone");
-  const silent = hear("primary", 99_600);
-  waits(decide(99_901, silent), /^$/);
-  assert.equal(begins(decide(99_900, silent)), "lease-expired", "it is gone itself");
+  const decide = (contactForMs: number) =>
+    decideLeader(leaderInput(state, { silence: { observedMs: 0, contactForMs }, failoverDelayMs: 0, roundTripMs: 50 }));
+  waits(decide(249), /has not renewed its lease/);
+  assert.equal(begins(decide(250)), "lease-expired");
 });
 
 test("silence of the only data node starts no failover", () => {
-  waits(decideLeader(leaderInput(steadyCluster(["a"]).state, suspect)), /no other data node/);
-  waits(decideLeader(leaderInput(steadyCluster(["a", "w"]).state, { ...suspect, selfId: 2 })), /no other data node/);
+  waits(decideLeader(leaderInput(steadyCluster(["a"]).state, silent)), /no other data node/);
+  waits(decideLeader(leaderInput(steadyCluster(["a", "w"]).state, { ...silent, selfId: 2 })), /no other data node/);
 });
 
 test("a release begins a failover at once", () => {
@@ -127,7 +121,7 @@ test("during a switchover the holder is suspected only if it is silent", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "handover", from: cluster.first, target: 2 });
   const heard = new Map([[1, { receivedAtMs: 99_900, gossip: gossip(1) }]]);
-  const input = leaderInput(cluster.state, { ...suspect, selfId: 2, gossip: heard, handoverSinceMs: 98_000 });
+  const input = leaderInput(cluster.state, { ...silent, selfId: 2, gossip: heard, handoverSinceMs: 98_000 });
   waits(decideLeader(input), /shut down for the switchover/);
   assert.equal(begins(decideLeader({ ...input, gossip: new Map() })), "lease-expired");
   assert.equal(begins(decideLeader({ ...input, handoverSinceMs: 89_000 })), "lease-expired");
@@ -137,11 +131,11 @@ for (const without of ["rejoining", "stopped"] as const) {
   test(`a node whose server is ${without} cannot take over, although it votes`, () => {
     const voting = new Map([2, 3].map((id) => [id, { receivedAtMs: 99_900, gossip: gossip(id, { state: without }) }]));
     const { state } = steadyCluster();
-    waits(decideLeader(leaderInput(state, { ...suspect, gossip: voting })), /no other data node/);
+    waits(decideLeader(leaderInput(state, { ...silent, gossip: voting })), /no other data node/);
     voting.delete(3);
-    assert.equal(begins(decideLeader(leaderInput(state, { ...suspect, gossip: voting }))), "lease-expired");
+    assert.equal(begins(decideLeader(leaderInput(state, { ...silent, gossip: voting }))), "lease-expired");
     // Two positions are needed there.
-    const promised = leaderInput(quorumCluster().state, { ...suspect, gossip: voting });
+    const promised = leaderInput(quorumCluster().state, { ...silent, gossip: voting });
     waits(decideLeader(promised), /needs 2 of the synchronous standbys, and can reach 1/);
   });
 }
@@ -174,14 +168,14 @@ function promotedSilent(phaseSinceMs: number, change: Parameters<typeof leaderIn
   return { cluster, decide: () => decideLeader(input()) };
 }
 
-test("promoted or granted: a node that is silent for 0.9 D is replaced, unless failover is paused", () => {
+test("promoted or granted: a node that is silent for a lease is replaced, unless failover is paused", () => {
   for (const isGranted of [false, true]) {
-    const silent = promotedSilent(100_000 - 900, { lastAcceptedMs: null });
+    const silent = promotedSilent(100_000 - 1022, { lastAcceptedMs: null });
     if (isGranted) silent.cluster.grant();
     assert.equal(begins(silent.decide()), "not-renewed");
     silent.cluster.apply({ type: "pause", paused: true });
     waits(silent.decide(), /as soon as it is safe|to accept writes/);
-    const early = promotedSilent(100_000 - 899, { lastAcceptedMs: null });
+    const early = promotedSilent(100_000 - 1021, { lastAcceptedMs: null });
     if (isGranted) early.cluster.grant();
     waits(early.decide(), /as soon as it is safe|to accept writes/);
   }
@@ -197,7 +191,7 @@ test("promoted or granted: any sign of life counts: a renewal, gossip, an answer
   waitsFor({ gossip: new Map([[2, { receivedAtMs: 99_101, gossip: gossip(2) }]]) });
   waitsFor({ raft: {} });
   // Before its grant it renews nothing: what was accepted last is the old primary's.
-  assert.equal(begins(promotedSilent(99_000, { lastAcceptedMs: 99_990 }).decide()), "not-renewed");
+  assert.equal(begins(promotedSilent(98_900, { lastAcceptedMs: 99_990 }).decide()), "not-renewed");
 });
 
 test("promoted or granted: the leader waits for a silent node if there is no other candidate", () => {
@@ -208,7 +202,7 @@ test("promoted or granted: the leader waits for a silent node if there is no oth
 });
 
 test("promoted or granted: a longer lease that may still be in use extends the silence timeout", () => {
-  const silent = promotedSilent(100_000 - 900, { lastAcceptedMs: null });
+  const silent = promotedSilent(100_000 - 1022, { lastAcceptedMs: null });
   silent.cluster.apply({ type: "settings", leaseMs: 2000 });
   waits(silent.decide(), /as soon as it is safe/);
 });

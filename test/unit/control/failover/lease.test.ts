@@ -18,10 +18,10 @@ test("the wait exceeds the lease by the maximum clock drift", () => {
   assert.equal(leaseTimings(leaseMs).waitOutMs, waitMs);
   fc.assert(
     fc.property(fc.integer({ min: 500, max: 600_000 }), (d) => {
-      const { waitOutMs, suspectAfterMs, electionTimeoutMs, renewEveryMs, heartbeatIntervalMs } = leaseTimings(d);
+      const { waitOutMs, electionTimeoutMs, renewEveryMs, heartbeatIntervalMs } = leaseTimings(d);
       // W on the fastest grantor's clock is at least D on the slowest holder's.
       assert.ok(waitOutMs * 99 >= d * 101);
-      assert.ok(2 * electionTimeoutMs <= d && suspectAfterMs < d && renewEveryMs * 5 <= d);
+      assert.ok(2 * electionTimeoutMs <= d && renewEveryMs * 5 <= d);
       assert.ok(heartbeatIntervalMs * 4 < electionTimeoutMs);
     }),
   );
@@ -77,7 +77,7 @@ test("a re-elected leader keeps no state from its earlier term", () => {
   grantor.roundStarted({ term: 5, sequence: 1 }, [{ from: 1, token: first, stampNs: "1" }]);
   grantor.stepDown();
   assert.equal(grantor.mayGrant(state, 1e9).ok, false, "a follower grants nothing");
-  assert.equal(grantor.suspectAtMs(state), Number.POSITIVE_INFINITY);
+  assert.equal(grantor.leaseEndMs(state), Number.POSITIVE_INFINITY);
   grantor.becomeLeader({ term: 7, electedAtMs: 20, electionElapsedMs: 0 });
   assert.equal(grantor.lastAcceptedMs, null);
   assert.deepEqual(grantor.roundConfirmed({ term: 5, sequence: 1 }, state), []);
@@ -147,21 +147,21 @@ test("the grant waits for the longest lease that the holder may still be using",
   assert.equal(leading().mayGrant(cluster.state, waitMs + 1).ok, true);
 });
 
-test("the holder is suspected after 0.9 D of silence, which does not suffice for a grant", () => {
+test("the lease ends W after the last contact with the former leader, or after the last renewal", () => {
   const { state, first } = steadyCluster();
   const grantor = leading(300, 1000);
-  assert.equal(grantor.suspectAtMs(state), 700 + 900);
+  assert.equal(grantor.leaseEndMs(state), 700 + waitMs);
   grantor.request({ state, from: 1, token: first, stampNs: "1", now: 1200 });
-  assert.equal(grantor.suspectAtMs(state), 1200 + 900);
-  assert.equal(grantor.mayGrant(state, 1200 + 900).ok, false);
+  assert.equal(grantor.leaseEndMs(state), 1200 + waitMs);
+  assert.equal(grantor.mayGrant(state, 1200 + waitMs).ok, false);
 });
 
 test("a holder that still renews at a longer lease's interval is not suspected", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "settings", leaseMs: 500 });
-  assert.equal(leading(300, 1000).suspectAtMs(cluster.state), 700 + 900);
+  assert.equal(leading(300, 1000).leaseEndMs(cluster.state), 700 + waitMs);
   cluster.failover(2, cluster.first, 3, "0/200");
-  assert.equal(leading(300, 1000).suspectAtMs(cluster.state), 700 + 450);
+  assert.equal(leading(300, 1000).leaseEndMs(cluster.state), 700 + leaseTimings(500).waitOutMs);
 });
 
 test("answers for a token that was forgotten are dropped", () => {

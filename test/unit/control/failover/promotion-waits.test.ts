@@ -12,6 +12,7 @@ import {
   newCluster,
   newMember,
   position,
+  silent,
   steadyCluster,
   tags,
 } from "../fixtures.js";
@@ -56,11 +57,11 @@ test("the open timeout restarts when the wait ends", () => {
   assert.equal(endedAt(89_999), "begin open-timeout");
 });
 
-test("a waiting holder that dies is replaced within a lease", () => {
+test("a waiting holder that dies is replaced when its lease has ended", () => {
   const cluster = steadyCluster();
-  const heard = waitHeardAt(grant(cluster, 2), 99_000);
+  const heard = waitHeardAt(grant(cluster, 2), 98_978);
   const raft = { progress: [{ id: 3, match: 50, recentActive: true }] };
-  assert.equal(decide(cluster, { phaseSinceMs: 0, lastAcceptedMs: 99_000, gossip: heard, raft }), "begin not-renewed");
+  assert.equal(decide(cluster, { phaseSinceMs: 0, lastAcceptedMs: 98_978, gossip: heard, raft }), "begin not-renewed");
 });
 
 test("refused promotions back off to 30 s, and the leader shows the refusal", () => {
@@ -82,10 +83,10 @@ test("every node with the best position gets a turn when others refuse", () => {
 });
 
 test("the leader says why a silent primary is not replaced in asynchronous mode", () => {
-  assert.match(decide(steadyCluster(["a", "w1", "w2"]), { suspectAtMs: 0 }), /no other data node is available/);
+  assert.match(decide(steadyCluster(["a", "w1", "w2"]), silent), /no other data node is available/);
   const cluster = steadyCluster();
   cluster.apply({ type: "pause", paused: true });
-  assert.match(decide(cluster, { suspectAtMs: 0 }), /is not responding.*paused/);
+  assert.match(decide(cluster, silent), /is not responding.*paused/);
 });
 
 const priorityZero = { ...tags, failoverPriority: 0 };

@@ -5,7 +5,7 @@ import { hear } from "../../../../src/control/peers/heard.js";
 import type { CommandBody } from "../../../../src/control/state/entries.js";
 import type { Report } from "../../../../src/control/state/promotion.js";
 import type { Token } from "../../../../src/control/values/token.js";
-import { beginSet, type Cluster, gossip, leaderInput, position, quorumCluster, tags } from "../fixtures.js";
+import { beginSet, type Cluster, gossip, leaderInput, position, quorumCluster, silent, tags } from "../fixtures.js";
 
 type Change = Parameters<typeof leaderInput>[1];
 
@@ -177,7 +177,7 @@ test("while a set changes, both sets count with the smaller k", () => {
 
 test("in a set of one, no other node is promoted and the primary's silence starts no failover", () => {
   const cluster = quorumCluster(["a", "b", "w"], 0, [1]);
-  const suspect = leaderInput(cluster.state, { selfId: 3, suspectAtMs: 100_000 });
+  const suspect = leaderInput(cluster.state, { selfId: 3, ...silent });
   const action = decideLeader(suspect);
   assert.ok(action.type === "wait");
   assert.match(action.text, /a is not responding as the primary; waiting for it: .* needs 1 .* can reach 0/);
@@ -193,7 +193,7 @@ test("a failover is begun for silence only when the living nodes of the set coul
   const progress = (active: readonly number[]) =>
     [1, 2, 3, 4, 5].map((id) => ({ id, match: 50, recentActive: active.includes(id) }));
   const input = (active: readonly number[]) =>
-    leaderInput(cluster.state, { selfId: 2, suspectAtMs: 0, raft: { progress: progress(active) } });
+    leaderInput(cluster.state, { selfId: 2, ...silent, raft: { progress: progress(active) } });
   assert.equal(decideLeader(input([2, 3, 4])).type, "propose");
   const action = decideLeader(input([2, 3]));
   assert.match(action.type === "wait" ? action.text : "", /needs 3 .* can reach 2/);

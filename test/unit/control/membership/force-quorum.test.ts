@@ -8,7 +8,7 @@ import {
   isCompeting,
   mayLackAcknowledged,
 } from "../../../../src/control/membership/force-quorum.js";
-import { leaderInput, position, quorumCluster } from "../fixtures.js";
+import { leaderInput, position, quorumCluster, silent } from "../fixtures.js";
 
 const options = { selfId: 2, incarnation: "new", clusterId: "new cluster", index: 90, atMs: 1 };
 
@@ -44,7 +44,7 @@ test("force-quorum keeps the pooler keys, unless the operator revokes them", () 
 
 test("the survivor replaces the abandoned primary once its lease has expired", () => {
   const state = forceQuorum(quorumCluster().state, options);
-  const alone = { selfId: 2, raft: { voters: [2], progress: [] }, suspectAtMs: 0 };
+  const alone = { selfId: 2, raft: { voters: [2], progress: [] }, ...silent };
   const begun = decideLeader(leaderInput(state, alone));
   assert.ok(begun.type === "propose" && begun.command.type === "begin", begun.type);
   const index = 91;

@@ -15,6 +15,7 @@ import {
   newMember,
   position,
   quorumCluster,
+  silent,
   steadyCluster,
   tags,
 } from "../fixtures.js";
@@ -172,7 +173,7 @@ test("a stopping node gives up its vote only in maintenance, with a live primary
   const input = whileStopping(cluster);
   const action = surrenderVote(input);
   assert.deepEqual(action?.type === "confChange" && action.change.ops, [{ type: "addLearner", id: 3 }]);
-  assert.equal(surrenderVote({ ...input, suspectAtMs: input.now }), null);
+  assert.equal(surrenderVote({ ...input, ...silent }), null);
   const progress = input.raft.progress.filter(({ id }) => id === 3);
   assert.equal(surrenderVote({ ...input, raft: { ...input.raft, progress } }), null);
   cluster.apply({ type: "durabilityMode", mode: "quorum" });

@@ -8,7 +8,7 @@ import { wouldFailOver } from "../../../../src/control/server/restart-permit.js"
 import type { CommandBody } from "../../../../src/control/state/entries.js";
 import { isReleased, unclaimedPermit } from "../../../../src/control/state/queries.js";
 import type { Token } from "../../../../src/control/values/token.js";
-import { type Cluster, gossip, leaderInput, steadyCluster } from "../fixtures.js";
+import { type Cluster, gossip, leaderInput, silent, steadyCluster } from "../fixtures.js";
 import { grantTo, release } from "../leader-fixtures.js";
 
 const permit = (token: Token, shutdownLsn = "0/500"): CommandBody => ({ type: "permitRestart", token, shutdownLsn });
@@ -59,7 +59,7 @@ test("a release voids the permit, and force-quorum does not trust it", () => {
 });
 
 function decide({ state }: Cluster, said: Partial<Gossip>, agoMs: number) {
-  const input = leaderInput(state, { suspectAtMs: 0 });
+  const input = leaderInput(state, silent);
   const action = decideLeader({
     ...input,
     gossip: new Map([[1, { receivedAtMs: input.now - agoMs, gossip: gossip(1, said) }]]),
