@@ -7,8 +7,8 @@
 
 # A module uses only those listed before it; scripts/extension-layers.mjs checks that.
 SOURCES = \
-	$(addprefix base/,settings lease json_writer fault_points) \
-	$(addprefix fence/,fence_state arrivals own_logins worker_wait member_names repair sessions role_guard marker_parking \
+	$(addprefix base/,settings lease json_writer lapse_stats fault_points) \
+	$(addprefix fence/,fence_state lapse arrivals own_logins worker_wait member_names repair sessions role_guard marker_parking \
 		marker_guard fence fence_functions sync_wait) \
 	$(addprefix config/,config_files socket_path sync_list pooler_lookup guc) \
 	$(addprefix wal/,walsenders archive_guard successors resume_check stream_wait feedback \

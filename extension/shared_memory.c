@@ -9,9 +9,11 @@
 #include "storage/lwlock.h"
 #include "storage/shmem.h"
 
+#include "base/lapse_stats.h"
 #include "base/lease.h"
 #include "config/sync_list.h"
 #include "fence/arrivals.h"
+#include "fence/lapse.h"
 #include "fence/marker_parking.h"
 #include "shared_memory.h"
 #include "wal/catalog_horizon.h"
@@ -31,6 +33,8 @@ request_shared_memory(void)
 		previous_shmem_request();
 #endif
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_lease_size()));
+	RequestAddinShmemSpace(MAXALIGN(pg_replica_lapse_size()));
+	RequestAddinShmemSpace(MAXALIGN(pg_replica_lapse_stats_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_sync_list_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_arrivals_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_successors_size()));
@@ -50,6 +54,8 @@ create_shared_memory(void)
 
 	LWLockAcquire(AddinShmemInitLock, LW_EXCLUSIVE);
 	pg_replica_lease_attach();
+	pg_replica_lapse_attach();
+	pg_replica_lapse_stats_attach();
 	pg_replica_sync_list_attach();
 	pg_replica_arrivals_attach();
 	pg_replica_successors_attach();

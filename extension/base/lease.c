@@ -209,6 +209,28 @@ pg_replica_lease_is_open(void)
 }
 
 /*
+ * Returns the time until pg_replica.lease_wait past the deadline of an open lease, or 0. Safety does not depend on it, so one
+ * clock is enough. A step of the wall clock, however large, then only makes clients wait for the next renewal.
+ */
+uint64
+pg_replica_lease_wait_left_ms(void)
+{
+	bool		open;
+	uint64		limit_ns = read_deadline(&open).boottime_ns + pg_replica_lease_wait_ms * NANOS_PER_MILLI;
+
+	if (!open || pg_replica_lease_wait_ms == 0)
+		return 0;
+	return time_left(limit_ns, pg_replica_boottime_ns()) / NANOS_PER_MILLI;
+}
+
+/* A number that changes with the token. It is in the lease's cache line. */
+uint64
+pg_replica_token_version(void)
+{
+	return pg_atomic_read_u64(&shared->version);
+}
+
+/*
  * Was the lease open and valid when PostgreSQL received the current statement? Returns false if uncertain. Use this at
  * statement start, never for a commit.
  *

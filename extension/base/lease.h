@@ -48,6 +48,8 @@ extern PgReplicaTimes pg_replica_times(void);
 extern PgReplicaLease pg_replica_lease_read(void);
 extern bool pg_replica_lease_valid(bool *open);
 extern bool pg_replica_lease_is_open(void);
+extern uint64 pg_replica_lease_wait_left_ms(void);
+extern uint64 pg_replica_token_version(void);
 extern bool pg_replica_lease_open_for_statement(void);
 extern bool pg_replica_lease_allows_repair(void);
 extern bool pg_replica_marker_key_matches(const char *key);

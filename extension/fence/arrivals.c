@@ -1,6 +1,6 @@
 /*
  * arrivals.c
- *		Holds new connections while the server is about to become a writable primary.
+ *		Holds new connections while the server is about to become a writable primary, or awaits the renewal of its lease.
  *
  * A client that found the server read-only would disconnect, try the other hosts and come back. Each attempt costs a
  * process, a handshake and a password check, using CPU that the promotion needs. A client that tries only once would
@@ -30,6 +30,8 @@
 #include "base/lease.h"
 #include "base/settings.h"
 #include "fence/arrivals.h"
+#include "fence/fence_state.h"
+#include "fence/lapse.h"
 
 /*
  * application_name prefix of the agent and the tools. Another client gains nothing by using it except skipping the
@@ -141,13 +143,34 @@ wait_for_opening(void)
 	ConditionVariableCancelSleep();
 }
 
+/*
+ * A client chooses its server by what it is told at login, and during a lapse it is not known whether this one stays the primary.
+ * psql is let in at once, so that an operator can ask for the status from another host.
+ */
+static void
+wait_out_lapse(const Port *port)
+{
+	FenceState	state = pg_replica_fence_state(false);
+
+	if (state == FENCE_CLEAR || !pg_replica_may_await_lease() || !leaves_reserve_free() ||
+		(port->application_name != NULL && strcmp(port->application_name, "psql") == 0))
+		return;
+	InvalidateCatalogSnapshot();
+	set_ps_display("waiting for the lease");
+	/* authentication_timeout is still running. */
+	(void) pg_replica_await_lease_until(state, from_now_ns(AuthenticationTimeout * 1000 / 2));
+}
+
 /* Runs before the client learns that it is authenticated or receives any server parameter. */
 static void
 authenticated(Port *port, int status)
 {
 	if (previous_authentication)
 		previous_authentication(port, status);
-	if (status == STATUS_OK && left_ms(PG_UINT64_MAX) > 0 && !is_exempt(port) && leaves_reserve_free())
+	if (status != STATUS_OK || is_exempt(port))
+		return;
+	wait_out_lapse(port);
+	if (left_ms(PG_UINT64_MAX) > 0 && leaves_reserve_free())
 		wait_for_opening();
 }
 

@@ -4,9 +4,9 @@
  *
  * Each backend reads the clock itself, so the fence holds even if the supervisor and the agent are killed, frozen or
  * swapped out. The lease is checked when a statement starts (rejecting what a hot standby rejects), when a writing
- * transaction commits, and between the commit and its acknowledgement. A commit that crosses the deadline is never
- * acknowledged; the connection closes, as it would if the server died. docs/internals/fence.md gives the reasoning and
- * the behavior of each class of statements.
+ * transaction commits, and between the commit and its acknowledgement. A check that finds the lease lapsed first waits
+ * for a renewal (lapse.c). If the last check fails, the connection closes, as it would if the server died.
+ * docs/internals/fence.md gives the reasoning and the behavior of each class of statements.
  *
  * The following are exempt:
  * - A server in recovery. PostgreSQL itself rejects writes, and the lease applies from the promotion on.
@@ -38,17 +38,21 @@
 #include "replication/logicalworker.h"
 #include "storage/latch.h"
 #include "tcop/dest.h"
+#include "tcop/pquery.h"
 #include "tcop/utility.h"
 #include "utils/guc.h"
+#include "utils/guc_tables.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
 #include "base/common.h"
 #include "base/fault_points.h"
 #include "base/lease.h"
+#include "base/settings.h"
 #include "fence/arrivals.h"
 #include "fence/fence.h"
 #include "fence/fence_state.h"
+#include "fence/lapse.h"
 #include "fence/marker_guard.h"
 #include "fence/repair.h"
 #include "fence/sessions.h"
@@ -71,6 +75,7 @@ typedef struct TransactionFacts
 	bool		is_housekeeping;	/* losing it would lose no user's data; set likewise */
 	bool		is_repair;		/* the current utility statement was admitted as a repair */
 	bool		became_read_only;	/* the fence made it read-only, not the client */
+	uint64		token_version;	/* when its commit was checked */
 } TransactionFacts;
 
 static TransactionFacts transaction = {0};
@@ -124,15 +129,35 @@ become_read_only(void)
 	XactReadOnly = true;
 }
 
-/* Called at the start of every statement. */
+/* The assign hook of transaction_read_only. Once the client has asked for that mode, the fence must not lift it. */
+static void
+note_chosen_mode(bool read_only, void *extra)
+{
+	if (read_only)
+		transaction.became_read_only = false;
+}
+
+/* Called at the start of every statement, which must then pass the result to admit_statement(). */
 static FenceState
 check_statement(void)
 {
-	FenceState	state;
-
 	if (unlikely(pg_replica_drain_since() != 0))
 		pg_replica_await_drain();
-	state = pg_replica_lease_open_for_statement() ? FENCE_CLEAR : pg_replica_session_fence_state();
+	return pg_replica_lease_open_for_statement() ? FENCE_CLEAR : pg_replica_session_fence_state();
+}
+
+/*
+ * During a lapse, a statement that `writes` waits. Any other runs as if it had started just before the deadline: should it write
+ * after all, its commit is checked.
+ */
+static FenceState
+admit_statement(FenceState state, bool writes)
+{
+	if (state != FENCE_CLEAR && pg_replica_may_await_lease())
+		state = writes ? pg_replica_await_lease(state) : FENCE_CLEAR;
+	/* A serializable transaction stays read-only, because PostgreSQL may have stopped tracking its conflicts. */
+	if (unlikely(transaction.became_read_only) && state == FENCE_CLEAR && !IsolationIsSerializable())
+		XactReadOnly = false;
 	pg_replica_session_sees(state != FENCE_CLEAR);
 	return state;
 }
@@ -230,10 +255,12 @@ executor_start(QueryDesc *query, int eflags)
 	const PlannedStmt *statement = query->plannedstmt;
 	FenceState	state = check_statement();
 	bool		writes = changes_rows(query) && !(eflags & EXEC_FLAG_EXPLAIN_ONLY);
+	bool		is_fenced_write = state != FENCE_CLEAR && writes && persistence_of_targets(statement, NULL) != RELPERSISTENCE_TEMP;
 
+	state = admit_statement(state, is_fenced_write || (!changes_rows(query) && statement->rowMarks != NIL));
 	if (state != FENCE_CLEAR)
 	{
-		if (writes && persistence_of_targets(statement, NULL) != RELPERSISTENCE_TEMP)
+		if (is_fenced_write)
 			refuse(state, operation_name(query->operation));
 		/* Read-only mode blocks row locks, nextval() and writes inside functions. */
 		become_read_only();
@@ -260,7 +287,7 @@ pg_replica_changes_rows(void)
 void
 pg_replica_check_function(const char *name, bool minds_read_only)
 {
-	FenceState	state = check_statement();
+	FenceState	state = admit_statement(check_statement(), true);
 
 	if (state == FENCE_CLEAR)
 		transaction.has_effect = true;
@@ -326,6 +353,26 @@ goes_beyond_temporary(const Node *statement)
 	}
 }
 
+/* False for the statements that also run on a fenced server, and so have no reason to wait. */
+static bool
+needs_lease(const Node *statement)
+{
+	switch (nodeTag(statement))
+	{
+		case T_AlterSystemStmt:
+		case T_CheckPointStmt:
+		case T_DiscardStmt:
+		case T_ListenStmt:
+		case T_LoadStmt:
+		case T_UnlistenStmt:
+			return false;
+		case T_LockStmt:
+			return ((const LockStmt *) statement)->mode > RowExclusiveLock;
+		default:
+			return writes_though_read_only(statement) || goes_beyond_temporary(statement);
+	}
+}
+
 static void
 check_utility(const Node *statement)
 {
@@ -340,6 +387,13 @@ check_utility(const Node *statement)
 		return;
 	pg_replica_guard_marker(statement);
 	state = check_statement();
+	if (state != FENCE_CLEAR && IsA(statement, TransactionStmt) && ((const TransactionStmt *) statement)->kind == TRANS_STMT_COMMIT)
+	{
+		/* This also covers the remote writes that no plan shows, such as COPY and rows routed to a foreign partition. */
+		UnregisterXactCallback(check_before_remote_commit, NULL);
+		RegisterXactCallback(check_before_remote_commit, NULL);
+	}
+	state = admit_statement(state, state != FENCE_CLEAR && needs_lease(statement));
 	if (state == FENCE_CLEAR)
 	{
 		if (IsA(statement, CreateTableSpaceStmt))
@@ -353,22 +407,31 @@ check_utility(const Node *statement)
 		refuse(state, CreateCommandName((Node *) statement));
 	else if (!IsA(statement, TransactionStmt))
 		become_read_only();
-	else if (((const TransactionStmt *) statement)->kind == TRANS_STMT_COMMIT)
-	{
-		/* This also covers the remote writes that no plan shows, such as COPY and rows routed to a foreign partition. */
-		UnregisterXactCallback(check_before_remote_commit, NULL);
-		RegisterXactCallback(check_before_remote_commit, NULL);
-	}
 	if (!transaction.beyond_temporary && goes_beyond_temporary(statement))
 		transaction.beyond_temporary = true;
 }
 
+/*
+ * The last check, for work that is final. A new token closes the lease, and a process that slept through that and the next opening
+ * gets the same answer as one that woke in time. Another extension's worker is meant to wait for that opening, and housekeeping
+ * has no user to answer.
+ */
+static bool
+may_acknowledge(FenceState state, uint64 token_version, bool statement_is_done)
+{
+	if (state != FENCE_CLEAR && pg_replica_await_lease_after_commit(state, statement_is_done) != FENCE_CLEAR)
+		return false;
+	return pg_replica_token_version() == token_version || pg_replica_is_foreign_worker() || transaction.is_housekeeping ||
+		RecoveryInProgress();
+}
+
 /* Checks the lease after a statement that finished its work under another transaction's XID, or without one. */
 static void
-look_afterwards(bool is_repair)
+look_afterwards(bool is_repair, uint64 token_version, bool statement_is_done)
 {
 	FAULT_POINT("after_commit");
-	if ((is_repair ? pg_replica_fence_state(true) : pg_replica_session_fence_state()) != FENCE_CLEAR)
+	if (is_repair ? pg_replica_fence_state(true) != FENCE_CLEAR
+		: !may_acknowledge(pg_replica_session_fence_state(), token_version, statement_is_done))
 		pg_replica_suppress_acknowledgement(LEASE_ENDED);
 	FAULT_POINT("before_answer");
 }
@@ -380,17 +443,19 @@ process_utility(UTILITY_PARAMETERS)
 	bool		look_again = needs_look_afterwards(statement->utilityStmt);
 	bool		finishes_prepared = pg_replica_finishes_prepared(statement->utilityStmt);
 	bool		is_repair;
+	uint64		token_version;
 
 	check_utility(statement->utilityStmt);
 	/* VACUUM commits internally, which resets the transaction's facts. */
 	is_repair = transaction.is_repair;
+	token_version = pg_replica_token_version();
 	FAULT_POINT("statement_checked");
 	(previous_process_utility ? previous_process_utility : standard_ProcessUtility) (UTILITY_ARGUMENTS);
 	/* No transaction callback sees this commit. */
 	if (finishes_prepared)
 		pg_replica_note_commit(XactLastRecEnd);
 	if (look_again)
-		look_afterwards(is_repair);
+		look_afterwards(is_repair, token_version, finishes_prepared);
 }
 
 /* ---- commit ---- */
@@ -440,6 +505,7 @@ check_commit(const char *what)
 	FenceState	state;
 
 	transaction.must_be_acknowledged = false;
+	transaction.token_version = pg_replica_token_version();
 	transaction.had_id = TransactionIdIsValid(GetTopTransactionIdIfAny());
 	if ((!transaction.had_id && !transaction.has_effect && !has_finished_prepared()) ||
 		changed_only_temporary())
@@ -453,7 +519,11 @@ check_commit(const char *what)
 	}
 	/* A prepared transaction that a worker finished cannot be undone; only its confirmation can be withheld. */
 	if (state != FENCE_CLEAR && !has_finished_prepared())
-		refuse(state, what);
+	{
+		state = pg_replica_await_lease(state);
+		if (state != FENCE_CLEAR)
+			refuse(state, what);
+	}
 	transaction.must_be_acknowledged = true;
 	transaction.is_housekeeping = pg_replica_is_housekeeping();
 	FAULT_POINT("after_check");
@@ -493,7 +563,8 @@ check_acknowledgement(XactEvent event)
 		return;
 	note_commit(event);
 	FAULT_POINT("after_commit");
-	if (pg_replica_fence_state(transaction.is_marker) != FENCE_CLEAR)
+	/* A procedure, or a utility statement that commits internally, still has work that can be canceled. */
+	if (!may_acknowledge(pg_replica_fence_state(transaction.is_marker), transaction.token_version, ActivePortal == NULL))
 		pg_replica_suppress_acknowledgement(LEASE_ENDED);
 	FAULT_POINT("before_answer");
 }
@@ -533,6 +604,7 @@ void
 pg_replica_install_statement_fence(TablespaceCheck check)
 {
 	check_tablespace = check;
+	((struct config_bool *) pg_replica_find_setting("transaction_read_only"))->assign_hook = note_chosen_mode;
 	previous_executor_start = ExecutorStart_hook;
 	ExecutorStart_hook = executor_start;
 	previous_process_utility = ProcessUtility_hook;

@@ -22,12 +22,14 @@
 #include "miscadmin.h"
 #include "storage/proc.h"
 #include "tcop/dest.h"
+#include "tcop/pquery.h"
 #include "tcop/tcopprot.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
 
 #include "base/settings.h"
 #include "fence/fence_state.h"
+#include "fence/lapse.h"
 #include "fence/sessions.h"
 
 typedef enum SessionView
@@ -41,8 +43,6 @@ typedef enum SessionView
 /* The state that was last reported to this session's client. */
 static SessionView told = VIEW_UNKNOWN;
 
-static struct config_bool *default_read_only = NULL;
-
 /* ---- the settings as they are shown ---- */
 
 static const char *
@@ -51,16 +51,27 @@ on_or_off(bool value)
 	return value ? "on" : "off";
 }
 
+/* A session whose writes would wait is still on the primary, as far as anyone knows. */
+static bool
+refuses_writes(void)
+{
+	return pg_replica_session_reads_only() && !pg_replica_may_await_lease();
+}
+
+/*
+ * Only a query sees the fence here. The ParameterStatus message, which is sent outside any portal, has the real value, because
+ * PgBouncer takes it for the client's choice and would SET it on every later server connection. A hot standby reports the same.
+ */
 static const char *
 show_default_transaction_read_only(void)
 {
-	return on_or_off(DefaultXactReadOnly || pg_replica_session_reads_only());
+	return on_or_off(DefaultXactReadOnly || (ActivePortal != NULL && refuses_writes()));
 }
 
 static const char *
 show_transaction_read_only(void)
 {
-	return on_or_off(XactReadOnly || pg_replica_session_reads_only());
+	return on_or_off(XactReadOnly || refuses_writes());
 }
 
 static struct config_bool *
@@ -80,25 +91,17 @@ find_setting(const char *name)
 static const char *
 show_in_hot_standby(void)
 {
-	return on_or_off(RecoveryInProgress() || pg_replica_session_reads_only());
+	return on_or_off(RecoveryInProgress() || refuses_writes());
 }
 
 /* PostgreSQL reports a setting before ReadyForQuery, and only if its displayed value has changed. */
 static void
 report_again(void)
 {
-	struct config_generic *setting = &default_read_only->gen;
-
-	/*
-	 * Set the same value from the same source, which only makes PostgreSQL check it for reporting. The change is local,
-	 * so that a transaction's own setting still ends with the transaction.
-	 */
-	(void) set_config_option(setting->name, DefaultXactReadOnly ? "on" : "off", setting->scontext, setting->source,
-							 GUC_ACTION_LOCAL, true, 0, false);
 	SetConfigOption("in_hot_standby", RecoveryInProgress() ? "on" : "off", PGC_INTERNAL, PGC_S_OVERRIDE);
 }
 #else
-/* Before version 14, neither setting is reported, so clients query them. */
+/* Before version 14, nothing is reported, so clients query the settings. */
 static void
 report_again(void)
 {
@@ -173,8 +176,7 @@ pg_replica_end_write_sessions(TransactionId horizon)
 void
 pg_replica_install_sessions(void)
 {
-	default_read_only = find_setting("default_transaction_read_only");
-	default_read_only->show_hook = show_default_transaction_read_only;
+	find_setting("default_transaction_read_only")->show_hook = show_default_transaction_read_only;
 	find_setting("transaction_read_only")->show_hook = show_transaction_read_only;
 #if PG_VERSION_NUM >= 140000
 	find_setting("in_hot_standby")->show_hook = show_in_hot_standby;

@@ -14,12 +14,11 @@
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
 #include "replication/logicalworker.h"
-#include "storage/fd.h"
 #include "storage/latch.h"
-#include "utils/pidfile.h"
 #include "utils/snapmgr.h"
 
 #include "base/lease.h"
+#include "fence/lapse.h"
 #include "fence/worker_wait.h"
 
 #define OPEN_POLL_MS 100
@@ -29,28 +28,7 @@ expects_writable_server(const BackgroundWorker *worker)
 {
 	if (worker == NULL || worker->bgw_start_time != BgWorkerStart_RecoveryFinished)
 		return false;
-	if (strcmp(worker->bgw_library_name, "postgres") == 0)
-		return IsLogicalWorker();
-	return strcmp(worker->bgw_library_name, "pg_replica") != 0;
-}
-
-/*
- * Many workers block SIGTERM or only set a private flag in their handler, so CHECK_FOR_INTERRUPTS() would miss a shutdown.
- * The postmaster also records the shutdown in its lock file.
- */
-static bool
-server_is_stopping(void)
-{
-	FILE	   *file = AllocateFile("postmaster.pid", "r");
-	char		line[MAXPGPATH + 1];
-	int			number = 0;
-
-	if (file == NULL)
-		return false;
-	while (number < LOCK_FILE_LINE_PM_STATUS && fgets(line, sizeof(line), file) != NULL)
-		number++;
-	FreeFile(file);
-	return number == LOCK_FILE_LINE_PM_STATUS && strncmp(line, PM_STATUS_STOPPING, strlen(PM_STATUS_STOPPING)) == 0;
+	return IsLogicalWorker() || pg_replica_is_foreign_worker();
 }
 
 /* Called before each commit of a process without a client. Only the first call can wait. */
@@ -73,7 +51,7 @@ pg_replica_worker_await_open(void)
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, OPEN_POLL_MS, PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();
-		if (server_is_stopping())
+		if (pg_replica_server_is_stopping())
 			ereport(FATAL,
 					(errcode(ERRCODE_ADMIN_SHUTDOWN),
 					 errmsg("terminating background worker \"%s\" because the server is shutting down",

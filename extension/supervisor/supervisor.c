@@ -36,9 +36,11 @@
 #endif
 
 #include "base/common.h"
+#include "base/lapse_stats.h"
 #include "base/lease.h"
 #include "config/guc.h"
 #include "fence/arrivals.h"
+#include "fence/lapse.h"
 #include "fence/sessions.h"
 #include "log/log_relay.h"
 #include "supervisor/agent_message.h"
@@ -75,7 +77,7 @@ typedef struct Supervisor
 	uint64		next_start_ns;	/* 0: now */
 	int			backoff_ms;
 	bool		may_arm;		/* restart_after_crash is off */
-	bool		lease_seen;		/* the lease was valid at the last check */
+	bool		lease_seen;		/* at the last check, the lease was valid or its renewal was awaited */
 	uint64		lease_ended_ns; /* when expiry was noticed on a primary, or 0 */
 	TransactionId sweep_horizon;	/* older transactions are terminated; invalid until chosen */
 	bool		swept;			/* all those transactions have ended */
@@ -208,8 +210,8 @@ sweep_after_ns(void)
 }
 
 /*
- * After the lease expires, terminates the sessions that have written, repeating until all are gone. Their commits can
- * never be acknowledged, but their locks block clients that should look for the new primary.
+ * Once the fence has stopped waiting for a renewal, terminates the sessions that have written, repeating until all are gone.
+ * Their commits would be refused, but their locks block clients that should look for the new primary.
  */
 static void
 sweep_sessions(Supervisor *supervisor)
@@ -219,7 +221,7 @@ sweep_sessions(Supervisor *supervisor)
 	bool		first;
 	int			ended;
 
-	supervisor->lease_seen = pg_replica_lease_valid(&open);
+	supervisor->lease_seen = pg_replica_lease_valid(&open) || pg_replica_lease_wait_left_ms() > 0;
 	/* A server that never had a lease has allowed no writes. */
 	if (supervisor->lease_seen || pg_replica_lease_read().token.term == 0 || RecoveryInProgress())
 	{
@@ -291,6 +293,7 @@ stop_server(bool immediate)
 static void
 obey(Supervisor *supervisor, const AgentMessage *message, const PgReplicaTimes *read_at)
 {
+	pg_replica_update_lapse_stats();
 	switch (message->type)
 	{
 		case AGENT_LOG:
@@ -337,6 +340,8 @@ obey(Supervisor *supervisor, const AgentMessage *message, const PgReplicaTimes *
 			pg_replica_lease_expire();
 			break;
 	}
+	pg_replica_wake_lease_waiters();
+	pg_replica_update_lapse_stats();
 	answer_lease(supervisor, message->id);
 }
 
@@ -567,15 +572,16 @@ start_wait_ms(const Supervisor *supervisor)
 	return supervisor->next_start_ns <= now ? 0 : (long) ((supervisor->next_start_ns - now) / NANOS_PER_MILLI) + 1;
 }
 
-/* Returns the time until the lease expires or the next sweep is due. */
+/* Returns the time until the lease lapses, the wait for its renewal ends, or the next sweep is due. */
 static long
-lease_wait_ms(const Supervisor *supervisor)
+lease_event_ms(const Supervisor *supervisor)
 {
 	PgReplicaLease lease = pg_replica_lease_read();
 	uint64		since_ns;
+	bool		open;
 
 	if (supervisor->lease_seen)
-		return (long) pg_replica_lease_remaining_ms(&lease) + 1;
+		return (long) (pg_replica_lease_valid(&open) ? pg_replica_lease_remaining_ms(&lease) : pg_replica_lease_wait_left_ms()) + 1;
 	if (supervisor->lease_ended_ns == 0 || supervisor->swept)
 		return 60000;
 	since_ns = pg_replica_boottime_ns() - supervisor->lease_ended_ns;
@@ -587,7 +593,7 @@ lease_wait_ms(const Supervisor *supervisor)
 static long
 wait_ms(const Supervisor *supervisor)
 {
-	return Min(start_wait_ms(supervisor), lease_wait_ms(supervisor));
+	return Min(start_wait_ms(supervisor), lease_event_ms(supervisor));
 }
 
 static void
@@ -652,6 +658,7 @@ pg_replica_supervisor_main(Datum arg)
 		handle_signals(supervisor);
 		if (supervisor->config != NULL && supervisor->agent.pid == 0 && start_wait_ms(supervisor) == 0)
 			start_agent(supervisor);
+		pg_replica_update_lapse_stats();
 		sweep_sessions(supervisor);
 		wait_and_talk(supervisor);
 	}

@@ -20,6 +20,8 @@
 
 #include "base/common.h"
 #include "base/lease.h"
+#include "fence/fence_state.h"
+#include "fence/lapse.h"
 #include "wal/feedback.h"
 #include "wal/stream_wait.h"
 #include "wal/successors.h"
@@ -169,7 +171,8 @@ execute(WalReceiverConn *connection, const char *query, const int column_count, 
 	if (strncmp(query, DROP_SLOT_COMMAND, strlen(DROP_SLOT_COMMAND)) == 0)
 	{
 		XLogFlush(XactLastCommitEnd);
-		if (!pg_replica_await_replicated(pg_replica_flushed_lsn()) || !pg_replica_lease_is_open())
+		if (!pg_replica_await_replicated(pg_replica_flushed_lsn()) ||
+			pg_replica_await_lease(pg_replica_fence_state(false)) != FENCE_CLEAR)
 			pg_replica_end_fenced_stream();
 	}
 	return (previous_functions->walrcv_exec) (connection, query, column_count, column_types);

@@ -32,6 +32,8 @@
 
 #include "base/common.h"
 #include "base/lease.h"
+#include "fence/fence_state.h"
+#include "fence/lapse.h"
 #include "wal/resume_check.h"
 #include "wal/stream_wait.h"
 #include "wal/successors.h"
@@ -77,7 +79,7 @@ check_consumer(void)
 		ClientConnectionLost = InterruptPending = true;
 }
 
-/* Returns false if the node is fenced before `lsn` is replicated, or if a cancel request arrives that is being held off. */
+/* Returns false if the fence gives up on the lease before `lsn` is replicated, or if a cancel arrives that is being held off. */
 bool
 pg_replica_await_replicated(XLogRecPtr lsn)
 {
@@ -89,7 +91,7 @@ pg_replica_await_replicated(XLogRecPtr lsn)
 	for (int poll_ms = 1; released < lsn; poll_ms = Min(poll_ms + 1, MAX_POLL_MS))
 	{
 		released = pg_replica_sendable_lsn();
-		fenced_ms = pg_replica_lease_valid(&open) ? 0 : fenced_ms + poll_ms;
+		fenced_ms = pg_replica_lease_valid(&open) || pg_replica_may_await_lease() ? 0 : fenced_ms + poll_ms;
 		if (released >= lsn || fenced_ms > FENCED_WAIT_MS || (QueryCancelPending && QueryCancelHoldoffCount > 0))
 			break;
 		/* Earlier messages need not wait. A lost connection is noticed by the interrupt check. */
@@ -187,7 +189,7 @@ hold_stream_message(const char *body)
 	/* A temporary slot's consumer has to start afresh after a failover anyway. */
 	if (MyReplicationSlot->data.persistency != RS_PERSISTENT || RecoveryInProgress())
 		return;
-	if (XLogRecPtrIsInvalid(stream.logged) && pg_replica_lease_is_open())
+	if (XLogRecPtrIsInvalid(stream.logged) && pg_replica_await_lease(pg_replica_fence_state(false)) == FENCE_CLEAR)
 		stream.logged = pg_replica_log_consumer();
 	/* A change carries its own position, but is sent for the commit record, which begins at sentPtr. */
 	if (body[0] == 'w')

@@ -24,6 +24,7 @@
 #include "utils/timestamp.h"
 
 #include "base/json_writer.h"
+#include "base/lapse_stats.h"
 #include "base/lease.h"
 #include "base/settings.h"
 #include "config/guc.h"
@@ -231,6 +232,7 @@ pg_replica_append_status(StringInfo json)
 	else
 		append_primary(json);
 	append_senders(json);
+	pg_replica_append_lapse_stats(json);
 	append_settings(json);
 	appendStringInfoChar(json, '}');
 }

@@ -19,7 +19,7 @@ describe("lease clocks", () => {
   let clocks: ShiftedClocks;
 
   before(async () => {
-    server = await FakeAgentServer.create();
+    server = await FakeAgentServer.create({ "pg_replica.lease_wait": "0" });
     clocks = new ShiftedClocks(server.directory);
     await server.start([], clocks.environment);
     await server.makeWritable();

@@ -43,7 +43,8 @@ describe("fence: random lease expiry", () => {
   let heldAtTheEnd = 0;
 
   before(async () => {
-    server = await (await FakeAgentServer.create({ ...withFaultPoints(), track_commit_timestamp: "on" })).start();
+    const settings = { ...withFaultPoints(), track_commit_timestamp: "on", "pg_replica.lease_wait": "0" };
+    server = await (await FakeAgentServer.create(settings)).start();
     await server.makeWritable();
     await server.value("CREATE TABLE written (writer int, n int)");
     await server.value(

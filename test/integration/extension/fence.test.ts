@@ -19,7 +19,7 @@ describe("fence: a promoted server without a lease", () => {
   let client: pg.Client;
 
   before(async () => {
-    server = await (await FakeAgentServer.create()).start();
+    server = await (await FakeAgentServer.create({ "pg_replica.lease_wait": "200ms" })).start();
     await server.makeWritable();
     await server.value("CREATE TABLE t (a int)");
     await server.value("CREATE SEQUENCE s");

@@ -39,9 +39,9 @@ const writableAttributes = reportsItself ? ["read-write", "primary"] : ["read-wr
 const readableAttributes = reportsItself ? ["any", "read-only", "standby", "prefer-standby"] : ["any"];
 
 function expectReported(reported: ReadonlyMap<string, string>, value: "on" | "off"): void {
-  for (const name of ["default_transaction_read_only", "in_hot_standby"]) {
-    assert.equal(reported.get(name), reportsItself ? value : undefined, name);
-  }
+  assert.equal(reported.get("in_hot_standby"), reportsItself ? value : undefined);
+  // PgBouncer would take "on" for the client's choice, and keep the client read-only for good.
+  assert.equal(reported.get("default_transaction_read_only"), reportsItself ? "off" : undefined);
 }
 
 describe("sessions of a fenced server", () => {
@@ -228,8 +228,8 @@ describe("sessions that stay connected through a promotion", () => {
     await note();
     const told = [
       ["on", "off", "on"],
-      ["on", "on", "on"],
-      ["on", "on", "on"],
+      ["on", "off", "on"],
+      ["on", "off", "on"],
       ["off", "off", "off"],
     ];
     assert.deepEqual(states, reportsItself ? told : told.map(([, , asked]) => [undefined, undefined, asked]));
@@ -245,7 +245,8 @@ describe("sessions that have written when the lease ends", () => {
   const ended: string[] = [];
 
   before(async () => {
-    server = await (await FakeAgentServer.create({ "pg_replica.failover_timeout_ms": "500ms" })).start();
+    const settings = { "pg_replica.failover_timeout_ms": "500ms", "pg_replica.lease_wait": "200ms" };
+    server = await (await FakeAgentServer.create(settings)).start();
     await server.makeWritable();
     await server.value("CREATE TABLE t (a int)");
     const begin = async (client: pg.Client, name: string, ...statements: string[]) => {

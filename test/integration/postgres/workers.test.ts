@@ -69,7 +69,7 @@ test("shared memory and SQL report the same status on a primary and on a standby
   await standby.query("SELECT pg_reload_conf()");
   await server.query("CREATE TABLE t (i int)");
   await caughtUp(server, standby);
-  const ignored = { reloadedAtUs: 0, startupGeneration: 0, syncListGeneration: 0, commitLsn: "0/0" };
+  const ignored = { reloadedAtUs: 0, startupGeneration: 0, syncListGeneration: 0, commitLsn: "0/0", lapses: null };
   for (const target of [server, standby]) {
     const [workers, login] = [accessTo(t, target), accessTo(t, target, "login")];
     await waitFor(`both statuses of ${target.name} to agree`, async () => {
