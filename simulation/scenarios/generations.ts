@@ -11,6 +11,7 @@ import type { AgentHost } from "../world/agent/host.js";
 import type { WalPosition } from "../world/cluster/retention.js";
 import { newMember } from "../world/conditions/initial-state.js";
 import type { Scenario, Script } from "./script.js";
+import { delayStandbyAgents, expectWritesUntilAllFollow } from "./turns.js";
 
 const timeoutMs = 20_000;
 const never = Number.POSITIVE_INFINITY;
@@ -97,6 +98,22 @@ export function interruptedGeneration(name: string): Scenario {
   if (scenario === undefined) throw new Error(`scenario "${name}" does not exist`);
   return scenario;
 }
+
+export const turnsAfterGeneration: readonly Scenario[] = [restore, upgrade].flatMap((sample) =>
+  [3, 5].map((nodes) => ({
+    name: `turns-after-${sample.name}-${nodes}`,
+    text: "Once the new generation has opened, the standbys replace their agents without costing the primary its lease.",
+    nodes,
+    async run(script) {
+      const { primary, target } = await withHistory(script);
+      await start(script, sample.plan(script, primary, target));
+      await script.until("the commit", () => script.state.generation);
+      delayStandbyAgents(script, primary);
+      await script.until("the opening", () => primary.mayWrite());
+      await expectWritesUntilAllFollow(script, primary);
+    },
+  })),
+);
 
 export const missedUpgrade: Scenario = {
   name: "missed-upgrade",

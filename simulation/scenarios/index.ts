@@ -30,6 +30,7 @@ import {
   restoredMarkerUnreadable,
   restoreWithoutPrimary,
   staleRestorePlan,
+  turnsAfterGeneration,
 } from "./generations.js";
 import { hiccups } from "./hiccups.js";
 import { slowPrePromote } from "./hooks.js";
@@ -82,6 +83,7 @@ import {
 } from "./standby.js";
 import { consumerAheadOfSuccessor, restartEndsReader, streamsWaitForStandbys } from "./streams.js";
 import { abandonedSwitch, bypassedTimeline, unmarkedTimeline } from "./timelines.js";
+import { turnOfLostNode, turnsAfterReinit } from "./turns.js";
 import { walHandovers } from "./wal-handover.js";
 
 export const scenarios: readonly Scenario[] = [
@@ -151,6 +153,9 @@ export const scenarios: readonly Scenario[] = [
   crashBeforeReload,
   interruptedReinit,
   reinitDuringClaim,
+  turnsAfterReinit,
+  turnOfLostNode,
+  ...turnsAfterGeneration,
   archiveAheadOfSuccessor,
   consumerAheadOfSuccessor,
   standbysApart,

@@ -4,6 +4,7 @@ import type { AgentConfig } from "../control/config/agent-config.js";
 import { describeError } from "../control/errors.js";
 import { surrendersVote } from "../control/failover/surrendered-vote.js";
 import type { ControlState } from "../control/state/control-state.js";
+import { currentHolder } from "../control/state/queries.js";
 import type { Token } from "../control/values/token.js";
 import type { NodeView } from "../control/view/node-view.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
@@ -12,9 +13,11 @@ import { Components, type Owner, type PersistedState } from "./components.js";
 import { ChangedSettings } from "./config/changed-settings.js";
 import type { AgentHandle, Environment } from "./environment.js";
 import { CommandError } from "./errors.js";
+import { passLeadership } from "./failover/leadership.js";
 import { heedRejoinNote } from "./failover/rejoin-note.js";
 import { Jobs } from "./jobs.js";
 import { establishIdentity, founderId, type Identity, requireReadableDsn } from "./membership/bootstrap.js";
+import { awaitTurnToExit } from "./membership/exit-turn.js";
 import { Invitation, type Invited } from "./membership/invitation.js";
 import type { Caller } from "./requests/access.js";
 import type { Args } from "./requests/context.js";
@@ -294,9 +297,25 @@ export class Agent implements Owner {
     offer.answer(true);
   }
 
-  /** Handles SIGTERM. Exits immediately unless the server is stopping, in which case `postmasterGone` takes over. */
+  /** Exits after a hold or a rejoin, as soon as it is this node's turn. */
+  async endDuty(components: Components): Promise<void> {
+    const { clock, driver, selfId, gossip } = components;
+    this.#stopping = true;
+    await awaitTurnToExit(components);
+    const holder = currentHolder(driver.state);
+    const primary = holder !== null && gossip.get(holder)?.gossip.role !== "stopped" ? holder : null;
+    // The wait is short, because after a stop of the cluster the successor may be exiting too, and clients are waiting.
+    await passLeadership(clock, driver, { selfId, primary, patienceMs: 100 });
+    if (!this.isEnding) this.#end(0, null);
+  }
+
+  /** Handles SIGTERM, with which `prepare` also ends a rejoin. If the server is stopping, `postmasterGone` takes over. */
   terminate(): void {
     if (this.isStopping && this.#phase !== "lingering") return;
+    if (modeOf(this.#config).isRejoining && this.#components !== null) {
+      void this.endDuty(this.#components);
+      return;
+    }
     if (modeOf(this.#config).hasData || !this.#surrendersVote()) {
       this.#end(0, null);
       return;

@@ -35,7 +35,6 @@ import type { AgentHandle, Environment, Network, Postmaster, StateStore } from "
 import { ExitNotice } from "./failover/exit-notice.js";
 import { LastCommit } from "./failover/last-commit.js";
 import { LeaderLoop } from "./failover/leader-loop.js";
-import { passLeadership } from "./failover/leadership.js";
 import { Reconciler } from "./failover/reconciler.js";
 import type { DrainParticipants } from "./failover/switchover.js";
 import { Held } from "./generation/held.js";
@@ -83,6 +82,7 @@ export interface Owner extends AgentHandle {
   /** True once the server or the agent is shutting down. */
   readonly isStopping: boolean;
   readonly isEnding: boolean;
+  endDuty(components: Components): Promise<void>;
   fail(problem: string): void;
   /** Another cluster with the same data has replaced this one. */
   superseded(why: string): void;
@@ -323,9 +323,7 @@ export class Components implements NodeContext {
 
   async #serveHold(): Promise<void> {
     await this.held.run();
-    // The other held agents may be exiting too, and clients are waiting.
-    await passLeadership(this.clock, this.driver, { selfId: this.selfId, primary: null, patienceMs: 100 });
-    this.#agent.terminate();
+    await this.#agent.endDuty(this);
   }
 
   view(): ViewWithFacts {

@@ -105,7 +105,7 @@ export class AgentProcess extends Process {
   relayServerEvents(): void {
     const { host, agent } = this;
     if (!agent.hasServer) {
-      const isPrepared = host.phase !== "preparing" || host.life !== this.engagedIn;
+      const isPrepared = host.phase !== "preparing" || host.life !== this.engagedIn || host.awaitsRejoinAgent;
       if (this.#duty !== null && isPrepared) this.#once("prepared", () => agent.terminate());
     } else if (!this.hasPostmaster) {
       const { backendsGone } = host;

@@ -3,6 +3,7 @@
 import type { Duty } from "../../../src/agent/runtime/mode.js";
 import type { AgentConfig } from "../../../src/control/config/agent-config.js";
 import { unfitSource } from "../../../src/control/failover/lineage/lineage.js";
+import { exitTurnTimeoutMs } from "../../../src/control/membership/exit-turn.js";
 import { type StartStep, stepsBeforeStart } from "../../../src/control/server/before-start.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { Member } from "../../../src/control/state/member.js";
@@ -16,6 +17,7 @@ import type { Meta } from "../../../src/storage/types.js";
 import { Violation } from "../../engine/violation.js";
 import { hostOf } from "../conditions/addresses.js";
 import type { AgentKnobs, Outage } from "../conditions/agent-knobs.js";
+import { crash } from "../machines/lifecycle.js";
 import type { SimulatedNode } from "../machines/simulated-node.js";
 import { Server, type ServerCluster } from "../postgres/server.js";
 import { Retained, reserveBytes } from "../postgres/slots.js";
@@ -59,6 +61,8 @@ export class AgentHost extends Server<HostCluster> {
   announcedRole = "";
   readonly outageUntilMs: Partial<Record<Outage, number>> = {};
   readonly staged = new StagedData();
+  /** The `life` in which the last rejoin ended. */
+  #rejoinedIn = -1;
   #intent: RejoinIntent | null = null;
   /** The run of `prepare`, which a crash of the machine ends by changing `life`. */
   #run: { readonly steps: Iterator<StartStep, void>; life: number; duty: Duty | null } | null = null;
@@ -322,6 +326,22 @@ export class AgentHost extends Server<HostCluster> {
     this.rejoinNote = intent && { ending, token: intent.token, unfinished: intent.unfinished ?? null };
     if (ending !== "given-up" && intent?.hold === this.stateFiles.get(holdFile)) this.stateFiles.delete(holdFile);
     this.rejoin = null;
+    if (!this.machine.running) {
+      this.rejoinAgentEnded();
+      return;
+    }
+    this.#rejoinedIn = this.life;
+    this.later(exitTurnTimeoutMs + 2000, "kill the frozen agent", () =>
+      crash(this.cluster.world, this.machine, "agent"),
+    );
+  }
+
+  /** True while `prepare` has finished a rejoin and waits for its agent to exit. */
+  get awaitsRejoinAgent(): boolean {
+    return this.phase === "preparing" && this.#rejoinedIn === this.life;
+  }
+
+  rejoinAgentEnded(): void {
     this.phase = "down";
     this.start();
   }

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { DutyOrder } from "../../agent/process/duty-call.js";
+import { exitTurnTimeoutMs } from "../../control/membership/exit-turn.js";
 import type { Assistant } from "../../postgres/prepare/index.js";
 import { exitCodes } from "../errors.js";
 import type { CopyProgress } from "../output/progress.js";
@@ -15,7 +16,7 @@ export interface VoteOnlyAgentOptions {
   readonly warn: (text: string) => void;
 }
 
-/** The agent exits within milliseconds unless it is frozen. */
+/** Once it is its turn, the agent exits within milliseconds unless it is frozen. */
 const endPatienceMs = 2000;
 const firstRetryMs = 1000;
 const longestRetryMs = 60_000;
@@ -44,11 +45,14 @@ export class VoteOnlyAgent implements Assistant {
     this.#voter?.input?.write(`${percent}\n`);
   }
 
-  /** Resolves when the process has exited, because the server's own agent needs the state directory and ports. */
-  async end(): Promise<void> {
+  /**
+   * Resolves when the process has exited, because the server's own agent needs the state directory and ports.
+   * @param turnMs how long it may wait for its turn before it counts as frozen
+   */
+  async end(turnMs = exitTurnTimeoutMs): Promise<void> {
     this.#ended.abort();
     this.#voter?.signal("SIGTERM");
-    const impatience = setInterval(() => this.#voter?.signal("SIGKILL"), endPatienceMs);
+    const impatience = setInterval(() => this.#voter?.signal("SIGKILL"), turnMs + endPatienceMs);
     await this.finished;
     clearInterval(impatience);
   }
@@ -96,7 +100,7 @@ export async function voteWhileMissed(
   const pauseMs = leastPauseMs + Math.random() * (mostPauseMs - leastPauseMs) - failedAgoMs;
   if (pauseMs <= 0) return;
   const standIn = new VoteOnlyAgent({ ...options, order: { duty: "start" } });
-  const timer = setTimeout(() => void (mayStart() ? standIn.end() : timer.refresh()), pauseMs);
+  const timer = setTimeout(() => void (mayStart() ? standIn.end(0) : timer.refresh()), pauseMs);
   await standIn.finished;
   clearTimeout(timer);
 }

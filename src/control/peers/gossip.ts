@@ -94,7 +94,7 @@ export interface Gossip {
   readonly pendingSettings?: readonly string[];
   /** True if replay is paused until a restart, because the primary has a higher max_connections or similar limit. */
   readonly mustRestart?: boolean;
-  /** True once the server, or a witness, has been told to stop. */
+  /** True once the server, or a witness, has been told to stop, and while a vote-only agent awaits its turn to exit. */
   readonly stopping?: boolean;
   /** From a primary that is restarting in place: how much longer the leader should wait for it. */
   readonly restartWaitMs?: Millis;

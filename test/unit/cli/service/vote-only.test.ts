@@ -53,7 +53,7 @@ test("the agent has exited when end() resolves, even if it is unresponsive", asy
   ]) {
     const { standIn, warnings, pids } = start(t, script);
     await waitFor("the process to run", () => pids().length === 1);
-    await standIn.end();
+    await standIn.end(0);
     assert.deepEqual([pids().map(isGone), warnings], [[true], []]);
   }
 });
