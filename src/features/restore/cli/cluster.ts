@@ -3,7 +3,6 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type AgentClient, readInformedView } from "../../../cli/client/agent-client.js";
-import { missingAfter } from "../../../cli/client/wait-until.js";
 import { CliError, exitCodes } from "../../../cli/errors.js";
 import { runOperation } from "../../../cli/operations/run.js";
 import { printable } from "../../../cli/output/formats.js";
@@ -70,16 +69,6 @@ export async function runClusterRestore(
   for (const line of [...steps, ...consequences(view, plan, target, unarchived)]) terminal.print(printable(line));
   if (!(await isAgreed(terminal, `restore the whole cluster to ${describeTarget(target)}`, options))) return;
   await runOperation(agent, plan, terminal);
-  await waitForWrites(agent, terminal);
-}
-
-/** The standbys replace their agents as they rejoin. If that happens on all at once, the new primary can lose its lease. */
-async function waitForWrites(agent: AgentClient, terminal: Terminal): Promise<void> {
-  const missing = await missingAfter(majorityWaitMs, 200, async () => {
-    const view = await readInformedView(agent);
-    return view.quorum && healthyPrimary(view) !== undefined;
-  });
-  if (missing !== null) terminal.note('warning: no node accepts writes at present; see "pg_replica explain"');
 }
 
 async function reachMajority(findAgent: () => Promise<AgentClient>): Promise<{ agent: AgentClient; view: NodeView }> {
