@@ -1,8 +1,6 @@
 /** Keeps the agent small while it runs for months beside a database. */
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import type { ControlState } from "../../control/state/control-state.js";
-import { readTextSync } from "../../storage/limited-read.js";
 
 const v8Major = Number.parseInt(process.versions.v8, 10);
 
@@ -24,20 +22,19 @@ export function favorSmallSize(): void {
 export interface Heap {
   /** The size of the old generation, where garbage stays until a full collection. */
   oldBytes(): number;
-  /** Runs a full collection. With `shrink` it takes longer, and returns the free pages to the operating system. */
-  collect(shrink: boolean): void;
+  /** Runs a full collection, and returns the free pages to the operating system. */
+  collect(): void;
 }
 
 export function v8Heap(): Heap {
   return {
     oldBytes: () => getHeapSpaceStatistics().find((space) => space.space_name === "old_space")?.space_size ?? 0,
-    collect(shrink) {
+    collect() {
       setFlagsFromString("--expose-gc");
       // The current context was created before the flag was set, so it has no `gc`.
       const gc: unknown = globalThis.gc ?? runInNewContext("gc");
       if (typeof gc !== "function") throw new Error("V8's garbage collector is not accessible");
       globalThis.gc = gc as NonNullable<typeof globalThis.gc>;
-      if (!shrink) return void gc();
       // From Node.js 22 on, an ordinary collection keeps the pages that it frees. Earlier versions lack this flavor.
       if (v8Major >= 12) return void gc({ type: "major", execution: "sync", flavor: "last-resort" });
       setFlagsFromString("--compact-on-every-full-gc");
@@ -53,47 +50,15 @@ const firstAfterMs = 20_000;
 const shortestPauseMs = 60_000;
 const longestPauseMs = 5 * 60_000;
 const growthBytes = 512 * 1024;
-/** The processor time for which shrinking stops the agent. */
-const shrinkMs = 50;
-/** While another voter is down, a pause of a fifth of the lease deposes the leader. The rest is a margin for peaks of load. */
-const pausesPerLease = 25;
-
-/**
- * Returns a function that tells how many times longer this thread's work has taken since the last call, because it had to wait for
- * a processor. The answer is 1 if the kernel keeps no such statistics.
- */
-export function watchSlowdown(read: () => string = () => readTextSync("/proc/self/schedstat")): () => number {
-  let last = { ran: 0, waited: 0 };
-  return () => {
-    try {
-      const [ran = 0, waited = 0] = read().split(" ").map(Number);
-      const slowdown = ran > last.ran ? 1 + (waited - last.waited) / (ran - last.ran) : 1;
-      last = { ran, waited };
-      return slowdown;
-    } catch {
-      return 1;
-    }
-  };
-}
 
 /** Returns a job that collects garbage when it is due. By itself, V8 would first let the heap grow by several MB. */
-export function garbageCollector(
-  heap: Heap,
-  now: () => number,
-  state: () => Pick<ControlState, "phase" | "handover" | "leaseMs"> | null,
-  slowdown: () => number,
-): () => void {
+export function garbageCollector(heap: Heap, now: () => number): () => void {
   let last = { atMs: now(), oldBytes: 0 };
   return () => {
-    const cluster = state();
     const sinceMs = now() - last.atMs;
-    const leastLeaseMs = pausesPerLease * shrinkMs * slowdown();
-    const isCalm = cluster?.phase.kind === "steady" && cluster.handover === null && cluster.leaseMs >= leastLeaseMs;
-    const isWorthIt = () =>
-      sinceMs >= (last.oldBytes === 0 ? firstAfterMs : shortestPauseMs) &&
-      heap.oldBytes() - last.oldBytes >= growthBytes;
-    if (sinceMs < longestPauseMs && !(isCalm && isWorthIt())) return;
-    heap.collect(isCalm);
+    if (sinceMs < (last.oldBytes === 0 ? firstAfterMs : shortestPauseMs)) return;
+    if (sinceMs < longestPauseMs && heap.oldBytes() - last.oldBytes < growthBytes) return;
+    heap.collect();
     last = { atMs: now(), oldBytes: heap.oldBytes() };
   };
 }

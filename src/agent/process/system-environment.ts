@@ -33,7 +33,7 @@ import { loadCredentials } from "./credentials.js";
 import { localDataDirectory } from "./data-directory.js";
 import { directoryProbes } from "./directory-probes.js";
 import { featureAdapters } from "./features.js";
-import { garbageCollector, lookAtHeapEveryMs, v8Heap, watchSlowdown } from "./gc.js";
+import { garbageCollector, lookAtHeapEveryMs, v8Heap } from "./gc.js";
 import { HttpEndpoint } from "./http-endpoint.js";
 import { LocalSocket, localSocketPath } from "./local-socket.js";
 import { noServer } from "./no-server.js";
@@ -255,10 +255,7 @@ function sockets(
       provisioning.start(scheduler);
       scheduler.every(restoreSocketEveryMs, () => void socket?.restore());
       scheduler.every(checkExpiryEveryMs, () => files.warnOfExpiry());
-      scheduler.every(
-        lookAtHeapEveryMs,
-        garbageCollector(v8Heap(), systemClock.now, () => agent.state(), watchSlowdown()),
-      );
+      scheduler.every(lookAtHeapEveryMs, garbageCollector(v8Heap(), systemClock.now));
     },
     reloadCredentials() {
       void files.readAgain();
