@@ -12,6 +12,7 @@ import { ArchivePermit } from "./server/archive-permit.js";
 import { LastingHang } from "./server/lasting-hang.js";
 import { SmartStop } from "./server/smart-stop.js";
 import { StallMonitor } from "./server/stall-monitor.js";
+import { StreamRepair } from "./server/stream-repair.js";
 import { SuccessorKeeper } from "./server/successors.js";
 
 type Needs<Component extends new (node: never) => unknown> = ConstructorParameters<Component>[0];
@@ -24,6 +25,7 @@ type Node = Needs<typeof ConfigApplier> &
   Needs<typeof SuccessorKeeper> &
   Needs<typeof ArchivePermit> &
   Needs<typeof StallMonitor> &
+  Needs<typeof StreamRepair> &
   Needs<typeof LastingHang> & {
     readonly reconciler: { readonly leaving: boolean; readonly serverGone: boolean };
     readonly postmaster: Pick<Postmaster, "isStopping" | "stop">;
@@ -39,6 +41,7 @@ export class AttachedServer {
   readonly successors: SuccessorKeeper;
   readonly archivePermit: ArchivePermit;
   readonly stalls: StallMonitor;
+  readonly streamRepair: StreamRepair;
   readonly lastingHang: LastingHang;
   readonly smartStop: SmartStop;
   readonly #node: Node;
@@ -53,6 +56,7 @@ export class AttachedServer {
     this.successors = new SuccessorKeeper(node);
     this.archivePermit = new ArchivePermit(node);
     this.stalls = new StallMonitor(node);
+    this.streamRepair = new StreamRepair(node);
     this.lastingHang = new LastingHang(node);
     this.smartStop = new SmartStop({
       log: node.log,

@@ -199,6 +199,7 @@ export class Jobs implements Drive {
     routinelyOnServer(2000, divergedWalPruner(this.#node));
     onServer(1000, () => this.#node.staging.poll(), this.#node.staging);
     routinelyOnServer(3000, () => attached.stalls.tick());
+    onServer(250, () => attached.streamRepair.tick());
   }
 
   /** Skips `job` without a running server. Unreadable server files must not stop the agent, which a failover needs. */

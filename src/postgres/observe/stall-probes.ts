@@ -5,6 +5,7 @@ import type { ProcessSample, StandbySample } from "../../control/server/stalls/s
 import type { ServerAccess } from "../access/types.js";
 import { timelineOf } from "../formats/wal-chain.js";
 import { signalUnlessGone } from "../os/processes.js";
+import { sampleSocket } from "../os/tcp-socket.js";
 import { findStartupProcess, sampleProcess } from "../server/startup-process.js";
 import { nextToArchive } from "../wal/archive-status.js";
 import { chosenTimeline } from "../wal/chosen-timeline.js";
@@ -33,6 +34,7 @@ type ArchiverRow = { [Key in Exclude<keyof ArchiverSample, "isHeld">]: ArchiverS
 
 export class ServerStallProbes implements StallProbes {
   readonly damage: StallProbes["damage"];
+  readonly receiverSocket = sampleSocket;
   readonly #access: Pick<ServerAccess, "status" | "sql">;
   readonly #pgdata: string;
   #startupPid: number | null = null;

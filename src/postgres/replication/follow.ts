@@ -34,12 +34,15 @@ export interface FollowTarget {
   readonly receivedLsn?: Lsn | null;
 }
 
-/** Defaults for options that the primary's connection string omits. They detect a dead host within seconds. */
+/**
+ * Defaults for options that the primary's connection string omits. They detect a dead host after 8 s. The early keepalives
+ * let the agent see a shorter outage (control/server/stalls/interrupted-stream.ts).
+ */
 const receiverDefaults: Readonly<Record<string, string>> = {
   connect_timeout: "2",
-  keepalives_idle: "5",
+  keepalives_idle: "1",
   keepalives_interval: "1",
-  keepalives_count: "3",
+  keepalives_count: "7",
   tcp_user_timeout: "8000",
 };
 

@@ -1,6 +1,7 @@
 // A backup role cannot stream under a member's name, because a member's confirmations release commits.
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
+import { waitFor } from "../../harness/wait.js";
 import { FakeAgentServer } from "./server.js";
 
 const denied = { code: "42501", message: /may not replicate as/ };
@@ -42,6 +43,21 @@ describe("member names on replication connections", () => {
       await assert.rejects(client.query(change), denied, change);
       await assert.rejects(client.query("SELECT 1"), "the session has ended");
     }
+  });
+
+  it("let a member that reconnects, and nobody else, terminate its stuck WAL sender", async () => {
+    const from = await server.value("SELECT pg_current_wal_flush_lsn()::text");
+    const old = await server.walsender("replicator", "pg_replica_3", "true");
+    // This client confirms nothing.
+    const ended = assert.rejects(old.query(`START_REPLICATION ${from}`));
+    const isStreaming = async () =>
+      (await server.value("SELECT count(*)::text FROM pg_stat_replication WHERE state = 'streaming'")) === "1";
+    await waitFor("the stream", isStreaming);
+    await assert.rejects(server.walsender("backup", "pg_replica_3", "true"), denied);
+    await (await server.walsender("replicator", "pg_replica_4", "true")).end();
+    assert(await isStreaming());
+    await (await server.walsender("replicator", "pg_replica_3", "true")).end();
+    await ended;
   });
 
   it("are not restricted in ordinary sessions", async () => {

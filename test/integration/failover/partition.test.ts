@@ -1,7 +1,9 @@
 // Network partitions between running nodes, with a client on every host and one outside. Uses network namespaces.
 // @long
 import assert from "node:assert/strict";
-import { failoverTimeoutMs, useLabCluster } from "../../harness/scenario.js";
+import { sampleSocket } from "../../../src/postgres/os/tcp-socket.js";
+import { failoverTimeoutMs, useLabCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { deafness, isolation, muteness, split, type Way } from "../../lab/cuts.js";
 import { inLab } from "../../lab/in-lab.js";
 import type { Network } from "../../lab/network.js";
@@ -44,6 +46,29 @@ inLab("partitions between running nodes", () => {
     assert.deepEqual(await standing(cluster), before);
     await settle(load, "none");
     assert.deepEqual(await standing(cluster), before, "its return changes nothing");
+  });
+
+  underLoad("a replication connection that stays dead after an outage is replaced", async (cluster, load) => {
+    const { primary } = await standing(cluster);
+    const standby = names(cluster).find((name) => name !== primary)!;
+    const logs = { primary: await watchLog(cluster, primary), standby: await watchLog(cluster, standby) };
+    const { address } = network().host(standby);
+    const senders = `SELECT client_port FROM pg_stat_replication WHERE client_addr = '${address}' AND state = 'streaming'`;
+    const senderPort = async () => (await ask(cluster, primary, senders))[0]?.client_port;
+    const oldPort = await senderPort();
+    const [receiver] = await ask(cluster, standby, "SELECT pid FROM pg_stat_wal_receiver");
+    const heal = await network().cut(split([primary], [standby]));
+    const unblock = await network().block([[primary, standby, Number(oldPort)]]);
+    await waitFor("the standby's kernel to notice", async () => {
+      const socket = await sampleSocket(Number(receiver?.pid));
+      return socket !== null && (socket.probes >= 2 || socket.retransmits >= 3);
+    });
+    await heal();
+    await waitFor("a new connection", async () => ((await senderPort()) ?? oldPort) !== oldPort);
+    assert.match(await logs.standby(), /after a network outage; restarting the WAL receiver/);
+    assert.doesNotMatch(await logs.primary(), /replication timeout/);
+    await unblock();
+    await settle(load, "none");
   });
 
   underLoad("a standby with intermittent connectivity causes no failover", async (cluster, load) => {

@@ -52,6 +52,12 @@ interface Cluster {
   readonly now: Millis;
 }
 
+/** The member that a standby streams from, or 0. */
+export function upstreamId(state: ControlState, upstream: string | undefined): NodeId {
+  const named = state.members.findLast(({ name }) => name === upstream)?.id;
+  return (state.standby === undefined ? (named ?? currentHolder(state)) : state.standby.leader) ?? 0;
+}
+
 /**
  * Returns the position up to which a standby's upstream could send WAL, or null if that is unknown.
  * @param upstream the name of the member that the standby was pointed at, if known
@@ -59,8 +65,7 @@ interface Cluster {
 export function offeredPosition(cluster: Cluster, selfId: NodeId, upstream: string | undefined): Lsn | null {
   const { state, gossip, now } = cluster;
   if (state.standby?.leader === selfId) return gossip.get(selfId)?.gossip.upstreamLsn ?? null;
-  const named = state.members.findLast(({ name }) => name === upstream)?.id;
-  const id = (state.standby === undefined ? (named ?? currentHolder(state)) : state.standby.leader) ?? 0;
+  const id = upstreamId(state, upstream);
   const heard = gossip.get(id);
   if (heard === undefined || now - heard.receivedAtMs > state.leaseMs) return null;
   const { role, writeLsn, unresponsive } = heard.gossip;

@@ -43,6 +43,7 @@ class Node {
     },
     server: {
       stallProbes: {
+        receiverSocket: async () => null,
         damage: {
           damagedUpTo: async () => this.damagedUpTo,
           refetch: (upTo) => this.refetch().then(() => void this.refetched.push(upTo)),
