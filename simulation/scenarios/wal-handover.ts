@@ -74,6 +74,21 @@ export const preferredWins: Scenario = {
   },
 };
 
+const standbyDown: Scenario = {
+  name: "handover-with-standby-down",
+  text: "A standby that was handed every commit takes over at once, although the other standby is down.",
+  knobs,
+  async run(script) {
+    const first = await script.steady();
+    const down = script.hosts.findLast((host) => host !== first) as AgentHost;
+    const crash = await crashWithUnsentWal(script, staysDownMs, (old) => {
+      script.crashMachine(down.id, staysDownMs);
+      old.killPostmaster();
+    });
+    await standbyTakesOver(script, crash, 1000);
+  },
+};
+
 const slowReplay: Scenario = {
   name: "handover-with-slow-replay",
   text: "No standby is promoted before it has replayed the commits that it was handed.",
@@ -167,6 +182,7 @@ const fallbacks: Scenario[] = [
 export const walHandovers: readonly Scenario[] = [
   handedOver,
   preferredWins,
+  standbyDown,
   slowReplay,
   sourceReplaced,
   sourceLost,

@@ -19,7 +19,7 @@ export const crashes: readonly Mutant[] = [
     "I45",
     "The election waits only if the old primary has already said where its commits end.",
     "src/control/failover/crash-wait.js",
-    { "end !== null && hasReached(": "end === null || hasReached(" },
+    { "if (hasEveryCommit(input, chosen))": "if (finalCommitOf(input) === null || hasEveryCommit(input, chosen))" },
     { ...crashing, orphansLinger: 1 },
   ),
   bug(

@@ -219,7 +219,7 @@ export const failover: readonly Mutant[] = [
       "3",
       "The last primary's report is not sufficient alone.",
       "src/control/failover/sufficiency.js",
-      { "if (found.some((candidate) => hasEverything(input, candidate)))": "if (false)" },
+      { "if (found.some((one) => sufficesAlone(input, one)))": "if (false)" },
     ),
   ),
   bug(
@@ -227,7 +227,7 @@ export const failover: readonly Mutant[] = [
     "3",
     "The best position is ignored if its node is tagged nofailover.",
     "src/control/failover/election.js",
-    { "const first = best(found);": "const first = best(electable.length > 0 ? electable : found);" },
+    { "const first = best(proven);": "const first = best(electable.length > 0 ? electable : proven);" },
     { ...setChanges, nofailoverShare: 1, reloadMeanMs: 1000 },
   ),
   bug(

@@ -67,8 +67,8 @@ export const sites: readonly Mutant[] = [
     "The position of a standby outside the set counts towards an election.",
     "src/control/failover/election.js",
     {
-      "const found = positionsOf(input, electorate);":
-        "const found = positionsOf(input, [...electorate, ...reserves(input)]);",
+      "const counted = positionsOf(input, electorate);":
+        "const counted = positionsOf(input, [...electorate, ...dataVoters(input).filter((one) => isReserve(state, one))]);",
     },
     {
       ...required,

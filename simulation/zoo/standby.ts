@@ -120,7 +120,7 @@ export const standby: readonly Mutant[] = [
       "5f",
       "The successor of the first primary lacks the upstream's last WAL.",
       "src/control/failover/election.js",
-      { "withOrigin(input.state, recruit, found)": "found" },
+      { "if (origin === undefined)": "if (true)" },
     ),
   ),
   exposedBy(

@@ -12,9 +12,10 @@ import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
 import type { Token } from "../values/token.js";
 import { tokensEqual } from "../values/token.js";
+import { finalCommitOf, hasEveryCommit } from "./completeness.js";
 import type { LeaderInput } from "./decisions.js";
 import { holderWaitMs } from "./lease.js";
-import { type Candidate, hasAllKnown, hasReached, isRejoining, positionOf, type Recruit } from "./positions.js";
+import { type Candidate, isRejoining, positionOf, type Recruit } from "./positions.js";
 import { walOfferOf, whyHandoverIsAwaited } from "./wal-handover.js";
 
 /** Applies while the server runs a library that lacks `pg_replica.crash_recovery_timeout`. */
@@ -29,10 +30,13 @@ const nothingAtRisk: CrashVerdict = { waits: false, remark: "" };
 
 export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candidate): CrashVerdict {
   const { lastGranted, durability, leaseMs } = input.state;
-  if (lastGranted === null || durability.inForce !== null || hasAllKnown(input, chosen)) return nothingAtRisk;
+  if (lastGranted === null || durability.inForce !== null) return nothingAtRisk;
   const holder = memberById(input.state, lastGranted.holder);
   // A position that is known has been ranked.
   if (holder === undefined || positionOf(input, holder.id) !== null) return nothingAtRisk;
+  const handover = whyHandoverIsAwaited(input, recruit, chosen);
+  if (handover !== null) return { waits: true, why: handover };
+  if (hasEveryCommit(input, chosen)) return nothingAtRisk;
   const heard = input.gossip.get(holder.id);
   if (heard === undefined) {
     // A leader whose agent has just started cannot tell yet whether that host is up.
@@ -42,11 +46,7 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
   // Agents before 0.4.0 do not say where their commits end, so every failover would have to wait for them.
   const limitMs = heard.gossip.crashWaitMs;
   if (limitMs === undefined) return nothingAtRisk;
-  const handover = whyHandoverIsAwaited(input, recruit, chosen);
-  if (handover !== null) return { waits: true, why: handover };
-  // While a lease may be running, a renewal may have outdated the gossip. The grant has to wait until then anyway.
-  const end = input.mayGrant.ok ? lastCommitOf(input) : null;
-  if (end !== null && hasReached(chosen.report, lastGranted.token, end)) return nothingAtRisk;
+  const end = finalCommitOf(input);
   const lacks = end === null ? `may lack commits of ${holder.name}` : `lacks commits of ${holder.name} up to ${end}`;
   const giveUp = (why: string): CrashVerdict => ({
     waits: false,
@@ -70,12 +70,6 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
 function silenceLimitMs({ lease, role }: Gossip, leaseMs: Millis): Millis {
   if (role === "stopped") return holderWaitMs(leaseMs);
   return lease === null ? leaseMs : leaseMs / 2;
-}
-
-/** Where the last primary says that its acknowledged commits end, or null. */
-export function lastCommitOf({ state: { lastGranted }, gossip }: Pick<LeaderInput, "state" | "gossip">): Lsn | null {
-  const said = lastGranted === null ? undefined : gossip.get(lastGranted.holder)?.gossip.lastCommit;
-  return said !== undefined && tokensEqual(said.token, lastGranted?.token ?? null) ? said.lsn : null;
 }
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Chooses the node to promote once enough nodes have reported. A reported position is frozen, because its node has
- * pledged and no longer follows a primary.
+ * Chooses the node to promote. `elect` asks four questions, and this file answers them in the same order. Positions come
+ * only from the reports of nodes that have pledged, and so no longer follow a primary.
  */
 
 import type { Millis, NodeId } from "../../raft/types.js";
@@ -18,7 +18,8 @@ import {
 } from "../state/queries.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
-import { judgeCrash, lastCommitOf } from "./crash-wait.js";
+import { hasAllWal, hasEveryCommit, lastCommitOf } from "./completeness.js";
+import { judgeCrash } from "./crash-wait.js";
 import type { LeaderInput } from "./decisions.js";
 import { handicapOf, handicapWorthLossOf } from "./handicap.js";
 import { judgeLag, type LagVerdict, type PrimaryEnd, primaryEnd, sharedUpTo } from "./lag.js";
@@ -29,7 +30,6 @@ import {
   comparePositions,
   dataVoters,
   electors,
-  hasAllKnown,
   hasReached,
   heardWithin,
   isActive,
@@ -41,7 +41,6 @@ import {
 } from "./positions.js";
 import { isReserve } from "./quorum/sync-set.js";
 import { absent, holderAfterRestart, isBeyondCompare, stragglers, tooFew } from "./sufficiency.js";
-import { hasFinalOffer } from "./wal-handover.js";
 
 export type Election =
   | { readonly ready: true; readonly best: Candidate; readonly text: string; readonly loss: Loss | undefined }
@@ -52,112 +51,226 @@ export function plannedLimitMs(leaseMs: Millis): Millis {
   return Math.max(2 * leaseMs, 10_000);
 }
 
-type Choice = { readonly ready: false; readonly why: string } | { readonly best: Candidate; readonly text: string };
-
 export function elect(input: LeaderInput, recruit: Recruit): Election {
-  const choice = decide(input, recruit);
-  if ("ready" in choice) return choice;
-  const crash = judgeCrash(input, recruit, choice.best);
+  // 1. Who is eligible?
+  const ballot = ballotOf(input, recruit);
+
+  // 2. Is enough known?
+  const unknown = whatIsUnknown(input, recruit, ballot);
+  if (unknown !== null) return { ready: false, why: unknown };
+
+  // 3. Who is best?
+  const choose = ballot.isWaived ? chooseWithLoss : hasSet(input.state.durability) ? chooseOfSet : chooseOfVoters;
+  const choice = choose(input, recruit, ballot);
+  if ("why" in choice) return { ready: false, why: choice.why };
+  const { chosen } = choice;
+
+  // 4. Would waiting keep more commits?
+  const lag = lagOf(input, recruit, chosen);
+  const why = shutdownNotReplayed(input, recruit, ballot) ?? overLagLimit(recruit, chosen, lag);
+  if (why !== null) return { ready: false, why };
+  const crash = judgeCrash(input, recruit, chosen);
   if (crash.waits) return { ready: false, why: crash.why };
-  const text = crash.remark === "" ? choice.text : `${choice.text} ${crash.remark}`;
-  return { ready: true, best: choice.best, text, loss: lossBy(input, recruit, choice.best) };
+
+  const text = describeChoice(input, recruit, ballot, chosen, [
+    lag.text && `It ${lag.text}.`,
+    choice.remark,
+    crash.remark,
+  ]);
+  return { ready: true, best: chosen, text, loss: lossBy(input, recruit, chosen) };
 }
 
-function decide(input: LeaderInput, recruit: Recruit): Choice {
+// 1. Who is eligible
+
+interface Ballot {
+  /** The positions that count towards the required number. */
+  readonly counted: readonly Candidate[];
+  /** Why those are too few, or null. */
+  readonly shortfall: string | null;
+  /** True if an operator has accepted the shortfall. Only quorum mode has a guarantee to waive. */
+  readonly isWaived: boolean;
+  /** The nodes that take part. In quorum mode, some may be outside the set. */
+  readonly contenders: readonly Member[];
+  /** The contenders whose positions are compared. */
+  readonly candidates: readonly Candidate[];
+  /** The candidates that may be promoted. */
+  readonly eligible: readonly Candidate[];
+}
+
+function ballotOf(input: LeaderInput, recruit: Recruit): Ballot {
+  const { state } = input;
   const electorate = electors(input);
-  const found = positionsOf(input, electorate);
-  const missing = tooFew(input, found);
-  if (missing !== null) return acceptsLoss(input, recruit) ? electWithLoss(input, recruit, missing) : notYet(missing);
-  const contenders = [...electorate, ...reserves(input)];
-  const fit = found.filter(({ member }) => handicapOf(input, member) === 0);
-  const late = isBeyondCompare(input, contenders, fit) ? null : stragglers(input, contenders);
-  const why = holderAfterRestart(input, recruit, found) ?? late ?? plannedTarget(input, recruit);
-  if (why !== null) return notYet(why);
-  const complete = withOrigin(input.state, recruit, found);
-  if (complete.length === 0) return notYet("no node that reported has the last WAL of the cluster that handed over");
-  return hasSet(input.state.durability) ? electOfSet(input, recruit, found) : choose(input, recruit, complete);
-}
-
-function reserves(input: LeaderInput): readonly Member[] {
-  return dataVoters(input).filter((member) => isReserve(input.state, member));
-}
-
-function notYet(why: string): Choice & { readonly ready: false } {
-  return { ready: false, why };
-}
-
-/** Only quorum mode has a guarantee for an operator to waive. */
-function acceptsLoss(input: LeaderInput, recruit: Recruit): boolean {
-  return hasSet(input.state.durability) && recruit.allowDataLoss;
+  const counted = positionsOf(input, electorate);
+  const shortfall = tooFew(input, counted);
+  const isWaived = shortfall !== null && hasSet(state.durability) && recruit.allowDataLoss;
+  const outsiders = dataVoters(input).filter((member) => !electorate.includes(member));
+  const contenders = [...electorate, ...outsiders.filter((member) => isWaived || isReserve(state, member))];
+  const reported = positionsOf(input, isWaived ? contenders.filter(isElectable) : contenders);
+  const candidates = withOrigin(state, recruit, reported);
+  const eligible = candidates.filter(({ member }) => isElectable(member));
+  return { counted, shortfall, isWaived, contenders, candidates, eligible };
 }
 
 /**
- * With the operator's consent, chooses the best available position, even outside the set. History records the possible
- * loss.
+ * Narrows an election to the nodes that have the WAL on which the cluster was promoted. Positions without a marker rank by
+ * LSN alone, which would favor a node that followed an abandoned timeline further. After a planned promotion the result
+ * can be empty, and the election then waits.
  */
-function electWithLoss(input: LeaderInput, recruit: Recruit, missing: string): Choice {
-  const inSet = electors(input);
-  const everybody = [...inSet, ...dataVoters(input).filter((member) => !inSet.includes(member))];
-  const electable = positionsOf(input, everybody).filter(({ member }) => isElectable(member));
-  if (electable.length === 0) return notYet(`no node that can be promoted has reported; ${missing}`);
-  const why = stragglers(input, everybody);
-  if (why !== null) return notYet(why);
-  const best = preferred(input, recruit, withOrigin(input.state, recruit, electable));
-  const loss = `An operator accepted the loss of acknowledged commits that only ${absent(input)} may have.`;
-  return { best, text: describeChoice(input, recruit, best, electable, loss) };
-}
-
-/** Ranks candidates by their proven positions. History and the log still record whose WAL the chosen node continues. */
-function electOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): Choice {
-  const all = withOrigin(input.state, recruit, [...found, ...positionsOf(input, reserves(input))]);
-  const proven = all.map(({ member, report }) => ({ member, report: provenReport(input, found, report) }));
-  const isProvenBest = ({ report }: Candidate) => {
-    const notAhead = found.filter((other) => comparePositions(other.report, report) <= 0);
-    return tooFew(input, notAhead) === null;
-  };
-  const choice = chooseOfSet(input, recruit, proven, isProvenBest);
-  if ("ready" in choice) return choice;
-  const own = all.find(({ member }) => member.id === choice.best.member.id);
-  return { ...choice, best: own ?? choice.best };
-}
-
-/**
- * Chooses a node that is certain to hold every commit: the best of all, or one for which `isProvenBest` finds that the
- * nodes that are not ahead of it would have sufficed for an election. The lag limit does not apply.
- */
-function chooseOfSet(
-  input: LeaderInput,
+export function withOrigin(
+  { origin }: ControlState,
   recruit: Recruit,
   found: readonly Candidate[],
-  isProvenBest: (candidate: Candidate) => boolean,
-): Choice {
-  const electable = found.filter(({ member }) => isElectable(member));
-  const first = best(found);
-  const waiting = shutdownNotReplayed(input, recruit, [first]);
-  if (waiting !== null) return notYet(waiting);
-  if (recruit.allowDataLoss && electable.length > 0) {
-    const chosen = preferred(input, recruit, electable);
-    const isBehind = comparePositions(chosen.report, first.report) < 0;
-    const loss = isBehind ? `An operator accepted the loss of commits that ${first.member.name} has.` : "";
-    return { best: chosen, text: describeChoice(input, recruit, chosen, found, loss) };
+): readonly Candidate[] {
+  if (origin === undefined) return found;
+  const complete = found.filter(
+    ({ report: { token, timeline, lsn } }) =>
+      token !== null || (timeline >= origin.timeline && (!origin.planned || compareLsn(lsn, origin.lsn) >= 0)),
+  );
+  return complete.length > 0 || (origin.planned && !recruit.allowDataLoss) ? complete : found;
+}
+
+// 2. Whether enough is known
+
+function whatIsUnknown(input: LeaderInput, recruit: Recruit, ballot: Ballot): string | null {
+  const { counted, shortfall, isWaived, contenders, eligible } = ballot;
+  if (isWaived && eligible.length === 0) return `no node that can be promoted has reported; ${shortfall}`;
+  const late = isBeyondCompare(input, recruit, contenders) ? null : stragglers(input, contenders);
+  if (isWaived) return late;
+  const why = shortfall ?? holderAfterRestart(input, recruit, counted) ?? late ?? plannedTarget(input, recruit);
+  if (why !== null || withOrigin(input.state, recruit, counted).length > 0) return why;
+  return "no node that reported has the last WAL of the cluster that handed over";
+}
+
+/** The old primary was restarted during a pause. No other node is promoted while the pause lasts. */
+function isForHolderOnly({ state }: LeaderInput, { reason, target }: Recruit): boolean {
+  return state.paused && reason === "released" && target !== null;
+}
+
+function plannedTarget(input: LeaderInput, recruit: Recruit): string | null {
+  const target = recruit.target === null ? undefined : memberById(input.state, recruit.target);
+  if (target === undefined || positionOf(input, target.id) !== null) return null;
+  if (isForHolderOnly(input, recruit))
+    return `automatic failover is paused; waiting for ${target.name}, the last primary`;
+  if (recruit.reason !== "switchover" || input.now - input.phaseSinceMs > plannedLimitMs(input.state.leaseMs)) {
+    return null;
   }
+  if (!isElectable(target) || !isThere(input, target.id) || input.reports.has(target.id)) return null;
+  return `waiting for ${target.name}, the target of the switchover`;
+}
+
+/** The leader resets its record of active peers every election timeout, so all peers briefly appear inactive. */
+function isThere(input: LeaderInput, id: NodeId): boolean {
+  return isActive(input, id) || heardWithin(input, id, input.state.leaseMs);
+}
+
+// 3. Who is best
+
+/** `remark` is a sentence for history, or empty. */
+type Choice = { readonly chosen: Candidate; readonly remark: string } | { readonly why: string };
+
+/** Asynchronous mode: the best eligible position wins, unless its node is unlikely to serve. */
+function chooseOfVoters(input: LeaderInput, recruit: Recruit, { candidates, eligible }: Ballot): Choice {
+  if (eligible.length === 0) {
+    const reasons = describeUnelectable(candidates.map(({ member }) => member));
+    return { why: `no node that reported can be promoted: ${reasons}` };
+  }
+  const isForced = ({ id }: Member) => recruit.allowDataLoss && id === recruit.target;
+  const caughtUp = eligible.filter(({ member, report }) => hasAwaitedLsn(recruit, report) || isForced(member));
+  const shortlist = caughtUp.length > 0 ? caughtUp : eligible;
+  const first = preferred(input, recruit, shortlist);
+  const untried = insteadOf(input, recruit, first, shortlist);
+  const chosen = untried ?? fitterThan(input, recruit, first, shortlist) ?? first;
+  const flaw = untried === null ? "a problem that doctor reports" : "was promoted twice and never became writable";
+  return { chosen, remark: chosen === first ? "" : `Node ${first.member.name} has more WAL, but ${flaw}.` };
+}
+
+/**
+ * Replaces a best candidate that was promoted twice in a row without becoming writable. The cause, such as a full disk,
+ * would recur and leave the cluster without a primary. Returns the next best node with the same history, unless it is
+ * too far behind.
+ */
+function insteadOf(
+  input: LeaderInput,
+  recruit: Recruit,
+  first: Candidate,
+  eligible: readonly Candidate[],
+): Candidate | null {
+  const lastTwo = input.state.promotions.slice(-2);
+  const isInVain = lastTwo.every(({ holder, forkLsn }) => holder === first.member.id && forkLsn === null);
+  const others = eligible.filter((one) => one !== first && tokensEqual(one.report.token, first.report.token));
+  if (lastTwo.length < 2 || !isInVain || others.length === 0 || isForHolderOnly(input, recruit)) return null;
+  const next = preferred(input, recruit, others);
+  return isWithinLag(input, recruit, first, next) ? next : null;
+}
+
+/** Replaces a best candidate that has a handicap. If that one has every commit, so must the other, now or after a wait. */
+function fitterThan(
+  input: LeaderInput,
+  recruit: Recruit,
+  first: Candidate,
+  eligible: readonly Candidate[],
+): Candidate | null {
+  if (first.member.id === recruit.target) return null;
+  const mayLoseCommits = !eligible.some((one) => hasEveryCommit(input, one));
+  const fitter = eligible.filter(
+    (one) =>
+      byFitness(input, one, first, handicapWorthLossOf) < 0 &&
+      handicapWorthLossOf(input, one.member) < handicapWorthLossOf(input, first.member) &&
+      tokensEqual(one.report.token, first.report.token) &&
+      isWithinLag(input, recruit, first, one) &&
+      (mayLoseCommits || hasEveryCommit(input, one) || judgeCrash(input, recruit, one).waits),
+  );
+  return fitter.sort((a, b) => byFitness(input, a, b, handicapWorthLossOf) || byRank(input, a, b))[0] ?? null;
+}
+
+function isWithinLag(input: LeaderInput, recruit: Recruit, first: Candidate, next: Candidate): boolean {
+  const end = endOf(input, recruit);
+  // The WAL that only `first` has may hold commits that the old primary never reported.
+  const isTooFar = judgeLag(input, { ...end, lsn: first.report.lsn }, next.report.lsn).tooFar;
+  return !isTooFar && !lagOf(input, recruit, next, end).tooFar;
+}
+
+/**
+ * Quorum mode: the best proven position wins. A more suitable node may be behind it, if the nodes that are not ahead of
+ * that one would have sufficed for an election.
+ */
+function chooseOfSet(input: LeaderInput, recruit: Recruit, { counted, candidates }: Ballot): Choice {
+  const proven = candidates.map(({ member, report }) => ({ member, report: provenReport(input, counted, report) }));
+  const electable = proven.filter(({ member }) => isElectable(member));
+  const first = best(proven);
+  const { name, tags } = first.member;
+  const choiceOf = (one: Candidate, ifBehind: string): Choice => ({
+    // The log records whose WAL the node really continues, so it needs the position as reported.
+    chosen: candidates[proven.indexOf(one)] as Candidate,
+    remark: comparePositions(one.report, first.report) < 0 ? ifBehind : "",
+  });
+  if (recruit.allowDataLoss && electable.length > 0)
+    return choiceOf(preferred(input, recruit, electable), `An operator accepted the loss of commits that ${name} has.`);
   const level = electable.filter(({ report }) => comparePositions(report, first.report) === 0);
   const usual = level.length === 0 ? undefined : preferred(input, recruit, level);
   const mayPassOver = input.state.durability.inForce !== null && recruit.waitLsn === null;
-  const isBetter = (one: Candidate) => usual === undefined || bySuitability(input, recruit, one, usual) < 0;
-  const better = mayPassOver ? electable.filter(isBetter) : [];
-  const ranked = better.sort((a, b) => bySuitability(input, recruit, a, b) || byRank(input, a, b));
-  const chosen = ranked.find(isProvenBest) ?? usual;
-  if (chosen === undefined) {
-    const { member } = first;
-    const remedy = member.tags.nofailover
-      ? `remove the ${member.tags.delayed ? "delay" : "tag"}`
-      : "end the maintenance";
-    return notYet(`${member.name} has the best position but ${whyNotElectable(member)}; ${remedy} or allow data loss`);
-  }
-  const isBehind = comparePositions(chosen.report, first.report) < 0;
-  const remark = isBehind ? `Node ${first.member.name} has more WAL, but no further acknowledged commit.` : "";
-  return { best: chosen, text: describeChoice(input, recruit, chosen, found, remark) };
+  const notAheadOf = ({ report }: Candidate) => counted.filter((other) => comparePositions(other.report, report) <= 0);
+  const better = electable
+    .filter((one) => mayPassOver && (usual === undefined || bySuitability(input, recruit, one, usual) < 0))
+    .sort((a, b) => bySuitability(input, recruit, a, b) || byRank(input, a, b));
+  const chosen = better.find((one) => tooFew(input, notAheadOf(one)) === null) ?? usual;
+  if (chosen !== undefined) return choiceOf(chosen, `Node ${name} has more WAL, but no further acknowledged commit.`);
+  const remedy = tags.nofailover ? `remove the ${tags.delayed ? "delay" : "tag"}` : "end the maintenance";
+  return { why: `${name} has the best position but ${whyNotElectable(first.member)}; ${remedy} or allow data loss` };
+}
+
+/** Quorum mode with its guarantee waived: the best available position wins, even outside the set. */
+function chooseWithLoss(input: LeaderInput, recruit: Recruit, { eligible }: Ballot): Choice {
+  const remark = `An operator accepted the loss of acknowledged commits that only ${absent(input)} may have.`;
+  return { chosen: preferred(input, recruit, eligible), remark };
+}
+
+function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Candidate[]): Candidate {
+  const ranked = [...eligible].sort((a, b) => byRank(input, a, b));
+  const first = ranked[0] as Candidate;
+  const target = ranked.find(({ member }) => member.id === recruit.target);
+  if (target === undefined) return first;
+  return recruit.allowDataLoss || comparePositions(target.report, first.report) === 0 ? target : first;
 }
 
 /** Orders nodes by their prospects as the primary, whatever their positions. One failed promotion is forgiven. */
@@ -194,129 +307,30 @@ function best(found: readonly Candidate[]): Candidate {
   return found.reduce((a, b) => (comparePositions(b.report, a.report) > 0 ? b : a));
 }
 
-/** The old primary was restarted during a pause. No other node is promoted while the pause lasts. */
-function isForHolderOnly({ state }: LeaderInput, { reason, target }: Recruit): boolean {
-  return state.paused && reason === "released" && target !== null;
-}
+// 4. Whether to wait. `crash-wait.ts` has the wait for a crashed primary.
 
-function plannedTarget(input: LeaderInput, recruit: Recruit): string | null {
-  const target = recruit.target === null ? undefined : memberById(input.state, recruit.target);
-  if (target === undefined || positionOf(input, target.id) !== null) return null;
-  if (isForHolderOnly(input, recruit))
-    return `automatic failover is paused; waiting for ${target.name}, the last primary`;
-  if (recruit.reason !== "switchover" || input.now - input.phaseSinceMs > plannedLimitMs(input.state.leaseMs)) {
-    return null;
-  }
-  if (!isElectable(target) || !isThere(input, target.id) || input.reports.has(target.id)) return null;
-  return `waiting for ${target.name}, the target of the switchover`;
-}
-
-/** The leader resets its record of active peers every election timeout, so all peers briefly appear inactive. */
-function isThere(input: LeaderInput, id: NodeId): boolean {
-  return isActive(input, id) || heardWithin(input, id, input.state.leaseMs);
-}
-
-function choose(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): Choice {
-  const electable = found.filter(({ member }) => isElectable(member));
-  if (electable.length === 0) {
-    return notYet(`no node that reported can be promoted: ${describeUnelectable(found.map(({ member }) => member))}`);
-  }
-  const waiting = shutdownNotReplayed(input, recruit, electable);
-  if (waiting !== null) return notYet(waiting);
-  const isForced = ({ id }: Member) => recruit.allowDataLoss && id === recruit.target;
-  const complete = electable.filter(({ member, report }) => isComplete(recruit, report) || isForced(member));
-  const eligible = complete.length > 0 ? complete : electable;
-  const first = preferred(input, recruit, eligible);
-  const untried = insteadOf(input, recruit, first, eligible);
-  const chosen = untried ?? fitterThan(input, recruit, first, eligible) ?? first;
-  const lag = lagOf(input, recruit, chosen);
-  if (lag.tooFar && !recruit.allowDataLoss) return notYet(`the best node, ${chosen.member.name}, ${lag.text}`);
-  const behind = lag.text === "" ? "" : `It ${lag.text}.`;
-  const flaw = untried === null ? "a problem that doctor reports" : "was promoted twice and never became writable";
-  const passedOver = chosen === first ? "" : `Node ${first.member.name} has more WAL, but ${flaw}.`;
-  return { best: chosen, text: describeChoice(input, recruit, chosen, found, behind, passedOver) };
-}
-
-/**
- * Replaces a best candidate that was promoted twice in a row without becoming writable. The cause, such as a full disk,
- * would recur and leave the cluster without a primary. Returns the next best node with the same history, unless it is
- * too far behind.
- */
-function insteadOf(
-  input: LeaderInput,
-  recruit: Recruit,
-  first: Candidate,
-  eligible: readonly Candidate[],
-): Candidate | null {
-  const lastTwo = input.state.promotions.slice(-2);
-  const isInVain = lastTwo.every(({ holder, forkLsn }) => holder === first.member.id && forkLsn === null);
-  const others = eligible.filter((one) => one !== first && tokensEqual(one.report.token, first.report.token));
-  if (lastTwo.length < 2 || !isInVain || others.length === 0 || isForHolderOnly(input, recruit)) return null;
-  const next = preferred(input, recruit, others);
-  return isWithinLag(input, recruit, first, next) ? next : null;
-}
-
-/** Replaces a best candidate that has a handicap, but never gives up commits that a surviving primary has. */
-function fitterThan(
-  input: LeaderInput,
-  recruit: Recruit,
-  first: Candidate,
-  eligible: readonly Candidate[],
-): Candidate | null {
-  if (first.member.id === recruit.target || eligible.some((one) => hasAllKnown(input, one))) return null;
-  const fitter = eligible.filter(
-    (one) =>
-      byFitness(input, one, first, handicapWorthLossOf) < 0 &&
-      handicapWorthLossOf(input, one.member) < handicapWorthLossOf(input, first.member) &&
-      tokensEqual(one.report.token, first.report.token) &&
-      isWithinLag(input, recruit, first, one),
-  );
-  return fitter.sort((a, b) => byFitness(input, a, b, handicapWorthLossOf) || byRank(input, a, b))[0] ?? null;
-}
-
-function isWithinLag(input: LeaderInput, recruit: Recruit, first: Candidate, next: Candidate): boolean {
-  const end = endOf(input, recruit);
-  // The WAL that only `first` has may hold commits that the old primary never reported.
-  const isTooFar = judgeLag(input, { ...end, lsn: first.report.lsn }, next.report.lsn).tooFar;
-  return !isTooFar && !lagOf(input, recruit, next, end).tooFar;
-}
-
-/**
- * Whether the node has the old primary's WAL up to its shutdown checkpoint. An LSN from another history proves nothing.
- */
-function isComplete({ waitLsn, from }: Recruit, report: Position): boolean {
-  return waitLsn === null || hasReached(report, from, waitLsn);
-}
-
-function shutdownNotReplayed(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): string | null {
-  if (found.some(({ report }) => isComplete(recruit, report))) return null;
-  if (input.now - input.phaseSinceMs > holderWaitMs(input.state.leaseMs)) return null;
+function shutdownNotReplayed(input: LeaderInput, recruit: Recruit, ballot: Ballot): string | null {
+  const { durability, leaseMs } = input.state;
+  const ranked = hasSet(durability) ? ballot.candidates : ballot.eligible;
+  if (ballot.isWaived || ranked.some(({ report }) => hasAwaitedLsn(recruit, report))) return null;
+  if (input.now - input.phaseSinceMs > holderWaitMs(leaseMs)) return null;
   return `no node has replayed ${recruit.waitLsn}, where the old primary shut down`;
 }
 
-function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Candidate[]): Candidate {
-  const ranked = [...eligible].sort((a, b) => byRank(input, a, b));
-  const first = ranked[0] as Candidate;
-  const target = ranked.find(({ member }) => member.id === recruit.target);
-  if (target === undefined) return first;
-  return recruit.allowDataLoss || comparePositions(target.report, first.report) === 0 ? target : first;
+/** Only a switchover awaits a position. An LSN from another history proves nothing. */
+function hasAwaitedLsn({ waitLsn, from }: Recruit, report: Position): boolean {
+  return waitLsn === null || hasReached(report, from, waitLsn);
 }
 
-/** Returns how much of the old primary's WAL is lost up to its last known commit, or undefined if there was no primary. */
-function lossBy(input: LeaderInput, recruit: Recruit, chosen: Candidate): Loss | undefined {
-  if (input.state.lastGranted === null) return undefined;
-  if (lacksNothing(input, chosen)) return nothingLost;
-  const end = endOf(input, recruit);
-  return estimateLoss(end.lsn, sharedUpTo(input.state, end, chosen.report));
+function overLagLimit(recruit: Recruit, { member }: Candidate, lag: LagVerdict): string | null {
+  return lag.tooFar && !recruit.allowDataLoss ? `the best node, ${member.name}, ${lag.text}` : null;
 }
 
+/** The lag limit does not apply in quorum mode. */
 function lagOf(input: LeaderInput, recruit: Recruit, chosen: Candidate, end = endOf(input, recruit)): LagVerdict {
-  if (input.state.lastGranted === null || lacksNothing(input, chosen)) return { tooFar: false, text: "" };
+  const { lastGranted, durability } = input.state;
+  if (lastGranted === null || hasSet(durability) || hasEveryCommit(input, chosen)) return { tooFar: false, text: "" };
   return judgeLag(input, end, sharedUpTo(input.state, end, chosen.report));
-}
-
-function lacksNothing(input: LeaderInput, candidate: Candidate): boolean {
-  return hasAllKnown(input, candidate) || hasFinalOffer(input, candidate);
 }
 
 function endOf(input: LeaderInput, recruit: Recruit): PrimaryEnd {
@@ -324,36 +338,28 @@ function endOf(input: LeaderInput, recruit: Recruit): PrimaryEnd {
   return primaryEnd(input, heardOf, [recruit.waitLsn, lastCommitOf(input)]);
 }
 
+// What history records
+
+/** Returns how much of the old primary's WAL is lost up to its last known commit, or undefined if there was no primary. */
+function lossBy(input: LeaderInput, recruit: Recruit, chosen: Candidate): Loss | undefined {
+  if (input.state.lastGranted === null) return undefined;
+  if (hasAllWal(input, chosen)) return nothingLost;
+  const end = endOf(input, recruit);
+  return estimateLoss(end.lsn, sharedUpTo(input.state, end, chosen.report));
+}
+
 /** The preceding `begin` entry gives the reason for the failover. Each remark is a sentence, or empty. */
 function describeChoice(
   { state }: LeaderInput,
   recruit: Recruit,
+  { candidates }: Ballot,
   { member, report }: Candidate,
-  compared: readonly Candidate[],
-  ...remarks: readonly string[]
+  remarks: readonly string[],
 ): string {
-  const isNewest = compared.length > 1 && comparePositions(report, best(compared).report) >= 0;
+  const isNewest = candidates.length > 1 && comparePositions(report, best(candidates).report) >= 0;
   const merit = isNewest ? ", which has the most recent data of the available nodes" : "";
   const target =
     recruit.target === null || recruit.target === member.id ? undefined : memberById(state, recruit.target);
   const passedOver = target === undefined ? "" : `The requested node ${target.name} has not received all WAL.`;
   return [`Promoting node ${member.name}${merit}.`, ...remarks, passedOver].filter((text) => text !== "").join(" ");
-}
-
-/**
- * Narrows an election to the nodes that have the WAL on which the cluster was promoted. Positions without a marker rank by
- * LSN alone, which would favor a node that followed an abandoned timeline further. After a planned promotion the result
- * can be empty, and the election then waits.
- */
-export function withOrigin(
-  { origin }: ControlState,
-  recruit: Recruit,
-  found: readonly Candidate[],
-): readonly Candidate[] {
-  if (origin === undefined) return found;
-  const complete = found.filter(
-    ({ report: { token, timeline, lsn } }) =>
-      token !== null || (timeline >= origin.timeline && (!origin.planned || compareLsn(lsn, origin.lsn) >= 0)),
-  );
-  return complete.length > 0 || (origin.planned && !recruit.allowDataLoss) ? complete : found;
 }

@@ -134,11 +134,6 @@ export function hasReached(report: Position, token: Token | null, lsn: Lsn): boo
   return tokensEqual(report.token, token) && compareLsn(report.lsn, lsn) >= 0;
 }
 
-/** Like `hasEverything`, for when there is no guarantee: the holder of the replaced token also qualifies. */
-export function hasAllKnown(input: LeaderInput, candidate: Candidate): boolean {
-  return hasEverything(input, candidate) || (candidate.report.wasHolder && !wasPutBack(input, candidate));
-}
-
 /**
  * Whether the node's disk was restored to an earlier state, for example from a snapshot, and may lack what it
  * acknowledged. Either it reported a higher position before, or it is the last primary, which flushes WAL before
@@ -167,17 +162,4 @@ function isOutrun(input: LeaderInput, { member, report }: Candidate): boolean {
     [...input.gossip].some(([id, { gossip }]) => isPast(id, gossip, gossip.replayLsn)) ||
     [...input.reports].some(([id, other]) => other.kind === "position" && isPast(id, other, other.lsn))
   );
-}
-
-/**
- * Whether the node has every acknowledged commit: it is the last primary, or has that primary's WAL up to its shutdown.
- * The marker is not required, because the primary may have been granted its lease without ever writing one.
- */
-export function hasEverything(input: LeaderInput, candidate: Candidate): boolean {
-  const { member, report } = candidate;
-  const { lastGranted, released } = input.state;
-  if (lastGranted === null || wasPutBack(input, candidate)) return false;
-  if (lastGranted.holder === member.id) return true;
-  if (released === null || released.shutdownLsn === null) return false;
-  return tokensEqual(released.token, lastGranted.token) && hasReached(report, released.token, released.shutdownLsn);
 }

@@ -2,16 +2,15 @@
 import type { Millis, NodeId } from "../../raft/types.js";
 import { hasSet, neededPositions } from "../durability/rules.js";
 import type { Member } from "../state/member.js";
-import { comparePreference, isElectable, lastFollowable, majorityOf, memberById, nodeName } from "../state/queries.js";
-import { tokensEqual } from "../values/token.js";
+import { byPreference, isElectable, lastFollowable, majorityOf, memberById, nodeName } from "../state/queries.js";
+import { hasAllWal, hasEveryCommit, hasExited } from "./completeness.js";
 import type { LeaderInput } from "./decisions.js";
+import { handicapOf } from "./handicap.js";
 import { holderWaitMs } from "./lease.js";
 import {
   type Candidate,
   dataVoters,
   electors,
-  hasAllKnown,
-  hasEverything,
   hasReached,
   isActive,
   positionOf,
@@ -29,19 +28,23 @@ function graceMs(leaseMs: Millis): Millis {
   return Math.min(leaseMs / 10, 200);
 }
 
-export function tooFew(input: LeaderInput, found: readonly Candidate[]): string | null {
-  if (hasSet(input.state.durability)) return tooFewOfSet(input, found);
-  if (found.length === 0) return `no data node has reported its position yet; waiting for ${absent(input)}`;
-  return found.some((candidate) => hasAllKnown(input, candidate)) ? null : tooFewVoters(input, found);
+/** Asynchronous mode passes over a standby that cannot be promoted, so the other reports still matter. */
+function sufficesAlone(input: LeaderInput, one: Candidate): boolean {
+  const { durability, lastGranted } = input.state;
+  const counts = hasSet(durability) || one.member.id === lastGranted?.holder || isElectable(one.member);
+  return counts && hasEveryCommit(input, one);
 }
 
-/**
- * Requires N - k reports from the committed set, or one node with every commit. A rejoining node has destroyed WAL and
- * never counts.
- */
+export function tooFew(input: LeaderInput, found: readonly Candidate[]): string | null {
+  if (found.some((one) => sufficesAlone(input, one))) return null;
+  if (hasSet(input.state.durability)) return tooFewOfSet(input, found);
+  if (found.length === 0) return `no data node has reported its position yet; waiting for ${absent(input)}`;
+  return tooFewVoters(input, found);
+}
+
+/** Requires N - k reports from the committed set. A rejoining node has destroyed WAL and never counts. */
 function tooFewOfSet(input: LeaderInput, found: readonly Candidate[]): string | null {
   const { durability, lastGranted } = input.state;
-  if (found.some((candidate) => hasEverything(input, candidate))) return null;
   const counted = found.filter((candidate) => !wasPutBack(input, candidate) && !hidesCommits(input, candidate, found));
   const missing = neededPositions(durability) - counted.length;
   if (missing <= 0) return null;
@@ -87,8 +90,7 @@ export function holderAfterRestart(input: LeaderInput, recruit: Recruit, found: 
   if (lastGranted === null || recruit.reason === "switchover") return null;
   // An operator who replaces a primary that no standby can stream from does not want it chosen again.
   if (recruit.reason === "operator" && hasSet(durability)) return null;
-  if (found.some((candidate) => hasAllKnown(input, candidate))) return null;
-  if (found.some(({ report }) => report.followedSinceStart)) return null;
+  if (found.some((one) => one.report.followedSinceStart || sufficesAlone(input, one))) return null;
   if (memberById(input.state, lastGranted.holder) === undefined) return null;
   if (input.reports.get(lastGranted.holder)?.kind === "rejoining") return null;
   const limitMs = hasSet(durability) ? courtesyMs(leaseMs) : holderWaitMs(leaseMs);
@@ -100,7 +102,11 @@ export function stragglers(input: LeaderInput, electorate: readonly Member[]): s
   const unasked = electorate.filter(({ id }) => !input.reports.has(id));
   const heard = unasked.filter(({ id }) => positionOf(input, id) !== null);
   const silent = unasked.filter((member) => {
-    return isActive(input, member.id) && !heard.includes(member) && !hasEnded(input, member.id);
+    return (
+      isActive(input, member.id) &&
+      !heard.includes(member) &&
+      !(member.id === input.state.lastGranted?.holder && hasExited(input))
+    );
   });
   const sinceMs = input.firstReportMs ?? (heard.length > 0 ? input.phaseSinceMs : null);
   if (silent.length === 0 || sinceMs === null) return null;
@@ -109,31 +115,17 @@ export function stragglers(input: LeaderInput, electorate: readonly Member[]): s
   return `waiting a moment for ${silent.map(({ name }) => name).join(", ")}`;
 }
 
-/** Whether the last primary has reported that its server exited. */
-function hasEnded({ state, gossip }: LeaderInput, id: NodeId): boolean {
-  const said = gossip.get(id)?.gossip;
-  if (said?.role !== "stopped" || id !== state.lastGranted?.holder) return false;
-  return tokensEqual(said.endOf ?? null, state.lastGranted.token);
-}
-
 /**
- * Whether a node has the old primary's WAL up to its shutdown, and no preferred node might still report. The old
- * primary itself is excluded, because its promotion may have failed.
+ * Whether no further report could change the choice, because the node that would win a tie has all WAL. The old primary
+ * is excluded, because its promotion may have failed.
  */
-export function isBeyondCompare(
-  input: LeaderInput,
-  electorate: readonly Member[],
-  found: readonly Candidate[],
-): boolean {
-  const { released, lastGranted } = input.state;
-  if (released === null || released.shutdownLsn === null) return false;
-  return found.some((candidate) => {
-    const { id } = candidate.member;
-    if (!isElectable(candidate.member) || id === lastGranted?.holder || !hasEverything(input, candidate)) return false;
-    return electorate
-      .filter(isElectable)
-      .every((other) => comparePreference(input.state, candidate.member, other) <= 0);
-  });
+export function isBeyondCompare(input: LeaderInput, { target }: Recruit, contenders: readonly Member[]): boolean {
+  const { state } = input;
+  const favorites = contenders
+    .filter((member) => isElectable(member) && member.id !== state.lastGranted?.holder)
+    .sort((a, b) => Number(b.id === target) - Number(a.id === target) || byPreference(state, a, b));
+  const [favorite] = positionsOf(input, favorites.slice(0, 1));
+  return favorite !== undefined && handicapOf(input, favorite.member) === 0 && hasAllWal(input, favorite);
 }
 
 /**

@@ -367,6 +367,7 @@ test("a valid release starts one failover in the same turn, and an invalid one s
 test("a standby that has replayed the shutdown checkpoint is promoted in the same commit as the release", () => {
   for (const isHeardBefore of [true, false]) {
     const { driver: fake, token } = steady();
+    retag(fake.cluster, 3, { failoverPriority: 200 });
     const driver = new PendingDriver(fake.cluster);
     const { loop, heard } = loopWith(driver);
     const tell = () => {
@@ -664,6 +665,7 @@ test("a new leader keeps the reports for a token that it has not applied yet", a
 test("a standby's report overrides the position that it has gossiped", () => {
   for (const isDown of [false, true]) {
     const cluster = steadyCluster();
+    retag(cluster, 3, { failoverPriority: 200 });
     release(cluster, "0/300");
     const token = cluster.begin({ reason: "released" });
     const { loop, heard, promoted } = leaderOf(cluster);

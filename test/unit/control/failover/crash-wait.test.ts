@@ -21,6 +21,7 @@ interface Scene {
   readonly isLeaseOver?: boolean;
   readonly ownLsn?: string;
   readonly allowDataLoss?: boolean;
+  readonly isCDown?: boolean;
 }
 
 /** Node a has crashed; b is at 0/300 and c at 0/200. Returns the leader's decision as text. */
@@ -33,6 +34,7 @@ function decide({ cluster = steadyCluster(), lastCommit, silentMs = 10, outageMs
     replayLsn: null,
     crashWaitMs: 30_000,
     ...(lastCommit && { lastCommit: { token, lsn: lastCommit } }),
+    ...(scene.said?.role === undefined && { endOf: token }),
     ...scene.said,
   });
   const own: Report = scene.ownLsn ? position({ token, lsn: scene.ownLsn }) : { kind: "unable", why: "it is down" };
@@ -44,7 +46,7 @@ function decide({ cluster = steadyCluster(), lastCommit, silentMs = 10, outageMs
     reports: new Map([
       [1, own],
       [2, position({ token, lsn: "0/300" })],
-      [3, position({ token, lsn: "0/200" })],
+      [3, scene.isCDown ? { kind: "unable", why: "it is down" } : position({ token, lsn: "0/200" })],
     ]),
   };
   const action = decideLeader(leaderInput(cluster.state, change));
@@ -59,6 +61,22 @@ const promotedAtOnce = /^Promoting node b[^.]*\.( It [^.]*behind[^.]*\.)?$/;
 
 test("a standby that has the crashed primary's last commit is promoted at once", () => {
   assert.match(decide({ lastCommit: "0/300" }), promotedAtOnce);
+});
+
+test("a standby that has the last commit needs no report from another standby", () => {
+  assert.match(decide({ isCDown: true, lastCommit: "0/300" }), promotedAtOnce);
+  assert.match(decide({ isCDown: true, lastCommit: "0/308" }), /1 of 2 needed data nodes/);
+  const cluster = steadyCluster();
+  retag(cluster, 2, { nofailover: true });
+  assert.match(decide({ cluster, isCDown: true, lastCommit: "0/300" }), /1 of 2 needed data nodes/);
+});
+
+test("a last commit that was heard before the failover began counts only if the server had exited", () => {
+  const scene = { isCDown: true, lastCommit: "0/300", silentMs: 51 };
+  const lapsed = { role: "primary", state: "running" } as const;
+  assert.match(decide(scene), promotedAtOnce);
+  assert.match(decide({ ...scene, said: lapsed }), /1 of 2 needed data nodes/);
+  assert.match(decide({ ...scene, said: lapsed, silentMs: 50 }), promotedAtOnce);
 });
 
 test("the election waits for a crashed primary whose last commit is missing or unknown", () => {

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { hasEveryCommit } from "../../../../src/control/failover/completeness.js";
 import {
   type Candidate,
   comparePositions,
   dataVoters,
-  hasEverything,
   type Position,
   positionOf,
   positionsOf,
@@ -55,7 +55,7 @@ test("an earlier primary's shutdown checkpoint proves nothing about its successo
   release(cluster, "0/300");
   const isComplete = () => {
     const { input, found } = reported(cluster, { 3: at(cluster.first, "0/300") });
-    return hasEverything(input, found[0] as Candidate);
+    return hasEveryCommit(input, found[0] as Candidate);
   };
   assert.equal(isComplete(), true);
   cluster.failover(2, cluster.first, 3, "0/300");
@@ -68,7 +68,7 @@ test("a standby without a replay position does not put the last primary's disk i
   cluster.begin();
   const gossip = heard({ 2: { token: cluster.first, replayLsn: null } });
   const { input, found } = reported(cluster, { 1: at(cluster.first, "0/200") }, { gossip });
-  assert.equal(hasEverything(input, found[0] as Candidate), true);
+  assert.equal(hasEveryCommit(input, found[0] as Candidate), true);
 });
 
 /** The position that counts for b, if it is at 0/260 under `token` and neither a nor c has that marker. */

@@ -98,7 +98,7 @@ function choose(cluster: Steady, b: string, c: string, waitedMs = 0): string {
     { token, lsn: "0/300" },
     { token, timeline: 2, endLsn: "0/400" },
   ];
-  const gossip = heard({ 1: { role: "stopped", crashWaitMs: 30_000, lastCommit, walOffer } });
+  const gossip = heard({ 1: { role: "stopped", endOf: token, crashWaitMs: 30_000, lastCommit, walOffer } });
   const reports = {
     1: { kind: "unable", why: "" },
     2: position({ token, lsn: b }),
@@ -125,7 +125,7 @@ test("a promotion records that nothing is lost only if the node has reached the 
     const cluster = recruiting();
     const token = cluster.first;
     const walOffer = { token, timeline: 2, endLsn: "0/400", ...finality };
-    const gossip = heard({ 1: { role: "stopped", crashWaitMs: 0, walOffer } });
+    const gossip = heard({ 1: { role: "stopped", endOf: token, crashWaitMs: 0, walOffer } });
     const report = position({ token, timeline: 2, lsn });
     return promotion(cluster, { 2: report, 3: report }, { selfId: 2, gossip, phaseSinceMs: 99_000 }).loss?.exact;
   };

@@ -1,0 +1,48 @@
+/** Whether a candidate is known to have every commit. Every step of the election uses this one definition. */
+import type { Lsn } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+import type { LeaderInput } from "./decisions.js";
+import { type Candidate, hasReached, wasPutBack } from "./positions.js";
+import { hasFinalOffer } from "./wal-handover.js";
+
+export function hasEveryCommit(input: LeaderInput, candidate: Candidate): boolean {
+  if (hasAllWal(input, candidate)) return true;
+  const { lastGranted } = input.state;
+  // The last primary reads that position from its own disk, so reaching it does not show that the disk is intact.
+  if (lastGranted === null || lastGranted.holder === candidate.member.id) return false;
+  const end = finalCommitOf(input);
+  return end !== null && hasReached(candidate.report, lastGranted.token, end);
+}
+
+/** The case in which the node also has the WAL after the last commit, so that no other node can be ahead of it. */
+export function hasAllWal(input: LeaderInput, candidate: Candidate): boolean {
+  const { lastGranted, released } = input.state;
+  if (lastGranted === null || wasPutBack(input, candidate)) return false;
+  // The last primary needs no marker, because it may have been granted its lease without ever writing one.
+  if (lastGranted.holder === candidate.member.id || hasFinalOffer(input, candidate)) return true;
+  if (!released?.shutdownLsn || !tokensEqual(released.token, lastGranted.token)) return false;
+  return hasReached(candidate.report, released.token, released.shutdownLsn);
+}
+
+/** Where the last primary has reported that its acknowledged commits end, or null. */
+export function lastCommitOf({ state: { lastGranted }, gossip }: Pick<LeaderInput, "state" | "gossip">): Lsn | null {
+  const reported = lastGranted === null ? undefined : gossip.get(lastGranted.holder)?.gossip.lastCommit;
+  return reported !== undefined && tokensEqual(reported.token, lastGranted?.token ?? null) ? reported.lsn : null;
+}
+
+/**
+ * `lastCommitOf`, unless a renewal may have allowed more commits since. None can follow the server's exit or `begin`, so
+ * the gossip must be newer than one of them.
+ */
+export function finalCommitOf(input: LeaderInput): Lsn | null {
+  const { lastGranted, durability } = input.state;
+  const heard = lastGranted && input.gossip.get(lastGranted.holder);
+  if (!heard || !input.mayGrant.ok || durability.inForce !== null) return null;
+  return hasExited(input) || heard.receivedAtMs >= input.phaseSinceMs ? lastCommitOf(input) : null;
+}
+
+/** Whether the last primary has announced the exit of its server. */
+export function hasExited({ state: { lastGranted }, gossip }: LeaderInput): boolean {
+  const reported = lastGranted && gossip.get(lastGranted.holder)?.gossip;
+  return reported?.role === "stopped" && tokensEqual(reported.endOf ?? null, lastGranted?.token ?? null);
+}
