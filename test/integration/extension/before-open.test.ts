@@ -6,6 +6,7 @@ import { after, before, beforeEach, describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
 import { pgConfig } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
+import { ShiftedClocks } from "../../lab/clock-shim.js";
 import { FakeAgentServer } from "./server.js";
 import { Attempt, backendPid, createPair, insert, row, type Standby, waitsForStandby } from "./standby.js";
 
@@ -94,9 +95,11 @@ describe("repairs in quorum mode", () => {
 
 describe("another extension's background worker", () => {
   let server: FakeAgentServer;
+  let clocks: ShiftedClocks;
 
   before(async () => {
     server = await FakeAgentServer.create({ shared_preload_libraries: "pg_replica, startup-worker" });
+    clocks = new ShiftedClocks(server.directory);
     const source = fileURLToPath(new URL("../../../../test/integration/extension/startup-worker.c", import.meta.url));
     const flags = ["-shared", "-fPIC", "-D_GNU_SOURCE", "-Wall", "-Werror", `-I${pgConfig("--includedir-server")}`];
     execFileSync("cc", [...flags, "-o", join(server.directory, "startup-worker.so"), source]);
@@ -107,7 +110,7 @@ describe("another extension's background worker", () => {
   const worker = "FROM pg_stat_activity WHERE backend_type = 'startup worker'";
   async function promoteUntilWorkerWaits(): Promise<void> {
     const agents = server.messages("serving").length;
-    await (await server.start()).promote();
+    await (await server.start([], clocks.environment)).promote();
     await waitFor("the agent to listen", async () => server.messages("serving").length > agents);
     await waitFor(
       "the worker to wait for the opening",
@@ -133,5 +136,22 @@ describe("another extension's background worker", () => {
       "the worker's table",
       async () => (await server.value("SELECT to_regclass('written_by_worker')")) !== null,
     );
+  });
+
+  it("outlasts a lapse of any length and a change of token, and does not block a shutdown meanwhile", async () => {
+    const waits = () => server.waitForTrue(`(SELECT wait_event_type = 'Extension' ${worker})`);
+    const rows = "(SELECT count(*) FROM written_by_worker)";
+    for (const token of ["1.1", "1.2"]) {
+      clocks.move(3600, "boottime");
+      await waits();
+      const before = await server.value(rows);
+      await server.ask({ type: "token", token });
+      await server.renew(token, 60_000);
+      await server.ask({ type: "open", token });
+      await server.waitForTrue(`${rows} > ${before} + 1`);
+    }
+    clocks.move(3600, "boottime");
+    await waits();
+    await server.stop();
   });
 });

@@ -60,7 +60,7 @@ async function copySession(server: FakeAgentServer): Promise<Session> {
   return { pid: client.pid, run, begin, end: () => client.end() };
 }
 
-async function connect(server: FakeAgentServer, kind: SessionKind, cell: number): Promise<Session> {
+export async function connect(server: FakeAgentServer, kind: SessionKind, cell: number): Promise<Session> {
   switch (kind) {
     case "plain":
     case "marker": {

@@ -1,5 +1,5 @@
 /*
- * A background worker that writes once when recovery ends. Like many real workers, it does not exit from its SIGTERM handler.
+ * A background worker that keeps writing once recovery ends. Like many real workers, it does not exit from its SIGTERM handler.
  */
 #include "postgres.h"
 
@@ -21,13 +21,17 @@ startup_worker_main(Datum arg)
 	pqsignal(SIGTERM, SIG_IGN);
 	BackgroundWorkerUnblockSignals();
 	BackgroundWorkerInitializeConnection("postgres", NULL, 0);
-	StartTransactionCommand();
-	SPI_connect();
-	PushActiveSnapshot(GetTransactionSnapshot());
-	SPI_execute("CREATE TABLE written_by_worker ()", false, 0);
-	SPI_finish();
-	PopActiveSnapshot();
-	CommitTransactionCommand();
+	for (;;)
+	{
+		StartTransactionCommand();
+		SPI_connect();
+		PushActiveSnapshot(GetTransactionSnapshot());
+		SPI_execute("CREATE TABLE IF NOT EXISTS written_by_worker (); INSERT INTO written_by_worker DEFAULT VALUES", false, 0);
+		SPI_finish();
+		PopActiveSnapshot();
+		CommitTransactionCommand();
+		pg_usleep(50000);
+	}
 }
 
 void
