@@ -70,7 +70,7 @@ pg_replica_update_lapse_stats(void)
 	}
 }
 
-/* Lapses in src/control/server/lapses.ts */
+/* Lapses in src/control/values/lapses.ts */
 void
 pg_replica_append_lapse_stats(StringInfo json)
 {

@@ -182,6 +182,7 @@ export function buildView(sources: ViewSources): NodeView {
       ...(sources.mayBeOutdated && { mayBeOutdated: true }),
       writable,
       leaseRemainingMs: lease.token === null ? null : lease.remainingMs,
+      ...(observation?.lapses && { lapses: observation.lapses }),
       token: own.token,
       tags: memberById(state, sources.selfId)?.tags.delayed ? { ...config.tags, nofailover: true } : config.tags,
       ...lagLimits(config, state),

@@ -4,6 +4,7 @@
  * rather than shown as 0.
  */
 
+import Counter from "prom-client/lib/counter.js";
 import Gauge from "prom-client/lib/gauge.js";
 import Registry from "prom-client/lib/registry.js";
 import { diagnose } from "../control/api/diagnosis.js";
@@ -78,6 +79,16 @@ const ownMetrics: readonly Metric[] = [
     name: "lease_remaining_seconds",
     help: "Time until this node's lease expires; absent without a lease.",
     value: (view) => seconds(view.self.leaseRemainingMs),
+  },
+  {
+    name: "lease_lapses_total",
+    help: "Number of times that the lease has timed out since the server started.",
+    value: (view) => view.self.lapses?.count ?? null,
+  },
+  {
+    name: "lease_lapse_seconds_total",
+    help: "Total duration of the lease's lapses, during which writes waited or were refused.",
+    value: (view) => seconds(view.self.lapses?.totalMs ?? null),
   },
   {
     name: "failover_ready",
@@ -391,7 +402,10 @@ function addSample(
   labels: Record<string, string>,
 ): void {
   const value = metric.value(view);
-  if (value !== null) gauge(registry, prefix + metric.name, metric.help, Object.keys(labels)).set(labels, value);
+  if (value === null) return;
+  const Type = metric.name.endsWith("_total") ? Counter : Gauge;
+  const options = { name: prefix + metric.name, help: metric.help, labelNames: Object.keys(labels) };
+  new Type({ ...options, registers: [registry] }).inc(labels, value);
 }
 
 function addMemberSamples(

@@ -1,5 +1,6 @@
 /** What the agent learns from one look at its server. */
 import type { CollationVersions } from "../control/peers/gossip.js";
+import type { Lapses } from "../control/values/lapses.js";
 import type { Lsn } from "../control/values/lsn.js";
 import type { Token } from "../control/values/token.js";
 
@@ -18,6 +19,7 @@ export interface ServerObservation {
   readonly refusing: boolean;
   /** True if the background workers are unavailable, so that the agent depends on a SQL login. */
   readonly usesLogin?: boolean;
+  readonly lapses?: Lapses;
   readonly inRecovery: boolean | null;
   readonly timeline: number | null;
   readonly replayLsn: Lsn | null;

@@ -60,6 +60,10 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "concepts/guarantees.md#data-loss-in-asynchronous-mode",
     "In asynchronous mode, the primary seldom commits more WAL in a second than a size limit allows.",
   ],
+  lapses: [
+    "reference/connections.md#while-the-lease-has-lapsed",
+    "The lease has lapsed fewer than 10 times in the last hour.",
+  ],
   latency: ["operating/sites.md", "Round trips take at most a quarter of the lease."],
   link: [
     "reference/failure-modes.md#the-network-and-the-whole-cluster",

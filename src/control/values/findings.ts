@@ -29,6 +29,7 @@ export type CheckName =
   | "ident"
   | "indexes"
   | "lag"
+  | "lapses"
   | "latency"
   | "link"
   | "login"

@@ -11,6 +11,7 @@ import type { ScheduledRestart } from "../state/planned.js";
 import type { Phase } from "../state/promotion.js";
 import type { HandedOver } from "../state/standby.js";
 import type { Finding } from "../values/findings.js";
+import type { Lapses } from "../values/lapses.js";
 import type { Lsn } from "../values/lsn.js";
 import type { Token } from "../values/token.js";
 import type { RetentionView } from "./retention.js";
@@ -61,6 +62,7 @@ export interface NodeView {
     /** True if this node holds a live lease and ordinary clients may write. */
     readonly writable: boolean;
     readonly leaseRemainingMs: Millis | null;
+    readonly lapses?: Lapses;
     readonly token: Token | null;
     readonly tags: Tags;
     /** The limits on a failover's loss that this node applies, in bytes and by age; -1 for no limit. */

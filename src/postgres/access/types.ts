@@ -3,6 +3,7 @@
  * server has no workers, because it still runs the 0.1.0 library or max_worker_processes is too low, the agent logs in
  * (`login-access.ts`).
  */
+import type { Lapses } from "../../control/values/lapses.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { Deadline } from "../deadline.js";
 import type { StandbyLimits } from "../formats/control-file.js";
@@ -51,6 +52,7 @@ export interface ServerStatus {
   readonly flushLsn?: Lsn;
   /** Only the supervisor reports this, from 0.5.0 on. */
   readonly commitLsn?: Lsn;
+  readonly lapses?: Lapses;
   readonly senders: readonly WalSender[];
   readonly limits: StandbyLimits;
   readonly settings: {

@@ -100,6 +100,7 @@ export class Observer {
       writeLsn: status.writeLsn ?? null,
       flushLsn: status.flushLsn ?? null,
       ...(status.commitLsn && { commitLsn: status.commitLsn }),
+      ...(status.lapses && { lapses: status.lapses }),
       replayPaused,
       replayDelayMs: settings.applyDelayMs,
       lowerThanPrimary,

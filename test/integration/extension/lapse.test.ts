@@ -5,7 +5,7 @@ import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { after, afterEach, before, beforeEach, describe, it } from "node:test";
 import type pg from "pg";
-import type { Lapses } from "../../../src/control/server/lapses.js";
+import type { Lapses } from "../../../src/control/values/lapses.js";
 import { serversIn, titleOf } from "../../../src/postgres/os/processes.js";
 import { bindir, major } from "../../harness/installation.js";
 import { processIsAlive } from "../../harness/server.js";

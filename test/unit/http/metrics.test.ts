@@ -18,6 +18,14 @@ test("a primary's metrics carry values, base units and labels", async () => {
   }
 });
 
+test("lapses are counters, and absent if the library does not report them", async () => {
+  const text = await renderMetrics(primaryView({ self: { lapses: { count: 0, totalMs: 1500, inLastHour: 0 } } }));
+  assert.match(text, /^# TYPE pg_replica_lease_lapses_total counter$/m);
+  assert.match(sample(text, "pg_replica_lease_lapses_total") ?? "", / 0$/);
+  assert.match(sample(text, "pg_replica_lease_lapse_seconds_total") ?? "", / 1\.5$/);
+  assert.doesNotMatch(await renderMetrics(primaryView()), /lease_lapse/);
+});
+
 test("Patroni's names are there with the labels scope and name", async () => {
   const text = await renderMetrics(standbyView());
   assert.equal(sample(text, "patroni_replica"), 'patroni_replica{scope="6b1c",name="b"} 1');

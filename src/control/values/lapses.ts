@@ -1,0 +1,22 @@
+/** A lease has lapsed if it has timed out but can still be renewed. Clients only wait, so frequent lapses are easy to miss. */
+
+import { type Finding, warning } from "./findings.js";
+
+/** Counted by the server since its start (extension/base/lapse_stats.c). Libraries before 0.6.0 do not report it. */
+export interface Lapses {
+  readonly count: number;
+  /** Includes a lapse that is still going on. */
+  readonly totalMs: number;
+  /** At most 32. */
+  readonly inLastHour: number;
+}
+
+const frequentPerHour = 10;
+
+/** The text omits the count, because every change in it would be gossiped as news. */
+export function checkLapses(lapses: Lapses | undefined): Finding[] {
+  if (lapses === undefined || lapses.inLastHour < frequentPerHour) return [];
+  const problem = `the lease lapsed at least ${frequentPerHour} times in the last hour, which interrupted writes each time`;
+  const fix = "Look for packet loss and for paused or overloaded hosts, or raise pg_replica.failover_timeout_ms.";
+  return [warning("lapses", "lease", problem, fix)];
+}
