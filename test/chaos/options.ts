@@ -45,7 +45,7 @@ export const usage = `usage: npm run chaos -- [options]
   --only LIST     ${lastingNames.join(", ")}
   --lease MS      (default 1000)
   --resume MS     the time that a failover has after "would work" (default 30000)
-  --confirm MS    the time that it has after "would not work" (default 3000 and three leases)
+  --confirm MS    the time that it has after "would not work" (default 7000 and three leases)
   --settle MS     doctor is asked when no node's view has changed for so long (default three leases)
   --notice MS     the longest wait for the cluster to notice a frozen process (default 60000)
   --keep-going    after a false "would work", play the remaining rounds before failing`;
@@ -180,7 +180,7 @@ function doctorOptions(
 ): DoctorOptions {
   return {
     only: values.only?.split(",").map((name) => oneOf("only", name, lastingNames)) ?? lastingNames,
-    confirmMs: whole("confirm", values.confirm ?? String(3000 + 3 * leaseMs), 1, 3_600_000),
+    confirmMs: whole("confirm", values.confirm ?? String(7000 + 3 * leaseMs), 1, 3_600_000),
     settleMs: whole("settle", values.settle ?? String(3 * leaseMs), 0, 3_600_000),
     noticeMs: whole("notice", values.notice ?? "60000", 0, 3_600_000),
     keepsGoing: values["keep-going"] ?? false,

@@ -50,6 +50,9 @@ const alone: ReadonlyArray<readonly FaultName[]> = [
   ["modeChanges"],
 ];
 
+/** About half of the faults outlast the lease and the failover delay, and the others only make clients wait. */
+const longestFaultMs = 12_000;
+
 export interface Plan {
   readonly fault: FaultName;
   readonly node: string;
@@ -105,7 +108,7 @@ export function planRound(random: Random, { nodes, primary, count, faults, small
       fault: random.pick(possible),
       node,
       startsAfterMs: plans.length === 0 ? 0 : Math.floor(random.between(0, 2000)),
-      lastsMs: Math.floor(random.between(0, 5000)),
+      lastsMs: Math.floor(random.between(0, longestFaultMs)),
       seed: random.integer(0, 4294967295),
     });
   }

@@ -9,7 +9,7 @@ test("with lasting faults, a failover works exactly when doctor has said that it
   if (!needsNamespaces(context)) return;
   const faults = ["--only", "none,replayPaused,hostDown", "--faults", "1", "--rounds", "3", "--seed", "1"];
   // A failover on a saturated machine needs more than the default lease.
-  const times = ["--lease", "2000", "--settle", "4000", "--confirm", "5000", "--resume", "60000"];
+  const times = ["--lease", "2000", "--settle", "4000", "--confirm", "9000", "--resume", "60000"];
   const { result, log } = await chaos("--doctor", ...faults, ...times);
   const never = { trueReady: 0, falseReady: 0, trueAlarms: 0, falseAlarms: 0 };
   const byFault = {

@@ -59,11 +59,11 @@ test("a round has no more standby faults than there are standbys", () => {
 
 test("the time limits of --doctor follow the lease", () => {
   const { leaseMs, resumeMs, doctor } = readOptions(["--doctor"]) ?? assert.fail();
-  assert.deepEqual([leaseMs, resumeMs, doctor?.settleMs, doctor?.confirmMs], [1000, 30_000, 3000, 6000]);
+  assert.deepEqual([leaseMs, resumeMs, doctor?.settleMs, doctor?.confirmMs], [1000, 30_000, 3000, 10_000]);
   const longer = readOptions(["--doctor", "--lease", "2000", "--only", "none,undialable", "--keep-going"])?.doctor;
   assert.deepEqual(
     [longer?.settleMs, longer?.confirmMs, longer?.only, longer?.keepsGoing],
-    [6000, 9000, ["none", "undialable"], true],
+    [6000, 13_000, ["none", "undialable"], true],
   );
 });
 
