@@ -34,7 +34,7 @@ const silentHostWithoutDelay: Scenario = {
   },
 };
 
-export const refusingHost: Scenario = {
+const refusingHost: Scenario = {
   name: "refusing-host",
   text: "A primary whose host refuses connections to both server and agent is replaced within 4 s.",
   async run(script) {

@@ -382,6 +382,7 @@ async function handOver(script: Script): Promise<void> {
 /** Hands over to the other cluster, and waits until the former primary is back. */
 export async function demote(script: Script): Promise<void> {
   const primary = script.cluster.writable!;
+  await script.until("the primary to apply its opening", () => script.agent(primary.id).state.phase.kind === "steady");
   script.cluster.remote.replicate();
   script.agent(primary.id).command("demoteCluster", { upstream: remoteDsn });
   await script.until("the demotion", () => script.state.standby?.handedOver);

@@ -9,6 +9,7 @@ import {
   restartWithOutdatedSet,
   standbyOutsideSet,
 } from "../scenarios/quorum.js";
+import { pausedJudge, stalledAgent } from "../scenarios/silence.js";
 import { bypassedTimeline, unmarkedTimeline } from "../scenarios/timelines.js";
 import { foreverMs } from "../world/conditions/knobs.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
@@ -65,6 +66,28 @@ export const failover: readonly Mutant[] = [
       "The wait for the old lease ends a tenth too soon.",
       "src/control/failover/lease.js",
       { "if (now > waitUntilMs)": "if (now > waitUntilMs - state.leaseMs / 10)" },
+    ),
+  ),
+  exposedBy(
+    stalledAgent,
+    bug(
+      "failover-during-lease",
+      "2",
+      "A failover begins, and stops the standbys, while the primary can still acknowledge commits.",
+      "src/control/failover/silence.js",
+      { "if (now <= leaseEndMs)": "if (now <= leaseEndMs - leaseMs / 10)" },
+    ),
+  ),
+  exposedBy(
+    pausedJudge,
+    bug(
+      "pause-counts-as-silence",
+      "2",
+      "A leader blames the primary for its own pause.",
+      "src/control/failover/silence.js",
+      {
+        "if (quorumContactMs - this.#lastContactMs > longestGapMs)": "if (false)",
+      },
     ),
   ),
   bug(

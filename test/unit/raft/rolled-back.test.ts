@@ -89,7 +89,7 @@ test("R51: what a leader knew of its followers it still knows when it leads no m
   net.propose(1, "a");
   // No heartbeat passes: only the leader itself knows.
   net.settle();
-  net.partition([1], [2]);
+  net.partition([1, 3], [2]);
   net.crash(3);
   net.run(3 * electionTimeoutMs);
   assert.notEqual(net.status(1).role, "leader");
