@@ -3,7 +3,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 
 const answerTimeoutMs = 2000;
-const loginWaitMs = 1000;
 /** PgBouncer applies its timeouts three times a second. */
 export const maintenanceMs = 450;
 const pollMs = 20;
@@ -23,6 +22,8 @@ export function serverCount({ sv_active, sv_idle, sv_used, sv_tested }: Pool): n
 export class AdminConsole {
   readonly #config: pg.ClientConfig;
   #client: pg.Client | null = null;
+  /** The default_pool_size that `finishLogins` has replaced. */
+  #poolSize: number | null = null;
 
   constructor(directory: string, port: number) {
     this.#config = {
@@ -47,13 +48,22 @@ export class AdminConsole {
 
   /**
    * PAUSE aborts server logins and records them as failed. After RESUME, PgBouncer would then disconnect clients until a
-   * login has succeeded. So stop the pools from growing, until `resume` reloads their size, and let the logins finish.
+   * login has succeeded. So stop the pools from growing, until `resume` or `restorePoolSize`, and let the logins finish.
+   * @returns false if a login is still running after `timeoutMs`
    */
-  async finishLogins(): Promise<void> {
+  async finishLogins(timeoutMs: number): Promise<boolean> {
+    this.#poolSize ??= Number((await this.settings()).default_pool_size);
     await this.#query("SET default_pool_size = 1");
-    const untilMs = performance.now() + loginWaitMs;
-    while ((await this.pools()).some((pool) => Number(pool.sv_login) > 0) && performance.now() < untilMs)
-      await sleep(2);
+    for (const untilMs = performance.now() + timeoutMs; ; await sleep(2)) {
+      if ((await this.pools()).every((pool) => Number(pool.sv_login) === 0)) return true;
+      if (performance.now() >= untilMs) return false;
+    }
+  }
+
+  /** Undoes `finishLogins` without a reload, which would abort the logins too. */
+  async restorePoolSize(): Promise<void> {
+    if (this.#poolSize !== null) await this.#query(`SET default_pool_size = ${this.#poolSize}`);
+    this.#poolSize = null;
   }
 
   /**
@@ -153,6 +163,7 @@ export class AdminConsole {
   }
 
   async resume(): Promise<void> {
+    this.#poolSize = null;
     try {
       await this.#query("RELOAD");
     } finally {

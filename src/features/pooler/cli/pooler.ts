@@ -7,6 +7,11 @@ import { poolerPaths, primaryIni, revokedIni, versionIni } from "./files.js";
 import { StrandedClients } from "./stranded.js";
 import { Watchdog } from "./watchdog.js";
 
+/** How long a pause waits for server logins before it aborts them. */
+const loginWaitMs = 1000;
+/** The same for a pause that can be postponed instead. The follower cannot act on a failover meanwhile. */
+const shortLoginWaitMs = 250;
+
 export class Pooler {
   readonly #console: AdminConsole;
   readonly #watchdog: Watchdog;
@@ -14,7 +19,8 @@ export class Pooler {
   readonly #primaryFile: string;
   readonly #versionFile: string;
   readonly #log: (text: string) => void;
-  #state: "unknown" | "serving" | "paused" = "unknown";
+  /** `pausing`: the pools cannot grow, and the pause is postponed until their logins have finished. */
+  #state: "unknown" | "serving" | "pausing" | "paused" = "unknown";
   #pausedAtMs = 0;
   #target: string | null;
   /** The node that `#target` names; null until an agent has named one. */
@@ -71,7 +77,11 @@ export class Pooler {
     // A primary that has only changed its address is still working on its transactions.
     if (hasMoved && primary.name !== this.#primary?.name) this.#mustLetGo = true;
     this.#primary = primary ?? this.#primary;
-    if (!this.#console.isConnected || (this.#state === "paused" && !this.#watchdog.isArmed)) this.#state = "unknown";
+    if (!this.#console.isConnected || (this.#state !== "serving" && !this.#watchdog.isArmed)) this.#state = "unknown";
+    if (this.#state === "pausing" && !paused && !hasMoved) {
+      await this.#console.restorePoolSize();
+      return this.#noteServing(primary);
+    }
     if (this.#state === "serving" && !paused && !hasMoved) {
       await this.#stranded.check(performance.now());
       return "serving";
@@ -81,8 +91,13 @@ export class Pooler {
     await this.#watchdog.arm();
     // RELOAD aborts logins as well, so it too happens under a pause.
     if (this.#state !== "paused") {
-      // Logins to a lost primary would never finish.
-      if ((primary !== null || isHolderAlive) && !hasMoved) await this.#console.finishLogins();
+      if (isHolderAlive && !isPlanned && this.#state !== "unknown") {
+        // While the lease has lapsed, logins wait in the fence. So do writes, which makes it harmless not to pause.
+        if (!(await this.#prepareToPause())) return "serving";
+      } else if ((primary !== null || isHolderAlive) && !hasMoved) {
+        // In the other cases the primary is lost, and logins to it would never finish.
+        await this.#console.finishLogins(loginWaitMs);
+      }
       this.#pausedAtMs = performance.now();
       await this.#console.pause();
       this.#state = "paused";
@@ -100,6 +115,19 @@ export class Pooler {
     if (this.#mustForget) await this.#console.reconnect();
     this.#mustForget = false;
     await this.#console.resume();
+    return this.#noteServing(primary);
+  }
+
+  /** Returns false while a server login is running. */
+  async #prepareToPause(): Promise<boolean> {
+    if (this.#state === "pausing") return this.#console.finishLogins(0);
+    this.#state = "pausing";
+    if (await this.#console.finishLogins(shortLoginWaitMs)) return true;
+    this.#log("postponed the pause, because a login is waiting for the primary");
+    return false;
+  }
+
+  #noteServing(primary: ServerAddress | null): "serving" {
     this.#watchdog.disarm();
     this.#stranded.forget();
     this.#state = "serving";
