@@ -65,6 +65,8 @@ spec:
             httpGet: { path: /readiness, port: http }
             periodSeconds: 2
             timeoutSeconds: 2
+            # Five failures span 8 s, so a short outage does not leave the read Service without pods.
+            failureThreshold: 5
           lifecycle:
             preStop:
               exec: { command: [bash, /chart/stop.sh] }
