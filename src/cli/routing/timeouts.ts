@@ -22,6 +22,7 @@ export interface TcpTimeouts {
 export function tcpTimeouts(leaseMs: number, socketTimeout = 0): TcpTimeouts {
   const seconds = Math.ceil(socketTimeout);
   if (seconds === 0) return { idleSeconds: 10, intervalSeconds: 5, count: Math.max(3, Math.ceil(leaseMs / 5000) + 1) };
-  const count = Math.min(3, Math.max(1, seconds - 1));
+  // An outage that swallows every probe ends an idle connection, so the probes span up to 10 s of the timeout.
+  const count = Math.min(10, Math.max(1, seconds - 1));
   return { idleSeconds: Math.max(1, seconds - count), intervalSeconds: 1, count, userTimeoutMs: seconds * 1000 };
 }

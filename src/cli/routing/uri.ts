@@ -56,6 +56,8 @@ export function clientUri(view: NodeView, options: UriOptions): string {
       // The driver would otherwise keep taking the new primary for a standby for 10 s.
       hostRecheckSeconds: 0,
       connectTimeout,
+      // A paused server accepts the connection but does not answer, and the driver would give up on it after 5 s.
+      sslResponseTimeout: 1000 * Math.max(connectTimeout ?? 0, jdbcConnectTimeoutSeconds),
       socketTimeout,
       tcpKeepAlive: "true",
       ...tls,

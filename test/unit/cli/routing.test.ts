@@ -29,6 +29,20 @@ test("keepalives outlast a network outage of one lease", () => {
   }
 });
 
+test("with a socket timeout of 10 s or more, keepalives outlast an outage of 5 s", () => {
+  for (const seconds of [10, 60, 3600]) {
+    const { idleSeconds, intervalSeconds, count } = tcpTimeouts(3000, seconds);
+    assert((count - 1) * intervalSeconds > 5);
+    assert.equal(idleSeconds + count * intervalSeconds, seconds);
+  }
+});
+
+test("a JDBC URI waits at least 10 s for the answer to its TLS request", () => {
+  const uri = (options = {}) => clientUri(primaryView(), { dbname: "d", driver: "jdbc", ...options });
+  assert.match(uri(), /&sslResponseTimeout=10000&/);
+  assert.match(uri({ connectTimeout: 30 }), /&sslResponseTimeout=30000&/);
+});
+
 test("the example HAProxy file is what the command prints", () => {
   const members = ["a", "b", "c"].map((name, at) => fakeMember(at + 1, name, { host: `10.0.0.${at + 1}`, port: 5432 }));
   const printed = haproxyConfig(primaryView({ members, leaseMs: 3000 }), { bind: "*", port: 5000, replicaPort: 5001 });
@@ -40,7 +54,7 @@ test("a URI has the timeouts that are asked for, in whole seconds", () => {
   const view = primaryView();
   assert.match(
     clientUri(view, { dbname: "d", socketTimeout: 10, connectTimeout: 1.5 }),
-    /connect_timeout=2&keepalives_idle=7&keepalives_interval=1&keepalives_count=3&tcp_user_timeout=10000$/,
+    /connect_timeout=2&keepalives_idle=1&keepalives_interval=1&keepalives_count=9&tcp_user_timeout=10000$/,
   );
   assert.match(
     clientUri(view, { dbname: "d", user: "a&b", driver: "jdbc", socketTimeout: 60 }),
@@ -86,7 +100,7 @@ test("a URI requires TLS if every data node does", () => {
     const nodes = modes.map((mode, at) => fakeMember(at + 1, `n${at}`, { dsn: `host=h${at} sslmode=${mode}` }));
     const view = primaryView({ members: [...nodes, fakeMember(9, "w", { role: "witness", dsn: "" })] });
     const uris = (["libpq", "jdbc"] as const).map((driver) => clientUri(view, { dbname: "d", driver, ...options }));
-    return [...new Set(uris.map((uri) => /&ssl.*/.exec(uri)?.[0] ?? ""))];
+    return [...new Set(uris.map((uri) => /&ssl[a-z].*/.exec(uri)?.[0] ?? ""))];
   };
   assert.deepEqual(modesOf(["verify-full", "verify-ca", "require"]), ["&sslmode=require"]);
   assert.deepEqual(modesOf(["verify-full", "prefer"]), [""]);
