@@ -51,7 +51,6 @@ global
 defaults
     mode tcp
     timeout connect 20s
-    retries 0
     # These would end idle sessions and long queries. HAProxy accepts no more than 24 days.
     timeout client 24d
     timeout server 24d
@@ -67,32 +66,48 @@ listen primary
     tcp-request inspect-delay 500ms
     tcp-request content accept if { nbsrv(primary) le 1 }
     tcp-request content reject if WAIT_END
+    # Keep trying an unreachable server. One long attempt would back off, and notice its return seconds late.
+    # The timeout must exceed a round trip to the server. If you raise it, raise "fall" in primary-grace too.
+    timeout connect 500ms
+    retries 40
+    option redispatch 1
+    option httpchk
+    http-check disable-on-404
     default-server on-marked-down shutdown-sessions
 ${each((name, address) => `server ${name} ${address} track primary-verdict/${name}`)}
 
 listen replicas
     bind ${options.bind}:${options.replicaPort}
     balance leastconn
-    retries 3
+    timeout connect 500ms
+    retries 40
     option redispatch 1
     option httpchk
     http-check disable-on-404
     default-server on-marked-down shutdown-sessions
 ${each((name, address) => `server ${name} ${address} track replica-verdict/${name}`)}
 
-# The remaining sections carry no client traffic. They let sessions outlast the restart of an agent.
+# The remaining sections carry no client traffic. They let sessions outlast a lapsed lease and a silent agent.
 backend primary-check
     option httpchk GET /primary
     http-check expect status 200
     http-check set-var(proc.pg_replica_primary) srv_name
-    default-server inter 1s downinter 100ms fall 1 rise 1
+    # This falls later than replica-check, or a new primary that stops answering would count as a standby.
+    default-server inter 1s fastinter 100ms downinter 100ms fall 25 rise 1
 ${agents.join("\n")}
 
-# To exclude lagging standbys, check /replica?lag=16MB.
+# To exclude lagging standbys, check /replica?lag=16MB here and in replica-grace.
 backend replica-check
     option httpchk GET /replica
     http-check expect status 200
     default-server inter 1s fall 2 rise 1
+${agents.join("\n")}
+
+# A standby stays up here for 2 s if its checks fail at once, and for at least 20 s if they time out.
+backend replica-grace
+    option httpchk GET /replica
+    http-check expect status 200
+    default-server inter 1s fastinter 100ms fall 20 rise 1
 ${agents.join("\n")}
 
 backend host-check
@@ -109,15 +124,29 @@ ${each((name) => reply(503, "primary", name, isUp("replica-check", name), `!${is
 ${each((name) => reply(200, "primary", name, `{ var(proc.pg_replica_primary) -m str -- ${name} }`))}
     # Just after HAProxy has started, no node has answered yet.
 ${each((name) => reply(200, "primary", name, "!{ var(proc.pg_replica_primary) -m found }", isUp("primary-check", name)))}
+    # A replaced primary first loses its new sessions (404), and then the others.
+${each((name) => reply(404, "primary", name, isUp("primary-grace", name)))}
+    # If no standby answers, new sessions wait for those that have only just stopped.
+${each((name) => reply(200, "replica", name, "{ nbsrv(replica-check) eq 0 }", isUp("replica-grace", name), isUp("host-check", name)))}
     # A standby gets new sessions while its agent agrees, and keeps them (404) while its server is reachable.
 ${each((name) => reply(200, "replica", name, isUp("replica-check", name)))}
 ${each((name) => reply(404, "replica", name, isUp("host-check", name)))}
+${each((name) => reply(404, "replica", name, isUp("replica-grace", name)))}
     http-request return status 503
 
 backend primary-verdict
     option httpchk
     http-check send meth GET uri-lf /primary/%[srv_name]
+    http-check disable-on-404
     default-server inter 100ms fall 2 fastinter 10ms rise 1
+${each((name) => `server ${name} ${socket} check`)}
+
+# A replaced primary stays up here for longer than one connection attempt, so that connecting clients move to its successor.
+# shutdown-sessions would leave them hanging: until the attempt ends in HAProxy 2.6, and for good in 3.0.11.
+backend primary-grace
+    option httpchk
+    http-check send meth GET uri-lf /primary/%[srv_name]
+    default-server inter 100ms fall 8 rise 1
 ${each((name) => `server ${name} ${socket} check`)}
 
 backend replica-verdict
