@@ -12,7 +12,7 @@ SOURCES = \
 		marker_guard fence fence_functions sync_wait) \
 	$(addprefix config/,config_files socket_path sync_list pooler_lookup guc) \
 	$(addprefix wal/,walsenders archive_guard successors resume_check stream_wait feedback \
-		slot_lookup catalog_horizon slot_copies) \
+		slot_lookup catalog_horizon slot_copies leftover_files) \
 	$(addprefix log/,log_filter log_throttle log_relay) \
 	$(addprefix workers/,status worker_control worker_sql worker) \
 	$(addprefix supervisor/,agent_process agent_message orphans supervisor) \

@@ -1,0 +1,176 @@
+/*
+ * leftover_files.c
+ *		Keeps replay from adopting files that a crash has left behind.
+ *
+ * A primary creates and fills some files before their WAL is on disk. After a crash, it can therefore have files that no
+ * WAL mentions. A primary skips the numbers of its own files, but its successor cannot know them. PostgreSQL replays the
+ * creation of a relation by opening whatever file has that number, so the new relation would inherit the old contents.
+ *
+ * We make replay delete such files first. That loses nothing, even if the record is replayed a second time or in a base
+ * backup: the relation was empty at this point, and the WAL that follows has all of its contents.
+ *
+ * See docs/internals/leftover-files.md.
+ */
+#include "postgres.h"
+
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "access/xlog_internal.h"
+#include "catalog/storage_xlog.h"
+#include "commands/tablespace.h"
+#include "storage/fd.h"
+#include "storage/md.h"
+#include "storage/smgr.h"
+
+#include "wal/leftover_files.h"
+
+#if PG_VERSION_NUM >= 160000
+#define LOCATOR(create) ((create)->rlocator)
+#define DIRECTORY(create) GetDatabasePath((create)->rlocator.dbOid, (create)->rlocator.spcOid)
+#else
+#define LOCATOR(create) ((create)->rnode)
+#define DIRECTORY(create) GetDatabasePath((create)->rnode.dbNode, (create)->rnode.spcNode)
+#endif
+#if PG_VERSION_NUM < 170000
+#define INVALID_PROC_NUMBER InvalidBackendId
+#endif
+
+typedef void (*RedoFunction) (XLogReaderState *record);
+
+static RedoFunction previous_storage_redo = NULL;
+static RedoFunction previous_tablespace_redo = NULL;
+
+/* Crash recovery is left alone. It reads only this server's own WAL, whose files are the right ones. */
+static bool
+standby_replays(XLogReaderState *record, uint8 type)
+{
+	return InArchiveRecovery && (XLogRecGetInfo(record) & ~XLR_INFO_MASK) == type;
+}
+
+static bool
+has_files(const xl_smgr_create *create)
+{
+	SMgrRelation relation = smgropen(LOCATOR(create), INVALID_PROC_NUMBER);
+	bool		found = false;
+
+	for (ForkNumber fork = MAIN_FORKNUM; fork <= MAX_FORKNUM; fork++)
+	{
+		if (!smgrexists(relation, fork))
+			continue;
+		/* With the sizes cached, dropping a small relation need not scan all shared buffers. */
+		(void) smgrnblocks(relation, fork);
+		found = true;
+	}
+	return found;
+}
+
+static void
+storage_redo(XLogReaderState *record)
+{
+	xl_smgr_create *create = (xl_smgr_create *) XLogRecGetData(record);
+
+	/* A logged relation begins with its main fork, and an unlogged one with its init fork. */
+	if (standby_replays(record, XLOG_SMGR_CREATE) &&
+		(create->forkNum == MAIN_FORKNUM || create->forkNum == INIT_FORKNUM) && has_files(create))
+	{
+		char	   *directory = DIRECTORY(create);
+
+		/* This only warns if it fails. */
+		DropRelationFiles(&LOCATOR(create), 1, true);
+		if (has_files(create))
+			ereport(ERROR,
+					(errcode(ERRCODE_IO_ERROR),
+					 errmsg("pg_replica: could not remove leftover files from directory \"%s\"", directory)));
+		/* No checkpoint flushes a deletion, and an init fork that came back would empty the new relation. */
+		fsync_fname(directory, true);
+		pfree(directory);
+	}
+	previous_storage_redo(record);
+}
+
+/*
+ * An interrupted CREATE TABLESPACE leaves a link, and repeating the command adds another to the same directory. A
+ * promotion would then reset its unlogged relations twice, and fail.
+ */
+static void
+remove_other_links(const xl_tblspc_create_rec *create)
+{
+	DIR		   *links = AllocateDir("pg_tblspc");
+	struct dirent *entry;
+
+	while ((entry = ReadDir(links, "pg_tblspc")) != NULL)
+	{
+		char		path[MAXPGPATH];
+		char		target[MAXPGPATH] = "";
+		char	   *contents;
+
+		snprintf(path, sizeof(path), "pg_tblspc/%s", entry->d_name);
+		if (atooid(entry->d_name) == create->ts_id || readlink(path, target, sizeof(target) - 1) < 0 ||
+			strcmp(target, create->ts_path) != 0)
+			continue;
+		contents = psprintf("%s/%s", path, TABLESPACE_VERSION_DIRECTORY);
+		if (directory_is_empty(contents))
+			(void) durable_unlink(path, ERROR);
+		pfree(contents);
+	}
+	FreeDir(links);
+}
+
+static void
+tablespace_redo(XLogReaderState *record)
+{
+	previous_tablespace_redo(record);
+	if (standby_replays(record, XLOG_TBLSPC_CREATE))
+		remove_other_links((xl_tblspc_create_rec *) XLogRecGetData(record));
+}
+
+#if PG_VERSION_NUM < 150000
+/* The linker decides whether constants share their pages with code, so ask the kernel. */
+static int
+protection_of(uintptr_t address)
+{
+	FILE	   *maps = AllocateFile("/proc/self/maps", "r");
+	unsigned long start,
+				end;
+	char		mode[5];
+
+	while (maps != NULL && fscanf(maps, "%lx-%lx %4s%*[^\n]", &start, &end, mode) == 3)
+	{
+		if (address < start || address >= end)
+			continue;
+		FreeFile(maps);
+		return PROT_READ | (mode[1] == 'w' ? PROT_WRITE : 0) | (mode[2] == 'x' ? PROT_EXEC : 0);
+	}
+	ereport(FATAL, (errmsg("pg_replica: could not find the server's program in \"/proc/self/maps\"")));
+}
+#endif
+
+/* Replay has no hook, so this changes the table of resource managers. Before PostgreSQL 15, that is a constant. */
+static RedoFunction
+replace_redo(RmgrId id, RedoFunction redo)
+{
+	volatile RedoFunction *slot = (volatile RedoFunction *) &RmgrTable[id].rm_redo;
+	RedoFunction previous = *slot;
+
+#if PG_VERSION_NUM >= 150000
+	*slot = redo;
+#else
+	size_t		size = sysconf(_SC_PAGESIZE);
+	void	   *page = (void *) TYPEALIGN_DOWN(size, slot);
+	int			protection = protection_of((uintptr_t) slot);
+
+	if (mprotect(page, size, protection | PROT_WRITE) != 0)
+		ereport(FATAL, (errmsg("pg_replica: could not make the table of resource managers writable: %m")));
+	*slot = redo;
+	(void) mprotect(page, size, protection);
+#endif
+	return previous;
+}
+
+void
+pg_replica_install_leftover_files(void)
+{
+	previous_storage_redo = replace_redo(RM_SMGR_ID, storage_redo);
+	previous_tablespace_redo = replace_redo(RM_TBLSPC_ID, tablespace_redo);
+}
