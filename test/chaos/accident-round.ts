@@ -71,14 +71,14 @@ interface OpenPrimary {
 }
 
 /** Needs no SQL login. @param crashed the token of the crashed primary, which the new one must exceed */
-async function waitForOpenPrimary(
+export async function waitForOpenPrimary(
   cluster: DemoCluster,
   crashed: Token | null,
   deadlineMs: number,
 ): Promise<OpenPrimary> {
   let found: OpenPrimary | undefined;
   await waitFor(
-    `an open primary ${crashed === null ? "before" : "after"} the crash, with the accidents in place`,
+    `an open primary ${crashed === null ? "before" : "after"} the crash`,
     async () => {
       const node = await cluster.waitForPrimary(names(cluster), 0);
       const { token } = await node.view();

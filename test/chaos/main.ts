@@ -18,6 +18,7 @@ import { inflictAccidents } from "./accident-round.js";
 import { expectRestorable, startBackups } from "./backups.js";
 import { ConfigChanges } from "./config-changes.js";
 import { playDoctorRounds } from "./doctor/round.js";
+import { expectEqualTables } from "./equal-tables.js";
 import { inflict } from "./faults.js";
 import { type ChaosOptions, readOptions, usage } from "./options.js";
 import { describePlan, type FaultName, familyOf, needsLab, planRound } from "./plan.js";
@@ -47,6 +48,7 @@ async function runRound(stage: Stage, options: ChaosOptions, random: Random, tot
     await judge(stage, load, workloads, totals, inflicted);
     await changes.expectConverged(options.healMs);
     totals.configChanges += changes.acknowledged.length;
+    totals.schemaChanges += workloads.schemaChanges;
     const times = timesOf(load, overMs, recoveryMs);
     totals.addTimes(times);
     assert(
@@ -78,6 +80,12 @@ async function disturb(
   const accidents = options.accidents.filter((name) => stage.lab !== null || !needsLab(name));
   const { cluster, streams } = stage;
   const round = totals.rounds + 1;
+  if (stage.crashSeries !== null) {
+    console.error(`round ${round}: a series of crashes`);
+    totals.crashes.expect("kill", names(cluster));
+    await stage.crashSeries.inflictRound(random, () => totals.addFault("serverDies"));
+    return { overMs: performance.now(), modeChanged: false, inflicted: ["serverDies"] };
+  }
   const family = familyOf(totals.rounds, {
     failures: faults.length > 0,
     accidents: accidents.length > 0,
@@ -156,7 +164,9 @@ async function judge(
 }
 
 /** Re-executes this program inside namespaces if they are available. */
-function chooseNetwork({ network, doctor, rotates }: ChaosOptions): void {
+function chooseNetwork({ network, doctor, rotates, crashes }: ChaosOptions): void {
+  // The WAL of many timelines would fill the small disks of the lab.
+  if (network === null && crashes > 0) return;
   if (network === "loopback" || isInLab()) return;
   const problem = labProblem();
   if (problem === null) enterLab();
@@ -204,10 +214,11 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
   await stage.mode.settle();
   if (options.sites && options.mode === "quorum") await preferSecondSite(stage.cluster);
   await stage.streams?.start();
+  await stage.crashSeries?.start();
   if (options.backups) await startBackups(stage.cluster);
   const hasRoundsLeft = () => totals.rounds < options.rounds && performance.now() < untilMs;
   if (options.doctor !== null) return playDoctorRounds(stage, options, options.doctor, totals, hasRoundsLeft);
-  while (hasRoundsLeft()) {
+  while (hasRoundsLeft() && !stage.crashSeries?.isOver) {
     const held = await runRound(stage, options, random, totals);
     await totals.crashes.collect(stage.cluster.nodes);
     if (totals.crashes.found.length + totals.streams.errors.length > 0) break;
@@ -215,6 +226,8 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
     console.error(`  held: ${held}, ${totals.acknowledged} transactions acknowledged so far`);
   }
   await stage.streams?.finish(totals.streams);
+  await expectEqualTables(stage.cluster);
+  await stage.crashSeries?.finish();
   if (options.backups) totals.backupJobs = await expectRestorable(stage.cluster, options.healMs);
 }
 

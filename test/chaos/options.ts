@@ -24,6 +24,8 @@ export const usage = `usage: npm run chaos -- [options]
   --streams       add schema changes, logical consumers, an inbound subscription, a flaky archive and a pooler, and
                   compare each with the acknowledged rows; leaves out ${notWithStreams.join(", ")}
   --backups       take scheduled backups, and at the end compare a restore with the primary; needs pgBackRest
+  --crashes N     instead of other faults, crash the primary N times, mostly back to back; at the end run pg_amcheck, and
+                  restore from an archive through all timelines
   --sites         put a and b, c and d, and the other nodes in three sites; adds siteDies and siteCut
   --rotate        use the credentials of setup, and rotate all of them during each round; needs namespaces, and leaves out
                   accidents and ${notWithRotation.join(", ")}
@@ -68,6 +70,8 @@ export interface ChaosOptions {
   readonly accidents: readonly AccidentName[];
   readonly streams: boolean;
   readonly backups: boolean;
+  /** 0 without --crashes. */
+  readonly crashes: number;
   readonly streamFaults: readonly StreamFaultName[];
   readonly sites: boolean;
   readonly rotates: boolean;
@@ -97,6 +101,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       only: { type: "string" },
       streams: { type: "boolean", default: false },
       backups: { type: "boolean", default: false },
+      crashes: { type: "string" },
       sites: { type: "boolean", default: false },
       rotate: { type: "boolean", default: false },
       restores: { type: "boolean", default: false },
@@ -133,17 +138,20 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
   if (operation !== undefined && (doctor || streams))
     throw new Error(`--${operation} cannot be used with --doctor or --streams`);
   if (values.restores && !values.backups) throw new Error("--restores needs --backups");
+  const crashes = values.crashes === undefined ? 0 : whole("crashes", values.crashes, 1, 1_000_000);
+  const other = operation ?? (["doctor", "streams", "backups", "only"] as const).find((name) => values[name]);
+  if (crashes > 0 && other !== undefined) throw new Error(`--crashes cannot be used with --${other}`);
   const excluded = [...(rotate ? notWithRotation : notWithGenerations), ...accidentNames, "accidents"];
   const known = [...faultNames, ...accidentNames, ...streamFaultNames, "failures", "accidents", "streams"] as const;
   const listed = values.only ?? (operation ? "failures" : `failures,accidents${streams ? ",streams" : ""}`);
-  const selected = doctor ? [] : listed.split(",").map((name) => oneOf("only", name, known));
+  const selected = doctor || crashes > 0 ? [] : listed.split(",").map((name) => oneOf("only", name, known));
   const fits = (name: string) => !(streams && notWithStreams.includes(name)) && !(operation && excluded.includes(name));
   const unfit = selected.find((name) => !fits(name));
   if (unfit !== undefined) throw new Error(`--only ${unfit} cannot be used with --${operation ?? "streams"}`);
   const streamFaults = streamFaultNames.filter((name) => selected.includes(name) || selected.includes("streams"));
   if (streamFaults.length > 0 && !streams) throw new Error(`--only ${streamFaults.join(",")} needs --streams`);
   return {
-    rounds: whole("rounds", values.rounds ?? (minutes === null ? "20" : "1000000"), 1, 1_000_000),
+    rounds: whole("rounds", values.rounds ?? (minutes === null && crashes === 0 ? "20" : "1000000"), 1, 1_000_000),
     minutes,
     seed: whole("seed", values.seed, 0, 4294967295),
     names: ["a", "b", "c", "d", "e", "f", "g"].slice(0, whole("nodes", values.nodes, 3, 7)),
@@ -158,6 +166,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
     streams,
     streamFaults,
     backups: values.backups,
+    crashes,
     sites: values.sites || selected.some((name) => name.startsWith("site")),
     rotates: rotate,
     generations: values.restores ? "restore" : values.upgrades ? "upgrade" : null,

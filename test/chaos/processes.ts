@@ -4,7 +4,7 @@ import type { DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { runningPids } from "../../src/postgres/os/processes.js";
 import { waitFor } from "../harness/wait.js";
 
-export type ProcessType = "walsender" | "walreceiver" | "startup";
+export type ProcessType = "walsender" | "walreceiver" | "startup" | "walwriter" | "checkpointer";
 
 /** Waits until the node's server has at least `count` processes of this type, and returns them all. */
 export function waitForProcesses(node: DemoNode, type: ProcessType, count = 1): Promise<number[]> {

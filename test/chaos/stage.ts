@@ -15,6 +15,7 @@ import { siteArguments } from "../lab/sites.js";
 import { SlowDisk } from "../lab/slow-disk.js";
 import { Volume } from "../lab/volume.js";
 import { readyToArchive } from "../support/backups.js";
+import { CrashSeries } from "./crash-series.js";
 import { archiveSettings } from "./doctor/server-faults.js";
 import { Generations } from "./generations.js";
 import { Mode } from "./mode.js";
@@ -39,6 +40,8 @@ export interface Stage {
   readonly lab: Lab | null;
   /** Null without --streams. */
   readonly streams: Streams | null;
+  /** Null without --crashes. */
+  readonly crashSeries: CrashSeries | null;
   /** Null without --rotate. */
   readonly rotations: Rotations | null;
   /** Null without --restores or --upgrades. */
@@ -57,7 +60,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
   const directory = temporaryDirectory();
   chmodSync(directory, 0o711);
   const lab = isInLab() ? await makeLab(directory, options) : null;
-  const archive = options.streams ? new Archive(directory) : null;
+  const archive = options.streams || options.crashes > 0 ? new Archive(directory) : null;
   const rotations = options.rotates ? new Rotations(directory) : null;
   const cluster = await createCluster({
     directory: join(directory, "c"),
@@ -75,17 +78,19 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
       // Keeps it cheap to fill every slot of every server.
       ...(options.accidents.includes("fullConnections") || options.doctor !== null ? { max_connections: "60" } : {}),
       ...(options.doctor !== null && archiveSettings(join(directory, "c"))),
-      ...(archive !== null && { ...streamSettings, ...archive.settings }),
+      ...(options.streams && streamSettings),
+      ...archive?.settings,
     },
   });
   await rotations?.createFiles(cluster);
   const outsideAddress = lab?.network.host(outside).address ?? "127.0.0.1";
-  const streams = archive === null ? null : new Streams(cluster, archive, outsideAddress, options);
+  const streams = archive && options.streams ? new Streams(cluster, archive, outsideAddress, options) : null;
   return {
     cluster,
     mode: new Mode(cluster, options.mode),
     lab,
     streams,
+    crashSeries: archive && options.crashes > 0 ? new CrashSeries(cluster, archive, options) : null,
     rotations,
     generations: options.generations && new Generations(cluster, options.generations, options),
     directory,

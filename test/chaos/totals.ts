@@ -44,6 +44,7 @@ export class Totals {
   indeterminate = 0;
   promotions = 0;
   configChanges = 0;
+  schemaChanges = 0;
   backupJobs = 0;
   /** Rounds in which acknowledged transactions were gone, or refused ones were there. */
   lost = 0;
@@ -79,6 +80,7 @@ export class Totals {
     return {
       ...{ rounds, lost, overlaps, anomalies, acknowledged, indeterminate, promotions, faults },
       configChanges: this.configChanges,
+      schemaChanges: this.schemaChanges,
       crashes: this.crashes.found.length,
       crashCauses: this.crashes.found,
       fullCopies: this.fullCopies.found.length,

@@ -1,4 +1,4 @@
-// Clients of the bank and of the lists, beside the load of single inserts.
+// Clients of the bank, of the lists and of schema changes, beside the load of single inserts.
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import pg from "pg";
@@ -8,10 +8,13 @@ import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { expectSameAnswer } from "../support/checks.js";
 import type { Acknowledged } from "../support/session-writer.js";
 import { accounts, checkBank, opening, type SeenTotal, transferOf } from "./bank.js";
+import { expectEqualTables } from "./equal-tables.js";
 import { checkLists, keys, keysOf, type SeenList } from "./lists.js";
 import type { Outcome } from "./promise.js";
+import { changedTables, changeSchema } from "./schema-changes.js";
 
 const pauseMs = 30;
+const schemaPauseMs = 250;
 const lockTimeoutMs = 800;
 const clientsEach = 2;
 const idsPerClient = 1_000_000_000;
@@ -25,6 +28,7 @@ export class Workloads {
   readonly #tellers: readonly ClusterWriter[];
   readonly #appenders: readonly ClusterWriter[];
   readonly #reader: ClusterWriter;
+  readonly #migrator: ClusterWriter;
   readonly #seenLists: SeenList[] = [];
   readonly #seenTotals: SeenTotal[] = [];
   #auditing: Promise<unknown> = Promise.resolve();
@@ -36,6 +40,7 @@ export class Workloads {
     this.#tellers = this.#clients(clientsEach, this.#transfer);
     this.#appenders = this.#clients(clientsEach, this.#append);
     this.#reader = this.#clients(1, this.#read)[0] as ClusterWriter;
+    this.#migrator = this.#clients(1, changeSchema, schemaPauseMs)[0] as ClusterWriter;
   }
 
   /** With tables of their own. */
@@ -65,6 +70,10 @@ export class Workloads {
     return [...acknowledgedBy(this.#tellers), ...acknowledgedBy(this.#appenders)];
   }
 
+  get schemaChanges(): number {
+    return this.#migrator.acknowledged.length;
+  }
+
   get indeterminate(): number[] {
     return [...this.#tellers, ...this.#appenders].flatMap((writer) => writer.indeterminate);
   }
@@ -89,6 +98,8 @@ export class Workloads {
     const appended = acknowledgedBy(this.#appenders);
     const lists = checkLists(await this.#lists(), appended, this.#seenLists, mayLose);
     assert.deepEqual([...bank, ...lists], []);
+    // The next round replaces their files, which would hide a difference.
+    await expectEqualTables(this.#cluster, changedTables);
   }
 
   async #transfersMade() {
@@ -110,10 +121,10 @@ export class Workloads {
   }
 
   get #writers(): ClusterWriter[] {
-    return [...this.#tellers, ...this.#appenders, this.#reader];
+    return [...this.#tellers, ...this.#appenders, this.#reader, this.#migrator];
   }
 
-  #clients(count: number, perform: Perform): ClusterWriter[] {
+  #clients(count: number, perform: Perform, intervalMs = pauseMs): ClusterWriter[] {
     const servers = this.#cluster.nodes.map((node) => ({
       name: node.name,
       // Behind a transaction that waits for a standby nobody waits for ever, or the server runs out of connections.
@@ -125,8 +136,8 @@ export class Workloads {
         new ClusterWriter({
           table: "",
           servers,
-          pauseMs,
-          retryMs: 100,
+          pauseMs: intervalMs,
+          retryMs: Math.max(100, intervalMs),
           firstId: (index + 1) * idsPerClient,
           perform,
         }),

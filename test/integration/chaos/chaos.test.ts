@@ -10,5 +10,6 @@ test("four rounds of failures and operator accidents on five hosts lose nothing,
   const held = { lost: 0, overlaps: 0, anomalies: 0, failure: null };
   assert.deepEqual({ lost, overlaps, anomalies, failure }, held, log);
   assert(Number(rounds) >= 2, "the run must include a round of accidents and a round of failures");
+  assert(Number(result.schemaChanges) > 0, "the load must include DDL");
   context.diagnostic(JSON.stringify(result));
 });
