@@ -419,7 +419,7 @@ check_utility(const Node *statement)
 static bool
 may_acknowledge(FenceState state, uint64 token_version, bool statement_is_done)
 {
-	if (state != FENCE_CLEAR && pg_replica_await_lease_after_commit(state, statement_is_done) != FENCE_CLEAR)
+	if (state != FENCE_CLEAR && pg_replica_await_lease_to_reply(state, statement_is_done) != FENCE_CLEAR)
 		return false;
 	return pg_replica_token_version() == token_version || pg_replica_is_foreign_worker() || transaction.is_housekeeping ||
 		RecoveryInProgress();

@@ -180,7 +180,7 @@ pg_replica_await_lease(FenceState state)
 
 /* Waits when the commit record is written, and never throws. Termination ends the wait, but a cancel does not. */
 FenceState
-pg_replica_await_lease_after_commit(FenceState state, bool statement_is_done)
+pg_replica_await_lease_to_reply(FenceState state, bool statement_is_done)
 {
 	if (state == FENCE_CLEAR || !pg_replica_may_await_lease())
 		return state;

@@ -22,7 +22,7 @@ extern bool pg_replica_may_await_lease(void);
 /* Each takes the state that the caller has just found, and returns the state at the end of the wait, if there is one. */
 extern FenceState pg_replica_await_lease(FenceState state);
 extern FenceState pg_replica_await_lease_until(FenceState state, uint64 limit_ns);
-extern FenceState pg_replica_await_lease_after_commit(FenceState state, bool statement_is_done);
+extern FenceState pg_replica_await_lease_to_reply(FenceState state, bool statement_is_done);
 
 /* The supervisor calls this after each change of the lease. */
 extern void pg_replica_wake_lease_waiters(void);
