@@ -54,7 +54,7 @@ interface Proxy {
   stop(): Promise<void>;
 }
 
-async function startProxy(cluster: DemoCluster, route: Route): Promise<Proxy | null> {
+export async function startProxy(cluster: DemoCluster, route: Route): Promise<Proxy | null> {
   if (route === "direct") return null;
   if (route === "pgbouncer") return TestPooler.start(cluster);
   const [port = 0, replicaPort] = await freePorts(2);
@@ -69,7 +69,7 @@ export async function startPatroni({ directory, network, template, options }: St
   const { password, settings } = template;
   const cluster = await PatroniCluster.prepare({
     ...{ directory, bindir: options.bindir, password, settings, times: fastestTimes },
-    network: { etcdAddress: network.host(outside).address, hosts: hosts.map((name) => network.host(name)) },
+    network: { etcd: { address: network.host(outside).address }, hosts: hosts.map((name) => network.host(name)) },
   });
   const members = cluster.servers.map(({ name }) => name);
   const nodes = members.map((member, at) => ({

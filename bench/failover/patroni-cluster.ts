@@ -42,8 +42,8 @@ export interface PatroniOptions {
   readonly debianLayout?: boolean;
   /** Of the roles postgres and replicator; default: random. */
   readonly password?: string;
-  /** A host for each node. etcd runs beside this process. */
-  readonly network?: { readonly etcdAddress: string; readonly hosts: readonly DemoHost[] };
+  /** A host for etcd and for each node. */
+  readonly network?: { readonly etcd: DemoHost; readonly hosts: readonly DemoHost[] };
 }
 
 const deadlineMs = 180_000;
@@ -103,7 +103,7 @@ export class PatroniCluster implements Subject {
   private constructor(options: PatroniOptions, ports: readonly number[]) {
     this.#options = options;
     this.#password = options.password ?? randomBytes(18).toString("base64url");
-    this.#etcdAddress = options.network?.etcdAddress ?? loopback;
+    this.#etcdAddress = options.network?.etcd.address ?? loopback;
     const port = (index: number) => ports[index] ?? 0;
     this.#etcdPorts = [port(0), port(1)];
     this.#nodes = [1, 2, 3].map((number) => {
@@ -185,6 +185,12 @@ export class PatroniCluster implements Subject {
     };
     const what = "a primary and two standbys that have replayed everything";
     return this.#asSubject(await waitFor(what, findPrimary, deadlineMs, pollMs));
+  }
+
+  node(name: string): SubjectNode {
+    const node = this.#nodes.find((one) => one.name === name);
+    if (node === undefined) throw new Error(`there is no node ${name}`);
+    return this.#asSubject(node);
   }
 
   /** Stops only the Patroni process, as Debian's unit does. */
@@ -308,11 +314,12 @@ export class PatroniCluster implements Subject {
 
   #startEtcd(): void {
     const [client, peer] = this.#etcdPorts.map((port) => `http://${this.#etcdAddress}:${port}`);
-    this.#launch("etcd", findProgram("etcd") ?? "etcd", [
+    const args = [
       ...["--data-dir", join(this.#options.directory, "etcd"), "--initial-cluster", `default=${peer}`],
       ...["--listen-client-urls", `${client}`, "--advertise-client-urls", `${client}`],
       ...["--listen-peer-urls", `${peer}`, "--initial-advertise-peer-urls", `${peer}`],
-    ]);
+    ];
+    this.#launch("etcd", findProgram("etcd") ?? "etcd", args, this.#options.network?.etcd);
   }
 
   #startNode(node: Node): void {

@@ -30,6 +30,11 @@ export function dropRules({ address, port }: Endpoint, spared: readonly Connecti
   ];
 }
 
+/** Returns arguments for `ip rule` that drop what the host sends on one connection. */
+export function forgetRule({ localPort, remote }: Connection): string {
+  return `pref 10 to ${remote.address} ipproto tcp sport ${localPort} dport ${remote.port} table ${dropTable}`;
+}
+
 /** Parses the established connections out of /proc/net/tcp, as a little-endian machine writes it. */
 export function establishedIn(table: string): Connection[] {
   const hex = (digits = "") => Number.parseInt(digits, 16);

@@ -1,6 +1,7 @@
 // Network namespaces that processes hold open, and changes inside of them.
 import { type ChildProcess, spawn } from "node:child_process";
 import { readlinkSync } from "node:fs";
+import { runningPids } from "../../src/postgres/os/processes.js";
 import { Hopeless, waitFor } from "../harness/wait.js";
 
 /** A new namespace; it is there until the input of the process ends. */
@@ -14,6 +15,19 @@ export async function holdNamespace(): Promise<ChildProcess> {
   };
   await waitFor("a new network namespace", isCreated, 10_000, 2);
   return holder;
+}
+
+/** The other processes in the namespace that `holder` keeps open. */
+export function processesBeside(holder: ChildProcess): number[] {
+  const namespace = readlinkSync(`/proc/${holder.pid}/ns/net`);
+  return runningPids().filter((pid) => {
+    try {
+      return pid !== holder.pid && readlinkSync(`/proc/${pid}/ns/net`) === namespace;
+    } catch {
+      // The process has exited.
+      return false;
+    }
+  });
 }
 
 /** `child` ends with this program, and does not keep it. */

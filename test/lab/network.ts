@@ -11,8 +11,8 @@ import type { Account, DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { BadLinks, type Quality } from "./bad-links.js";
 import type { Way } from "./cuts.js";
 import { isInLab } from "./enter.js";
-import { dropRules, dropTable, establishedIn } from "./firewall.js";
-import { holdNamespace, intoNamespace, ip } from "./namespaces.js";
+import { type Connection, dropRules, dropTable, establishedIn, forgetRule } from "./firewall.js";
+import { holdNamespace, intoNamespace, ip, processesBeside } from "./namespaces.js";
 
 export const outside = "outside";
 
@@ -103,13 +103,31 @@ export class Network {
   async block(dials: readonly Dial[], sparesEstablished = false): Promise<() => Promise<void>> {
     const own = dials.flatMap(([from, to, port]) => {
       const place = this.#place(from);
-      const spared = sparesEstablished
-        ? establishedIn(readFileSync(`/proc/${place.holder?.pid ?? "self"}/net/tcp`, "utf8"))
-        : null;
+      const spared = sparesEstablished ? connectionsOf(place) : null;
       return dropRules({ address: this.#place(to).address, port }, spared).map((rule) => ({ place, rule }));
     });
-    await this.#changeRules((rules) => [...rules, ...own]);
-    return () => this.#changeRules((rules) => rules.filter((rule) => !own.includes(rule)));
+    return this.#addRules(own);
+  }
+
+  /**
+   * The established connections on these ways hang while new ones work, as behind a stateful firewall that has lost its
+   * table. That lasts until the function that this resolves with has been called.
+   */
+  async forget(ways: readonly Way[]): Promise<() => Promise<void>> {
+    const own = ways.flatMap(([from, to]) => {
+      const place = this.#place(from);
+      return connectionsOf(place)
+        .filter(({ remote }) => remote.address === this.#place(to).address)
+        .map((connection) => ({ place, rule: forgetRule(connection) }));
+    });
+    return this.#addRules(own);
+  }
+
+  /** The IDs of all processes that run on a host. */
+  processes(name: string): number[] {
+    const { holder } = this.#place(name);
+    if (holder === null) throw new Error(`${name} has no namespace of its own`);
+    return processesBeside(holder);
   }
 
   /** Takes the namespaces away from hosts on which nothing runs any more. */
@@ -158,6 +176,11 @@ export class Network {
         `route add default via ${nowhere} dev ${from.device} table ${dropTable}`,
       ]);
     }
+  }
+
+  async #addRules(own: readonly HostRule[]): Promise<() => Promise<void>> {
+    await this.#changeRules((rules) => [...rules, ...own]);
+    return () => this.#changeRules((rules) => rules.filter((rule) => !own.includes(rule)));
   }
 
   #changeRules(change: (rules: readonly HostRule[]) => readonly HostRule[]): Promise<void> {
@@ -222,6 +245,10 @@ function place(name: string, index: number, device: string, holder: ChildProcess
   if (number > 15) throw new Error("bad-link.c supports at most 14 hosts");
   const hardware = `02:00:00:00:00:0${number.toString(16)}`;
   return { name, number, address: `10.77.0.${number}`, hardware, device, holder };
+}
+
+function connectionsOf({ holder }: Place): Connection[] {
+  return establishedIn(readFileSync(`/proc/${holder?.pid ?? "self"}/net/tcp`, "utf8"));
 }
 
 function worst(qualities: readonly Quality[]): Quality | null {

@@ -56,7 +56,7 @@ function backendsOf(node: DemoNode): (pid: number) => boolean {
 }
 
 /** Until a look finds nothing new: a process may have been forked while the others were stopped. */
-function freezeAll(find: () => readonly number[]): () => void {
+export function freezeAll(find: () => readonly number[]): () => void {
   const frozen = new Set<number>();
   const freezeNew = (): number => {
     const found = find().filter((pid) => !frozen.has(pid));
