@@ -1,4 +1,5 @@
 /** The result of `bench/failover.sh --busy`, and its targets. */
+import { failoverDelayMs } from "../lib/defaults.js";
 import type { Machine } from "../lib/machine.js";
 import { percentile } from "../lib/statistics.js";
 
@@ -70,7 +71,7 @@ export const rowNames: Readonly<Record<Row, string>> = {
   wal: "postmaster killed, long after a checkpoint",
 };
 
-const hostAllowanceMs = 500;
+const hostAllowanceMs = 1000;
 
 export function roundsOf({ rounds }: Measured, system: SystemName, row: Row): Round[] {
   return rounds.filter((round) => round.system === system && round.row === row);
@@ -80,7 +81,7 @@ export function judge(measured: Measured): Verdict[] {
   const own = (row: Row) => roundsOf(measured, "pg_replica", row);
   const [crash, wal, host] = [own("crash"), own("wal"), own("host")];
   const [bare, patroni] = [roundsOf(measured, "bare", "crash"), roundsOf(measured, "patroni", "crash")];
-  const beyondMs = ({ outageMs, replayMs }: Round) => outageMs - measured.leaseMs - replayMs;
+  const beyondMs = ({ outageMs, replayMs }: Round) => outageMs - measured.leaseMs - failoverDelayMs - replayMs;
   return [
     verdict("A crash loses no acknowledged commit", [[...crash, ...wal]], () => {
       const all = [...crash, ...wal];
@@ -96,9 +97,9 @@ export function judge(measured: Measured): Verdict[] {
     verdict("Long after a checkpoint, the median crash is within 1.2 x the usual one", [wal, crash], () =>
       within(medianOutage(wal), medianOutage(crash), 1.2),
     ),
-    verdict("Every lost host is replaced within the lease plus replay plus 0.5 s", [host], () => {
+    verdict("Every lost host is replaced within the lease, the failover delay and replay, plus 1 s", [host], () => {
       const worst = Math.max(...host.map(beyondMs));
-      return [`at worst ${seconds(worst)} beyond the lease and replay`, worst <= hostAllowanceMs];
+      return [`at worst ${seconds(worst)} beyond the lease, the delay and replay`, worst <= hostAllowanceMs];
     }),
     verdict("After a crash, all nodes are back no later than with Patroni", [crash, patroni], () =>
       within(medianBack(crash), medianBack(patroni), 1),

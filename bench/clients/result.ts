@@ -1,4 +1,5 @@
 /** The result of bench/clients.sh and its targets. */
+import { failoverDelayMs } from "../lib/defaults.js";
 import type { Summary } from "../lib/statistics.js";
 import type { ChangeStreamResult } from "./change-streams.js";
 import { leaseMs } from "./options.js";
@@ -31,8 +32,8 @@ export function evaluate({ pgbench, routing, profiles, streams }: Measured) {
     for (const [client, { median, max }] of Object.entries(gaps)) {
       const isProxy = client === "haproxy" || client === "pgbouncer";
       if (isProxy && median > (gaps.libpq?.median ?? 0) + 500) missed.push(`${fault}: ${client} adds more than 0.5 s`);
-      if (isProxy && fault === "silent" && max > leaseMs + 3000)
-        missed.push(`silent: ${client} exceeds the lease plus 3 s`);
+      if (isProxy && fault === "silent" && max > leaseMs + failoverDelayMs + 3000)
+        missed.push(`silent: ${client} exceeds the lease and the failover delay plus 3 s`);
     }
   }
   if (streams !== null && streams.subscriber.missed + streams.recvlogical.missed > 0)

@@ -1,7 +1,7 @@
 /** The section of the performance page that shows bench/clients.sh. */
 import type { Gaps, Measured } from "../clients/result.js";
 import type { Machine } from "../lib/machine.js";
-import { describeRun, type Kept, table } from "./parts.js";
+import { delayCaveat, describeRun, type Kept, table } from "./parts.js";
 
 export interface ClientsResult extends Measured {
   readonly leaseMs: number;
@@ -27,7 +27,7 @@ Plain pgbench through PgBouncer, with 16 clients at 200 transactions per second 
 ${table([["Mode", "Switchovers", "Transactions", "Errors", "Median pause"], ...runs])}
 
 The median gap between commits in ${result.rounds} rounds, with a lease of ${result.leaseMs} ms. The direct clients have short timeouts; with the defaults, they take
-[much longer](../setup/clients.md#timeouts) to leave a silent host.
+[much longer](../setup/clients.md#timeouts) to leave a silent host.${delayCaveat(kept)}
 
 ${medians(result.routing)}
 

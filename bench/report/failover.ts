@@ -1,7 +1,7 @@
 /** The sections of docs/reference/performance.md about failovers. */
 
 import { describeRange, percentile } from "../lib/statistics.js";
-import { type Kept, stealClause, table } from "./parts.js";
+import { delayCaveat, type Kept, stealClause, table } from "./parts.js";
 import { barPlot } from "./plot.js";
 
 /** Of what `bench/failover/main.ts` prints, what is shown here. */
@@ -34,7 +34,7 @@ export function failoverSection(kept: Kept<FailoverResult>, plots: Map<string, s
 
 The write outage seen by a multi-host client of an otherwise idle database, with \`failover_timeout_ms = ${result.failoverTimeoutMs}\`; "bare" is PostgreSQL without a
 failover manager, measured in the same run. When a host is lost, the cluster must wait for its lease to expire.
-For the hung server, \`unresponsive_timeout\` is set to one lease instead of its default of 15 s.
+For the hung server, \`unresponsive_timeout\` is set to one lease instead of its default of 15 s.${delayCaveat(kept)}
 
 ![${title}](../images/failover.svg)
 

@@ -1,6 +1,7 @@
 /** docs/reference/performance.md and its plots, out of results that were kept. */
 
 import type { BusyResult } from "../busy/result.js";
+import type { HiccupsResult } from "../hiccups/result.js";
 import type { FootprintResult } from "../resources/footprint-result.js";
 import { comparison, partNames, parts } from "../resources/footprint-result.js";
 import type { SaturatedResult, SoakResult } from "../resources/soak-result.js";
@@ -8,6 +9,7 @@ import type { ScaleResult } from "../scale/result.js";
 import { busySection } from "./busy.js";
 import { type ClientsResult, clientsSection } from "./clients.js";
 import { type FailoverResult, failoverQuorumParagraph, failoverSection } from "./failover.js";
+import { hiccupsSection } from "./hiccups.js";
 import { type LifecycleResult, restoresSection, upgradesSection } from "./lifecycle.js";
 import { saturatedSection, soakSection } from "./long.js";
 import { describeMachine, describeRun, type Kept, megabytes, table } from "./parts.js";
@@ -27,6 +29,7 @@ export interface Results {
   readonly overhead?: Kept<OverheadResult>;
   readonly control?: Kept<OverheadResult>;
   readonly footprint?: Kept<FootprintResult>;
+  readonly hiccups?: Kept<HiccupsResult>;
   readonly busy?: Kept<BusyResult>;
   readonly failover?: Kept<FailoverResult>;
   readonly "failover-quorum"?: Kept<FailoverResult>;
@@ -46,6 +49,7 @@ export const resultNames = [
   "control",
   "quorum",
   "footprint",
+  "hiccups",
   "busy",
   "failover",
   "failover-quorum",
@@ -60,6 +64,7 @@ export const resultNames = [
 
 /** Those that take too long, or need too much, to be measured without being named. */
 export const namedOnly: ReadonlySet<keyof Results> = new Set([
+  "hiccups",
   "busy",
   "scale",
   "upgrades",
@@ -77,6 +82,7 @@ export interface Report {
 export function report(results: Results): Report {
   const plots = new Map<string, string>();
   const sections = [
+    ...(results.hiccups === undefined ? [] : [hiccupsSection(results.hiccups)]),
     ...(results.busy === undefined ? [] : [busySection(results.busy, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
     ...(results["failover-quorum"] === undefined ? [] : [failoverQuorumParagraph(results["failover-quorum"])]),
@@ -118,7 +124,7 @@ machine, so compare each figure with its baseline. [Benchmarking](../contributin
 const again = `## Repeating the measurements
 
 \`bench/report.sh --measure\` runs the benchmarks, saves their results in \`bench/results/\` and writes this page. Use an idle machine. Add a
-name to run only that benchmark. \`busy\`, \`scale\`, \`upgrades\`, \`restores\`, \`saturated\` and \`soak\` run only when named.`;
+name to run only that benchmark. \`hiccups\`, \`busy\`, \`scale\`, \`upgrades\`, \`restores\`, \`saturated\` and \`soak\` run only when named.`;
 
 function residentPart(result: FootprintResult): string {
   const rows = comparison(result);

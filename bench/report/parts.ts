@@ -1,4 +1,5 @@
 /** What the sections of docs/reference/performance.md have in common. */
+import { failoverDelayMs } from "../lib/defaults.js";
 import type { Machine } from "../lib/machine.js";
 
 export interface Kept<T> {
@@ -21,6 +22,12 @@ export function describeMachine({ cores, cpu, kernel, postgres, node, memoryByte
 export function describeRun({ command, measuredOn, result }: Kept<Measured>): string {
   const { machine, loadBefore } = result;
   return `\`${command}\`, ${measuredOn}; ${describeMachine(machine)}, load ${loadBefore[0] ?? "?"} before${stealClause(machine.stealPercent)}.`;
+}
+
+/** Releases before 0.6.0 replaced a silent host as soon as its lease had expired, so their results need a caveat. */
+export function delayCaveat({ release = "0" }: Kept<unknown>): string {
+  if (release.localeCompare("0.6.0", "en", { numeric: true }) >= 0) return "";
+  return `\nThis run had no \`failover_delay\`, whose default adds ${failoverDelayMs / 1000} s to the loss of a silent host.`;
 }
 
 export function stealClause(percent: number | undefined): string {

@@ -6,7 +6,7 @@ import type { DisasterResult } from "../sites/disaster.js";
 import type { LatencyResult } from "../sites/latency.js";
 import type { SiteLossResult } from "../sites/site-loss.js";
 import type { SwapResult } from "../sites/swap.js";
-import { describeRun, type Kept, table } from "./parts.js";
+import { delayCaveat, describeRun, type Kept, table } from "./parts.js";
 
 export interface SitesResult {
   readonly rounds: number;
@@ -31,7 +31,7 @@ export function sitesSection(kept: Kept<SitesResult>): string {
   ];
   return `## Across sites
 
-The sites are ${roundTripMs} ms apart, the lease is ${leaseMs} ms, and each event is repeated ${rounds} times under load.
+The sites are ${roundTripMs} ms apart, the lease is ${leaseMs} ms, and each event is repeated ${rounds} times under load.${delayCaveat(kept)}
 
 ${table([
   ["Event", "Write gap, ms", "Commits lost", "Overlapping writes"],

@@ -6,6 +6,7 @@ import { split } from "../../test/lab/cuts.js";
 import { siteOf, waitForSecondSite } from "../../test/lab/sites.js";
 import { expectIdentical, standing } from "../../test/support/checks.js";
 import { Load } from "../../test/support/load.js";
+import { failoverDelayMs } from "../lib/defaults.js";
 import { note } from "../lib/run.js";
 import { countOverlaps, hosts, leaseMs, type Stage, separateSites } from "./stage.js";
 
@@ -34,7 +35,7 @@ export async function measureSiteLoss(stage: Stage, cluster: DemoCluster): Promi
   const present = await expectIdentical(cluster, load.table);
   const lost = acknowledged.filter(({ id }) => !present.has(id)).length;
   const overlaps = countOverlaps(acknowledged);
-  const limitMs = leaseMs + 1500;
+  const limitMs = leaseMs + failoverDelayMs + 1500;
   const held = lost === 0 && overlaps === 0 && Math.max(...gapsMs) <= limitMs;
   return { acknowledged: acknowledged.length, lost, overlaps, gapsMs, limitMs, held };
 }

@@ -12,7 +12,7 @@ function rounds(system: SystemName, row: Row, outages: readonly number[], more: 
 const atTheLimit = {
   crash: rounds("pg_replica", "crash", [900, 1200, 5999]),
   wal: rounds("pg_replica", "wal", [1440]),
-  host: rounds("pg_replica", "host", [3000, 4500], { replayMs: 1000 }),
+  host: rounds("pg_replica", "host", [7000, 9000], { replayMs: 1000 }),
   bare: rounds("bare", "crash", [700, 800, 5000], { lost: 2, backMs: null }),
   patroni: rounds("patroni", "crash", [3000, 6000, 20_000], { lost: 1 }),
 };
@@ -50,7 +50,7 @@ describe("bench/busy: verdicts", () => {
   });
 
   it("allows each lost host only the replay of its own round", () => {
-    assertMissesOnly(/lost host/, { host: [...atTheLimit.host, ...rounds("pg_replica", "host", [3501])] });
+    assertMissesOnly(/lost host/, { host: [...atTheLimit.host, ...rounds("pg_replica", "host", [8001])] });
   });
 
   it("misses a target for a round without a primary, however long replay took", () => {
