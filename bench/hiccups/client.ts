@@ -21,6 +21,7 @@ export class Client {
   hasFinished = false;
   #state: "running" | "finishing" | "abandoned" = "running";
   #session: pg.Client | null = null;
+  #sentMs = performance.now();
 
   constructor(
     readonly route: Route,
@@ -57,7 +58,6 @@ export class Client {
   }
 
   async #runSession(): Promise<void> {
-    let sentMs = performance.now();
     const session = await this.#connect();
     const isOneTransaction = this.kind === "transaction";
     const uncommitted: number[] = [];
@@ -66,9 +66,9 @@ export class Client {
       const id = ++lastId;
       await session.query(`INSERT INTO hiccups VALUES (${id})`);
       (isOneTransaction ? uncommitted : this.committed).push(id);
-      this.writes.push({ sentMs, ackedMs: performance.now() });
+      this.writes.push({ sentMs: this.#sentMs, ackedMs: performance.now() });
       await sleep(pausesMs[this.kind]);
-      sentMs = performance.now();
+      this.#sentMs = performance.now();
     } while (this.#state === "running" && this.kind !== "reconnecting");
     if (isOneTransaction) await session.query("COMMIT");
     this.committed.push(...uncommitted);

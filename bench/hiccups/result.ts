@@ -18,6 +18,7 @@ const routes = ["direct", "haproxy", "pgbouncer"] as const;
 export type Route = (typeof routes)[number];
 
 export interface Write {
+  /** When the first attempt began. */
   readonly sentMs: number;
   readonly ackedMs: number;
 }
@@ -45,7 +46,7 @@ export interface HiccupsResult {
 }
 
 const resumeLimitMs = 2000;
-/** A longer gap between two acknowledgements is not the client's own pace. */
+/** A write that takes longer, including its login and its retries, has stalled. */
 const stallMs = 1000;
 
 /**
@@ -54,7 +55,7 @@ const stallMs = 1000;
  */
 export function resumeMs(writes: readonly Write[], endMs: number): number {
   const later = writes.filter(({ ackedMs }) => ackedMs > endMs);
-  const afterStall = later.findLast(({ ackedMs }, at) => ackedMs - (later[at - 1]?.ackedMs ?? endMs) > stallMs);
+  const afterStall = later.findLast(({ sentMs, ackedMs }) => ackedMs - sentMs > stallMs);
   if (afterStall !== undefined) return afterStall.ackedMs - endMs;
   const [first] = later;
   return first === undefined ? Number.POSITIVE_INFINITY : first.ackedMs - Math.max(first.sentMs, endMs);
