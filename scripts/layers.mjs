@@ -56,7 +56,7 @@ const isAdapter = (path) => asCore(path).startsWith("agent/process/");
 
 /** The only values that the rest of the agent may import from layers that do I/O. */
 const pureImports = new Set([
-  ...["Queue", "ServerError", "isFullDisk", "checkMeta", "spokenProtocol", "parseFindings", "replayedAll"],
+  ...["Queue", "ServerError", "isFullDisk", "checkMeta", "spokenProtocol", "parseFindings"],
   ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo"],
   ...["ConninfoError", "describeConninfo", "isCertifiableHost", "isCertifiableName"],
   ...["LoginError", "expandHosts", "serverName", "upstreamFile", "upstreamDsn", "upstreamProblem"],

@@ -4,7 +4,7 @@ import type { Scenario } from "./script.js";
 
 export const exitBeforePromotion: Scenario = {
   name: "exit-before-promotion",
-  text: "No standby calls its position final under a token that the chosen node can still use after a restart.",
+  text: "No exit is announced under a token that the chosen node can still use after a restart.",
   // With a pre_promote hook, the node takes the lease before it records its promotion.
   knobs: { quorum: true, vetoChance: 1 },
   async run(script) {

@@ -3,7 +3,7 @@
 import { encodeState } from "../../src/control/consensus/codec.js";
 import { leaseTimings, longestLeaseMs } from "../../src/control/failover/lease.js";
 import { memberById } from "../../src/control/state/queries.js";
-import type { Token } from "../../src/control/values/token.js";
+import { newerToken, type Token } from "../../src/control/values/token.js";
 import { holdFile } from "../../src/postgres/start-orders.js";
 import type { NodeId, RaftNode } from "../../src/raft/types.js";
 import type { AppMessage } from "../../src/transport/types.js";
@@ -57,6 +57,8 @@ export class AgentLayer implements Layer, AgentRunner {
   readonly #launchedBy: number[] = [];
   readonly #lastArrivalMs = new Float64Array(32 * 32);
   readonly #pledges: Token[] = [];
+  /** The newest token whose exit was announced. Peers remember that after the announcing agent has gone. */
+  #exited: Token | null = null;
   #servedAtMs = 0;
 
   constructor(
@@ -199,7 +201,8 @@ export class AgentLayer implements Layer, AgentRunner {
       this.checker.reported(host, pledgedFor);
       checkPledgeIsDurable(process, pledgedFor);
     }
-    checkExitNotice(this.cluster, process, components.exitNotice.token);
+    this.#exited = newerToken(this.#exited, components.exitNotice.token);
+    checkExitNotice(this.cluster, process, this.#exited);
     const { action } = components.reconciler;
     if (action !== process.lastAction && action !== "none") {
       world.marks.count(`action:${action}`);

@@ -265,11 +265,7 @@ export class Components implements NodeContext {
   /** The local setting applies until the cluster's is known. */
   readonly leaseMs = (): number => (this.state().clusterId === "" ? this.jobs.timedForMs : this.state().leaseMs);
 
-  readonly submit = (command: CommandBody): Promise<Outcome> => {
-    const outcome = this.proposer.submit(command);
-    if (command.type === "release") this.leader.releaseProposed(command);
-    return outcome;
-  };
+  readonly submit = (command: CommandBody): Promise<Outcome> => this.proposer.submit(command);
 
   readonly isServerUp = (): boolean => {
     const { observation, leaving, serverGone } = this.reconciler;

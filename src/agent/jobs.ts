@@ -7,7 +7,7 @@ import { leaseTimings } from "../control/failover/lease.js";
 import type { AttachedServer } from "./attached-server.js";
 import { ScheduledSwitchovers } from "./commands/schedule.js";
 import type { Components, Drive, Owner } from "./components.js";
-import { idleOf, isChangingPrimary } from "./consensus/idle.js";
+import { idleOf } from "./consensus/idle.js";
 import { tickIntervalMs } from "./consensus/raft-settings.js";
 import { divergedWalPruner } from "./failover/diverged-wal.js";
 import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
@@ -80,8 +80,6 @@ export class Jobs implements Drive {
     if (this.#votesOnly && this.#node.quorumStatus.isDismissed) this.#agent.terminate();
     this.#node.readBarrier.ask();
     this.#node.leader.evaluate();
-    // The first message of a failover ends an idle period, and would find most jobs due.
-    this.#node.periodic.setUrgent(isChangingPrimary(this.#node.state(), this.#node.gossip));
     this.#node.periodic.tick(sinceMs);
     this.#node.slots.resume();
     this.#node.lease.renewIfLow();
@@ -167,9 +165,9 @@ export class Jobs implements Drive {
     periodic.every(500, () => this.#node.operations.poll(), this.#node.operations);
     periodic.every(500, () => void agent.notes.flush(submit), agent.notes);
     periodic.every(1000, () => this.#node.latency.check());
-    periodic.routinely(1000, () => this.#node.reachability.tick());
-    periodic.routinely(1000, () => this.#node.storageWatch.tick());
-    periodic.every(1000, () => this.#node.readiness.tick(periodic.isPaused));
+    periodic.every(1000, () => this.#node.reachability.tick());
+    periodic.every(1000, () => this.#node.storageWatch.tick());
+    periodic.every(1000, () => this.#node.readiness.tick());
     // Runs several times while the first primary after force-quorum waits out the old lease.
     periodic.every(1000, () => splitBrain.look(), splitBrain);
     periodic.every(2000, () => {
@@ -182,23 +180,21 @@ export class Jobs implements Drive {
     const { periodic } = this.#node;
     const onServer = (everyMs: number, job: () => void, owner?: JobOwner) =>
       periodic.every(everyMs, this.#withServer(job), owner);
-    const routinelyOnServer = (everyMs: number, job: () => void, owner?: JobOwner) =>
-      periodic.routinely(everyMs, this.#withServer(job), owner);
     onServer(1000, () => this.#node.health.regularMeasure());
     onServer(1000, () => this.#node.volumes.tick());
     onServer(250, () => attached.applier.poll(), attached.applier);
-    routinelyOnServer(1000, () => attached.drift.poll());
-    routinelyOnServer(500, () => attached.nodeSaver.tick(), attached.nodeSaver);
-    routinelyOnServer(1000, () => attached.files.poll());
+    onServer(1000, () => attached.drift.poll());
+    onServer(500, () => attached.nodeSaver.tick(), attached.nodeSaver);
+    onServer(1000, () => attached.files.poll());
     onServer(1000, () => void attached.database.poll());
     onServer(2000, () => attached.smartStop.look());
     onServer(3000, () => this.#node.slots.regularRound());
     onServer(1000, () => attached.successors.tick(), attached.successors);
     onServer(2000, () => this.#node.retention.tick());
     onServer(2000, () => attached.archivePermit.update(), attached.archivePermit);
-    routinelyOnServer(2000, divergedWalPruner(this.#node));
+    onServer(2000, divergedWalPruner(this.#node));
     onServer(1000, () => this.#node.staging.poll(), this.#node.staging);
-    routinelyOnServer(3000, () => attached.stalls.tick());
+    onServer(3000, () => attached.stalls.tick());
     onServer(250, () => attached.streamRepair.tick());
   }
 

@@ -1,8 +1,6 @@
 /** Routes non-Raft peer messages: gossip, lease renewals, position reports, and forwarded proposals and commands. */
 
 import { describeError } from "../control/errors.js";
-import { leaseTimings } from "../control/failover/lease.js";
-import { isRepetition } from "../control/peers/changes.js";
 import type { Gossip } from "../control/peers/gossip.js";
 import { isFormerMember } from "../control/state/queries.js";
 import type { NodeId } from "../raft/types.js";
@@ -10,7 +8,6 @@ import type { AppMessage, Transport } from "../transport/types.js";
 import type { Proposer } from "./consensus/proposer.js";
 import type { RaftDriver } from "./consensus/raft-driver.js";
 import type { NodeContext } from "./context.js";
-import type { ExitNotice } from "./failover/exit-notice.js";
 import type { LastCommit } from "./failover/last-commit.js";
 import type { LeaderLoop } from "./failover/leader-loop.js";
 import type { Reconciler } from "./failover/reconciler.js";
@@ -27,7 +24,6 @@ export interface RouterOptions extends NodeContext {
   readonly leader: LeaderLoop;
   readonly lease: LeaseKeeper;
   readonly proposer: Proposer;
-  readonly exitNotice: ExitNotice;
   readonly lastCommit: Pick<LastCommit, "serve">;
   readonly reconciler: Pick<Reconciler, "walOffered" | "walTaker">;
   readonly returnCalls: Pick<ReturnCalls, "serve" | "answered">;
@@ -37,7 +33,6 @@ export class Router {
   readonly #options: RouterOptions;
   /** Members that have received gossip on their current connection. */
   readonly #greeted = new Set<NodeId>();
-  #sentToAll: { readonly gossip: Gossip; readonly atMs: number } | null = null;
 
   constructor(options: RouterOptions) {
     this.#options = options;
@@ -52,7 +47,8 @@ export class Router {
         peerStatus.note(from, message.gossip);
         connectionHold.heard(from, message.gossip);
         if (message.gossip.walOffer) this.#options.reconciler.walOffered();
-        if (message.gossip.endOf) this.#heardEnd(from, message.gossip);
+        // The election may be waiting to hear where the commits of an exited primary end.
+        if (message.gossip.endOf && message.gossip.role !== "standby") leader.evaluate();
         return;
       case "renew":
         leader.renewal(from, message.token, message.stampNs);
@@ -76,7 +72,6 @@ export class Router {
         proposer
           .forward(from, message.requestId, message.command)
           .catch((error: unknown) => log.warning(`a forwarded command failed: ${describeError(error)}`));
-        if (message.command.type === "release") leader.releaseProposed(message.command);
         return;
       case "proposed":
         proposer.answered(message.requestId, message.outcome);
@@ -111,36 +106,10 @@ export class Router {
   sendGossip(gossip: Gossip): void {
     const { peerStatus, selfId, transport } = this.#options;
     peerStatus.note(selfId, gossip);
-    const only = this.#onlyListener(gossip);
-    if (only === 0) this.#sentToAll = { gossip, atMs: this.#options.clock.now() };
     for (const id of transport.connected()) {
-      if (only !== 0 && id !== only && this.#greeted.has(id)) continue;
       const youReached = this.#greeted.has(id) ? undefined : peerStatus.gossip.get(id)?.reached;
       this.#greeted.add(id);
       transport.sendApp(id, { kind: "gossip", gossip: youReached === undefined ? gossip : { ...gossip, youReached } });
     }
-  }
-
-  /**
-   * The Raft leader if no other member needs this round, or 0. A standby without news tells the others about once per renewal,
-   * as when it is idle. Otherwise every standby would take CPU time from the node that is being promoted.
-   */
-  #onlyListener(gossip: Gossip): NodeId {
-    const { clock, leaseMs, driver, selfId } = this.#options;
-    const last = this.#sentToAll;
-    if (last === null || gossip.role !== "standby") return 0;
-    const { renewEveryMs, gossipEveryMs } = leaseTimings(leaseMs());
-    if (clock.now() - last.atMs >= renewEveryMs - gossipEveryMs || !isRepetition(last.gossip, gossip)) return 0;
-    const { leader } = driver.status();
-    return leader === selfId ? 0 : leader;
-  }
-
-  #heardEnd(from: NodeId, gossip: Gossip): void {
-    const { leader, exitNotice, log } = this.#options;
-    if (gossip.role === "standby") leader.positionHeard();
-    else leader.evaluate();
-    exitNotice
-      .heard(from, gossip)
-      .catch((error: unknown) => log.warning(`could not wait for the end of replay: ${describeError(error)}`));
   }
 }

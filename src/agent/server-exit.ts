@@ -98,7 +98,6 @@ async function giveBack(options: ServerExitOptions, token: Token): Promise<void>
   components.lease.endedForGood();
   await withTimeout(components.clock, readPatienceMs, components.lastCommit.lookAgain());
   await components.reconciler.record.renounce(token);
-  await components.exitNotice.answered();
   const outcome = await components.submit({ type: "release", token, ...proof });
   if (!outcome.ok)
     log.warning(`could not release the lease: ${outcome.message}; the other nodes will wait for it to expire`);

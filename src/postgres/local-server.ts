@@ -92,7 +92,6 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       return {
         ...seen,
         ...(idle.isIdle ? { checkpointTimeoutMs: null } : {}),
-        ...(damage.awaitedLsn(seen) === null ? {} : { isRefetching: true }),
         ...(isAtAbandonedSwitch(pgdata, seen) && { isAtAbandonedSwitch: true }),
         usesLogin: workers === undefined,
       };

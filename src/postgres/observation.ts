@@ -46,8 +46,6 @@ export interface ServerObservation {
   readonly replayDone: boolean;
   /** True if the standby has no receiver, and has reached the switch point of a timeline that was since abandoned. */
   readonly isAtAbandonedSwitch?: boolean;
-  /** True while damaged WAL is being fetched again, and `receiveLsn` is lower than what the server has confirmed. */
-  readonly isRefetching?: boolean;
   /** True if the server may not have read all WAL that it was handed, whatever `replayDone` says. Ends with a pledge. */
   readonly hasHandedWal?: boolean;
   /**

@@ -21,7 +21,7 @@ export function checkExitNotice({ servers }: Cluster, process: AgentProcess, end
     ended === null ||
       !servers.some((one) => one?.phase === "primary" && one.mayWrite() && tokensEqual(one.lease.token, ended)),
     "ended-but-writable",
-    "reports its position as final while that primary accepts writes",
+    "sees a primary accept writes after its exit was announced",
   );
 }
 

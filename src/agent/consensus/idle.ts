@@ -1,11 +1,6 @@
-/**
- * Decides when a node only exchanges heartbeats, so that its agent can sleep longer (`consensus/raft-driver.ts`), and when
- * its routine jobs must wait (`scheduler.ts`).
- */
+/** Decides when a node only exchanges heartbeats, so that its agent can sleep longer (`consensus/raft-driver.ts`). */
 import { leaseTimings } from "../../control/failover/lease.js";
-import type { HeardGossip } from "../../control/peers/heard.js";
 import type { ControlState } from "../../control/state/control-state.js";
-import { currentHolder, isReleased } from "../../control/state/queries.js";
 import type { Role } from "../../raft/types.js";
 import type { Idle } from "./raft-driver.js";
 
@@ -37,11 +32,4 @@ export function idleOf({ state, leaseMs, role, quietForMs, isBusy, lease }: Idle
   const isFollowing = role === "follower" && !lease.holds;
   if (!isLeading && !isFollowing) return null;
   return { leadingMs: renewEveryMs, followingMs: electionTimeoutMs, isRoundNear: lease.begun };
-}
-
-/** True while clients wait for a primary, from the first report that the old one is stopping. */
-export function isChangingPrimary(state: ControlState, gossip: HeardGossip): boolean {
-  if (state.phase.kind !== "steady" || isReleased(state)) return true;
-  const said = gossip.get(currentHolder(state) ?? 0)?.gossip.state;
-  return said === "stopping" || said === "stopped";
 }

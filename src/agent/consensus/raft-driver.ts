@@ -64,16 +64,14 @@ export interface DriverOptions<State, Input> {
   readonly compactEvery: number;
 }
 
-interface Waiter<Input> {
+interface Waiter {
   readonly term: Term;
-  /** Null for a configuration change. */
-  readonly input: Input | null;
   readonly resolve: (outcome: Outcome) => void;
 }
 
 export class RaftDriver<State = ControlState, Input = Command> {
   readonly #options: DriverOptions<State, Input>;
-  readonly #waiters = new Map<LogIndex, Waiter<Input>>();
+  readonly #waiters = new Map<LogIndex, Waiter>();
   #state: State;
   #compactedAt: number;
   #pumping = false;
@@ -233,25 +231,19 @@ export class RaftDriver<State = ControlState, Input = Command> {
     }
     const refusal = this.refusalOf(input);
     if (refusal !== null) return Promise.resolve(refusal);
-    return this.#proposing(input, (now) => this.#options.node.propose(data, now));
-  }
-
-  /** Returns the undecided command that this node proposed at `index`. */
-  proposedAt(index: LogIndex): { readonly term: Term; readonly command: Input } | null {
-    const waiter = this.#waiters.get(index);
-    return waiter === undefined || waiter.input === null ? null : { term: waiter.term, command: waiter.input };
+    return this.#proposing((now) => this.#options.node.propose(data, now));
   }
 
   proposeConfChange(change: ConfChange): Promise<Outcome> {
-    return this.#proposing(null, (now) => this.#options.node.proposeConfChange(change, now));
+    return this.#proposing((now) => this.#options.node.proposeConfChange(change, now));
   }
 
-  #proposing(input: Input | null, propose: (now: number) => ReturnType<RaftNode["propose"]>): Promise<Outcome> {
+  #proposing(propose: (now: number) => ReturnType<RaftNode["propose"]>): Promise<Outcome> {
     if (this.#stopped) return Promise.resolve(lost("this agent is stopping"));
     return new Promise((resolve) => {
       this.#input((now) => {
         const result = propose(now);
-        if (result.ok) this.#waiters.set(result.index, { term: result.term, input, resolve });
+        if (result.ok) this.#waiters.set(result.index, { term: result.term, resolve });
         else resolve({ ok: false, code: result.reason, message: result.message });
       });
     });

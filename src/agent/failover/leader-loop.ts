@@ -11,14 +11,12 @@
  * late one is rejected when applied.
  */
 
-import { stateAhead } from "../../control/consensus/ahead.js";
-import { applyCommand } from "../../control/consensus/state.js";
 import { OutageClock } from "../../control/failover/crash-wait.js";
 import type { LeaderAction, LeaderInput } from "../../control/failover/decisions.js";
 import { giveWayAfterMs, toBetterConnected } from "../../control/failover/give-way.js";
 import { reportedProgress } from "../../control/failover/handover.js";
 import { lagLimits } from "../../control/failover/lag.js";
-import { decideLeader, promoteAhead } from "../../control/failover/leader.js";
+import { decideLeader } from "../../control/failover/leader.js";
 import { LeaseGrantor } from "../../control/failover/lease.js";
 import {
   noneUnsynced,
@@ -30,10 +28,10 @@ import { failoverDelayOf, type Silence, SilenceClock } from "../../control/failo
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Command, CommandBody } from "../../control/state/entries.js";
 import type { Report } from "../../control/state/promotion.js";
-import { currentHolder, isReleased, memberById } from "../../control/state/queries.js";
+import { currentHolder, memberById } from "../../control/state/queries.js";
 import type { Token } from "../../control/values/token.js";
 import { compareTokens, formatToken } from "../../control/values/token.js";
-import type { LogIndex, NodeId, ReadState, ReadToken, Status } from "../../raft/types.js";
+import type { NodeId, ReadState, ReadToken, Status } from "../../raft/types.js";
 import type { AppMessageOf } from "../../transport/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
@@ -130,7 +128,6 @@ export class LeaderLoop {
     if (!this.#leading) return;
     this.#notePhase(state);
     this.#observeSilence(state, status);
-    this.#promoteAhead();
     if (this.#giveWayIfBlocked(state, status) || this.#pacing.isPending) return;
     const now = this.#options.clock.now();
     this.#unsynced = trackUnsynced(this.#unsynced, { state, gossip: this.#options.gossip, now });
@@ -185,48 +182,6 @@ export class LeaderLoop {
     this.#reports.set(from, report);
     this.#firstReportMs ??= this.#options.clock.now();
     this.evaluate();
-  }
-
-  // Shortcuts after a release
-
-  /**
-   * Proposes `begin` in the same turn as a release, so that both share one disk write and one commit. Every sequential
-   * step of a failover lengthens the outage. If the release is rejected or lost, `begin` starts an ordinary failover,
-   * whose grant waits for the lease to expire.
-   */
-  releaseProposed(command: Extract<CommandBody, { type: "release" }>): void {
-    const { driver } = this.#options;
-    const status = driver.status();
-    this.#noteLeadership(status);
-    if (!this.#leading || this.#pacing.isPending) return;
-    const place = { term: status.term, index: status.lastIndex };
-    const { state, outcome } = applyCommand(driver.state, this.#stamped(command), place);
-    if (!outcome.ok) return;
-    const action = decideLeader(this.#inputOf(state, status, this.#options.clock.now()));
-    if (action.type !== "propose" || action.command.type !== "begin") return;
-    this.#propose(action);
-    this.#promoteAhead();
-  }
-
-  /** Called when a standby reports its position after the primary's exit. Before the release, that changes no decision. */
-  positionHeard(): void {
-    const { driver } = this.#options;
-    const { state } = driver;
-    const { applied, lastIndex } = driver.status();
-    const isSteady = state.phase.kind === "steady" && state.handover === null && !isReleased(state);
-    if (!isSteady || applied !== lastIndex) this.evaluate();
-  }
-
-  /** Proposes a standby that is already known to have all WAL, so that its promotion shares a commit with `begin`. */
-  #promoteAhead(): void {
-    const { driver } = this.#options;
-    const status = driver.status();
-    if (status.applied === status.lastIndex) return;
-    const proposedAt = (index: LogIndex) => driver.proposedAt(index);
-    const state = stateAhead(driver.state, { ...status, proposedAt });
-    if (state?.phase.kind !== "recruit") return;
-    const action = promoteAhead(this.#inputOf(state, status, this.#options.clock.now()));
-    if (action !== null) this.#propose(action);
   }
 
   // Raft leadership

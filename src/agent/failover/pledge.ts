@@ -10,17 +10,14 @@ import { compareMarkers } from "../../control/failover/positions.js";
 import { confirmsCommits, isDelayedStandby } from "../../control/membership/delay.js";
 import type { Report } from "../../control/state/promotion.js";
 import { isElectable, lastFollowable, memberById } from "../../control/state/queries.js";
-import type { Lsn } from "../../control/values/lsn.js";
+import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
-import { replayedAll } from "../../postgres/observe/observe.js";
 import type { PledgeResult } from "../../postgres/replication/pledge.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { AppMessageOf } from "../../transport/types.js";
 import type { NodeContext } from "../context.js";
-import type { Cancellation } from "../runtime/cancellation.js";
-import { sleep } from "../runtime/clock.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "../server/node-record.js";
 import type { VolumeMonitor } from "../server/volumes.js";
@@ -34,22 +31,7 @@ export interface PledgerOptions extends NodeContext {
 interface PledgerParts {
   readonly record: NodeRecord;
   readonly watch: ServerMonitor;
-  readonly reconciler: {
-    readonly cancellation: Cancellation;
-    unlessUrgent(work: Promise<unknown>, only: "promote"): Promise<unknown>;
-  };
 }
-
-/**
- * How many polls a standby gets to finish replay after its primary exits, and how many of them may show no progress.
- * The pledge then clears any pause, delay or conflicting reader. These are counts rather than times, because everything
- * takes longer on a busy machine.
- */
-const settleLooks = 40;
-const stillLooks = 8;
-const settlePollMs = 2;
-/** Slightly longer than a Raft commit takes on a local network. */
-const choiceMs = 25;
 
 type Pledge = Extract<NodeAction, { type: "pledge" }>;
 
@@ -57,10 +39,7 @@ export class Pledger {
   readonly #options: PledgerOptions;
   readonly #components: PledgerParts;
   #pledgedFor: Token | null = null;
-  #reportedFor: { readonly token: Token; readonly atMs: number } | null = null;
   #report: { readonly token: Token; readonly report: Report } | null = null;
-  /** True if this standby has replayed all WAL from the exited primary and has told the leader. */
-  #hasSettled = false;
   /** The token for which this standby pledged without replaying its delayed WAL, so that its position is not final. */
   #keptDelayFor: Token | null = null;
 
@@ -70,10 +49,7 @@ export class Pledger {
   }
 
   async answer(action: Pledge): Promise<void> {
-    const { token, mayMove } = action;
-    if (mayMove && (await this.#reportAsItStands(action))) return;
-    // Skip the pledge if a candidate was chosen in the meantime.
-    if (mayMove && !this.#isRecruiting(token)) return;
+    const { token } = action;
     const before = this.#components.watch.last;
     if (!before?.reachable) {
       await this.#pledgeUnasked(token);
@@ -143,11 +119,21 @@ export class Pledger {
   /** Resends the current report, because a new leader starts without any. */
   repeatReport(): void {
     if (this.#report === null) return;
-    const { token, report } = this.#report;
+    const { token } = this.#report;
+    const report = this.#upToDate(this.#report.report);
+    this.#report = { token, report };
     const why = report.kind === "position" ? this.#whyWithheld() : null;
     const shown: Report = why === null ? report : { kind: "unable", why };
     this.#options.router.sendToLeader({ kind: "report", token, report: shown });
     if (this.#hasNewerMarker(report)) this.positionChanged();
+  }
+
+  /** A standby can replay handed WAL after its pledge. With the earlier position, a node that has less could be chosen. */
+  #upToDate(report: Report): Report {
+    const seen = this.#components.watch.last;
+    if (report.kind !== "position" || !seen?.replayLsn) return report;
+    const isSameHistory = seen.timeline === report.timeline && tokensEqual(seen.markerToken, report.token);
+    return isSameHistory && compareLsn(seen.replayLsn, report.lsn) > 0 ? { ...report, lsn: seen.replayLsn } : report;
   }
 
   /** A marker that could not be read is inferred from the log, which lacks that of an interrupted promotion. */
@@ -159,69 +145,6 @@ export class Pledger {
       seen.replayLsn === report.lsn &&
       compareMarkers(seen.markerToken, report.token) > 0
     );
-  }
-
-  // After a release, the position is final without a pledge
-
-  /**
-   * Reports the position without stopping the receiver. Returns false if it is not final, so that a full pledge is
-   * needed.
-   */
-  async #reportAsItStands({ token, waitLsn }: Pledge): Promise<boolean> {
-    const { record, reconciler } = this.#components;
-    // The leader already has this node's position and may choose it at once, so keep the disk free for the promotion.
-    if (this.#hasSettled) await reconciler.unlessUrgent(sleep(this.#options.clock, choiceMs), "promote");
-    this.#hasSettled = false;
-    if (!this.#isRecruiting(token)) return true;
-    const recorded = record.savePledge(token);
-    // The error is rethrown where the promise is awaited.
-    recorded.catch(() => undefined);
-    const seen = await reconciler.cancellation.run(
-      () => !this.#isRecruiting(token),
-      (signal) => this.#settle(waitLsn, signal),
-    );
-    // Stop waiting for the pledge to reach disk if this node is chosen for promotion.
-    if (this.#isRecruiting(token)) await reconciler.unlessUrgent(recorded, "promote");
-    if (seen === null || seen.replayLsn === null || !this.#isRecruiting(token)) return false;
-    const { replayLsn: lsn, timeline, markerToken, postmasterStartTime } = seen;
-    this.#reportedFor = { token, atMs: this.#options.clock.now() };
-    this.#reportPosition(
-      token,
-      { lsn, timeline: timeline ?? 0, markerToken, lastPrimaryLsn: null },
-      postmasterStartTime,
-    );
-    return true;
-  }
-
-  /**
-   * Waits until this standby has replayed all WAL from a primary that has exited. The receiver stops by itself, and
-   * replay finishes soon afterwards.
-   * @returns the final observation, or null if replay does not finish promptly
-   */
-  async settled(waitLsn: Lsn | null, signal: AbortSignal): Promise<ServerObservation | null> {
-    const seen = this.#whyWithheld() === null ? await this.#settle(waitLsn, signal) : null;
-    this.#hasSettled = seen !== null;
-    return seen;
-  }
-
-  async #settle(waitLsn: Lsn | null, signal: AbortSignal): Promise<ServerObservation | null> {
-    const { record, watch } = this.#components;
-    let last: Lsn | null = null;
-    let still = 0;
-    for (let look = 0; look < settleLooks && still < stillLooks && !watch.isGone; look += 1) {
-      const seen = await watch.look();
-      if (!seen.reachable || record.rejoinUnder(seen.markerToken) !== null || this.#strayed(seen) !== null) return null;
-      const replayed = replayedAll(seen, waitLsn);
-      if (replayed === "yes") {
-        watch.insist(seen);
-        return seen;
-      }
-      if (replayed === "never" || signal.aborted) return null;
-      still = seen.replayLsn === last && seen.receiver?.status !== "streaming" ? still + 1 : 0;
-      last = seen.replayLsn;
-      await sleep(this.#options.clock, settlePollMs);
-    }
-    return null;
   }
 
   #isRecruiting(token: Token): boolean {
@@ -302,7 +225,6 @@ export class Pledger {
   /** The standby has been handed WAL or has read a newer marker, so it must report again. */
   positionChanged(): void {
     this.#pledgedFor = null;
-    this.#reportedFor = null;
   }
 
   /** Drops the report. It is still accurate, but this node cannot be promoted until its server restarts. */
@@ -316,12 +238,5 @@ export class Pledger {
   get pledgedFor(): Token | null {
     if (!this.#hasKeptDelay() || this.#isDelayed()) return this.#pledgedFor;
     return isElectable(memberById(this.#options.state(), this.#options.selfId)) ? null : this.#pledgedFor;
-  }
-
-  /** `NodeInput.reportedFor`. */
-  get reportedFor(): { readonly token: Token; readonly agoMs: number } | null {
-    return (
-      this.#reportedFor && { token: this.#reportedFor.token, agoMs: this.#options.clock.now() - this.#reportedFor.atMs }
-    );
   }
 }

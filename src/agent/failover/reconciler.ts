@@ -2,7 +2,7 @@
  * Each node's half of a failover. `leader-loop.ts` is the Raft leader's half.
  *
  * 1. The old primary's lease expires (`lease.ts`) or is released (`server-exit.ts`, `switchover.ts`).
- * 2. After `begin`, each standby pledges and reports its position. `exit-notice.ts` can make this step unnecessary.
+ * 2. After `begin`, each standby pledges and reports its position.
  * 3. After `grant`, the chosen node takes the lease, leaves recovery, writes its marker and enables writes.
  * 4. The other nodes follow it, after a rewind or re-clone if they have diverged.
  *
@@ -13,7 +13,7 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
-import { CurrentClock, decideNode, isUrgent } from "../../control/failover/node.js";
+import { decideNode, isUrgent } from "../../control/failover/node.js";
 import { isOutdated } from "../../control/generation/rules.js";
 import type { PromotionWait } from "../../control/peers/gossip.js";
 import type { CommandBody } from "../../control/state/entries.js";
@@ -32,7 +32,6 @@ import { NodeRecord, type NodeRecordOptions } from "../server/node-record.js";
 import { consumersOf, Shutdown, type ShutdownOptions } from "../server/shutdown.js";
 import { SyncStandbys } from "../server/sync-standbys.js";
 import type { VolumeMonitor } from "../server/volumes.js";
-import type { ExitNotice } from "./exit-notice.js";
 import { Upstream, type UpstreamOptions } from "./follow.js";
 import { Pledger, type PledgerOptions } from "./pledge.js";
 import { Promoter, type PromoterOptions } from "./promote.js";
@@ -55,7 +54,6 @@ export type ReconcilerOptions = ShutdownOptions &
     readonly readBarrier: Pick<ReadBarrier, "caughtUp">;
     readonly quorumStatus: Pick<QuorumStatus, "ledForMs">;
     readonly health: Pick<HealthMonitor, "unfit">;
-    readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;
     readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable" | "whyRebuild">;
     readonly attached?: { readonly stalls: { readonly whyRebuild: string | null } } | null;
   };
@@ -82,7 +80,6 @@ export class Reconciler {
   readonly #shutdown: Shutdown;
   readonly #syncList: SyncStandbys;
   readonly #problems: Problems;
-  readonly #current = new CurrentClock();
   readonly #rejoiner: Rejoiner;
   readonly cancellation = new Cancellation();
   #steppedAtMs = 0;
@@ -93,7 +90,7 @@ export class Reconciler {
   /** True if the committed state changed during the current pass. */
   #hasNewState = false;
   #looksLeftOut = 0;
-  /** Regular polls are skipped until this time; see `againInMs` of an action. */
+  /** Regular polls are skipped until this time, or until the next pass. */
   #restsUntilMs = 0;
 
   constructor(options: ReconcilerOptions) {
@@ -107,7 +104,7 @@ export class Reconciler {
     this.#watch = watch;
     this.#syncList = syncList;
     this.#upstream = new Upstream(options, { record, watch });
-    this.pledger = new Pledger(options, { record, watch, reconciler: this });
+    this.pledger = new Pledger(options, { record, watch });
     this.walTaker = new WalTaker(options, watch, this.cancellation);
     this.#rejoiner = new Rejoiner(options, { record, watch, shutdown: this.#shutdown, reconciler: this });
     this.tracker = new Tracker(options, {
@@ -131,11 +128,7 @@ export class Reconciler {
     this.#hasNewState = this.#running;
     this.cancellation.check();
     if (this.#running) return;
-    if (this.#watch.isFresh && !this.#rejoiner.rebuildAsked) {
-      const action = this.#decide();
-      this.#noteRest(action);
-      if (action.type === "none") return;
-    }
+    if (this.#watch.isFresh && !this.#rejoiner.rebuildAsked && this.#decide().type === "none") return;
     this.kick();
   }
 
@@ -185,7 +178,7 @@ export class Reconciler {
     restartIfReplayIsHeld(this.#options, this.#watch, this);
     const action = this.#decide();
     this.#action = action.type;
-    this.#noteRest(action);
+    this.#restsUntilMs = 0;
     if (action.type !== "track") this.tracker.reset();
     if (this.#rejoiner.rebuildAsked && action.type !== "rejoin" && action.type !== "track")
       this.#rejoiner.cancelRebuild();
@@ -341,8 +334,6 @@ export class Reconciler {
       sync: this.#syncList.known(state, seen),
       offered: this.walTaker.offered,
       pledgedFor: this.pledger.pledgedFor,
-      reportedFor: this.pledger.reportedFor,
-      currentForMs: this.#current.knownForMs(state, this.#options.clock.now()),
     });
   }
 
@@ -371,10 +362,6 @@ export class Reconciler {
     return followsQuietly && phase.kind === "steady" && handover === null;
   }
 
-  #noteRest(action: NodeAction): void {
-    this.postponePoll(action.type === "none" ? (action.againInMs ?? 0) : 0);
-  }
-
   postponePoll(ms: number): void {
     this.#restsUntilMs = this.#options.clock.now() + ms;
   }
@@ -390,13 +377,9 @@ export class Reconciler {
     }
   }
 
-  /** Waits for `work`, or returns undefined as soon as an urgent action is due; if `only` is given, one of that type. */
-  unlessUrgent<T>(work: Promise<T>, only?: NodeAction["type"]): Promise<T | undefined> {
-    const isDue = () => {
-      const urgent = this.#hasNews ? this.#urgent() : null;
-      return urgent !== null && urgent.type === (only ?? urgent.type);
-    };
-    return this.cancellation.race(isDue, work);
+  /** Waits for `work`, or returns undefined as soon as an urgent action is due. */
+  unlessUrgent<T>(work: Promise<T>): Promise<T | undefined> {
+    return this.cancellation.race(() => this.#hasNews && this.#urgent() !== null, work);
   }
 
   /** Returns the action for the last observation if it is too urgent to wait for a new one. */

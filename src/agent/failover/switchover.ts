@@ -33,7 +33,7 @@ export interface SwitchoverOptions extends NodeContext {
   readonly poolers: DrainParticipants;
   readonly retention: { beforeSwitchover(): Promise<void> };
   readonly health: { readonly wantsToLeave: boolean };
-  readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;
+  readonly exitNotice: Pick<ExitNotice, "ended">;
 }
 
 interface SwitchoverParts {
@@ -185,7 +185,6 @@ export class Switchover {
     const shutdownLsn = await shutdown.handOver(consumersOf(state(), watch.last));
     if (shutdownLsn === null) return;
     exitNotice.ended(token, shutdownLsn);
-    await exitNotice.answered();
     const text = `Node ${selfName} shut down for the switchover.`;
     await reconciler.propose({ type: "release", token, shutdownLsn, text });
   }

@@ -142,14 +142,6 @@ export class ServerMonitor {
   }
 
   /**
-   * Makes `seen` the observation to report, overriding concurrent polls. An older position could get another node
-   * chosen.
-   */
-  insist(seen: ServerObservation): void {
-    if (this.#last?.inRecovery === true) this.#last = seen;
-  }
-
-  /**
    * @param isRoutine see `LocalServer.observe`
    * @returns the observation, even if a later poll has superseded it
    */

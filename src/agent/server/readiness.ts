@@ -131,15 +131,12 @@ export class ReadinessMonitor {
     return this.#current;
   }
 
-  /**
-   * Call about once a second. Starts at most one check.
-   * @param isPaused true from the first sign of a failover, which comes before the cluster's state shows it
-   */
-  tick(isPaused = false): void {
+  /** Call about once a second. Starts at most one check. */
+  tick(): void {
     const nowMs = this.#options.now();
     for (const [giveUp, deadlineMs] of this.#waiting) if (nowMs >= deadlineMs) giveUp();
     this.#publish();
-    if (this.#busy() !== null || isPaused) this.#busyAtMs = nowMs;
+    if (this.#busy() !== null) this.#busyAtMs = nowMs;
     if (nowMs - this.#busyAtMs < settleMs) return;
     const idleGroups = [[this.#local, this.#copy], this.#loginTasks(), this.#upstream].filter(
       (group) => !group.some((task) => task.isRunning),

@@ -155,10 +155,6 @@ export interface NodeInput {
   } | null;
   /** The token for which this agent process has stored and proven a pledge, and made its report. */
   readonly pledgedFor: Token | null;
-  /** Like `pledgedFor`, with the age of the report, if the WAL receiver was left running (the pledge's `mayMove`). */
-  readonly reportedFor?: { readonly token: Token; readonly agoMs: Millis } | null;
-  /** The time since this agent learned of `state.current`. It restarts when that primary can be followed. */
-  readonly currentForMs: Millis;
 }
 
 export type NodeAction =
@@ -171,15 +167,13 @@ export type NodeAction =
       readonly text: string;
     }
   /**
-   * Store the pledge, stop the WAL receiver and report the position. With `mayMove`, the old primary's release is in
-   * the log, so the position may be reported first, once all received WAL is replayed. With `keepsDelay`, nothing
+   * Store the pledge, stop the WAL receiver and report the position. With `keepsDelay`, nothing
    * depends on this node, so its recovery_min_apply_delay stays in effect.
    */
   | {
       readonly type: "pledge";
       readonly token: Token;
       readonly waitLsn: Lsn | null;
-      readonly mayMove: boolean;
       readonly keepsDelay: boolean;
       readonly text: string;
     }
@@ -270,8 +264,5 @@ export type NodeAction =
   | { readonly type: "release"; readonly token: Token; readonly text: string }
   /** Write a checkpoint, expire the lease, do a fast shutdown, and release with the shutdown checkpoint's end. */
   | { readonly type: "handover"; readonly token: Token; readonly text: string }
-  /**
-   * Deciding again before `againInMs` is useless unless the committed state changes. With `isBehind`, that state is outdated, so
-   * even the server's upstream must be left alone.
-   */
-  | { readonly type: "none"; readonly text: string; readonly againInMs?: Millis; readonly isBehind?: true };
+  /** With `isBehind`, the committed state is outdated, so even the server's upstream must be left alone. */
+  | { readonly type: "none"; readonly text: string; readonly isBehind?: true };

@@ -342,20 +342,6 @@ function promoteBest(input: LeaderInput): LeaderAction | null {
   return input.mayGrant.ok ? { type: "propose", command, next: { type: "grant", token: current } } : propose(command);
 }
 
-/** Returns the promotion that is due, or null. `input` must hold the state at the end of the log (`stateAhead`). */
-export function promoteAhead(input: LeaderInput): Extract<LeaderAction, { type: "propose" }> | null {
-  const { raft, now } = input;
-  const action = decideLeader({
-    ...input,
-    raft: { ...raft, applied: raft.lastIndex },
-    // No reports have been requested yet, so the positions come from gossip.
-    reports: new Map(),
-    firstReportMs: null,
-    phaseSinceMs: now,
-  });
-  return action.type === "propose" && action.command.type === "promote" ? action : null;
-}
-
 /** The number of entries that Raft's leadership transfer can send in one append. */
 const transferSlack = 16;
 

@@ -3,14 +3,13 @@
  * resumes where it stopped. `lineage/lineage.ts` decides whether local WAL belongs to the new primary's history.
  */
 
-import type { Millis, NodeId } from "../../raft/types.js";
+import type { NodeId } from "../../raft/types.js";
 import { hasSet, sameSet, wantedList } from "../durability/rules.js";
 import { isOutdated } from "../generation/rules.js";
 import { confirmsCommits } from "../membership/delay.js";
 import type { ControlState } from "../state/control-state.js";
 import type { SyncList } from "../state/durability.js";
 import type { Member } from "../state/member.js";
-import type { Promotion } from "../state/promotion.js";
 import {
   currentHolder,
   isElectable,
@@ -74,24 +73,14 @@ function whileRecruiting(input: NodeInput, token: Token): NodeAction {
   return takingWal(input) ?? reporting;
 }
 
-/**
- * A pledge prevents the old primary from getting a commit confirmed after this position was counted. A released primary
- * acknowledges nothing, so the position is reported first and the receiver is stopped later.
- */
+/** A pledge prevents the old primary from getting a commit confirmed after this position was counted. */
 function pledgeTo(input: NodeInput, token: Token, waitLsn: Lsn | null): NodeAction {
-  const { state, reportedFor } = input;
-  // A cascaded receiver outlives the primary, and would get the next timeline through its upstream.
-  const isCascaded = memberById(state, input.selfId)?.tags.replicatefrom !== undefined;
-  const isReported = tokensEqual(reportedFor?.token ?? null, token);
-  if (isReported && (reportedFor?.agoMs ?? 0) < choiceWaitMs(state.leaseMs)) {
-    return none(`its position is reported for ${formatToken(token)}, waiting for the choice of the new primary`);
-  }
   const text = `pledging to token ${formatToken(token)}: this node will no longer follow an older primary`;
-  return { ...pledging(input, token, text), waitLsn, mayMove: isReleased(state) && !isReported && !isCascaded };
+  return { ...pledging(input, token, text), waitLsn };
 }
 
 function pledging(input: NodeInput, token: Token, text: string): Extract<NodeAction, { type: "pledge" }> {
-  return { type: "pledge", token, waitLsn: null, mayMove: false, keepsDelay: isSpare(input), text };
+  return { type: "pledge", token, waitLsn: null, keepsDelay: isSpare(input), text };
 }
 
 function whilePromoted(input: NodeInput): NodeAction {
@@ -251,10 +240,6 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
   const { timeline, forkLsn } = current;
   if (timeline === null || forkLsn === null) {
     const waiting = none(`waiting for ${primary.name} to write its marker under token ${formatToken(token)}`);
-    // No WAL is arriving and no commit waits for this node, so it can switch upstream in one step.
-    const isAtRest = followsEnded(input, current) || (!server.streaming && !hasSet(state.durability));
-    // The wait is short, because the old primary may return as a standby and serve diverged WAL.
-    if (isAtRest && input.currentForMs < choiceWaitMs(state.leaseMs)) return waiting;
     return latePledge(input) ?? waiting;
   }
   // This also applies to a server that fails to start or rejects connections.
@@ -286,11 +271,7 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
     const text = `${primary.name} no longer has the WAL that comes after ${server.replayLsn ?? "this node's position"}; rebuilding from it`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
   }
-  // A delayed standby would reconnect to the old primary when its delay ends.
-  const turnsAtOnce = followsEnded(input, current) && !server.streaming && !isSpare(input);
-  const late = turnsAtOnce ? null : latePledge(input);
-  if (late !== null) return late;
-  return joinPrimary(input, token, primary, timeline);
+  return latePledge(input) ?? joinPrimary(input, token, primary, timeline);
 }
 
 function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
@@ -322,8 +303,6 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
   const loss = claimLoss(state, token, input.selfId, branch);
   const verdict = judgeLineage(state, token, branch);
   if (verdict.kind === "follow") {
-    const againInMs = untilTurnMs(input, token);
-    if (againInMs > 0) return { ...none(`waiting for its turn to follow ${primary.name}`), againInMs };
     const text = `following ${primary.name} under token ${formatToken(token)}`;
     return { type: "follow", token, primary, loss, text };
   }
@@ -345,25 +324,6 @@ function mayNeedNoRewind(
 ): branch is Branch & { readonly timeline: number } {
   if (branch.promotedUnder === null || branch.timeline === null) return false;
   return judgeLineage(state, token, { ...branch, promotedUnder: null }).kind === "follow";
-}
-
-/**
- * Staggers the standbys' connections to a new primary, to leave its CPU to reconnecting clients. Those needed to confirm
- * commits go first, and none waits before the opening.
- */
-function untilTurnMs({ state, selfId, pointedAt, currentForMs }: NodeInput, token: Token): Millis {
-  const promotion = promotionOf(state, token);
-  const parent = promotionOf(state, promotion?.parent ?? null);
-  if (state.phase.kind !== "steady" || parent === undefined || !tokensEqual(pointedAt, parent.token)) return 0;
-  const holders = [parent.holder, promotion?.holder];
-  const before = state.members.filter(({ id, kind }) => kind === "data" && id < selfId && !holders.includes(id)).length;
-  const atOnce = Math.max(1, state.durability.acks);
-  return Math.max(0, (before - atOnce + 1) * turnMs(state.leaseMs) - currentForMs);
-}
-
-/** Short enough for all standbys to switch before the old primary can return. */
-function turnMs(leaseMs: Millis): Millis {
-  return Math.min(leaseMs / 20, 75);
 }
 
 /** After this long, a starting server or a WAL receiver at the end of a timeline is considered stuck. */
@@ -412,13 +372,6 @@ function unasked(input: NodeInput, token: Token, primary: Member, timeline: numb
   const method = server.rejoining === true ? "rebuild" : "rewind";
   const text = `the local server does not accept connections and has no more WAL: ${method} from ${primary.name}`;
   return { type: "rejoin", token, primary, method, timeline, text };
-}
-
-/** True if the current upstream has released its lease, so the standby can switch without a pledge. */
-function followsEnded({ state, server }: NodeInput, { parent }: Promotion): boolean {
-  return (
-    parent !== null && tokensEqual(server.followingToken, parent) && tokensEqual(state.released?.token ?? null, parent)
-  );
 }
 
 /** Installs in advance the synchronous list that this standby would need as primary. A promotion checks it again. */
@@ -511,21 +464,6 @@ export function isUrgent({ type }: NodeAction, before: NodeAction["type"], { pha
   return isRecruited || isProven || type === "promote";
 }
 
-/** Tracks `NodeInput.currentForMs` for callers of `decideNode`. */
-export class CurrentClock {
-  #known = "";
-  #sinceMs: Millis = 0;
-
-  knownForMs(state: ControlState, now: Millis): Millis {
-    const known = `${state.current === null ? "" : formatToken(state.current)} ${isMarked(state)}`;
-    if (this.#known !== known) {
-      this.#known = known;
-      this.#sinceMs = now;
-    }
-    return now - this.#sinceMs;
-  }
-}
-
 // Shared by the sections above.
 
 /**
@@ -538,10 +476,6 @@ function isMarked(state: ControlState): boolean {
 /** True if this node can neither be promoted nor confirm commits. */
 function isSpare({ state, selfId }: NodeInput): boolean {
   return !isElectable(memberById(state, selfId)) && !confirmsCommits(state, selfId);
-}
-
-function choiceWaitMs(leaseMs: Millis): Millis {
-  return Math.min(leaseMs / 4, 500);
 }
 
 function none(text: string): NodeAction & { readonly type: "none" } {

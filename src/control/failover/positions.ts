@@ -7,7 +7,7 @@ import type { Gossip } from "../peers/gossip.js";
 import { isBehind } from "../peers/heard.js";
 import type { Member } from "../state/member.js";
 import type { Phase, Promotion, Report } from "../state/promotion.js";
-import { isReleased, promotionOf } from "../state/queries.js";
+import { promotionOf } from "../state/queries.js";
 import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
 import type { Token } from "../values/token.js";
@@ -67,31 +67,7 @@ export function positionsOf(input: LeaderInput, members: readonly Member[]): rea
 
 export function positionOf(input: LeaderInput, id: NodeId): Position | null {
   const report = input.reports.get(id);
-  const position = report === undefined ? heardPosition(input, id) : report;
-  return position?.kind === "position" && !predatesGeneration(input.state, position.token) ? position : null;
-}
-
-/**
- * Returns a position from gossip. After the primary has released its lease, a position need not be frozen to count
- * (`pledgeTo` in node.ts), and a standby announces it once all received WAL is replayed.
- */
-function heardPosition(input: LeaderInput, id: NodeId): Position | null {
-  const { state, gossip } = input;
-  // The position is still accurate, but the WAL is about to be destroyed.
-  if (isRejoining(input, id)) return null;
-  const said = gossip.get(id)?.gossip;
-  if (said === undefined || said.role !== "standby" || said.replayLsn === null || !isReleased(state)) return null;
-  if (!tokensEqual(said.endOf ?? null, state.lastGranted?.token ?? null)) return null;
-  return {
-    kind: "position",
-    token: said.token,
-    lsn: said.replayLsn,
-    timeline: said.timeline ?? 0,
-    // The receive position is set only if a WAL receiver has run since the server started.
-    followedSinceStart: said.receiveLsn !== null,
-    lastPrimaryLsn: null,
-    wasHolder: false,
-  };
+  return report?.kind === "position" && !predatesGeneration(input.state, report.token) ? report : null;
 }
 
 /** Orders by (token of the last marker, LSN). A position without a marker sorts first. */

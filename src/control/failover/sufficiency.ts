@@ -99,19 +99,11 @@ export function holderAfterRestart(input: LeaderInput, recruit: Recruit, found: 
 }
 
 export function stragglers(input: LeaderInput, electorate: readonly Member[]): string | null {
-  const unasked = electorate.filter(({ id }) => !input.reports.has(id));
-  const heard = unasked.filter(({ id }) => positionOf(input, id) !== null);
-  const silent = unasked.filter((member) => {
-    return (
-      isActive(input, member.id) &&
-      !heard.includes(member) &&
-      !(member.id === input.state.lastGranted?.holder && hasExited(input))
-    );
-  });
-  const sinceMs = input.firstReportMs ?? (heard.length > 0 ? input.phaseSinceMs : null);
-  if (silent.length === 0 || sinceMs === null) return null;
+  const exited = hasExited(input) ? input.state.lastGranted?.holder : null;
+  const silent = electorate.filter(({ id }) => !input.reports.has(id) && isActive(input, id) && id !== exited);
+  if (silent.length === 0 || input.firstReportMs === null) return null;
   // The first report may be the leader's own, which is a round trip ahead of the others.
-  if (input.now - sinceMs >= graceMs(input.state.leaseMs) + (input.roundTripMs ?? 0)) return null;
+  if (input.now - input.firstReportMs >= graceMs(input.state.leaseMs) + (input.roundTripMs ?? 0)) return null;
   return `waiting a moment for ${silent.map(({ name }) => name).join(", ")}`;
 }
 

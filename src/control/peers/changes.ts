@@ -27,12 +27,6 @@ export function withChanges(before: Gossip, { set, unset }: GossipChanges): Goss
   return now;
 }
 
-/** True if only the time has changed. */
-export function isRepetition(before: Gossip, now: Gossip): boolean {
-  const { set, unset } = changesOf(before, now);
-  return unset.length === 0 && Object.keys(set).every((name) => name === "atMs");
-}
-
 function isSame(a: unknown, b: unknown): boolean {
   if (a === b) return true;
   if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return false;

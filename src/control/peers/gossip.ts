@@ -102,8 +102,8 @@ export interface Gossip {
   readonly applied: LogIndex;
   readonly lease: { readonly token: Token; readonly remainingMs: Millis } | null;
   /**
-   * From this promotion's primary, it means that the server has exited, at `writeLsn` if known. From a standby, it
-   * means that all WAL from that server is replayed and no more will arrive.
+   * From this promotion's primary, it means that the server has exited, at `writeLsn` if known. Standbys before
+   * 0.6.0 repeat it after replay, and a leader of that age then takes their gossip as a report.
    */
   readonly endOf?: Token | null;
   /** This node's `pg_replica.failover_delay`, or 0 if it is a primary that cannot continue. Absent before 0.6.0. */

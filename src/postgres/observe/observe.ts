@@ -3,8 +3,6 @@
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
-import type { Lsn } from "../../control/values/lsn.js";
-import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import type { ServerAccess, ServerStatus } from "../access/types.js";
 import { firstWithReloadableArchive } from "../config/restore-command.js";
@@ -147,22 +145,6 @@ function formatTimestamp(microseconds: number): string {
   const seconds = new Date(Math.floor(microseconds / 1000)).toISOString().slice(0, 19).replace("T", " ");
   const fraction = `.${String(microseconds % 1_000_000).padStart(6, "0")}`.replace(/\.?0+$/, "");
   return `${seconds}${fraction}+00`;
-}
-
-/**
- * Whether a standby whose primary has stopped has replayed all WAL received, up to `waitLsn` or to the end. Returns
- * "later" while the receiver is active, and "never" if the WAL ends inside a record. The poll reads the receiver, the
- * replay position and the receive position in that order, so no WAL can arrive unnoticed. A server receives nothing
- * until it has replayed all older WAL; one that has received nothing must be idle at the end of WAL.
- */
-export function replayedAll(seen: ServerObservation, waitLsn: Lsn | null): "yes" | "later" | "never" {
-  const { inRecovery, replayLsn, receiveLsn, receiver, replayDone } = seen;
-  if (inRecovery !== true || replayLsn === null || seen.isRefetching) return "never";
-  if (waitLsn !== null) return compareLsn(replayLsn, waitLsn) >= 0 ? "yes" : "later";
-  if (receiver?.status === "streaming" || seen.hasHandedWal === true) return "later";
-  if (receiveLsn === null) return replayDone ? "yes" : "later";
-  if (compareLsn(replayLsn, receiveLsn) >= 0) return "yes";
-  return replayDone ? "never" : "later";
 }
 
 /** Builds the observation of a server that cannot be queried. */

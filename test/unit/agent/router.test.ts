@@ -7,8 +7,7 @@ import type { Transport } from "../../../src/transport/types.js";
 import { gossip } from "../control/fixtures.js";
 import { nodeContext } from "./fakes.js";
 
-function talker(leader = 0) {
-  const time = { ms: 0 };
+function talker() {
   const sent: number[] = [];
   const reminded = new Map<number, Gossip["youReached"]>();
   const connected = new Set([2, 3]);
@@ -27,9 +26,6 @@ function talker(leader = 0) {
   // Sending gossip needs no other component.
   const router = new Router({
     ...nodeContext,
-    clock: { ...nodeContext.clock, now: () => time.ms },
-    leaseMs: () => 1000,
-    driver: { status: () => ({ leader }) },
     transport,
     peerStatus,
   } as RouterOptions);
@@ -37,10 +33,10 @@ function talker(leader = 0) {
     router.sendGossip(gossip(1, change));
     return sent.splice(0);
   };
-  return { say, connected, router, peerStatus, reminded, time };
+  return { say, connected, router, peerStatus, reminded };
 }
 
-test("without a leader, every round of gossip goes to all connected members", () => {
+test("every round of gossip goes to all connected members", () => {
   const { say, connected, peerStatus } = talker();
   assert.deepEqual(say(), [2, 3]);
   connected.delete(3);
@@ -58,24 +54,4 @@ test("a member that reconnects is told its last known position once", () => {
   assert.deepEqual(reminded.get(3), { token, timeline: 2, lsn: "0/300" });
   say();
   assert.equal(reminded.get(3), undefined);
-});
-
-test("between renewals a standby repeats itself only to the leader and on new connections, but sends news to all", () => {
-  const { say, router, time } = talker(2);
-  assert.deepEqual(say(), [2, 3]);
-  assert.deepEqual(say({ atMs: 50 }), [2]);
-  router.connected(3);
-  assert.deepEqual(say(), [2, 3]);
-  assert.deepEqual(say({ stopping: true }), [2, 3]);
-  assert.deepEqual(say(), [2, 3]);
-  time.ms = 150;
-  assert.deepEqual(say(), [2, 3]);
-});
-
-test("a node that is not a standby repeats itself to all members", () => {
-  const { say } = talker(2);
-  for (const role of ["primary", "promoting", "stopped"] as const) {
-    say({ role });
-    assert.deepEqual(say({ role }), [2, 3]);
-  }
 });

@@ -103,7 +103,7 @@ class ExitedNode extends ScriptedNode {
         endedForGood: step("lease ended"),
       },
       inPlace: { keepToken: async () => facts.restartsInPlace, cancel: step("cancel restart") },
-      exitNotice: { token: facts.isAnnounced ? token : null, ended: step("announce"), answered: step("answers") },
+      exitNotice: { token: facts.isAnnounced ? token : null, ended: step("announce") },
       lastCommit: { waitMs: 20_000, mayBeAwaited: facts.mayBeAwaited, lookAgain: async () => step("last commit")() },
       isMissed: () => facts.isMissed,
     } as unknown as Components;
@@ -123,7 +123,7 @@ function exitedPrimary(change: Partial<Facts> = {}): ExitedNode {
 }
 
 const unproven = ["forget", "cancel restart", "announce"];
-const released = [...unproven, "lease ended", "last commit", "record", "answers", "release"];
+const released = [...unproven, "lease ended", "last commit", "record", "release"];
 
 for (const [name, change, shutdownLsn] of [
   ["with its shutdown checkpoint after a clean shutdown", {}, "0/300"],

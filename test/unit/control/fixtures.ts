@@ -206,7 +206,6 @@ export function nodeInput(state: ControlState, change: NodeChange = {}): NodeInp
     lease: { token: null, live: false, open: false },
     sync: { list: null, provenLsn: null },
     pledgedFor: null,
-    currentForMs: 0,
     ...rest,
     server: {
       reachable: true,

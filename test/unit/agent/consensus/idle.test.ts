@@ -1,8 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type IdleInput, idleOf, isChangingPrimary } from "../../../../src/agent/consensus/idle.js";
-import { GossipTable } from "../../../../src/agent/peers/gossip.js";
-import { gossip, steadyCluster } from "../../control/fixtures.js";
+import { type IdleInput, idleOf } from "../../../../src/agent/consensus/idle.js";
 
 const leader: IdleInput = {
   state: { phase: { kind: "steady" }, handover: null },
@@ -41,29 +39,4 @@ test("no node is idle while a deadline may be near", () => {
     ["no quorum has answered lately", { ...leader, lease: { ...leader.lease, confirmedAgoMs: 751 } }],
   ];
   for (const [what, input] of cases) assert.equal(idleOf(input), null, what);
-});
-
-test("a change of primary begins when the primary stops or its lease ends, but not when a standby stops", () => {
-  const cluster = steadyCluster();
-  const table = new GossipTable(
-    3,
-    () => 3000,
-    () => 0,
-  );
-  table.note(1, gossip(1, { state: "running" }));
-  table.note(2, gossip(2, { state: "stopped" }));
-  assert.equal(isChangingPrimary(cluster.state, table.gossip), false);
-  const recruit = {
-    kind: "recruit",
-    from: cluster.first,
-    reason: "lease-expired",
-    target: null,
-    waitLsn: null,
-    allowDataLoss: false,
-  } as const;
-  assert.equal(isChangingPrimary({ ...cluster.state, phase: recruit }, table.gossip), true);
-  for (const state of ["stopping", "stopped"] as const) {
-    table.note(1, gossip(1, { state }));
-    assert.equal(isChangingPrimary(cluster.state, table.gossip), true);
-  }
 });

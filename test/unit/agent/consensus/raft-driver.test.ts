@@ -88,17 +88,6 @@ test("a proposal truncated by a new leader fails even if no entry takes its inde
   assert.equal(driver.status().lastIndex, noop);
 });
 
-test("a local proposal can be looked up by index until it is decided", async () => {
-  const { driver } = await leaderOfThree();
-  const { lastIndex, term } = driver.status();
-  outcomeOf(driver.propose(pause));
-  assert.deepEqual(driver.proposedAt(lastIndex + 1), { term, command: pause });
-  assert.equal(driver.proposedAt(lastIndex), null, "the leader's own first entry is no command");
-  const alone = await leaderOfOne();
-  await alone.driver.propose(pause);
-  assert.equal(alone.driver.proposedAt(alone.driver.status().lastIndex), null);
-});
-
 test("proposals that come while a write is under way share the next one", async () => {
   const { driver, storage } = await leaderOfOne();
   const persist = storage.persist.bind(storage);

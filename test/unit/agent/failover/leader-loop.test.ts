@@ -17,7 +17,7 @@ import {
   settleSet,
   steadyCluster,
 } from "../../control/fixtures.js";
-import { down, pause, release, retag } from "../../control/leader-fixtures.js";
+import { pause, retag } from "../../control/leader-fixtures.js";
 import { LogLines, nodeContext, settle, votersOf } from "../fakes.js";
 import { SteppedClock } from "../stepped-clock.js";
 
@@ -78,20 +78,6 @@ class FakeDriver {
   readIndex() {
     this.rounds += 1;
     return { term: this.term, sequence: this.rounds };
-  }
-}
-
-/** With a log in which proposals wait for their commit. */
-class PendingDriver extends FakeDriver {
-  override status(): Status {
-    return { ...super.status(), lastIndex: 50 + this.proposed.length };
-  }
-
-  override answer = () => new Promise<Outcome>(() => undefined);
-
-  proposedAt(index: number): { readonly term: number; readonly command: Command } | null {
-    const command = this.proposed[index - 51];
-    return command === undefined ? null : { term: this.term, command };
   }
 }
 
@@ -339,99 +325,6 @@ test("a renewal from a node other than the holder is rejected for any token", ()
   );
 });
 
-test("a valid release starts one failover in the same turn, and an invalid one starts none", async () => {
-  const { driver, token } = steady();
-  const { loop } = loopWith(driver);
-  loop.evaluate();
-  await settle();
-  const release = { type: "release", token, shutdownLsn: "0/300", text: "t" } as const;
-  loop.releaseProposed({ ...release, token: { term: 9, index: 9 } });
-  assert.deepEqual(driver.proposed, [], "a token that is not held");
-  loop.releaseProposed(release);
-  assert.deepEqual(
-    driver.proposed.map(({ type }) => type),
-    ["begin"],
-  );
-  // Applied: what it decides now it has proposed already.
-  driver.cluster.apply(release);
-  driver.cluster.begin({ reason: "released" });
-  driver.state = driver.cluster.state;
-  loop.evaluate();
-  await settle();
-  assert.deepEqual(
-    driver.proposed.map(({ type }) => type),
-    ["begin"],
-  );
-});
-
-test("a standby that has replayed the shutdown checkpoint is promoted in the same commit as the release", () => {
-  for (const isHeardBefore of [true, false]) {
-    const { driver: fake, token } = steady();
-    retag(fake.cluster, 3, { failoverPriority: 200 });
-    const driver = new PendingDriver(fake.cluster);
-    const { loop, heard } = loopWith(driver);
-    const tell = () => {
-      const said = gossip(3, { endOf: token, token, replayLsn: "0/300" });
-      heard.set(3, { receivedAtMs: performance.now(), gossip: said });
-    };
-    const types = () => driver.proposed.map(({ type }) => type);
-    const release = { type: "release", token, shutdownLsn: "0/300", text: "t" } as const;
-    if (isHeardBefore) tell();
-    driver.propose({ ...release, atMs: 0, by: "b" });
-    loop.releaseProposed(release);
-    if (!isHeardBefore) {
-      assert.deepEqual(types(), ["release", "begin"]);
-      tell();
-      loop.positionHeard();
-    }
-    assert.deepEqual(types(), ["release", "begin", "promote", "grant"]);
-    const promote = driver.proposed[2];
-    assert.ok(promote?.type === "promote" && promote.node === 3);
-    assert.deepEqual(promote.token, { term: driver.term, index: 52 }, "the token of a begin that is not committed yet");
-    loop.evaluate();
-    assert.equal(driver.proposed.length, 4, "once");
-  }
-});
-
-test("a position received before the release triggers no decision", () => {
-  const { driver } = steady();
-  const { loop } = loopWith(driver);
-  let evaluations = 0;
-  loop.evaluate = () => {
-    evaluations += 1;
-  };
-  loop.positionHeard();
-  assert.equal(evaluations, 0);
-  driver.cluster.begin();
-  driver.state = driver.cluster.state;
-  loop.positionHeard();
-  assert.equal(evaluations, 1);
-});
-
-test("the leader does not decide ahead of an entry that it does not know", () => {
-  const { driver: fake, token } = steady();
-  const driver = new PendingDriver(fake.cluster);
-  const { loop, heard } = loopWith(driver);
-  const said = gossip(3, { endOf: token, token, replayLsn: "0/300" });
-  heard.set(3, { receivedAtMs: performance.now(), gossip: said });
-  const release = { type: "release", token, shutdownLsn: "0/300", text: "t" } as const;
-  driver.propose({ ...release, atMs: 0, by: "b" });
-  driver.proposedAt = () => null;
-  loop.releaseProposed(release);
-  assert.deepEqual(
-    driver.proposed.map(({ type }) => type),
-    ["release", "begin"],
-  );
-});
-
-test("a node that does not lead proposes nothing for a release", () => {
-  const { driver, token } = steady();
-  driver.role = "follower";
-  const { loop } = loopWith(driver);
-  loop.releaseProposed({ type: "release", token, shutdownLsn: null, text: "t" });
-  assert.deepEqual(driver.proposed, []);
-});
-
 /** Steps down, runs `meanwhile` as a follower, and is elected again three leases later. */
 function leadAgain(t: TestContext, driver: FakeDriver, loop: LeaderLoop, meanwhile = () => {}): void {
   loop.evaluate();
@@ -497,10 +390,6 @@ class ManualDriver extends FakeDriver {
     const { index } = this.cluster;
     const lastIndex = index + this.pending.length;
     return { ...super.status(), commit: index, applied: index, lastIndex, ...this.statusChange };
-  }
-
-  proposedAt(index: number) {
-    return this.pending[index - this.cluster.index - 1] ?? null;
   }
 
   refusalOf(command: Command) {
@@ -662,49 +551,29 @@ test("a new leader keeps the reports for a token that it has not applied yet", a
   assert.equal(promoted(), 3);
 });
 
-test("a standby's report overrides the position that it has gossiped", () => {
-  for (const isDown of [false, true]) {
-    const cluster = steadyCluster();
-    retag(cluster, 3, { failoverPriority: 200 });
-    release(cluster, "0/300");
-    const token = cluster.begin({ reason: "released" });
-    const { loop, heard, promoted } = leaderOf(cluster);
-    const said = gossip(3, { endOf: cluster.first, token: cluster.first, replayLsn: "0/300" });
-    heard.set(3, { receivedAtMs: 0, gossip: said });
-    if (isDown) loop.report(3, token, down);
-    loop.evaluate();
-    assert.equal(promoted(), isDown ? undefined : 3);
-  }
-});
-
-test("a position received after the release is acted on without waiting for a tick", () => {
-  const cluster = steadyCluster();
-  release(cluster, "0/300");
-  const { loop, pending } = leaderOf(cluster);
-  loop.positionHeard();
-  assert.deepEqual(pending(), ["begin"]);
-});
-
 /** Node a's server has stopped, and its release is in the log but not committed. */
 function releasing(cluster: ReturnType<typeof steadyCluster>) {
   const leader = leaderOf(cluster);
   const command = { type: "release", token: cluster.first, shutdownLsn: null, text: "t" } as const;
   leader.heard.set(1, { receivedAtMs: 0, gossip: gossip(1, { role: "stopped", state: "stopped" }) });
   void leader.driver.propose({ ...command, atMs: 0, by: "a" });
-  leader.loop.releaseProposed(command);
-  return { ...leader, command };
+  return leader;
 }
 
-test("a repeated release starts only one failover", () => {
-  const { loop, command, pending } = releasing(steadyCluster());
-  loop.releaseProposed(command);
-  assert.deepEqual(pending(), ["release", "begin"]);
+test("a release starts one failover, once it is committed", async () => {
+  const { driver, tickAfter } = releasing(steadyCluster());
+  assert.deepEqual(await tickAfter(0), ["release"]);
+  driver.commit();
+  assert.deepEqual(await tickAfter(0), ["begin"]);
+  assert.deepEqual(await tickAfter(0), ["begin"]);
 });
 
-test("a release starts no failover while automatic failover is paused", () => {
+test("a release starts no failover while automatic failover is paused", async () => {
   const cluster = steadyCluster();
   pause(cluster);
-  assert.deepEqual(releasing(cluster).pending(), ["release"]);
+  const { driver, tickAfter } = releasing(cluster);
+  driver.commit();
+  assert.deepEqual(await tickAfter(0), []);
 });
 
 test("a release lets the chosen node have its grant early only once it is committed", async () => {

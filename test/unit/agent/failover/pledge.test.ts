@@ -1,19 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Pledger } from "../../../../src/agent/failover/pledge.js";
-import { Cancellation } from "../../../../src/agent/runtime/cancellation.js";
 import type { NodeAction } from "../../../../src/control/failover/decisions.js";
 import type { Report } from "../../../../src/control/state/promotion.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { formatToken } from "../../../../src/control/values/token.js";
 import { rejectingState } from "../../../../src/postgres/errors.js";
-import type { ServerObservation } from "../../../../src/postgres/observation.js";
 import { unreachable } from "../../../../src/postgres/observe/observe.js";
 import type { PledgeOptions } from "../../../../src/postgres/replication/pledge.js";
 import type { NodeState } from "../../../../src/storage/types.js";
 import { type Cluster, newCluster, position, steadyCluster } from "../../control/fixtures.js";
 import { retag } from "../../control/leader-fixtures.js";
-import { failWith, hang, ScriptedNode } from "./scripted-node.js";
+import { failWith, ScriptedNode } from "./scripted-node.js";
 
 /** A failover has begun, and the node has yet to answer. */
 class Standby extends ScriptedNode {
@@ -25,7 +23,6 @@ class Standby extends ScriptedNode {
   readonly pledges: PledgeOptions[] = [];
   missingVolume: string | null = null;
   damage: { damagedUpTo?: string } = {};
-  readonly #cancellation = new Cancellation();
 
   constructor(cluster: Cluster = steadyCluster(), selfId = 2, nodeState: Partial<NodeState> = {}) {
     const from = cluster.state.current;
@@ -33,8 +30,6 @@ class Standby extends ScriptedNode {
     this.from = from;
     this.token = cluster.begin();
     this.seen = { ...this.seen, markerToken: from };
-    const cancellation = this.#cancellation;
-    const isGranted = () => cluster.state.phase.kind === "granted" && cluster.state.phase.holder === selfId;
     this.pledger = new Pledger(
       {
         ...this.context,
@@ -60,26 +55,20 @@ class Standby extends ScriptedNode {
       {
         record: this.record,
         watch: this.watch,
-        reconciler: { cancellation, unlessUrgent: (work) => cancellation.race(isGranted, work) },
       },
     );
   }
 
   async answer(change: Partial<Extract<NodeAction, { type: "pledge" }>> = {}): Promise<void> {
     if (this.watch.last === null) await this.observe();
-    const action = { type: "pledge", token: this.token, waitLsn: null, mayMove: false, keepsDelay: false } as const;
+    const action = { type: "pledge", token: this.token, waitLsn: null, keepsDelay: false } as const;
     await this.clock.finish(this.pledger.answer({ ...action, text: "", ...change }));
-  }
-
-  settled(signal = new AbortController().signal): Promise<ServerObservation | null> {
-    return this.clock.finish(this.pledger.settled(null, signal));
   }
 
   /** The leader chooses `node` and grants it the token. */
   choose(node: number): void {
     this.cluster.promote(node, this.from);
     this.cluster.grant();
-    this.#cancellation.check();
   }
 
   reportOf(change: Parameters<typeof position>[0] = {}): [Token, Report] {
@@ -87,10 +76,6 @@ class Standby extends ScriptedNode {
   }
 }
 
-const replaying = { replayLsn: "0/100", replayDone: false };
-const streaming = { receiver: { status: "streaming", latestEndLsn: null } };
-/** Replay advances with every poll, but stays below the receive position. */
-const advancing = (poll: number) => ({ ...replaying, replayLsn: `0/${(0x100 + poll).toString(16).toUpperCase()}` });
 const rejecting = { ...unreachable("the database system is starting up", rejectingState), primaryConninfo: "" };
 const waitingForWal = { ...rejecting, inRecovery: true, timeline: 2, replayLsn: "0/200", replayDone: true };
 
@@ -107,7 +92,6 @@ test("a standby that lacks a volume withholds its position until it is ineligibl
   node.missingVolume = "tablespace 7 is missing";
   await node.answer();
   assert.deepEqual(node.reports, [[node.token, { kind: "unable", why: "tablespace 7 is missing" }]]);
-  assert.equal(await node.settled(), null);
   retag(node.cluster, 2, { nofailover: true });
   node.pledger.repeatReport();
   assert.deepEqual(node.reports.at(-1), node.reportOf());
@@ -212,94 +196,29 @@ test("a server that rejects connections pledges only if its position is known", 
   assert.equal(unknown.pledger.pledgedFor, null);
 });
 
-for (const [behavior, before, polls, isSettled] of [
-  ["is awaited while it advances", advancing, 20, true],
-  ["is awaited while the receiver is streaming", () => streaming, 20, true],
-  ["is awaited through a short stall", () => replaying, 4, true],
-  ["is not awaited through a long stall", () => replaying, 20, false],
-  ["is not awaited through a long backlog", advancing, 100, false],
-  ["is not awaited if the WAL ends inside a record", () => ({ ...replaying, replayDone: true }), 1, false],
-  ["is not confirmed by a server that rejects connections", () => waitingForWal, 1, false],
-] as const) {
-  test(`after the primary's exit, replay ${behavior}`, async () => {
-    const node = new Standby();
-    node.atPoll = (poll) => (poll <= polls ? before(poll) : {});
-    assert.equal((await node.settled())?.replayLsn, isSettled ? "0/200" : undefined);
-  });
-}
-
-test("a node with an unfinished rejoin does not confirm that it has the exited primary's WAL", async () => {
-  const cluster = steadyCluster();
-  const node = new Standby(cluster, 2, { rejoin: formatToken(cluster.first) });
-  await node.observe({ markerToken: null });
-  assert.equal(await node.settled(), null);
-});
-
-test("the wait for replay ends when the server dies", async () => {
-  const node = new Standby();
-  node.atPoll = (poll) => (poll === 1 ? replaying : {});
-  node.clock.after(1, () => node.watch.serverDied());
-  assert.equal(await node.settled(), null);
-});
-
-test("the wait for replay ends when it is canceled", async () => {
-  const node = new Standby();
-  node.atPoll = (poll) => (poll === 1 ? replaying : {});
-  assert.equal(await node.settled(AbortSignal.abort()), null);
-});
-
-test("after a release, a standby reports at once and leaves its receiver alone", async () => {
-  const node = new Standby();
-  assert.equal(node.pledger.reportedFor, null);
-  await node.answer({ mayMove: true });
-  assert.deepEqual([node.steps, node.reports, node.clock.nowMs], [["record"], [node.reportOf()], 0]);
-  node.clock.nowMs += 70;
-  assert.deepEqual(node.pledger.reportedFor, { token: node.token, agoMs: 70 });
-  assert.equal(node.pledger.pledgedFor, null);
-});
-
-test("after a release, no position is reported if the pledge cannot be recorded", async () => {
+test("no position is reported if the pledge cannot be recorded", async () => {
   const node = new Standby();
   node.during.record = failWith(new Error("I/O error"));
-  await assert.rejects(node.answer({ mayMove: true }), /I\/O error/);
-  assert.deepEqual(node.reports, []);
+  await assert.rejects(node.answer(), /I\/O error/);
+  assert.deepEqual(
+    node.reports.map(([, { kind }]) => kind),
+    ["unable"],
+  );
 });
 
-test("a standby whose position the leader already has writes no pledge if it is chosen at once", async () => {
+test("a repeated report includes the WAL that was replayed since, but only on the same history", async () => {
   const node = new Standby();
-  await node.settled();
-  node.clock.after(10, () => node.choose(2));
-  await node.answer({ mayMove: true });
-  assert.deepEqual([node.steps, node.reports, node.clock.nowMs], [[], [], 10]);
-});
-
-test("a standby that could not confirm the primary's exit reports without delay", async () => {
-  const node = new Standby();
-  node.atPoll = () => replaying;
-  await node.settled(AbortSignal.abort());
-  node.atPoll = () => ({});
-  await node.answer({ mayMove: true });
-  assert.deepEqual([node.reports, node.clock.nowMs], [[node.reportOf()], 0]);
-});
-
-test("once another node is chosen, a standby waits for neither replay nor its disk", async () => {
-  const node = new Standby();
-  node.atPoll = () => streaming;
-  node.during.record = hang;
-  node.clock.after(3, () => node.choose(3));
-  await node.answer({ mayMove: true });
-  assert.deepEqual([node.steps, node.reports], [["record"], []]);
-  assert.ok(node.clock.nowMs < 10);
-});
-
-test("no position is reported for a token that a later failover has replaced", async () => {
-  const node = new Standby();
-  node.during.record = () => {
-    node.choose(3);
-    node.cluster.begin();
-  };
-  await node.answer({ mayMove: true });
-  assert.deepEqual([node.steps, node.reports], [["record"], []]);
+  await node.answer();
+  for (const change of [
+    { replayLsn: "0/300" },
+    { replayLsn: "0/280" },
+    { replayLsn: "0/400", timeline: 3 },
+    { replayLsn: "0/400", timeline: 2, markerToken: null },
+  ]) {
+    await node.observe(change);
+    node.pledger.repeatReport();
+    assert.deepEqual(node.reports.at(-1), node.reportOf({ lsn: "0/300" }));
+  }
 });
 
 test("a standby with damaged WAL reports how far it had received", async () => {

@@ -213,7 +213,7 @@ export class Node {
       peerStatus: live(() => ({ newestTimeline: this.heardTimeline, oldestLsn: () => this.oldestLsn })),
       health: { unfit: () => this.unhealthy, wantsToLeave: false },
       poolers: { areKnown: true, connected: () => [], undrained: () => [] },
-      exitNotice: { ended: (_token, lsn) => this.ends.push(String(lsn)), answered: async () => undefined },
+      exitNotice: { ended: (_token, lsn) => this.ends.push(String(lsn)) },
       submit: async (command) => {
         this.events.push(command.type);
         this.submitted.push(command);

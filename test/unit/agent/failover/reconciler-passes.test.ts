@@ -184,15 +184,6 @@ for (const [name, rate, make, change] of pollCases) {
   });
 }
 
-test("a standby is not polled while it waits for its turn to follow a new primary", async () => {
-  const cluster = steadyCluster(["a", "b", "c", "d"]);
-  cluster.failover(2, cluster.first, 3, "0/100");
-  const node = standby(detached, cluster, 4);
-  await node.pass();
-  assert.deepEqual([await node.tick(49), node.events], [false, []]);
-  assert.deepEqual([await node.tick(1), node.events.at(-1)], [true, "follow"]);
-});
-
 test("a state change during a poll causes no second poll if there is nothing to do", async () => {
   const node = standby();
   node.reconciler.kick();

@@ -56,54 +56,6 @@ test("a granted node writes and opens only with a live lease, after recording it
   node.lease.forget();
 });
 
-test("a chosen node requests its lease without waiting for its pledge to reach disk", async () => {
-  const cluster = newCluster(["a", "b", "c"], leaseMs);
-  const first = cluster.failover(1, null, 2, "0/100");
-  cluster.apply({ type: "release", token: first, shutdownLsn: null, text: "" });
-  cluster.begin();
-  const node = new Node(cluster, 2, { pointedAt: "0.0" }, { markerToken: first });
-  let onDisk = (): void => undefined;
-  node.disk = new Promise((resolve) => {
-    onDisk = resolve;
-  });
-  node.reconciler.kick();
-  await settle();
-  node.apply(() => {
-    cluster.promote(2, first);
-    cluster.grant();
-  });
-  node.reconciler.kick();
-  await waitForAgent("the node to renew", () => node.renewals.length > 0);
-  assert.equal(node.events.length, 0, "and is not promoted before it is durable");
-  assert.equal(node.reports.length, 0, "nor is a position told that a pledge on disk does not stand behind");
-  onDisk();
-  node.confirmAll();
-  await waitForAgent("the node to open", () => node.events.includes("opened"));
-  assert.ok(node.events.findIndex((event) => event.startsWith("saved")) < node.events.indexOf("promote"));
-  node.lease.forget();
-});
-
-test("a standby reports its final position even if an older poll completes in between", async () => {
-  const cluster = newCluster(["a", "b", "c"], leaseMs);
-  const first = cluster.failover(1, null, 2, "0/100");
-  const node = new Node(cluster, 2, {}, { markerToken: first, receiveLsn: "0/300" });
-  node.reconciler.kick();
-  await waitForAgent("the node to observe its server", () => node.reconciler.observation !== null);
-  const look = node.server.observe;
-  let answer = (): void => undefined;
-  node.server.observe = () =>
-    new Promise((resolve) => {
-      answer = () => resolve({ ...node.seen, replayLsn: "0/300" });
-    });
-  const settled = node.reconciler.pledger.settled(null, new AbortController().signal);
-  node.server.observe = look;
-  node.reconciler.kick();
-  await settle();
-  answer();
-  assert.equal((await settled)?.replayLsn, "0/300");
-  assert.equal(node.reconciler.observation?.replayLsn, "0/300");
-});
-
 test("a position that may decide a failover never comes from a routine poll", async () => {
   const cluster = steadyCluster(["a", "b", "c"]);
   const text = formatToken(cluster.first);
@@ -118,8 +70,6 @@ test("a position that may decide a failover never comes from a routine poll", as
   node.reconciler.kick();
   await settle();
   assert.deepEqual(routine.splice(0), [true]);
-  await node.reconciler.pledger.settled("0/100", new AbortController().signal);
-  assert.deepEqual(routine.splice(0), [false]);
   node.apply(() => cluster.apply({ type: "handover", from: cluster.first, target: null }));
   node.reconciler.kick();
   await settle();
@@ -566,10 +516,10 @@ test("a server that is found hung between its promotion and its opening is not o
 });
 
 /** Node 2 follows node 1, whose server has ended; the next failover has begun. */
-function orphaned(shutdownLsn: string | null, seen: Partial<ServerObservation>): { node: Node; text: string } {
+function orphaned(seen: Partial<ServerObservation>): { node: Node; text: string } {
   const cluster = steadyCluster();
-  cluster.apply({ type: "release", token: cluster.first, shutdownLsn, text: "" });
-  const token = cluster.begin({ waitLsn: shutdownLsn });
+  cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
+  const token = cluster.begin();
   const node = new Node(cluster, 2, {}, { markerToken: cluster.first, ...seen });
   node.server.pledge = async () => {
     node.events.push("receiver ended");
@@ -581,32 +531,6 @@ function orphaned(shutdownLsn: string | null, seen: Partial<ServerObservation>):
 function reportedLsns({ reports }: Node): readonly string[] {
   return reports.map((report) => (report.kind === "position" ? report.lsn : report.kind));
 }
-
-/** What the looks at the server see, one after the other; the last one for ever. */
-function script(node: Node, ...looks: ReadonlyArray<Partial<ServerObservation>>): void {
-  let next = 0;
-  node.server.observe = async () => {
-    const look = looks[Math.min(next, looks.length - 1)];
-    next += 1;
-    return { ...node.seen, ...look };
-  };
-}
-
-test("a standby reports its position as soon as it has replayed all WAL from the exited primary", async () => {
-  const { node, text } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/100" });
-  const streaming = { status: "streaming", latestEndLsn: null };
-  script(
-    node,
-    { receiver: streaming },
-    { receiver: streaming },
-    { receiveLsn: "0/200", replayDone: false },
-    { replayLsn: "0/200", receiveLsn: "0/200" },
-  );
-  node.reconciler.kick();
-  await waitForAgent("the node to report", () => node.reports.length > 0);
-  assert.deepEqual(reportedLsns(node), ["0/200"]);
-  assert.deepEqual(node.events, [`saved ${text} 0.0 0.0`], "durable first, and its receiver is left as it is");
-});
 
 test("a standby is re-evaluated if it receives more WAL from the old primary while changing upstream", async () => {
   const cluster = steadyCluster();
@@ -620,6 +544,9 @@ test("a standby is re-evaluated if it receives more WAL from the old primary whi
     Object.assign(node.seen, { primaryConninfo: "", receiveLsn: "0/180", replayLsn: "0/180" });
     throw new ServerError("NOT_POINTED", "more came");
   };
+  // The server still has an upstream after this pledge, as if somebody had restored the setting.
+  node.reconciler.kick();
+  await waitForAgent("the node to pledge", () => node.reconciler.pledger.pledgedFor !== null);
   node.reconciler.kick();
   await waitForAgent("the node to decline to follow", () => node.log.has("more came"));
   node.reconciler.kick();
@@ -672,26 +599,19 @@ test("a standby is given all switch points on its path, unless the primary has r
 });
 
 test("a standby with stalled replay proceeds to the pledge, which unblocks it", async () => {
-  const { node } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/200", replayDone: false });
+  const { node } = orphaned({ replayLsn: "0/100", receiveLsn: "0/200", replayDone: false });
   node.reconciler.kick();
   await waitForAgent("the node to report", () => node.reports.length > 0);
   assert.deepEqual(reportedLsns(node), ["0/300"]);
-});
-
-test("a standby that has replayed the old primary's shutdown checkpoint waits for nothing else", async () => {
-  const receiver = { status: "streaming", latestEndLsn: null };
-  const { node } = orphaned("0/200", { replayLsn: "0/200", receiveLsn: "0/280", receiver });
-  node.reconciler.kick();
-  await waitForAgent("the node to report", () => node.reports.length > 0);
-  assert.deepEqual(reportedLsns(node), ["0/200"]);
 });
 
 test("if the WAL ends inside a record, the receiver is stopped and the pledge's proof decides", async () => {
-  const { node, text } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/200", replayDone: true });
+  const { node, text } = orphaned({ replayLsn: "0/100", receiveLsn: "0/200", replayDone: true });
   node.reconciler.kick();
   await waitForAgent("the node to report", () => node.reports.length > 0);
   assert.deepEqual(reportedLsns(node), ["0/300"]);
-  assert.ok(node.events.includes(`saved ${text} 0.0 0.0`) && node.events.includes("receiver ended"));
+  assert.ok(node.events.includes("receiver ended"));
+  assert.equal(node.saved.pledge, text);
 });
 
 test("an unproven pledge is reported so that the leader does not wait forever", async () => {
@@ -724,17 +644,6 @@ test("a manually promoted server reports the position at which it diverged", asy
   await waitForAgent("the node to report its position", () => told.reports.length > 0);
   const [position] = told.reports;
   assert.deepEqual(position?.kind === "position" && [position.lsn, position.timeline], ["0/800", 2]);
-});
-
-test("a manually promoted server does not claim to have replayed all of its primary's WAL", async () => {
-  const cluster = newCluster(["a", "b", "c"], leaseMs);
-  const first = cluster.failover(1, null, 2, "0/100");
-  const node = new Node(cluster, 2, { pointedAt: `${first.term}.${first.index}` }, { markerToken: first });
-  const all = { replayLsn: "0/200", receiveLsn: "0/200" };
-  script(node, { ...all, timeline: 2 });
-  assert.equal((await node.reconciler.pledger.settled(null, new AbortController().signal))?.replayLsn, "0/200");
-  script(node, { ...all, timeline: 3 });
-  assert.equal(await node.reconciler.pledger.settled(null, new AbortController().signal), null);
 });
 
 test("a server that left recovery after it was seen in it is looked at again, and stopped", async () => {

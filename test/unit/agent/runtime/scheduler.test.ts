@@ -36,36 +36,6 @@ test("removing one job leaves the others running", () => {
   assert.deepEqual(runs, ["a", "b", "b"]);
 });
 
-/** The times at which a regular and a routine job run, with a tick every 500 ms. */
-function runsWhile(isUrgent: (nowMs: number) => boolean) {
-  let nowMs = 0;
-  const scheduler = new Scheduler(() => nowMs);
-  const runs = { regular: [] as number[], routine: [] as number[] };
-  scheduler.every(1000, () => runs.regular.push(nowMs));
-  scheduler.routinely(1000, () => runs.routine.push(nowMs));
-  for (nowMs = 500; nowMs <= 8000; nowMs += 500) {
-    scheduler.setUrgent(isUrgent(nowMs));
-    scheduler.tick(500);
-  }
-  return runs;
-}
-
-test("urgent work pauses only the routine jobs, for 2 s however long it takes", () => {
-  for (const endMs of [2500, 60_000]) {
-    assert.deepEqual(
-      runsWhile((nowMs) => nowMs >= 2000 && nowMs < endMs),
-      {
-        regular: [1000, 2000, 3000, 4000, 5000, 6000, 7000, 8000],
-        routine: [1000, 4000, 4500, 5500, 6500, 7500],
-      },
-    );
-  }
-});
-
-test("urgent work that begins again and again does not starve the routine jobs", () => {
-  assert.deepEqual(runsWhile((nowMs) => nowMs % 1000 === 0).routine, [3000, 3500, 4500, 7000, 7500]);
-});
-
 test("a job without work sleeps until it is woken, and then keeps its rhythm", () => {
   let nowMs = 0;
   const scheduler = new Scheduler(() => nowMs);

@@ -74,14 +74,6 @@ test("no check runs during a failover unless it is stuck", async () => {
   assert.deepEqual(await advance(5), ["reparse"]);
 });
 
-test("no check begins until 3 s after routine work was paused", async () => {
-  const { monitor, advance } = await start();
-  monitor.reloaded();
-  monitor.tick(true);
-  assert.deepEqual(await advance(2), []);
-  assert.deepEqual(await advance(1), ["reparse"]);
-});
-
 test("a problem is logged once, and again if it returns", async () => {
   const { world, advance, warnings } = await start();
   for (const findings of [[typo], [], [typo]]) {

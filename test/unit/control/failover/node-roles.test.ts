@@ -2,10 +2,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { NodeAction } from "../../../../src/control/failover/decisions.js";
-import { CurrentClock, decideNode, isUrgent } from "../../../../src/control/failover/node.js";
+import { decideNode, isUrgent } from "../../../../src/control/failover/node.js";
 import { emptyControlState } from "../../../../src/control/state/control-state.js";
-import type { Member } from "../../../../src/control/state/member.js";
-import { type Cluster, newCluster, newMember, nodeInput, quorumCluster, steadyCluster, tags } from "../fixtures.js";
+import { type Cluster, newCluster, newMember, nodeInput, quorumCluster, steadyCluster } from "../fixtures.js";
 import { current, promoted, standbyCluster } from "../standby/builders.js";
 
 type Change = NonNullable<Parameters<typeof nodeInput>[1]>;
@@ -84,16 +83,6 @@ describe("a running database", () => {
 });
 
 describe("during a failover", () => {
-  test("a cascaded standby stops its receiver before it reports, even after a release", () => {
-    const cluster = steadyCluster();
-    const member = cluster.state.members[1] as Member;
-    cluster.apply({ type: "updateMember", member: { ...member, tags: { ...tags, replicatefrom: "c" } } });
-    cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
-    cluster.begin();
-    assert.equal(expect("pledge", cluster, { selfId: 2 }).mayMove, false);
-    assert.equal(expect("pledge", cluster, { selfId: 3 }).mayMove, true);
-  });
-
   test("the old primary releases its lease once, and only if its server is known to be in recovery", () => {
     const cluster = steadyCluster();
     const old = { selfId: 1, promotedUnder: cluster.first, pledgedFor: cluster.begin() };
@@ -127,19 +116,6 @@ describe("during a failover", () => {
     assert(!urgent("release", "pledge"));
     assert(!urgent("open", "none", steady));
     assert(!urgent("settle", "proveSyncList", steady));
-  });
-
-  test("the age of the current token restarts with a new token and with its marker", () => {
-    const cluster = steadyCluster();
-    const clock = new CurrentClock();
-    const ages = (...times: number[]) => times.map((now) => clock.knownForMs(cluster.state, now));
-    assert.deepEqual(ages(100, 130), [0, 30]);
-    const token = granted(cluster, 2);
-    assert.deepEqual(ages(200, 210), [0, 10]);
-    cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
-    assert.deepEqual(ages(300), [0]);
-    cluster.opened(3, "0/200");
-    assert.deepEqual(ages(320), [20]);
   });
 });
 
@@ -266,7 +242,9 @@ test("a standby whose change of upstream failed replays its WAL before the next 
   cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
   const second = cluster.failover(3, cluster.first, 3, "0/200");
   const server = { markerToken: cluster.first, replayLsn: "0/200", replayDone: false, streaming: false };
-  const waiting = expect("none", cluster, { pointedAt: second, server: { ...server, followingToken: cluster.first } });
+  const failed = { pointedAt: second, server: { ...server, followingToken: cluster.first } };
+  expect("pledge", cluster, failed);
+  const waiting = expect("none", cluster, { ...failed, pledgedFor: second });
   assert.match(waiting.text, /until all local WAL is replayed/);
   expect("follow", cluster, { pointedAt: second, server: { ...server, followingToken: null } });
 });

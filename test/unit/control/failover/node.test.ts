@@ -63,24 +63,6 @@ test("recruit: a standby pledges, then waits", () => {
   is(decideNode(nodeInput(cluster.state, { pledge: token })), "pledge");
 });
 
-test("recruit: with the old primary's end in the log the position is reported first, and frozen when no choice comes", () => {
-  const cluster = steadyCluster();
-  const mayMove = (change: Parameters<typeof nodeInput>[1] = {}) => {
-    const action = decideNode(nodeInput(cluster.state, change));
-    return action.type === "pledge" ? action.mayMove : action.type;
-  };
-  cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
-  const token = cluster.begin();
-  assert.equal(mayMove(), true);
-  assert.equal(mayMove({ reportedFor: { token: cluster.first, agoMs: 1 } }), true);
-  assert.equal(mayMove({ reportedFor: { token, agoMs: 1 } }), "none");
-  assert.equal(mayMove({ reportedFor: { token, agoMs: cluster.state.leaseMs } }), false);
-  // Another node is chosen: what is still received from the old primary would be rewound.
-  cluster.promote(3, cluster.first);
-  const following = { reportedFor: { token, agoMs: 1 }, server: { followingToken: cluster.first } };
-  assert.equal(mayMove(following), false);
-});
-
 test("recruit: only candidates and synchronous standbys must replay delayed WAL", () => {
   const cluster = steadyCluster();
   const keepsDelay = () => {
@@ -106,18 +88,11 @@ test("steady: stalled replay delays following only on a node that nothing depend
         server: { followingToken, replayDone: false, standsStillForMs },
       }),
     );
-  is(held(0, cluster.first), "none");
-  is(held(3000, cluster.first), "pledge");
+  is(held(0, null), "none");
+  is(held(3000, null), "pledge");
   tagNofailover(cluster);
   is(held(0, cluster.first), "pledge");
   is(held(3000, null), "none");
-});
-
-test("recruit: an old primary that has not released its lease may still rely on its standbys", () => {
-  const cluster = steadyCluster();
-  cluster.begin();
-  const action = decideNode(nodeInput(cluster.state));
-  assert.equal(action.type === "pledge" && action.mayMove, false);
 });
 
 test("recruit and promoted: a server that is not in recovery is stopped", () => {
@@ -213,7 +188,7 @@ test("a standby follows only a primary that has written its marker", () => {
   is(decideNode(nodeInput(cluster.state, { server: { markerToken: cluster.first } })), "none");
 });
 
-test("in asynchronous mode a standby that receives no WAL leaves the old primary only when the new one is writable", () => {
+test("a standby leaves the old primary once another is granted the lease, even if it receives no WAL", () => {
   const cluster = steadyCluster();
   cluster.begin();
   const token = cluster.promote(3, cluster.first);
@@ -222,7 +197,7 @@ test("in asynchronous mode a standby that receives no WAL leaves the old primary
     const server = { followingToken: cluster.first, markerToken: cluster.first, streaming };
     return decideNode(nodeInput(cluster.state, { pointedAt: cluster.first, server }));
   };
-  is(look(false), "none");
+  is(look(false), "pledge");
   is(look(true), "pledge");
   cluster.apply({ type: "opened", token, timeline: 3, forkLsn: "0/200" });
   is(look(false), "pledge");
@@ -240,67 +215,19 @@ test("a standby that received more WAL from the old primary after recording the 
   is(look("0/208"), "rejoin");
 });
 
-test("after a release a standby switches to the new primary in one step", () => {
+test("a standby that missed the election pledges before it follows, even after a release", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
-  cluster.begin();
-  const token = cluster.promote(3, cluster.first);
-  cluster.grant();
-  const look = (streaming: boolean, followingToken = cluster.first) => {
-    const server = { followingToken, markerToken: cluster.first, streaming };
+  cluster.failover(3, cluster.first, 3, "0/200");
+  const look = (followingToken: Token | null) => {
+    const server = { followingToken, markerToken: cluster.first };
     return decideNode(nodeInput(cluster.state, { pointedAt: cluster.first, server }));
   };
-  is(look(true), "none");
-  cluster.apply({ type: "opened", token, timeline: 3, forkLsn: "0/200" });
-  is(look(true), "pledge");
-  is(look(false), "follow");
-  // Of a primary before that one nobody knows whether it still writes.
-  is(look(false, { term: 1, index: 1 }), "pledge");
+  is(look(cluster.first), "pledge");
+  is(look(null), "follow");
 });
 
-test("a standby does not wait for the new primary until the old one's server can be back", () => {
-  const cluster = steadyCluster();
-  const wait = (currentForMs: number, streaming: boolean) => {
-    const server = { followingToken: cluster.first, markerToken: cluster.first, streaming };
-    return decideNode(nodeInput(cluster.state, { pointedAt: cluster.first, currentForMs, server }));
-  };
-  cluster.begin();
-  cluster.promote(3, cluster.first);
-  cluster.grant();
-  is(wait(1, false), "none");
-  is(wait(cluster.state.leaseMs / 4, false), "pledge");
-  const ended = steadyCluster();
-  ended.apply({ type: "release", token: ended.first, shutdownLsn: null, text: "" });
-  ended.begin();
-  ended.promote(3, ended.first);
-  ended.grant();
-  const { first: pointedAt, state } = ended;
-  const server = { followingToken: pointedAt, markerToken: pointedAt, streaming: true };
-  is(decideNode(nodeInput(state, { pointedAt, currentForMs: 1, server })), "none");
-  is(decideNode(nodeInput(state, { pointedAt, currentForMs: state.leaseMs / 4, server })), "pledge");
-});
-
-test("the old primary's standbys take turns connecting to the new one, and other nodes do not wait", () => {
-  const cluster = steadyCluster(["a", "b", "c", "d", "e"]);
-  const { first } = cluster;
-  cluster.failover(3, first, 3, "0/200");
-  const look = (selfId: number, currentForMs: number, pointedAt: Token | null = first) => {
-    const server = { followingToken: null, markerToken: first };
-    return decideNode(
-      nodeInput(cluster.state, { selfId, pointedAt, pledgedFor: cluster.state.current, currentForMs, server }),
-    );
-  };
-  const turns = [2, 4, 5].map((id) => {
-    const action = look(id, 0);
-    return action.type === "none" ? action.againInMs : action.type;
-  });
-  const turnMs = cluster.state.leaseMs / 20;
-  assert.deepEqual(turns, ["follow", turnMs, 2 * turnMs]);
-  is(look(5, 2 * turnMs), "follow");
-  is(look(5, 0, null), "follow");
-});
-
-test("in quorum mode all standbys follow before the opening, which waits for them, and then as many as commits wait for", () => {
+test("in quorum mode all standbys follow before the opening, which waits for them", () => {
   const cluster = quorumCluster(["a", "b", "c", "d", "e"], 2);
   const { first } = cluster;
   const types = () =>
@@ -315,7 +242,7 @@ test("in quorum mode all standbys follow before the opening, which waits for the
   cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
   assert.deepEqual(types(), ["follow", "follow", "follow"]);
   cluster.apply({ type: "opened", token, timeline: 3, forkLsn: "0/200" });
-  assert.deepEqual(types(), ["follow", "follow", "none"]);
+  assert.deepEqual(types(), ["follow", "follow", "follow"]);
 });
 
 test("a standby that streams from an older primary leaves it before its position is judged", () => {

@@ -10,7 +10,6 @@ import {
   positionsOf,
   provenReport,
 } from "../../../../src/control/failover/positions.js";
-import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import type { Report } from "../../../../src/control/state/promotion.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import { beginSet, type Cluster, leaderInput, position, quorumCluster, settleSet, steadyCluster } from "../fixtures.js";
@@ -36,18 +35,6 @@ test("a position without a marker sorts before any with one, and by LSN among it
   for (const [i, a] of ascending.entries()) {
     for (const [j, b] of ascending.entries()) assert.equal(Math.sign(comparePositions(a, b)), Math.sign(i - j));
   }
-});
-
-test("a gossiped position needs a replay position, and counts as having followed only if WAL was received", () => {
-  const cluster = steadyCluster();
-  release(cluster);
-  cluster.begin();
-  const done = { token: cluster.first, endOf: cluster.first };
-  const of = (change: Partial<Gossip>) =>
-    positionOf(leaderInput(cluster.state, { gossip: heard({ 2: { ...done, ...change } }) }), 2);
-  assert.equal(of({})?.followedSinceStart, true);
-  assert.equal(of({ receiveLsn: null })?.followedSinceStart, false);
-  assert.equal(of({ replayLsn: null }), null);
 });
 
 test("an earlier primary's shutdown checkpoint proves nothing about its successor's commits", () => {
@@ -106,12 +93,12 @@ test("a marker counts in full if it was written before the guarantee came into f
   assert.deepEqual(provenOfB(cluster, token), at(token, "0/260"));
 });
 
-test("a gossiped position counts only after the primary's release is in the log", () => {
+test("a position that an older standby only gossips does not count", () => {
   const cluster = steadyCluster();
   cluster.begin();
   const gossip = heard({ 2: { token: cluster.first, endOf: cluster.first } });
   const lsnOfB = () => positionOf(leaderInput(cluster.state, { gossip }), 2)?.lsn;
   assert.equal(lsnOfB(), undefined);
   release(cluster);
-  assert.equal(lsnOfB(), "0/200");
+  assert.equal(lsnOfB(), undefined);
 });

@@ -72,3 +72,18 @@ test("a member of the set whose disk was replaced is still missing from the elec
   const level = position({ token: cluster.first });
   assert.match(elect(cluster, { 2: level, [replacement]: level }), /need 1 more of a, node 3 \(removed\), or a alone/);
 });
+
+test("after a clean shutdown, only the node that would win a tie is promoted without waiting for the others", () => {
+  for (const [target, favorite, other] of [
+    [null, 2, 3],
+    [3, 3, 2],
+  ] as const) {
+    const cluster = steadyCluster();
+    release(cluster, "0/200");
+    cluster.begin({ target });
+    const alone = (id: number) =>
+      elect(cluster, { [id]: position({ token: cluster.first }) }, { firstReportMs: 100_000 });
+    assert.equal(alone(favorite), `promote ${favorite}`);
+    assert.match(alone(other), /waiting a moment for/);
+  }
+});
