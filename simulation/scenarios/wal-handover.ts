@@ -1,5 +1,6 @@
 /** A primary crashes on a healthy host, with commits that no standby has. The checks reject the loss of any of them. */
 import { currentHolder } from "../../src/control/state/queries.js";
+import { tokensEqual } from "../../src/control/values/token.js";
 import type { AgentHost } from "../world/agent/host.js";
 import type { Scenario, Script } from "./script.js";
 
@@ -67,9 +68,13 @@ export const preferredWins: Scenario = {
     const first = await script.steady();
     const preferred = script.hosts.findLast((host) => host !== first) as AgentHost;
     await script.tag(preferred.id, { failoverPriority: 1000 });
+    // The preferred node hears of the offer only after it has reported a lower position.
+    Object.assign(script.cluster.knobs, { withoutHandover: [preferred.id] });
+    const { current } = script.state;
     const crash = await crashWithUnsentWal(script);
-    await script.until("a standby to write handed WAL", () => script.cluster.marks.walHandedOver > 0);
-    script.freezeAgent(preferred.id, 100);
+    const pledger = script.agent(preferred.id).agent.components?.reconciler.pledger;
+    await script.until("it to report", () => pledger?.pledgedFor && !tokensEqual(pledger.pledgedFor, current));
+    Object.assign(script.cluster.knobs, { withoutHandover: [] });
     script.expect((await standbyTakesOver(script, crash, 1000)) === preferred, "the preferred node to be promoted");
   },
 };
