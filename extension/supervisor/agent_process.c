@@ -302,6 +302,33 @@ close_if_open(int fd)
 		close(fd);
 }
 
+/*
+ * The postmaster's children give up its protection from the OOM killer. The supervisor takes it back, and the agent
+ * inherits it, because they have to hand over after the killer has struck. Linux lets a process return to the last
+ * value that was set with privileges.
+ */
+static void
+regain_oom_protection(void)
+{
+	char		path[MAXPGPATH];
+	char		score[16];
+	ssize_t		length;
+	int			fd;
+
+	if (getenv("PG_OOM_ADJUST_FILE") == NULL)
+		return;
+	snprintf(path, sizeof(path), "/proc/%d/oom_score_adj", (int) PostmasterPid);
+	fd = open(path, O_RDONLY | O_CLOEXEC);
+	length = fd < 0 ? -1 : read(fd, score, sizeof(score));
+	close_if_open(fd);
+	if (length <= 0)
+		return;
+	fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+	if (fd < 0 || write(fd, score, length) != length)
+		ereport(LOG, (errmsg("pg_replica: could not protect the agent from the OOM killer: %m")));
+	close_if_open(fd);
+}
+
 bool
 agent_process_start(AgentProcess *agent, const char *node_path, char **problem)
 {
@@ -313,6 +340,7 @@ agent_process_start(AgentProcess *agent, const char *node_path, char **problem)
 	if (!make_plan(node_path, &plan, problem))
 		return false;
 
+	regain_oom_protection();
 	plan.socket_fd = plan.postmaster_fd = plan.null_fd = -1;
 	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) == 0 &&
 		(plan.socket_fd = duplicate_high(ends[1])) >= 0 &&

@@ -5,6 +5,7 @@ import { existsSync } from "node:fs";
 import { describeError } from "../../control/errors.js";
 import { formatToken } from "../../control/values/token.js";
 import type { HookCall } from "../environment.js";
+import { unprotectShell } from "./oom-score.js";
 
 /** How long to wait for a killed hook to exit. */
 const killWaitMs = 500;
@@ -18,7 +19,10 @@ const notRunCodes: ReadonlySet<number> = new Set([126, 127]);
 export async function runHook({ command, role, nodeName, token, timeoutMs, signal }: HookCall): Promise<string | null> {
   const tokenText = formatToken(token);
   try {
-    const [program, args] = limitedShell(["-c", `${command} "$@"`, "pg_replica", role, nodeName, tokenText], timeoutMs);
+    const [program, args] = limitedShell(
+      ["-c", `${unprotectShell()}${command} "$@"`, "pg_replica", role, nodeName, tokenText],
+      timeoutMs,
+    );
     const child = spawn(program, args, {
       stdio: ["ignore", "pipe", "pipe"],
       // A separate process group, so that the hook's children can be killed with it.

@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { runtimeOptions } from "../../../postgres/server/runtime.js";
 import { AgentError } from "../../errors.js";
+import { unprotect } from "../oom-score.js";
 import { type TaskMessage, type TaskRunner, taskWord } from "./protocol.js";
 
 const maxErrorLength = 1000;
@@ -18,6 +19,7 @@ export function inChildProcess(programFd: number | null): TaskRunner {
       const child = spawn(node, [...script, taskWord, request.stateDir, request.name], {
         stdio: ["pipe", "pipe", "pipe", programFd ?? "ignore"],
       });
+      unprotect(child.pid);
       let outcome: TaskMessage | undefined;
       let partial = "";
       let errors = "";

@@ -98,6 +98,14 @@ test("a hook that hangs is killed with its children even if the agent has exited
   await waitFor("the hook's child to be killed", () => startTimeOf(pid) === null, 60_000);
 });
 
+test("a hook gives up the agent's protection from the OOM killer", async (t) => {
+  const variables = { PG_OOM_ADJUST_FILE: "/proc/self/oom_score_adj", PG_OOM_ADJUST_VALUE: "1000" };
+  Object.assign(process.env, variables);
+  t.after(() => Object.keys(variables).map((name) => delete process.env[name]));
+  const command = "sh -c 'grep -x 1000 /proc/self/oom_score_adj'";
+  assert.equal(await runHook({ command, role: "fenced", nodeName: "b", token, timeoutMs: 60_000 }), null);
+});
+
 test("pre_promote that times out refuses, and its children are killed", async () => {
   const pidFile = join(directory, "pid");
   const { hooks: made } = hooks({ prePromote: `sh -c 'sleep 600 & echo $! > ${pidFile}; wait'` }, hangMs);
