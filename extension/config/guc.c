@@ -591,7 +591,8 @@ define_failover(void)
 							NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.crash_recovery_timeout",
 							"How long a failover waits for a crashed primary that has commits which no standby has.",
-							"Applies in asynchronous mode while the primary's host is up. After this time a standby is promoted "
+							"Applies in asynchronous mode while the primary's host is up. After this time without progress "
+							"of the WAL handover, a standby is promoted "
 							"and those commits are lost. 0 disables the wait. A number without a unit is in milliseconds.",
 							&pg_replica_crash_recovery_timeout_ms, 30000, 0, 86400000, PGC_SIGHUP, GUC_UNIT_MS,
 							NULL, NULL, NULL);

@@ -77,6 +77,7 @@ export async function fuzzConnection(random: Random): Promise<FuzzOutcome> {
     placeOf: () => null,
     legacySecretsOf: () => [],
     onMember: () => undefined,
+    onStream: () => undefined,
     onEnd: () => (ends += 1),
   };
   const link = new IncomingLink(wire as unknown as Socket, seat, options, defaultTuning, problems, events);

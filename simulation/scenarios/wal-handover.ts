@@ -1,4 +1,5 @@
 /** A primary crashes on a healthy host, with commits that no standby has. The checks reject the loss of any of them. */
+import { stayBetweenStarts } from "../../src/agent/exit-rule.js";
 import { currentHolder } from "../../src/control/state/queries.js";
 import { tokensEqual } from "../../src/control/values/token.js";
 import type { AgentHost } from "../world/agent/host.js";
@@ -18,11 +19,12 @@ async function crashWithUnsentWal(
   script: Script,
   downMs = staysDownMs,
   crash = (old: AgentHost) => old.killPostmaster(),
+  commits = 8,
 ): Promise<Crash> {
   const old = await script.steady();
   await script.sleep(script.leaseMs);
   script.cutReplication(old.id);
-  for (let count = 0; count < 8; count++) await script.acknowledged();
+  for (let count = 0; count < commits; count++) await script.acknowledged();
   old.offUntilMs = script.world.nowMs + downMs;
   crash(old);
   script.reconnect();
@@ -100,6 +102,51 @@ const slowReplay: Scenario = {
   knobs: { ...knobs, replayMeanMs: 800, rereadWalMs: 60_000 },
   async run(script) {
     await standbyTakesOver(script, await crashWithUnsentWal(script), staysDownMs);
+  },
+};
+
+/** The handover takes over a minute, which is longer than an agent keeps voting after a crash. */
+function crashWithSlowHandover(script: Script): Promise<Crash> {
+  Object.assign(script.cluster.knobs, { handoverRecords: 1, handoverPieceMs: script.leaseMs / 3 });
+  return crashWithUnsentWal(script, Number.POSITIVE_INFINITY, undefined, Math.ceil(240_000 / script.leaseMs));
+}
+
+const shortLimit = { crashRecoveryTimeoutMs: 8000 };
+
+const longHandover: Scenario = {
+  name: "handover-outlasts-time-limit",
+  text: "The election and the old primary's agent both wait for as long as a handover advances.",
+  knobs: shortLimit,
+  async run(script) {
+    const crash = await crashWithSlowHandover(script);
+    await script.sleep(75_000);
+    Object.assign(script.cluster.knobs, { handoverRecords: 1000 });
+    await standbyTakesOver(script, crash, 90_000);
+  },
+};
+
+const handoverBetweenStarts: Scenario = {
+  name: "handover-between-failed-starts",
+  text: "After a failed start, the agent stays while its handover advances. Once that stalls, it exits and the election gives up.",
+  knobs: shortLimit,
+  async run(script) {
+    const { old } = await crashWithSlowHandover(script);
+    const node = await script.until("the old agent", () => script.cluster.processes[old.id]?.agent.components);
+    let mayExit = false;
+    void stayBetweenStarts(
+      node,
+      () => false,
+      () => undefined,
+    ).then(() => {
+      mayExit = true;
+    });
+    await script.sleep(10_000);
+    script.expect(!mayExit, "the agent to stay");
+    Object.assign(script.cluster.knobs, { handoverPieceMs: 10 ** 9 });
+    await script.until("the agent to allow the next start", () => mayExit);
+    script.expect(script.state.phase.kind === "recruit", "the election to wait for that start");
+    await script.until("a new primary", () => script.cluster.writable !== old && script.cluster.writable);
+    script.switchOn(old.id);
   },
 };
 
@@ -189,6 +236,8 @@ export const walHandovers: readonly Scenario[] = [
   preferredWins,
   standbyDown,
   slowReplay,
+  longHandover,
+  handoverBetweenStarts,
   sourceReplaced,
   sourceLost,
   unreadHandedWal,

@@ -392,6 +392,7 @@ export class Components implements NodeContext {
       events: {
         onRaft: (message) => this.driver.step(message),
         onApp: (from, message) => this.router.receive(from, message),
+        onStream: (to, request) => this.lastCommit.sender.stream(to, request),
         onGuest: (request, peer) => answerGuest(this.#guestContext(), request, peer),
         onConnect: (peer) => {
           this.driver.reportReachable(peer);

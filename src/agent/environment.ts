@@ -167,6 +167,8 @@ export interface Postmaster {
   findWalEnd(timeline: number, from: Lsn): Promise<WalEnd>;
   /** Flushes and returns a piece of WAL that begins at `from`, and ends at `to` or earlier within one segment. */
   readWal(timeline: number, from: Lsn, to: Lsn): Promise<Uint8Array>;
+  /** Flushes and yields all of that WAL. Each piece is valid until the next is requested. */
+  streamWal(timeline: number, from: Lsn, to: Lsn): AsyncGenerator<Uint8Array>;
 }
 
 export interface HookCall {

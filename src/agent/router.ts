@@ -24,7 +24,7 @@ export interface RouterOptions extends NodeContext {
   readonly leader: LeaderLoop;
   readonly lease: LeaseKeeper;
   readonly proposer: Proposer;
-  readonly lastCommit: Pick<LastCommit, "serve">;
+  readonly lastCommit: Pick<LastCommit, "sender">;
   readonly reconciler: Pick<Reconciler, "walOffered" | "walTaker">;
   readonly returnCalls: Pick<ReturnCalls, "serve" | "answered">;
 }
@@ -63,10 +63,10 @@ export class Router {
         leader.report(from, message.token, message.report);
         return;
       case "walRequest":
-        void this.#options.lastCommit.serve(from, message);
+        void this.#options.lastCommit.sender.serve(from, message);
         return;
       case "wal":
-        this.#options.reconciler.walTaker.received(from, message);
+        this.#options.reconciler.walTaker.fetcher.received(from, message);
         return;
       case "propose":
         proposer

@@ -19,6 +19,7 @@ export function sendGossip(node: Components, agent: Owner): void {
     buildGossip(viewSources(node, agent)),
     { failoverDelayMs: failoverDelayMs(node) },
     node.lastCommit.gossip(),
+    node.reconciler.walTaker.gossip(),
     node.reachability.gossip(),
     node.volumes.gossip(),
     node.attached?.successors.gossip(),

@@ -5,6 +5,7 @@ import { currentHolder } from "../control/state/queries.js";
 import type { Token } from "../control/values/token.js";
 import { tokensEqual } from "../control/values/token.js";
 import type { Components } from "./components.js";
+import { mayExit } from "./exit-rule.js";
 import { passLeadership } from "./failover/leadership.js";
 import { type Clock, waitUntil, withTimeout } from "./runtime/clock.js";
 
@@ -50,7 +51,7 @@ export async function handleServerExit(options: ServerExitOptions): Promise<void
 
 async function handOver(options: ServerExitOptions): Promise<void> {
   const { components, lock, onOnlyVotes } = options;
-  const { clock, postmaster, reconciler, driver, lease, lastCommit, selfId } = components;
+  const { clock, postmaster, reconciler, driver, lease, selfId } = components;
   const endedAtMs = clock.now();
   if (lease.token !== null) await giveBack(options, lease.token);
   const isFinished = () => isReplaced(components) || !postmaster.hasDataDirectory();
@@ -64,14 +65,15 @@ async function handOver(options: ServerExitOptions): Promise<void> {
   );
   // A fault that keeps one standby from starting may affect all of them, and the primary would lose its majority.
   const crashed = postmaster.hasCrashed();
-  const isNeeded = () =>
-    (crashed || lastCommit.mayBeAwaited || components.isMissed(endedAtMs)) && postmaster.hasDataDirectory();
-  if (!reconciler.rejoining && isNeeded()) {
+  const sinceMs = clock.now();
+  const voteUntilMs = sinceMs + (crashed ? voteAfterCrashMs : voteOnMs);
+  const isDone = () => {
+    const isVoteNeeded = clock.now() < voteUntilMs && (crashed || components.isMissed(endedAtMs));
+    return !postmaster.hasDataDirectory() || mayExit(components, { sinceMs, isVoteNeeded, delaysStart: false });
+  };
+  if (!reconciler.rejoining && !isDone()) {
     onOnlyVotes();
-    const voteUntilMs = clock.now() + (crashed ? voteAfterCrashMs : voteOnMs);
-    // An election waits for this server only while an agent on its host answers. It may not have begun yet.
-    const isDone = () => !isNeeded() || (clock.now() >= voteUntilMs && !lastCommit.mayBeAwaited);
-    await stayOn(clock, lock, { isDone, patienceMs: Math.max(voteUntilMs - clock.now(), lastCommit.waitMs) });
+    await stayOn(clock, lock, { isDone, patienceMs: Number.POSITIVE_INFINITY });
   }
   if (options.keepsLeadership?.()) return;
   // Without a transfer, a failover in progress would stall until the other nodes elect a leader.

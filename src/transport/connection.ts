@@ -17,6 +17,8 @@ export type Ending =
 export interface ConnectionHandlers {
   /** May throw FrameError or HandshakeError: the connection then ends with that problem. */
   onFrame(frame: unknown): void;
+  /** If present, it gets all input, which no longer consists of frames. */
+  onBytes?(chunk: Buffer): void;
   /** Exactly once. */
   onEnd(ending: Ending): void;
 }
@@ -44,7 +46,8 @@ const lingerMs = (bytes: number) => Math.min(1000 + transferMs(bytes), 30_000);
 export class Connection {
   readonly gossip = new GossipStream();
   readonly #socket: Socket;
-  readonly #handlers: ConnectionHandlers;
+  /** A stream replaces them after the handshake. */
+  handlers: ConnectionHandlers;
   readonly #reader = new FrameReader();
   readonly #outboxBytes: number;
   #waiting: Waiting[] = [];
@@ -58,7 +61,7 @@ export class Connection {
   constructor(socket: Socket, outboxBytes: number, handlers: ConnectionHandlers) {
     this.#socket = socket;
     this.#outboxBytes = outboxBytes;
-    this.#handlers = handlers;
+    this.handlers = handlers;
     socket.setNoDelay(true);
     socket.setKeepAlive(true, keepAliveMs);
     socket.on("data", (chunk: Buffer) => this.#onData(chunk));
@@ -174,12 +177,13 @@ export class Connection {
 
   #onData(chunk: Buffer): void {
     if (this.#ended) return;
+    if (this.handlers.onBytes) return void this.handlers.onBytes(chunk);
     this.#reader.push(chunk);
     while (!this.#ended) {
       try {
         const frame = this.#reader.next();
         if (frame === undefined) return;
-        this.#handlers.onFrame(frame);
+        this.handlers.onFrame(frame);
       } catch (error) {
         if (!(error instanceof FrameError) && !(error instanceof HandshakeError)) throw error;
         this.fail(error.message, error instanceof HandshakeError ? error.last : null);
@@ -198,7 +202,7 @@ export class Connection {
       this.#socket.once("close", () => clearTimeout(timer));
       this.#socket.resume();
     } else this.#socket.destroy();
-    this.#handlers.onEnd(ending);
+    this.handlers.onEnd(ending);
   }
 }
 

@@ -6,13 +6,16 @@ import { Connection, type Ending, transferMs } from "./connection.js";
 import { certifies, foreignKey, hasAcceptedKey, isAccepted, presented } from "./credentials.js";
 import { dial, raceSockets } from "./dialing.js";
 import { FrameError, maxFrameBytes } from "./frames.js";
-import { Dialer, describePeer, HandshakeError } from "./handshake.js";
+import { Dialer, describePeer, HandshakeError, type StreamRole } from "./handshake.js";
 import { RoundTrip } from "./round-trip.js";
+import type { StreamLink } from "./stream-ends.js";
 import type { Tuning } from "./tuning.js";
 import type { AppMessage, PeerIdentity, TransportOptions } from "./types.js";
 import { parseMemberFrame, reconnectFrame } from "./wire.js";
 
 export interface DialedEvents {
+  /** This node's role, if the connection is for a stream. That takes over `streamLink` once it is established. */
+  readonly stream?: StreamRole;
   /** Asked before the proof is sent, which makes the peer close the previous connection. */
   isNeeded(): boolean;
   onEstablished(): void;
@@ -63,6 +66,7 @@ export class DialedConnection {
     this.dialer = new Dialer({
       self,
       to: id,
+      stream: events.stream,
       secret,
       check: (peer) => this.#check(peer, this.#socket!),
       onSuperseded: (why) => options.events.onSuperseded?.(`the peer at ${address} says that ${why}`),
@@ -86,6 +90,10 @@ export class DialedConnection {
   /** True if a pong is late, and no other data is arriving that could delay it. */
   get isOverdue(): boolean {
     return this.#bytesReadWhenOverdue === this.#socket?.bytesRead;
+  }
+
+  get streamLink(): StreamLink {
+    return { socket: this.#socket!, connection: this.connection!, sessionKey: this.dialer.sessionKey };
   }
 
   get isAwaitingPong(): boolean {

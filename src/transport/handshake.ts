@@ -45,6 +45,7 @@ const helloSchema = v.object({
   to: v.pipe(v.number(), v.safeInteger(), v.minValue(0)),
   nonce,
   knock: text,
+  stream: v.exactOptional(v.picklist(["sender", "receiver"])),
 });
 const challengeSchema = v.object({
   t: v.literal("challenge"),
@@ -96,7 +97,10 @@ function newNonce(): string {
 /** The newest and the oldest version, as they were sent. */
 type Said = readonly [number, number | null];
 
+export type StreamRole = "sender" | "receiver";
+
 interface Transcript {
+  readonly stream: StreamRole | undefined;
   readonly dialer: PeerIdentity;
   readonly to: number;
   readonly dialerNonce: string;
@@ -106,7 +110,8 @@ interface Transcript {
   readonly protocols: readonly [Said, Said];
 }
 
-type ProofOf = "dialer" | "acceptor" | "superseded";
+/** The proof of "session" is never sent, and serves as a key. */
+type ProofOf = "dialer" | "acceptor" | "superseded" | "session";
 
 function makeProof(secret: Uint8Array | null, role: ProofOf, transcript: Transcript): string {
   const { dialer, to, dialerNonce, acceptor, acceptorNonce } = transcript;
@@ -114,6 +119,7 @@ function makeProof(secret: Uint8Array | null, role: ProofOf, transcript: Transcr
     ["pg_replica", transcript.protocols, role, dialerNonce, acceptorNonce, to],
     [dialer.clusterId, dialer.id, dialer.name, dialer.incarnation],
     [acceptor.clusterId, acceptor.id, acceptor.name, acceptor.incarnation],
+    ...(transcript.stream === undefined ? [] : [transcript.stream]),
   ]);
 }
 
@@ -168,6 +174,8 @@ function preambleOf({ oldest, newest }: ProtocolRange): object {
 }
 
 export interface DialerOptions {
+  /** The dialer's role, if the connection is for a stream. */
+  readonly stream?: StreamRole | undefined;
   readonly self: PeerIdentity;
   /** The member to reach. Guests use 0 to accept any node. */
   readonly to: number;
@@ -197,10 +205,22 @@ export class Dialer {
   constructor(options: DialerOptions) {
     this.#options = options;
     this.#protocol = options.protocol ?? spokenProtocol;
-    const { secret, to } = options;
+    const { secret, to, stream } = options;
     const self = identityOf(options.self);
     const knock = makeKnock(secret, saidOf(this.#protocol), { dialer: self, to, nonce: this.#nonce });
-    this.hello = { t: "hello", ...preambleOf(this.#protocol), ...self, to, nonce: this.#nonce, knock };
+    this.hello = {
+      t: "hello",
+      ...preambleOf(this.#protocol),
+      ...self,
+      to,
+      nonce: this.#nonce,
+      knock,
+      ...(stream && { stream }),
+    };
+  }
+
+  get sessionKey(): string {
+    return makeProof(this.#options.secret, "session", this.#transcript!);
   }
 
   /** @throws HandshakeError */
@@ -223,6 +243,7 @@ export class Dialer {
     }
     const acceptor = identityOf(challenge);
     const transcript: Transcript = {
+      stream: this.#options.stream,
       dialer: identityOf(self),
       to,
       dialerNonce: this.#nonce,
@@ -290,6 +311,16 @@ export class Acceptor {
     return this.#transcript === null ? this.#onHello(frame) : this.#onProof(frame, this.#transcript);
   }
 
+  /** This node's role, if the connection is for a stream. */
+  get stream(): StreamRole | undefined {
+    const theirs = this.#transcript?.stream;
+    return theirs && (theirs === "sender" ? "receiver" : "sender");
+  }
+
+  get sessionKey(): string {
+    return makeProof(this.secret, "session", this.#transcript!);
+  }
+
   #onHello(frame: unknown): { reply: object; done: boolean } {
     // Check the secret before sending any reply, even an error.
     this.secret = this.#secretOf(frame);
@@ -312,6 +343,7 @@ export class Acceptor {
     const hello = parse(helloSchema, frame, "a hello");
     this.peerVersion = range.newest;
     this.#transcript = {
+      stream: hello.stream,
       dialer: identityOf(hello),
       to: hello.to,
       dialerNonce: hello.nonce,

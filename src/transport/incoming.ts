@@ -6,10 +6,11 @@ import type { Message, NodeId } from "../raft/types.js";
 import { Connection, type Ending } from "./connection.js";
 import { certifies, foreignKey, hasAcceptedKey, isAccepted } from "./credentials.js";
 import { FrameError, maxFrameBytes, wellFormed } from "./frames.js";
-import { Acceptor, describePeer, PeerRefusal } from "./handshake.js";
+import { Acceptor, describePeer, PeerRefusal, type StreamRole } from "./handshake.js";
 import type { Seat } from "./lobby.js";
 import type { Problems } from "./problems.js";
 import { parseGuestRequest } from "./schemas.js";
+import type { StreamLink } from "./stream-ends.js";
 import type { Tuning } from "./tuning.js";
 import type { AppMessage, GuestResponse, PeerIdentity, TransportOptions } from "./types.js";
 import { parseMemberFrame, raftFrame, reconnectFrame } from "./wire.js";
@@ -24,6 +25,8 @@ export interface IncomingEvents {
   legacySecretsOf(id: NodeId): readonly Uint8Array[];
   /** @param version the peer's newest protocol version */
   onMember(link: IncomingLink, peer: PeerIdentity, version: number): void;
+  /** The connection is for a stream, which takes it over. */
+  onStream(id: NodeId, role: StreamRole, link: StreamLink): void;
   onHeard?(id: NodeId, isPing: boolean): void;
   onEnd(link: IncomingLink): void;
 }
@@ -183,8 +186,13 @@ export class IncomingLink {
       this.#closeAfter(this.#tuning.handshakeTimeoutMs);
       return;
     }
-    this.peer = peer;
     this.#seat.leave(true);
+    if (this.#acceptor.stream !== undefined) {
+      const { stream, sessionKey } = this.#acceptor;
+      this.#events.onStream(peer.id, stream, { socket: this.#socket, connection: this.#connection, sessionKey });
+      return;
+    }
+    this.peer = peer;
     this.#connection.frameLimitBytes = maxFrameBytes;
     this.#problems.wellAgain(this.#key());
     this.#events.onMember(this, peer, this.#acceptor.peerVersion);

@@ -98,6 +98,10 @@ export class OutgoingLink {
     return this.#failure;
   }
 
+  get establishedAddress(): string | null {
+    return this.#current?.address ?? null;
+  }
+
   get roundTripMs(): number | null {
     return this.#current?.roundTrip.estimateMs ?? null;
   }

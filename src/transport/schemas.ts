@@ -13,7 +13,7 @@ import type { Finding } from "../control/values/findings.js";
 import type { Token } from "../control/values/token.js";
 import { gossipFields, integer, millis } from "./fields.js";
 import { scheduledRestartSchema } from "./restart-schemas.js";
-import type { AppMessage, GuestRequest, GuestResponse } from "./types.js";
+import type { AppMessage, GuestRequest, GuestResponse, StreamRequest } from "./types.js";
 
 type Schema<T> = v.GenericSchema<unknown, T>;
 
@@ -125,8 +125,15 @@ const coreGossip = {
   crashWaitMs: v.exactOptional(integer),
   lastCommit: v.exactOptional(v.object({ token, lsn })),
   walOffer: v.exactOptional(
-    v.object({ token, timeline: integer, endLsn: lsn, isFinal: v.exactOptional(v.literal(true)) }),
+    v.object({
+      token,
+      timeline: integer,
+      endLsn: lsn,
+      isFinal: v.exactOptional(v.literal(true)),
+      canStream: v.exactOptional(v.literal(true)),
+    }),
   ),
+  handedLsn: v.exactOptional(lsn),
   reliedOn: v.exactOptional(v.array(integer)),
   failoverSlots: v.exactOptional(v.boolean()),
   foreignSlots: v.exactOptional(
@@ -210,6 +217,7 @@ const appMessage: Schema<AppMessage> = v.variant("kind", [
   v.object({ kind: v.literal("report"), token, report }),
   v.object({ kind: v.literal("walRequest"), token, fromLsn: lsn }),
   v.object({ kind: v.literal("wal"), token, fromLsn: lsn, data: v.nullable(v.string()) }),
+  v.object({ kind: v.literal("dialStream") }),
   v.object({ kind: v.literal("propose"), requestId: integer, command }),
   v.object({ kind: v.literal("proposed"), requestId: integer, outcome }),
   v.object({ kind: v.literal("request"), requestId: integer, request: guestRequest }),
@@ -226,3 +234,5 @@ function parse<T>(schema: Schema<T>, value: unknown): T {
   if (result.success) return result.output;
   throw new TypeError(describeIssues(result.issues));
 }
+
+export const parseStreamRequest = (value: unknown): StreamRequest => v.parse(v.object({ token, fromLsn: lsn }), value);

@@ -3,6 +3,7 @@
  * link is down, the member's own link carries both directions, so it is enough that either node can dial the other.
  */
 import { isIP, type Server, type Socket } from "node:net";
+import { isDeepStrictEqual } from "node:util";
 import { splitAddress } from "../control/api/view.js";
 import type { Message, NodeId } from "../raft/types.js";
 import type { PeerCredentials } from "./credentials.js";
@@ -14,6 +15,7 @@ import { Lobby, type Seat } from "./lobby.js";
 import { suggest } from "./lookup.js";
 import { OutgoingLink } from "./outgoing.js";
 import { Problems } from "./problems.js";
+import { TcpStreams } from "./streams.js";
 import { defaultTuning, fitToRoundTrip, type Tuning } from "./tuning.js";
 import type { AppMessage, PeerIdentity, Transport, TransportOptions } from "./types.js";
 
@@ -25,6 +27,7 @@ export function createTransport(options: TransportOptions, tuning: Partial<Tunin
 }
 
 class TcpTransport implements Transport {
+  readonly streams: TcpStreams;
   readonly #options: TransportOptions;
   readonly #tuning: Tuning;
   readonly #problems: Problems;
@@ -50,6 +53,10 @@ class TcpTransport implements Transport {
       if (!this.#stopped) options.events.onProblem(text);
     });
     this.#entrance = this.#makeEntrance();
+    this.streams = new TcpStreams(options, tuning, {
+      addressOf: (id) => this.#outgoing.get(id)?.establishedAddress ?? null,
+      returnLink: (id) => this.#returnLink(id),
+    });
   }
 
   async start(): Promise<void> {
@@ -116,6 +123,7 @@ class TcpTransport implements Transport {
     if (tls !== null) this.#entrance.renew(tls);
     if ((before.tls === null && tls !== null) || this.#enrolls !== (this.#options.enroll !== undefined))
       this.#entrance = this.#makeEntrance();
+    if (!isDeepStrictEqual(before, this.#credentials)) this.streams.closeAll();
     const isOtherTrust = before.tls?.ca !== tls?.ca || before.optional?.isUsed !== optional?.isUsed;
     for (const link of [...this.#outgoing.values(), ...this.#incoming.values(), ...this.#strangers]) {
       link.credentialsChanged(isOtherTrust);
@@ -179,6 +187,7 @@ class TcpTransport implements Transport {
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#stopBeat?.();
+    this.streams.closeAll();
     for (const link of this.#outgoing.values()) link.stop();
     this.#outgoing.clear();
     const closed = closeAll(this.#servers);
@@ -197,6 +206,7 @@ class TcpTransport implements Transport {
       },
       onDown: () => this.#onDown(id),
       onApp: (message) => {
+        if (message.kind === "dialStream") return void this.streams.dial(id, "sender");
         // Newer gossip may have overtaken it on the peer's own link.
         if (message.kind !== "gossip" || !this.#incoming.get(id)?.isHeard) this.#options.events.onApp(id, message);
       },
@@ -214,6 +224,10 @@ class TcpTransport implements Transport {
       placeOf: (id) => this.#incoming.get(id)?.remote ?? null,
       legacySecretsOf: (id) => this.#legacySecretsOf(id),
       onMember: (member, peer, version) => this.#onMember(member, peer, version),
+      onStream: (id, role, stream) => {
+        this.#strangers.delete(link);
+        this.streams.connected(id, role, stream);
+      },
       onHeard: (id, isPing) => this.#outgoing.get(id)?.heard(isPing),
       onEnd: (ended) => this.#onIncomingEnd(ended),
     });

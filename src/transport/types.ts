@@ -21,6 +21,8 @@ export type AppMessage =
   | { readonly kind: "walRequest"; readonly token: Token; readonly fromLsn: Lsn }
   /** The answer: a sealed piece of WAL, or null if that WAL is not on offer. */
   | { readonly kind: "wal"; readonly token: Token; readonly fromLsn: Lsn; readonly data: string | null }
+  /** Asks a member that cannot be dialed to open the connection for a stream. Sent only if its offer has `canStream`. */
+  | { readonly kind: "dialStream" }
   /** A command forwarded to the leader, which proposes it. */
   | { readonly kind: "propose"; readonly requestId: number; readonly command: Command }
   | { readonly kind: "proposed"; readonly requestId: number; readonly outcome: Outcome }
@@ -70,7 +72,27 @@ export interface GuestPeer {
   readonly certifies: (nodeName: string) => boolean;
 }
 
+/** Asks for all offered WAL from a position on. */
+export type StreamRequest = Omit<AppMessageOf<"walRequest">, "kind">;
+
+export interface IncomingStream {
+  /**
+   * Waits briefly, and returns the whole pieces that have arrived, if any. The bytes are valid until the next call.
+   * @throws once the stream has ended, for whatever reason
+   */
+  read(): Promise<Uint8Array>;
+  close(): void;
+}
+
+export interface Streams {
+  /** Less data than this is not worth a new connection. */
+  readonly leastBytes: number;
+  open(from: NodeId, request: StreamRequest): IncomingStream;
+}
+
 export interface TransportEvents {
+  /** Supplies a stream in pieces of up to 1 MB. Each may be overwritten, and is sent before the next is requested. */
+  onStream?(to: NodeId, request: StreamRequest): AsyncIterable<Uint8Array>;
   onRaft(message: Message): void;
   onApp(from: NodeId, message: AppMessage): void;
   onGuest(request: GuestRequest, peer: GuestPeer): Promise<GuestResponse>;
@@ -110,6 +132,7 @@ export interface TransportOptions {
 }
 
 export interface Transport {
+  readonly streams: Streams;
   /** Rejects with a clear error when the port is in use. */
   start(): Promise<void>;
   /** Opens connections to new members, closes those to members that are gone or moved. */

@@ -158,6 +158,8 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
 
     /** Records in one piece of handed WAL, at most. */
     handoverRecords: 1000,
+    /** The time to read one such piece. */
+    handoverPieceMs: 0.5,
     /** The last record on offer cannot be replayed. */
     damagedOfferChance: 0,
     /** The nodes that run a release without WAL handover, and so do not see an offer. */

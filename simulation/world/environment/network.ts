@@ -8,6 +8,7 @@ import type { AgentProcess } from "../agent/agent-process.js";
 import type { Cluster } from "../cluster/cluster.js";
 import { hostOf } from "../conditions/addresses.js";
 import { system } from "../conditions/initial-state.js";
+import { modelStreams } from "./wal-handover.js";
 
 /** The view of a lost node on which force-quorum was also run. The simulated cluster must win against it. */
 const competingCluster = { clusterId: "a", ...system, members: [{}], self: { writable: true } };
@@ -71,6 +72,7 @@ function modelTransport(cluster: Cluster, process: AgentProcess, events: Transpo
   const { world, id } = process;
   let peers: number[] = [];
   return {
+    streams: modelStreams(cluster, process),
     start: async () => {
       process.events = events;
       for (const peer of cluster.processes)

@@ -1,9 +1,11 @@
 /** Both ends of a WAL handover on the server model. A record is one byte, which names the branch that it is on. */
 
 import type { Postmaster } from "../../../src/agent/environment.js";
+import { withTimeout } from "../../../src/agent/runtime/clock.js";
 import { ServerError } from "../../../src/postgres/errors.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
-import type { AppMessage } from "../../../src/transport/types.js";
+import type { AppMessage, Streams } from "../../../src/transport/types.js";
+import type { AgentProcess } from "../agent/agent-process.js";
 import type { AgentHost } from "../agent/host.js";
 import type { Process } from "../agent/process.js";
 import type { Cluster } from "../cluster/cluster.js";
@@ -19,15 +21,26 @@ function branchesOf(cluster: object): Branch[] {
   return branches;
 }
 
-export function modelWalReader(process: Process): Pick<Postmaster, "findWalEnd" | "readWal"> {
+export function modelWalReader(process: Process): Pick<Postmaster, "findWalEnd" | "readWal" | "streamWal"> {
   const { host } = process;
   const { cluster } = host;
   const read = <T>(timeline: number, end: number, name: string, effect: () => T): Promise<T> =>
-    process.call(host.outageMs("storageStall") + 0.5, name, () => {
-      if (host.branch.timeline !== timeline || host.written < end) throw new Error("the WAL is gone");
-      return effect();
-    });
-  return {
+    process.call(
+      host.outageMs("storageStall") + (name === "read WAL" ? cluster.knobs.handoverPieceMs : 0.5),
+      name,
+      () => {
+        if (host.branch.timeline !== timeline || host.written < end) throw new Error("the WAL is gone");
+        return effect();
+      },
+    );
+  const reader: ReturnType<typeof modelWalReader> = {
+    async *streamWal(timeline, from, to) {
+      for (let at = fromLsn(from); at < fromLsn(to); ) {
+        const piece = await reader.readWal(timeline, toLsn(at), to);
+        at += piece.length;
+        yield piece;
+      }
+    },
     findWalEnd: (timeline, from) =>
       read(timeline, fromLsn(from), "find the end of the WAL", () => ({
         endLsn: toLsn(host.written),
@@ -46,6 +59,43 @@ export function modelWalReader(process: Process): Pick<Postmaster, "findWalEnd" 
         return bytes;
       }),
   };
+  return reader;
+}
+
+/** A stream ends with either process, and falls silent with the link. */
+export function modelStreams(cluster: Cluster, process: AgentProcess): Streams {
+  const { world, id, clock } = process;
+  const oneWayMs = 1 + process.knobs.roundTripMs / 2;
+  const open: Streams["open"] = (from, request) => {
+    const peer = cluster.processes[from];
+    const arrived: number[] = [];
+    let isOpen = true;
+    let heardAtMs = clock.now();
+    let wake: (() => void) | undefined;
+    const isLinked = () => isOpen && process.isAlive && world.linked(id, from) && world.linked(from, id);
+    peer?.later(3 * oneWayMs, "stream WAL", async () => {
+      for await (const piece of (isLinked() && peer.events?.onStream?.(id, request)) || []) {
+        if (!isLinked()) return;
+        arrived.push(...piece);
+        process.later(oneWayMs, "streamed WAL", () => wake?.());
+      }
+    });
+    const read = async () => {
+      const woken = new Promise<void>((resolve) => {
+        wake = resolve;
+      });
+      if (arrived.length === 0) await withTimeout(clock, 50, woken);
+      if (arrived.length > 0) heardAtMs = clock.now();
+      else isOpen &&= peer?.isAlive === true && clock.now() - heardAtMs < world.knobs.leaseMs / 2 + 4 * oneWayMs;
+      if (!isOpen) throw new Error("the connection was closed");
+      return Uint8Array.from(arrived.splice(0, cluster.knobs.handoverRecords));
+    };
+    const close = () => {
+      isOpen = false;
+    };
+    return { read, close };
+  };
+  return { leastBytes: 6, open };
 }
 
 export function modelHandedWal(

@@ -5,29 +5,25 @@
 
 import { describeError } from "../../control/errors.js";
 import { defaultCrashRecoveryTimeoutMs, unreplicatedFrom } from "../../control/failover/crash-wait.js";
+import { lastAdvanceMs } from "../../control/peers/advance.js";
 import type { Gossip, WalOffer } from "../../control/peers/gossip.js";
-import { memberById } from "../../control/state/queries.js";
 import type { Lsn } from "../../control/values/lsn.js";
-import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { compareTokens, tokensEqual } from "../../control/values/token.js";
 import type { NodeId } from "../../raft/types.js";
-import type { AppMessageOf } from "../../transport/types.js";
-import type { NodeContext } from "../context.js";
 import type { Network, Postmaster } from "../environment.js";
+import { WalSender, type WalSenderOptions } from "../peers/wal-sender.js";
 import { Problems } from "../runtime/logger.js";
 import { modeOf } from "../runtime/mode.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import type { LeaseKeeper } from "../server/lease.js";
 import type { NodeRecord } from "../server/node-record.js";
-import { walSubject } from "./wal-handover.js";
 
-export interface LastCommitOptions extends NodeContext {
+export interface LastCommitOptions extends WalSenderOptions {
   readonly loop: { readonly activeMs: number };
   readonly driver: { status(): { readonly leader: NodeId } };
-  readonly postmaster: Pick<Postmaster, "findWalEnd" | "readWal" | "probeWalWrite">;
+  readonly postmaster: Pick<Postmaster, "findWalEnd" | "readWal" | "streamWal" | "probeWalWrite">;
   readonly network: Pick<Network, "isAuthenticated" | "seal">;
-  readonly router: { send(to: NodeId, message: AppMessageOf<"wal">): void };
   readonly lease: Pick<LeaseKeeper, "endsByMs">;
   readonly health: { unresponsive(): string | null };
   readonly reconciler: { readonly record: Pick<NodeRecord, "promotedUnder" | "pointedAt"> };
@@ -37,19 +33,18 @@ interface Found {
   readonly offer: WalOffer;
   readonly commitLsn: Lsn;
   readonly leaseEndMs: number;
+  readonly atMs: number;
 }
 
 export class LastCommit {
+  readonly sender: WalSender;
   readonly #options: LastCommitOptions;
   readonly #problems: Problems;
   /** Valid only while the lease still ends at `leaseEndMs`, because a renewal allows more commits. */
   #found: Found | null = null;
   #haveBackendsExited = false;
   #reading: Promise<void> | null = null;
-  /** The members for which WAL is being read. On stalled storage, each read would occupy another thread. */
-  readonly #serving = new Set<NodeId>();
-  /** The pieces that are being read, by subject. Standbys usually lack the same one. */
-  readonly #pieces = new Map<string, Promise<string>>();
+  #readSinceMs = 0;
   #retryAtMs = 0;
   /** Since when a test write to the WAL volume has been pending or failing, in time that the agent ran; null if the last one succeeded. */
   #unwritableSinceMs: number | null = null;
@@ -57,6 +52,7 @@ export class LastCommit {
 
   constructor(options: LastCommitOptions) {
     this.#options = options;
+    this.sender = new WalSender(options, () => this.#offer());
     this.#problems = new Problems(options.log, options.clock.now);
   }
 
@@ -75,44 +71,26 @@ export class LastCommit {
     return isElecting && this.#token() !== null && this.waitMs > 0;
   }
 
+  get progressAtMs(): number {
+    return lastAdvanceMs(this.#options.state(), this.#options.gossip);
+  }
+
+  /** True while a handover is about to begin or advances. If it stalls, most of the election's wait is left for a restart. */
+  get isHandingOver(): boolean {
+    const { state, clock, leaseMs } = this.#options;
+    const isRecent = (atMs: number) => clock.now() - atMs < Math.min(leaseMs(), this.waitMs / 4);
+    if (this.#reading !== null && this.mayBeAwaited && isRecent(this.#readSinceMs)) return true;
+    if (this.#found === null || this.#offer() === null || state().phase.kind !== "recruit") return false;
+    const { atMs } = this.#found;
+    return this.progressAtMs > atMs ? isRecent(this.progressAtMs) : this.mayBeAwaited && isRecent(atMs);
+  }
+
   gossip(): Pick<Gossip, "crashWaitMs" | "lastCommit" | "walOffer"> {
     const found = this.#current();
     if (found === null) return { crashWaitMs: this.waitMs };
     const walOffer = this.#offer();
     const lastCommit = { token: found.offer.token, lsn: found.commitLsn };
     return { crashWaitMs: this.waitMs, lastCommit, ...(walOffer && { walOffer }) };
-  }
-
-  /** Answers a standby's request. It needs no earlier state, so the next agent can continue a handover. Never rejects. */
-  async serve(to: NodeId, { token, fromLsn }: AppMessageOf<"walRequest">): Promise<void> {
-    const { router, state } = this.#options;
-    if (this.#serving.has(to)) return;
-    this.#serving.add(to);
-    const offer = memberById(state(), to)?.kind === "data" ? this.#offer() : null;
-    let data: string | null = null;
-    try {
-      if (offer !== null && tokensEqual(offer.token, token) && compareLsn(fromLsn, offer.endLsn) < 0) {
-        const piece = await this.#sealedPiece(offer, fromLsn);
-        if (this.#offer() !== null) data = piece;
-      }
-    } catch (error) {
-      this.#problems.tell(`could not hand this server's last WAL to a standby: ${describeError(error)}`);
-    }
-    this.#serving.delete(to);
-    router.send(to, { kind: "wal", token, fromLsn, data });
-  }
-
-  #sealedPiece({ token, timeline, endLsn }: WalOffer, fromLsn: Lsn): Promise<string> {
-    const { postmaster, network } = this.#options;
-    const subject = walSubject(token, fromLsn);
-    const piece =
-      this.#pieces.get(subject) ??
-      postmaster
-        .readWal(timeline, fromLsn, endLsn)
-        .then((bytes) => network.seal(subject, bytes))
-        .finally(() => this.#pieces.delete(subject));
-    this.#pieces.set(subject, piece);
-    return piece;
   }
 
   /** Call once no backend can run again. Reads the WAL even if it was read before, because they may have added to it. Never rejects. */
@@ -163,6 +141,7 @@ export class LastCommit {
   }
 
   #read(): void {
+    if (this.#reading === null) this.#readSinceMs = this.#options.clock.now();
     this.#reading ??= this.#findEnd().finally(() => {
       this.#reading = null;
     });
@@ -178,7 +157,12 @@ export class LastCommit {
     const finality = this.#haveBackendsExited ? ({ isFinal: true } as const) : {};
     try {
       const { endLsn, commitLsn } = await postmaster.findWalEnd(from.timeline, from.lsn);
-      this.#found = { offer: { token, timeline: from.timeline, endLsn, ...finality }, commitLsn, leaseEndMs };
+      this.#found = {
+        offer: { token, timeline: from.timeline, endLsn, ...finality, canStream: true },
+        commitLsn,
+        leaseEndMs,
+        atMs: clock.now(),
+      };
     } catch (error) {
       this.#retryAtMs = clock.now() + leaseMs();
       this.#problems.tell(`could not tell whether a standby has this server's last commit: ${describeError(error)}`);

@@ -6,24 +6,22 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction, NodeInput } from "../../control/failover/decisions.js";
 import { handoverPatienceMs, walOfferOf } from "../../control/failover/wal-handover.js";
+import type { Gossip } from "../../control/peers/gossip.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn, formatLsn, parseLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
-import { formatToken, tokensEqual } from "../../control/values/token.js";
+import { tokensEqual } from "../../control/values/token.js";
 import type { LocalServer } from "../../postgres/types.js";
-import type { NodeId } from "../../raft/types.js";
-import type { AppMessageOf } from "../../transport/types.js";
-import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
+import { WalFetcher, type WalFetcherOptions } from "../peers/wal-fetcher.js";
 import type { Cancellation } from "../runtime/cancellation.js";
-import { sleep, withTimeout } from "../runtime/clock.js";
+import { sleep } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import type { ServerMonitor } from "../server/monitor.js";
 
-export interface WalTakerOptions extends NodeContext {
+export interface WalTakerOptions extends WalFetcherOptions {
   readonly server: Pick<LocalServer, "handedWal">;
   readonly network: Pick<Network, "isAuthenticated" | "unseal">;
-  readonly router: { send(to: NodeId, message: AppMessageOf<"walRequest">): void };
 }
 
 type Take = Extract<NodeAction, { type: "takeWal" }>;
@@ -32,12 +30,8 @@ const replayPollMs = 3;
 /** After this many polls without progress, the pledge takes over. It ends a pause, a reader or a silent receiver. */
 const stillLooks = 8;
 
-/** Binds a piece of WAL to its place. */
-export function walSubject(token: Token, fromLsn: Lsn): string {
-  return `wal ${formatToken(token)} ${fromLsn}`;
-}
-
 export class WalTaker {
+  readonly fetcher: WalFetcher;
   readonly #options: WalTakerOptions;
   readonly #watch: ServerMonitor;
   readonly #cancellation: Cancellation;
@@ -45,10 +39,10 @@ export class WalTaker {
   /** How far this agent has written the WAL of `token`. `isSlow` is set once an attempt has ended before the offer's end. */
   #progress: { readonly token: Token; lsn: Lsn | null; isSlow: boolean } | null = null;
   #retryAtMs = 0;
-  #awaited: { readonly source: NodeId; readonly subject: string; resolve(data: string | null): void } | null = null;
 
   constructor(options: WalTakerOptions, watch: ServerMonitor, cancellation: Cancellation) {
     this.#options = options;
+    this.fetcher = new WalFetcher(options);
     this.#watch = watch;
     this.#cancellation = cancellation;
     this.#problems = new Problems(options.log, options.clock.now);
@@ -87,9 +81,9 @@ export class WalTaker {
     const untilMs = clock.now() + handoverPatienceMs(leaseMs());
     try {
       for (let from = action.fromLsn; compareLsn(from, endLsn) < 0; ) {
-        const bytes = await this.#cancellation.race(isOver, this.#request(action, from));
+        const bytes = await this.#cancellation.race(isOver, this.fetcher.read(action.source, action.offer, from));
         if (bytes === undefined || isOver()) return false;
-        from = await this.#write(action, from, bytes);
+        if (bytes.length > 0) from = await this.#write(action, from, bytes);
         progress.lsn = from;
         if (compareLsn(from, endLsn) < 0 && clock.now() >= untilMs) {
           progress.isSlow = true;
@@ -103,28 +97,12 @@ export class WalTaker {
       this.#retryAtMs = clock.now() + handoverPatienceMs(leaseMs());
       this.#problems.tell(`could not fetch the last primary's WAL: ${describeError(error)}`);
       return progress.lsn !== null && compareLsn(progress.lsn, endLsn) >= 0;
-    } finally {
-      this.#awaited = null;
     }
   }
 
-  received(from: NodeId, { token, fromLsn, data }: AppMessageOf<"wal">): void {
-    if (this.#awaited?.source === from && this.#awaited.subject === walSubject(token, fromLsn))
-      this.#awaited.resolve(data);
-  }
-
-  async #request({ source, offer: { token } }: Take, fromLsn: Lsn): Promise<Uint8Array> {
-    const { router, network, clock, leaseMs } = this.#options;
-    const subject = walSubject(token, fromLsn);
-    const answered = new Promise<string | null>((resolve) => {
-      this.#awaited = { source, subject, resolve };
-    });
-    router.send(source, { kind: "walRequest", token, fromLsn });
-    const data = await withTimeout(clock, leaseMs() / 2, answered);
-    if (data === undefined) throw new Error("its agent does not answer");
-    const bytes = data === null ? null : network.unseal(subject, data);
-    if (bytes === null || bytes.length === 0) throw new Error(`its agent cannot supply the WAL at ${fromLsn}`);
-    return bytes;
+  gossip(): Pick<Gossip, "handedLsn"> {
+    const { token = null, lsn } = this.#progress ?? {};
+    return lsn && tokensEqual(token, this.#options.state().lastGranted?.token ?? null) ? { handedLsn: lsn } : {};
   }
 
   /** Returns where the piece ends. */
@@ -141,7 +119,10 @@ export class WalTaker {
   async #awaitReplay(endLsn: Lsn, isOver: () => boolean): Promise<void> {
     const { server, clock, announce } = this.#options;
     let last: Lsn | null = null;
-    for (let still = 0; still < stillLooks && !isOver(); await sleep(clock, replayPollMs)) {
+    const sinceMs = clock.now();
+    // Frequent polls would take CPU time from a long replay.
+    const pauseMs = () => Math.min(50, replayPollMs + Math.floor((clock.now() - sinceMs) / 50));
+    for (let still = 0; still < stillLooks && !isOver(); await sleep(clock, pauseMs())) {
       const { replayLsn, replayDone } = await this.#watch.look();
       if (replayLsn === null) return;
       if (compareLsn(replayLsn, endLsn) >= 0) return announce();

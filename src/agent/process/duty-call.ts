@@ -11,7 +11,11 @@ export interface DutyOrder {
 }
 
 /** The agent sends one on each line, or closes the connection to decline. */
-export type DutyNews = { readonly isTaken: true } | { readonly log: string } | { readonly exitCode: number };
+export type DutyNews =
+  | { readonly isTaken: true }
+  | { readonly isBusy: true }
+  | { readonly log: string }
+  | { readonly exitCode: number };
 
 /**
  * The start of a call, which the order follows. It is equal in two processes of one release and one service. The agent of a

@@ -8,12 +8,9 @@ import { healthyPrimary } from "../../control/view/progress.js";
 import { cloneRepository } from "../../postgres/prepare/repository.js";
 import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
 import type { Agent } from "../agent.js";
+import { stayBetweenStarts } from "../exit-rule.js";
 import { type DutyNews, type DutyOrder, kinship } from "./duty-call.js";
 import type { SupervisorLink } from "./supervisor-link.js";
-
-/** Time allowed for the first gossip, which connected peers send within milliseconds. */
-const firstWordMs = 1000;
-const lookEveryMs = 200;
 
 /** Ties the agent to `prepare`, which sends the progress of a rewind or clone to `input`, in percent. */
 export function followPrepare(agent: Agent, input: Readable): void {
@@ -26,10 +23,10 @@ export function followPrepare(agent: Agent, input: Readable): void {
 }
 
 /** A rejoin needs only the vote, and the agent itself sees a hold through. */
-export async function performDuty(agent: Agent, { duty, claimFor }: DutyOrder): Promise<void> {
+export async function performDuty(agent: Agent, { duty, claimFor }: DutyOrder, onBusy: () => void): Promise<void> {
   const { stateDir, server } = agent.config();
   if (claimFor !== undefined) await claimRestart(agent, claimFor, stateDir);
-  else if (duty === "start") endUnlessMissed(agent, cloneRepository(server.pgdata) !== null);
+  else if (duty === "start") await endUnlessNeeded(agent, cloneRepository(server.pgdata) !== null, onBusy);
 }
 
 /** If this agent declines, or fails at any point, `prepare` starts a new one. */
@@ -49,7 +46,7 @@ export async function answerPrepare(
   followPrepare(agent, socket);
   process.on("exit", (exitCode) => tell({ exitCode }));
   tell({ isTaken: true });
-  await performDuty(agent, order);
+  await performDuty(agent, order, () => tell({ isBusy: true }));
 }
 
 /** The old server's logging collector runs until its pipe is closed, and would keep `prepare` from changing the data. */
@@ -70,11 +67,9 @@ async function claimRestart(agent: Agent, pgdata: string, stateDir: string): Pro
   agent.terminate();
 }
 
-/** Exits if this node's vote is not needed, so that the server's start can be retried. A restore needs it if no server starts. */
-function endUnlessMissed(agent: Agent, hasBackups: boolean): void {
-  const sinceMs = performance.now();
-  setInterval(() => {
-    const isNeeded = agent.isMissed || (hasBackups && agent.components !== null && !healthyPrimary(agent.view()));
-    if (!isNeeded && performance.now() - sinceMs >= firstWordMs) agent.terminate();
-  }, lookEveryMs);
+/** Exits so that the server's start can be retried. A restore needs this node's vote if no server starts. */
+async function endUnlessNeeded(agent: Agent, hasBackups: boolean, onBusy: () => void): Promise<void> {
+  const isVoteNeeded = () => agent.isMissed || (hasBackups && !healthyPrimary(agent.view()));
+  if (agent.components !== null) await stayBetweenStarts(agent.components, isVoteNeeded, onBusy);
+  agent.terminate();
 }

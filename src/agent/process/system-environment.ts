@@ -16,7 +16,7 @@ import { readShutdownProgress } from "../../postgres/server/shutdown-progress.js
 import type { LocalServer } from "../../postgres/types.js";
 import { walVolumeFreeBytes } from "../../postgres/volumes/wal-volume.js";
 import { LeftoverWal } from "../../postgres/wal/leftover-wal.js";
-import { findWalEnd, readWal } from "../../postgres/wal/wal-end.js";
+import { findWalEnd, readWal, streamWal } from "../../postgres/wal/wal-end.js";
 import { oldestWalLsn } from "../../postgres/wal/wal-files.js";
 import { probeWrite } from "../../storage/index.js";
 import type { OnCall } from "../../storage/state-dir-lock.js";
@@ -164,6 +164,7 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     oldestWalLsn: () => oldestWalLsn(pgdata),
     probeWalWrite: () => probeWrite(join(pgdata, "pg_wal")),
     findWalEnd: (timeline, from) => findWalEnd(pgdata, timeline, from),
+    streamWal: (timeline, from, to) => streamWal(pgdata, timeline, from, to),
     readWal: (timeline, from, to) => readWal(pgdata, timeline, from, to),
   };
 }

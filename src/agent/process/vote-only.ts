@@ -24,7 +24,8 @@ export async function runVoteOnlyAgent(stateDir: string, order: DutyOrder, refus
     followPrepare(agent, process.stdin);
     process.on("SIGTERM", () => agent.terminate());
     await agent.start();
-    await performDuty(agent, order);
+    // Any output tells `prepare` that the agent is busy.
+    await performDuty(agent, order, () => process.stdout.write("\n"));
   } catch (error) {
     link.log("warning", `this node does not vote while its server is down: ${describeError(error)}`);
     process.exit(error instanceof AgentError && finalCodes.has(error.code) ? refused : 1);

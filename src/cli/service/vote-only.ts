@@ -8,6 +8,8 @@ import { ownProgram } from "../run.js";
 import { engageSurvivor, startVoter, type Voter } from "./voter.js";
 
 export interface VoteOnlyAgentOptions {
+  /** Called several times a second while the agent is handing over WAL. */
+  readonly onBusy?: () => void;
   readonly stateDir: string;
   /** Defaults to a rejoin. An agent for a start is not restarted after a failure. */
   readonly order?: DutyOrder;
@@ -59,12 +61,12 @@ export class VoteOnlyAgent implements Assistant {
 
   /** A failure of the agent does not fail `prepare`. */
   async #run(): Promise<void> {
-    const { stateDir, order = { duty: "rejoin" }, program = ownProgram(), warn } = this.#options;
+    const { stateDir, order = { duty: "rejoin" }, program = ownProgram(), warn, onBusy } = this.#options;
     const { signal } = this.#ended;
-    const survivor = await engageSurvivor(stateDir, order);
+    const survivor = await engageSurvivor(stateDir, order, onBusy);
     if (survivor !== null && (await this.#watch(survivor)) === null) return;
     for (let retryMs = firstRetryMs; !signal.aborted; retryMs = Math.min(longestRetryMs, 2 * retryMs)) {
-      const failure = await this.#watch(startVoter(program, stateDir, order));
+      const failure = await this.#watch(startVoter(program, stateDir, order, onBusy));
       if (failure === null || signal.aborted || order.duty === "start") return;
       warn(`the vote-only agent ${failure}; trying again in ${retryMs / 1000} s`);
       await sleep(retryMs, null, { signal }).catch(() => undefined);
@@ -99,8 +101,8 @@ export async function voteWhileMissed(
 ): Promise<void> {
   const pauseMs = leastPauseMs + Math.random() * (mostPauseMs - leastPauseMs) - failedAgoMs;
   if (pauseMs <= 0) return;
-  const standIn = new VoteOnlyAgent({ ...options, order: { duty: "start" } });
-  const timer = setTimeout(() => void (mayStart() ? standIn.end(0) : timer.refresh()), pauseMs);
+  const standIn = new VoteOnlyAgent({ ...options, order: { duty: "start" }, onBusy: () => timer.refresh() });
+  const timer: NodeJS.Timeout = setTimeout(() => void (mayStart() ? standIn.end(0) : timer.refresh()), pauseMs);
   await standIn.finished;
   clearTimeout(timer);
 }

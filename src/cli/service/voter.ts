@@ -18,7 +18,7 @@ export interface Voter {
 const answerPatienceMs = 10_000;
 
 /** Resolves with null unless an agent has outlived the server and takes the duty. */
-export async function engageSurvivor(stateDir: string, order: DutyOrder): Promise<Voter | null> {
+export async function engageSurvivor(stateDir: string, order: DutyOrder, onBusy?: () => void): Promise<Voter | null> {
   const call = await callHolder(stateDir, kinship() + JSON.stringify(order)).catch(() => null);
   if (call === null) return null;
   const { socket, pid } = call;
@@ -33,6 +33,7 @@ export async function engageSurvivor(stateDir: string, order: DutyOrder): Promis
         const news = parseNews(line);
         if ("log" in news) process.stderr.write(news.log);
         else if ("exitCode" in news) ending = news.exitCode;
+        else if ("isBusy" in news) onBusy?.();
         else resolve({ input: socket.setTimeout(0), exit, signal: (name) => signalUnlessGone(pid, name) });
       });
   });
@@ -48,11 +49,17 @@ function parseNews(line: string): DutyNews {
 }
 
 /** @param command the program and first arguments of pg_replica */
-export function startVoter(command: readonly string[], stateDir: string, { duty, claimFor }: DutyOrder): Voter {
+export function startVoter(
+  command: readonly string[],
+  stateDir: string,
+  { duty, claimFor }: DutyOrder,
+  onBusy?: () => void,
+): Voter {
   const [program = process.execPath, ...first] = command;
   const start = claimFor === undefined ? ["--while-missed"] : ["--claim-restart", claimFor];
   const flags = { rejoin: [], hold: ["--held"], start }[duty];
-  const child = spawn(program, [...first, "stand-in", stateDir, ...flags], { stdio: ["pipe", "ignore", "inherit"] });
+  const child = spawn(program, [...first, "stand-in", stateDir, ...flags], { stdio: ["pipe", "pipe", "inherit"] });
+  child.stdout?.on("data", () => onBusy?.());
   child.stdin?.on("error", () => undefined);
   const exit = new Promise<number | string>((resolve) => {
     child.on("error", (error) => resolve(`could not be started: ${error.message}`));

@@ -4,6 +4,7 @@
  * as a standby, reports the highest position and is chosen again.
  */
 import type { Millis, NodeId } from "../../raft/types.js";
+import { lastAdvanceMs } from "../peers/advance.js";
 import type { Gossip } from "../peers/gossip.js";
 import type { ControlState } from "../state/control-state.js";
 import { isElectable, memberById, promotionOf } from "../state/queries.js";
@@ -58,7 +59,8 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
   if (!isElectable(holder) || isRejoining(input, holder.id)) return giveUp("which cannot be promoted again");
   if (limitMs === 0) return giveUp("whose storage has failed or whose pg_replica.crash_recovery_timeout is 0");
   const limit = `pg_replica.crash_recovery_timeout (${limitMs / 1000} s)`;
-  if (input.now - input.outageSinceMs > limitMs) return giveUp(`which did not recover within ${limit}`);
+  const stillSinceMs = Math.max(input.outageSinceMs, lastAdvanceMs(input.state, input.gossip));
+  if (input.now - stillSinceMs > limitMs) return giveUp(`which did not recover within ${limit}`);
   const awaited = `${holder.name} to ${walOfferOf(input) === null ? "" : "hand over its WAL or "}recover`;
   return { waits: true, why: `${chosen.member.name} ${lacks}; waiting for ${awaited}, up to ${limit}` };
 }

@@ -50,6 +50,8 @@ export interface WalOffer {
   readonly endLsn: Lsn;
   /** True if it was read when no backend could run again. */
   readonly isFinal?: true;
+  /** Absent before 0.6.0, which sends WAL only in pieces on the members' connection. */
+  readonly canStream?: true;
 }
 
 /** A data node's progress with the cluster configuration. */
@@ -114,6 +116,8 @@ export interface Gossip {
   readonly lastCommit?: { readonly token: Token; readonly lsn: Lsn };
   /** Sent with `lastCommit` if the peers are authenticated. Absent before 0.5.0. */
   readonly walOffer?: WalOffer;
+  /** From a standby: how far it has written the offered WAL. Absent before 0.6.0. */
+  readonly handedLsn?: Lsn;
   /** From the last primary: the standbys that alone may have a change that it has streamed. Absent if unknown. */
   readonly reliedOn?: readonly NodeId[];
   /** True if this primary has logical slots that its standbys should synchronize (PostgreSQL 17). */

@@ -4,6 +4,7 @@ import type { Lsn } from "../values/lsn.js";
 import { compareLsn } from "../values/lsn.js";
 import type { Token } from "../values/token.js";
 import { compareTokens, tokensEqual } from "../values/token.js";
+import { type Advance, noteAdvance } from "./advance.js";
 import { type CommitHistory, noteCommits } from "./commit-history.js";
 import type { Gossip, Reached } from "./gossip.js";
 import { type LagHistory, noteLag } from "./lasting-lag.js";
@@ -17,6 +18,7 @@ export interface Heard {
   /** Of the member's last time as the primary, if its release reports commits. */
   readonly commits?: CommitHistory | undefined;
   readonly reached?: Reached | undefined;
+  readonly advance?: Advance | undefined;
   /** When the member stopped receiving WAL although its primary had written more, by the receiver's clock. */
   readonly getsNothingSinceMs?: Millis | undefined;
   /** Present while the member is streaming. */
@@ -54,6 +56,7 @@ export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs:
     written,
     commits: noteCommits(before?.commits, gossip, receivedAtMs),
     reached,
+    advance: noteAdvance(before?.advance, gossip, receivedAtMs),
     positionAtMs,
     getsNothingSinceMs,
     lag,

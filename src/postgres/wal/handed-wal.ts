@@ -4,7 +4,7 @@
  *
  * The server does not know of this WAL until its startup process looks again, and meanwhile seems to have replayed
  * everything. A note in the state directory tells the next agent so. It need not be durable, because a server that
- * starts reads all of pg_wal.
+ * starts reads all of pg_wal. extension/log/log_filter.c reads it too.
  */
 import { constants } from "node:fs";
 import { type FileHandle, link, open, readdir, rename, rm, writeFile } from "node:fs/promises";
@@ -59,19 +59,29 @@ export class HandedWal {
     this.#note = null;
   }
 
-  /** The piece must lie within one segment. */
   async write({ timeline, fromLsn, bytes, endLsn }: HandedPiece): Promise<void> {
     const [control, names] = await Promise.all([controlFile(this.#pgdata), readdir(join(this.#pgdata, "pg_wal"))]);
     // A server that expects a later timeline would replay this one past the switch point without noticing.
     if (names.some((name) => timelineOf(name) > timeline))
       throw new ServerError("SERVER_STATE", `this server already knows of a timeline after ${timeline}`);
     const pages = new Pages(this.#pgdata, control, timeline);
-    const path = pages.pathOf(parseLsn(fromLsn));
-    const offset = Number(parseLsn(fromLsn) % pages.segmentBytes);
-    const room = control.walSegmentBytes - offset;
-    if (bytes.length > room) throw new ServerError("SERVER_STATE", `the WAL at ${fromLsn} runs past its segment`);
     await this.#remember({ timeline, endLsn });
-    const file = (await absentIsNull(open(path, durably))) ?? (await this.#create(path, control.walSegmentBytes));
+    for (let done = 0; done < bytes.length; ) {
+      const at = parseLsn(fromLsn) + BigInt(done);
+      const path = pages.pathOf(at);
+      const offset = Number(at % pages.segmentBytes);
+      const room = control.walSegmentBytes - offset;
+      const part = bytes.subarray(done, done + room);
+      const willBeFilled = parseLsn(endLsn) - at >= pages.segmentBytes;
+      const file =
+        (await absentIsNull(open(path, durably))) ?? (await this.#create(path, control.walSegmentBytes, willBeFilled));
+      await this.#writeAndClose(file, part, offset);
+      if (part.length === room) await this.#markComplete(basename(path));
+      done += part.length;
+    }
+  }
+
+  async #writeAndClose(file: FileHandle, bytes: Uint8Array, offset: number): Promise<void> {
     try {
       for (let done = 0; done < bytes.length; ) {
         done += (await file.write(bytes, done, bytes.length - done, offset + done)).bytesWritten;
@@ -79,7 +89,6 @@ export class HandedWal {
     } finally {
       await file.close();
     }
-    if (bytes.length === room) await this.#markComplete(basename(path));
   }
 
   /** Makes an idle startup process read pg_wal. */
@@ -97,15 +106,16 @@ export class HandedWal {
   }
 
   /** A segment has its full size before it has its name. PostgreSQL may create the same one meanwhile. */
-  async #create(path: string, size: number): Promise<FileHandle> {
+  async #create(path: string, size: number, willBeFilled: boolean): Promise<FileHandle> {
     const directory = join(this.#pgdata, "pg_wal");
     // PostgreSQL removes files with this prefix after a crash.
     const temporary = join(directory, "xlogtemp.pg_replica");
     try {
       await rm(temporary, { force: true });
-      const zeros = new Array<Buffer>(size / zerosBytes).fill(Buffer.alloc(zerosBytes));
+      const zeros = () => new Array<Buffer>(size / zerosBytes).fill(Buffer.alloc(zerosBytes));
       const file = await open(temporary, "wx", 0o640);
-      await writeFile(file, zeros)
+      // Zeros reserve the space for later WAL, but double the writing.
+      await (willBeFilled ? file.truncate(size) : writeFile(file, zeros()))
         .then(() => file.sync())
         .finally(() => file.close());
       await link(temporary, path).catch((error: NodeJS.ErrnoException) => {

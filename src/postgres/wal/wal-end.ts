@@ -9,7 +9,8 @@ import { Pages, scanRecords } from "../formats/record-scan.js";
 /** A standby that lacks more than this almost certainly lacks a commit. */
 const longestScanBytes = 256n * 1024n * 1024n;
 /** A piece shares its connection with Raft's heartbeats, which must not wait long for it. */
-const pieceBytes = 256n * 1024n;
+const pieceBytes = 256 * 1024;
+const streamedPieceBytes = 512 * 1024;
 
 export interface WalEnd {
   /** The end of the last complete record. */
@@ -67,20 +68,43 @@ async function lastCommitBetween(pages: Pages, from: bigint, to: bigint): Promis
   return end === null || end < to || (commitEnd ?? from) > to ? to : (commitEnd ?? from);
 }
 
-/** Returns a piece of WAL that begins at `from`, and ends at `to` or earlier. It is on disk, so that no standby gets ahead. */
+/** Returns a piece of WAL that begins at `from`, and ends at `to` or earlier. */
 export async function readWal(pgdata: string, timeline: number, from: Lsn, to: Lsn): Promise<Uint8Array> {
-  const pages = new Pages(pgdata, await controlFile(pgdata), timeline);
-  const start = parseLsn(from);
-  const offset = start % pages.segmentBytes;
-  const length = Math.min(...[parseLsn(to) - start, pages.segmentBytes - offset, pieceBytes].map(Number));
-  const file = await open(pages.pathOf(start), "r");
-  try {
-    const bytes = Buffer.alloc(length);
-    const [{ bytesRead }] = await Promise.all([file.read(bytes, 0, length, Number(offset)), file.datasync()]);
-    if (bytesRead < length) throw new ServerError("SERVER_STATE", `"${pages.pathOf(start)}" is too short`);
-    return bytes;
-  } finally {
-    await file.close();
+  for await (const piece of streamWal(pgdata, timeline, from, to, pieceBytes)) return piece;
+  return new Uint8Array();
+}
+
+/**
+ * Yields WAL that is on disk, so that no standby gets ahead. The pieces share one buffer. All but the last end with a page, because
+ * replay takes part of a page for a damaged record.
+ */
+export async function* streamWal(
+  pgdata: string,
+  timeline: number,
+  from: Lsn,
+  to: Lsn,
+  mostBytes = streamedPieceBytes,
+): AsyncGenerator<Uint8Array> {
+  const control = await controlFile(pgdata);
+  const pages = new Pages(pgdata, control, timeline);
+  const [start, end] = [parseLsn(from), parseLsn(to)];
+  const buffer = Buffer.alloc(Math.min(mostBytes, Number(end - start)));
+  for (let segment = start - (start % pages.segmentBytes); segment < end; segment += pages.segmentBytes) {
+    const endOffset = Math.min(control.walSegmentBytes, Number(end - segment));
+    const file = await open(pages.pathOf(segment), "r");
+    try {
+      let flushed: Promise<void> | undefined;
+      for (let offset = Math.max(0, Number(start - segment)); offset < endOffset; ) {
+        const length = Math.min(endOffset - offset, mostBytes - (offset % control.walPageBytes));
+        flushed ??= file.datasync();
+        const [{ bytesRead }] = await Promise.all([file.read(buffer, 0, length, offset), flushed]);
+        if (bytesRead < length) throw new ServerError("SERVER_STATE", `"${pages.pathOf(segment)}" is too short`);
+        yield buffer.subarray(0, length);
+        offset += length;
+      }
+    } finally {
+      await file.close();
+    }
   }
 }
 

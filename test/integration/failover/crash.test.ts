@@ -1,5 +1,6 @@
 // In asynchronous mode, the primary's processes die while its host and its disk are fine.
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
@@ -18,7 +19,16 @@ import {
 import { backendPid } from "../../support/freeze.js";
 import { configure } from "../../support/settings.js";
 
-const { scenario, underLoad } = useCluster();
+// As in the systemd unit, but without privileges, which a lower score than the postmaster's would need.
+const environment = { PG_OOM_ADJUST_FILE: "/proc/self/oom_score_adj", PG_OOM_ADJUST_VALUE: "1000" };
+const { scenario, underLoad } = useCluster({ host: () => ({ address: "127.0.0.1", environment }) });
+
+scenario("the agent has the postmaster's protection from the OOM killer", async (cluster) => {
+  const node = cluster.node((await standing(cluster)).primary);
+  const scoreOf = (pid: number | null) => Number(readFileSync(`/proc/${pid}/oom_score_adj`, "utf8"));
+  assert.equal(scoreOf(await backendPid(cluster, node.name, "checkpointer")), 1000);
+  assert.equal(scoreOf(node.agentPid()), scoreOf(node.postmasterPid()));
+});
 
 const crashes: Record<string, (scene: Scene, cluster: DemoCluster) => Promise<void> | void> = {
   "a killed WAL sender": killSenders,
@@ -55,10 +65,14 @@ scenario("a standby takes over with unsent commits in several segments", async (
     await ask(cluster, scene.old.name, `INSERT INTO ${scene.table} SELECT generate_series(1, 10000)`);
     await ask(cluster, scene.old.name, "SELECT pg_switch_wal()");
   }
+  await ask(cluster, scene.old.name, "SELECT pg_logical_emit_message(true, 'p', repeat('x', 12 << 20))");
+  const logs = await Promise.all(scene.standbys.map((name) => watchLog(cluster, name)));
   const repair = await crashForGood(scene);
   try {
     const { primary } = await nextPrimary(cluster, scene.before, [...scene.standbys]);
     assert.deepEqual(await ask(cluster, primary, `SELECT count(*)::int FROM ${scene.table}`), [{ count: 20_000 }]);
+    // Any standby may log one such line at the end of its WAL, before and after the handover.
+    for (const log of logs) assert(((await log()).match(/invalid magic number|data checksum/g) ?? []).length <= 2);
   } finally {
     await repair();
   }

@@ -1,13 +1,24 @@
 // Copying a crashed primary's WAL into a running standby's pg_wal.
 // @postgres 13 18
 import assert from "node:assert/strict";
-import { closeSync, mkdirSync, openSync, rmSync, statSync, writeSync } from "node:fs";
-import { join } from "node:path";
+import {
+  closeSync,
+  constants,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  statSync,
+  writeSync,
+} from "node:fs";
+import { type FileHandle, open } from "node:fs/promises";
+import { basename, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { compareLsn, formatLsn, parseLsn } from "../../../src/control/values/lsn.js";
 import { segmentName } from "../../../src/postgres/formats/wal-chain.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
-import { findWalEnd, readWal } from "../../../src/postgres/wal/wal-end.js";
+import { findWalEnd, readWal, streamWal } from "../../../src/postgres/wal/wal-end.js";
 import { own } from "../../harness/installation.js";
 import { childPids } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
@@ -90,6 +101,53 @@ test("an unfinished handover ends with a pledge, and none is taken once a later 
   await handOver(primary, local, lsn);
   await local.handedWal.wake();
   await standby.waitForTrue("(SELECT count(*) FROM t) = 1000");
+});
+
+/** Lists this process's completed flushes, and its writes with or without O_DSYNC. */
+async function watchFiles(t: TestContext): Promise<string[]> {
+  const events: string[] = [];
+  const sample = await open("/dev/null");
+  const prototype = Object.getPrototypeOf(sample);
+  await sample.close();
+  for (const method of ["sync", "datasync", "write"]) {
+    const original = prototype[method];
+    t.mock.method(prototype, method, async function (this: FileHandle, ...args: unknown[]) {
+      const name = basename(readlinkSync(`/proc/self/fd/${this.fd}`));
+      const [, flags = ""] = /flags:\s*(\d+)/.exec(readFileSync(`/proc/self/fdinfo/${this.fd}`, "utf8")) ?? [];
+      const write = Number.parseInt(flags, 8) & constants.O_DSYNC ? "durable write" : "write";
+      const result = await original.apply(this, args);
+      events.push(`${method === "write" ? write : "flush"} ${name}`);
+      return result;
+    });
+  }
+  return events;
+}
+
+test("WAL is flushed before it is sent and as it is written, and so are a new segment and its name", async (t) => {
+  const { primary, standby, local, from } = await pair(t);
+  await primary.query("INSERT INTO t VALUES ('first'); SELECT pg_switch_wal()");
+  await primary.query("INSERT INTO t VALUES ('second')");
+  await primary.killAll();
+  const { endLsn } = await findWalEnd(primary.pgdata, 1, from);
+  const [first, second] = [nameAt(from), nameAt(endLsn)];
+  // The server's user may be unable to open the new files.
+  signal(Number(await standby.text("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")), "SIGSTOP");
+  for (const name of [first, second]) rmSync(join(standby.pgdata, "pg_wal", name), { force: true });
+  const events = await watchFiles(t);
+  await readWal(primary.pgdata, 1, from, endLsn);
+  assert.deepEqual(events.splice(0), [`flush ${first}`]);
+  const pieces: Buffer[] = [];
+  let at = parseLsn(from);
+  for await (const piece of streamWal(primary.pgdata, 1, from, endLsn)) {
+    assert.equal(events.at(-1), `flush ${nameAt(formatLsn(at))}`);
+    at += BigInt(piece.length);
+    pieces.push(Buffer.from(piece));
+  }
+  events.length = 0;
+  await local.handedWal.write({ timeline: 1, fromLsn: from, bytes: Buffer.concat(pieces), endLsn });
+  await standby.killAll();
+  const creation = ["flush xlogtemp.pg_replica", "flush pg_wal"];
+  assert.deepEqual(events, [...creation, `durable write ${first}`, ...creation, `durable write ${second}`]);
 });
 
 test("a record in a half-written page is not offered", async (t) => {

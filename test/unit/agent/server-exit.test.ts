@@ -11,7 +11,7 @@ import { bodyOfType } from "./fakes.js";
 import { SteppedClock } from "./stepped-clock.js";
 
 /** Returns for how many seconds the agent outlives a crashed server that has a time limit of 300 s. */
-async function secondsOutlived(isAwaitedAt: (seconds: number) => boolean): Promise<number> {
+async function secondsOutlived(isAwaitedAt: (seconds: number) => boolean, progressAtMs = 0): Promise<number> {
   const clock = new SteppedClock();
   const components = {
     clock,
@@ -23,6 +23,7 @@ async function secondsOutlived(isAwaitedAt: (seconds: number) => boolean): Promi
     leaseMs: () => 1000,
     lastCommit: {
       waitMs: 300_000,
+      progressAtMs,
       get mayBeAwaited() {
         return isAwaitedAt(clock.nowMs / 1000);
       },
@@ -38,6 +39,7 @@ test("the agent outlives a crashed server for as long as an election waits, even
   assert.equal(await secondsOutlived(() => false), 63);
   assert.equal(await secondsOutlived((seconds) => seconds > 10 && seconds < 200), 200);
   assert.equal(await secondsOutlived((seconds) => seconds > 10), 303);
+  assert.equal(await secondsOutlived(() => true, 50_000), 350, "the limit counts from the last progress");
 });
 
 /** By default, the server stops cleanly and nobody needs its agent afterwards. */
@@ -104,7 +106,12 @@ class ExitedNode extends ScriptedNode {
       },
       inPlace: { keepToken: async () => facts.restartsInPlace, cancel: step("cancel restart") },
       exitNotice: { token: facts.isAnnounced ? token : null, ended: step("announce") },
-      lastCommit: { waitMs: 20_000, mayBeAwaited: facts.mayBeAwaited, lookAgain: async () => step("last commit")() },
+      lastCommit: {
+        waitMs: 20_000,
+        progressAtMs: 0,
+        mayBeAwaited: facts.mayBeAwaited,
+        lookAgain: async () => step("last commit")(),
+      },
       isMissed: () => facts.isMissed,
     } as unknown as Components;
     const onOnlyVotes = () => {

@@ -41,6 +41,7 @@ export interface NodeSettings extends Partial<Omit<TransportOptions, "events" | 
   readonly onGuestPeer?: (peer: GuestPeer) => void;
   /** Instead of these two, and read anew for each connection. */
   readonly credentials?: () => PeerCredentials;
+  readonly onStream?: TransportOptions["events"]["onStream"];
   readonly tuning?: Partial<Tuning>;
   readonly answer?: (request: GuestRequest) => Promise<GuestResponse>;
 }
@@ -64,6 +65,7 @@ export async function startNode(t: TestContext, id: number, settings: NodeSettin
       ...options,
       port,
       events: {
+        ...(settings.onStream && { onStream: settings.onStream }),
         onRaft: (message) => node.raft.push(message),
         onApp: (from, message) => node.app.push({ from, message }),
         onGuest: (request, peer) => {

@@ -48,6 +48,7 @@ class Primary extends ScriptedNode {
       router: { send: (to, { data }) => void this.sent.push([to, data]) },
       postmaster: {
         readWal: () => this.step("read WAL").then(() => new Uint8Array(16)),
+        streamWal: () => this.pieces(),
         probeWalWrite: () => this.step("probe"),
         findWalEnd: async (timeline, fromLsn) => {
           this.reads.push([timeline, fromLsn]);
@@ -56,6 +57,10 @@ class Primary extends ScriptedNode {
         },
       },
     });
+  }
+
+  async *pieces(): AsyncGenerator<Uint8Array> {
+    yield await this.step("read WAL").then(() => new Uint8Array(16));
   }
 
   async look(afterMs = 0): Promise<void> {
@@ -85,7 +90,7 @@ test("once its lease has ended, the last primary reads the WAL that no standby h
   assert.deepEqual(node.lastCommit.gossip(), {
     crashWaitMs: timeoutMs,
     lastCommit: { token: node.token, lsn: "0/300" },
-    walOffer: { token: node.token, timeline: 2, endLsn: "0/500" },
+    walOffer: { token: node.token, timeline: 2, endLsn: "0/500", canStream: true },
   });
   assert.equal(node.announced, 1);
 });
@@ -102,14 +107,15 @@ test("the WAL is read again once the backends have exited", async () => {
 test("a standby's request for offered WAL is answered with a piece that is sealed for its token and position", async () => {
   const node = new Primary();
   await node.look();
-  await node.lastCommit.serve(2, { kind: "walRequest", token: node.token, fromLsn: "0/200" });
+  await node.lastCommit.sender.serve(2, { kind: "walRequest", token: node.token, fromLsn: "0/200" });
   assert.deepEqual(node.sent, [[2, `wal ${node.token.term}.${node.token.index} 0/200: 16`]]);
 });
 
 test("standbys that request the same WAL at the same time share one read", async () => {
   const node = new Primary();
   await node.look();
-  const serve = (to: number) => node.lastCommit.serve(to, { kind: "walRequest", token: node.token, fromLsn: "0/200" });
+  const serve = (to: number) =>
+    node.lastCommit.sender.serve(to, { kind: "walRequest", token: node.token, fromLsn: "0/200" });
   await Promise.all([serve(2), serve(3)]);
   await serve(2);
   assert.deepEqual(
@@ -133,8 +139,17 @@ for (const [what, change] of Object.entries(refused)) {
     const node = new Primary();
     await node.look();
     const { to, ...request } = { to: 2, token: node.token, fromLsn: "0/200", ...change(node) };
-    await node.lastCommit.serve(to, { kind: "walRequest", ...request });
+    await node.lastCommit.sender.serve(to, { kind: "walRequest", ...request });
     assert.deepEqual(node.sent, [[to, null]]);
+  });
+
+  test(`no WAL is streamed for ${what}`, async () => {
+    const node = new Primary();
+    await node.look();
+    const usual = { token: node.token, fromLsn: "0/200" };
+    assert.equal((await node.lastCommit.sender.stream(2, usual).next()).done, false);
+    const { to, ...request } = { to: 2, ...usual, ...change(node) };
+    assert.equal((await node.lastCommit.sender.stream(to, request).next()).done, true);
   });
 }
 

@@ -198,6 +198,15 @@ export class Node {
       bootId: "",
       quorumStatus: { ledForMs: 0 },
       gossip: this.gossip,
+      transport: {
+        connected: () => [],
+        streams: {
+          leastBytes: 0,
+          open: () => {
+            throw new Error("unexpected stream");
+          },
+        },
+      },
       network: {
         isAuthenticated: () => true,
         unseal: () => new Uint8Array(),

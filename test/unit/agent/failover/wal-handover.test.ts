@@ -17,6 +17,8 @@ class Standby extends ScriptedNode {
   readonly heard = new Map<number, Heard>();
   readonly written: string[] = [];
   isAuthenticated = true;
+  readonly streamsFrom: string[] = [];
+  read = async () => new Uint8Array(0xc0);
   /** Returns the source's answer, or undefined for none. */
   answer: () => string | null | undefined = () => "x".repeat(0x100);
 
@@ -32,10 +34,20 @@ class Standby extends ScriptedNode {
         leaseMs: () => leaseMs,
         announce: () => void this.steps.push("announce"),
         network: { isAuthenticated: () => this.isAuthenticated, unseal: (_subject, text) => Buffer.from(text) },
+        transport: {
+          connected: () => [1],
+          streams: {
+            leastBytes: 0x100,
+            open: (_from, { fromLsn }) => {
+              this.streamsFrom.push(fromLsn);
+              return { read: this.read, close: () => undefined };
+            },
+          },
+        },
         router: {
           send: (to, { token, fromLsn }) => {
             const data = this.answer();
-            if (data !== undefined) this.taker.received(to, { kind: "wal", token, fromLsn, data });
+            if (data !== undefined) this.taker.fetcher.received(to, { kind: "wal", token, fromLsn, data });
           },
         },
         server: {
@@ -53,10 +65,8 @@ class Standby extends ScriptedNode {
     );
   }
 
-  take(): Promise<boolean> {
-    return this.clock.finish(
-      this.taker.take({ type: "takeWal", source: 1, offer: this.offer, fromLsn: "0/200", text: "" }),
-    );
+  take(fromLsn = "0/200"): Promise<boolean> {
+    return this.clock.finish(this.taker.take({ type: "takeWal", source: 1, offer: this.offer, fromLsn, text: "" }));
   }
 }
 
@@ -67,6 +77,28 @@ test("a standby writes the pieces up to the end of the offer, and announces its 
   assert.deepEqual(node.written, ["0/200 256", "0/300 128"]);
   assert.deepEqual(node.steps, ["write", "wake", "write", "wake", "wake", "wake", "announce"]);
   assert.deepEqual(node.taker.offered, { offer: node.offer, hasExited: false, receivedLsn: "0/380", isSlow: false });
+});
+
+test("one stream serves a handover that is interrupted, and the standby gossips its progress", async () => {
+  const node = new Standby();
+  Object.assign(node.offer, { canStream: true });
+  node.during.write = () => {
+    node.clock.nowMs += leaseMs / 10;
+  };
+  assert.equal(await node.take(), false);
+  assert.deepEqual(node.taker.gossip(), { handedLsn: "0/2C0" });
+  assert.equal(await node.take("0/2C0"), true);
+  assert.deepEqual([node.streamsFrom, node.written], [["0/200"], ["0/200 192", "0/2C0 192"]]);
+});
+
+test("a little WAL is fetched in pieces, and so is more if no stream can be opened", async () => {
+  const node = new Standby();
+  Object.assign(node.offer, { canStream: true });
+  node.read = () => Promise.reject(new Error("connection refused"));
+  assert.equal(await node.take("0/300"), true);
+  await node.take();
+  await node.take();
+  assert.deepEqual([node.streamsFrom, node.written], [["0/200"], ["0/300 128", "0/200 256", "0/300 128"]]);
 });
 
 test("replay that stands still is left to the pledge", async () => {
