@@ -107,6 +107,13 @@ test("an agent that votes before a start runs until it exits or times out, and i
   assert.equal(readFileSync(join(stateDir, "runs"), "utf8"), "--while-missed\n".repeat(2));
 });
 
+test("an agent that is handing over WAL postpones the next start", async (t) => {
+  const refresh = t.mock.method(Object.getPrototypeOf(setTimeout(() => undefined)), "refresh");
+  const program = [process.execPath, "-e", "console.log()"];
+  await voteWhileMissed({ stateDir: "/", program, warn: (text) => assert.fail(text) }, 0);
+  await waitFor("the pause to start over", () => refresh.mock.callCount() > 0);
+});
+
 test("a program that cannot be started causes a warning", async () => {
   const program = ["/no/such/program"];
   const warnings: string[] = [];
