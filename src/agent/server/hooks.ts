@@ -108,7 +108,8 @@ export class Hooks {
   /** Queues a call of `on_role_change`, unless it would repeat the previous one. */
   roleChanged(role: Role, token: Token): void {
     if (this.#announced?.role === role && tokensEqual(this.#announced.token, token)) return;
-    this.#announced = { role, token };
+    const call = { role, token };
+    this.#announced = call;
     const {
       config,
       runHook,
@@ -119,6 +120,8 @@ export class Hooks {
     const command = config().onRoleChange;
     if (command === "") return;
     this.#queue = this.#queue.then(async () => {
+      // Behind a slow call, this one could claim an address that a successor has taken over meanwhile.
+      if (role === "primary" && this.#announced !== call) return;
       const failure = await runHook({ command, role, nodeName, token, timeoutMs: roleChangeTimeoutMs });
       if (failure !== null) log.warning(`pg_replica.on_role_change ${failure}`);
     });

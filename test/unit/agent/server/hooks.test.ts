@@ -9,7 +9,7 @@ import { Logger } from "../../../../src/agent/runtime/logger.js";
 import { Hooks, type ServerCondition } from "../../../../src/agent/server/hooks.js";
 import { startTimeOf } from "../../../../src/postgres/os/processes.js";
 import { waitFor } from "../../../harness/wait.js";
-import { configOf, nodeContext } from "../fakes.js";
+import { configOf, nodeContext, settle } from "../fakes.js";
 
 const token = { term: 4, index: 81 };
 let directory = "";
@@ -130,6 +130,7 @@ test("a hook that cannot be killed, such as one run through sudo, is abandoned",
   try {
     assert.match(await refusal(made), /timed out after 100 ms and could not be killed.*EPERM/);
     made.roleChanged("primary", token);
+    await settle();
     made.roleChanged("standby", token);
     await waitFor("both changes to be logged", () => warnings.length === 2);
   } finally {
@@ -149,6 +150,7 @@ test("on_role_change receives the role, node and token of each change, in order"
     onRoleChange: `sh -c '[ "$1" = primary ] && sleep 0.1; echo $1 $2 $3 $PG_REPLICA_ROLE >> ${file}' x`,
   });
   made.roleChanged("primary", token);
+  await settle();
   made.roleChanged("standby", { term: 5, index: 90 });
   await waitFor("both to be told", async () => (await textOf(file)).split("\n").length > 2);
   assert.equal(await textOf(file), "primary b 4.81 primary\nstandby b 5.90 standby\n");
@@ -160,6 +162,7 @@ test("a hanging or failing on_role_change is logged and does not block the next 
   const hook = `sh -c 'if [ "$1" = primary ]; then sleep 600; fi; echo told > ${file}; exit 2' x`;
   const { hooks: made, warnings } = hooks({ onRoleChange: hook }, hangMs);
   made.roleChanged("primary", token);
+  await settle();
   made.roleChanged("standby", token);
   await waitFor("both to be logged", () => warnings.length === 2);
   assert.match(warnings[0] ?? "", /on_role_change timed out/);
@@ -170,11 +173,23 @@ test("a hanging or failing on_role_change is logged and does not block the next 
 test("on_role_change runs once when a primary stops accepting writes and once when it resumes", async () => {
   const file = join(directory, "fenced");
   const { hooks: made } = hooks({ onRoleChange: `echo >> ${file}` });
-  for (const now of [null, token, token, null, null, token, null])
-    made.observe({ ...unknown, lease: now && { token: now, open: true } });
+  made.observe(unknown);
+  for (const [calls, lease] of [{ token, open: true }, null, { token, open: true }, null].entries()) {
+    made.observe({ ...unknown, lease });
+    made.observe({ ...unknown, lease });
+    await waitFor("the call", async () => (await textOf(file)).split("\n").length > calls + 1);
+  }
   made.roleChanged("standby", { term: 5, index: 90 });
   await waitFor("the last to be told", async () => (await textOf(file)).includes("standby"));
   assert.equal(await textOf(file), `${"primary b 4.81\nfenced b 4.81\n".repeat(2)}standby b 5.90\n`);
+});
+
+test("on_role_change does not announce a primary that was fenced while an earlier call ran", async () => {
+  const file = join(directory, "late");
+  const { hooks: made } = hooks({ onRoleChange: `echo >> ${file}` });
+  for (const role of ["fenced", "primary", "fenced", "standby"] as const) made.roleChanged(role, token);
+  await waitFor("the last call", async () => (await textOf(file)).includes("standby"));
+  assert.equal(await textOf(file), "fenced b 4.81\nfenced b 4.81\nstandby b 4.81\n");
 });
 
 const starts: ReadonlyArray<readonly [string, ReadonlyArray<Partial<ServerCondition>>, string]> = [
@@ -195,6 +210,7 @@ for (const [index, [server, conditions, roles]] of starts.entries()) {
     const file = join(directory, `start-${index}`);
     const { hooks: made } = hooks({ onRoleChange: `echo >> ${file}` });
     for (const condition of [{}, ...conditions]) made.observe({ ...unknown, ...condition });
+    await settle();
     made.roleChanged("standby", { term: 9, index: 99 });
     await waitFor("the last call", async () => (await textOf(file)).includes("9.99"));
     assert.deepEqual(
