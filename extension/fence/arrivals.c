@@ -9,6 +9,8 @@
  */
 #include "postgres.h"
 
+#include <poll.h>
+
 #include <sys/socket.h>
 
 #include "access/xact.h"
@@ -38,6 +40,9 @@
  * wait.
  */
 #define OWN_PREFIX "pg_replica"
+
+/* How often a login that waits for the lease checks that its client is still there. */
+#define CLIENT_CHECK_MS 200
 
 typedef struct ArrivalsShared
 {
@@ -99,16 +104,19 @@ left_ms(uint64 limit_ns)
 	return until_ns > now_ns ? (long) ((until_ns - now_ns) / NANOS_PER_MILLI) : 0;
 }
 
-/* PostgreSQL checks the reserved connections only after authentication, and a waiting client must not occupy one. */
+/*
+ * True if this many connections are free besides the reserved ones. PostgreSQL checks those only after authentication, and a
+ * waiting client must not occupy one.
+ */
 static bool
-leaves_reserve_free(void)
+leaves_free(int connections)
 {
 #if PG_VERSION_NUM >= 160000
 	int			free_procs;
 
-	return HaveNFreeProcs(SuperuserReservedConnections + ReservedConnections + 1, &free_procs);
+	return HaveNFreeProcs(SuperuserReservedConnections + ReservedConnections + connections, &free_procs);
 #else
-	return HaveNFreeProcs(ReservedBackends + 1);
+	return HaveNFreeProcs(ReservedBackends + connections);
 #endif
 }
 
@@ -143,22 +151,35 @@ wait_for_opening(void)
 	ConditionVariableCancelSleep();
 }
 
+/* An operator must be able to ask for the status from another host, and a liveness probe must not get the server restarted. */
+static bool
+is_status_tool(const Port *port)
+{
+	return port->application_name != NULL &&
+		(strcmp(port->application_name, "psql") == 0 || strcmp(port->application_name, "pg_isready") == 0);
+}
+
 /*
  * A client chooses its server by what it is told at login, and during a lapse it is not known whether this one stays the primary.
- * psql is let in at once, so that an operator can ask for the status from another host.
+ * Waiting logins must not use up the connections, so they leave half of them free, and stop waiting when their client gives up.
  */
 static void
 wait_out_lapse(const Port *port)
 {
 	FenceState	state = pg_replica_fence_state(false);
+	struct pollfd client = {.fd = port->sock, .events = POLLRDHUP};
 
-	if (state == FENCE_CLEAR || !pg_replica_may_await_lease() || !leaves_reserve_free() ||
-		(port->application_name != NULL && strcmp(port->application_name, "psql") == 0))
+	if (state == FENCE_CLEAR || !pg_replica_may_await_lease() || is_status_tool(port) || !leaves_free(Max(MaxConnections / 2, 1)))
 		return;
 	InvalidateCatalogSnapshot();
 	set_ps_display("waiting for the lease");
 	/* authentication_timeout is still running. */
-	(void) pg_replica_await_lease_until(state, from_now_ns(AuthenticationTimeout * 1000 / 2));
+	for (int waited_ms = 0; waited_ms < AuthenticationTimeout * 1000 / 2; waited_ms += CLIENT_CHECK_MS)
+	{
+		state = pg_replica_await_lease_until(state, from_now_ns(CLIENT_CHECK_MS));
+		if (state == FENCE_CLEAR || !pg_replica_may_await_lease() || poll(&client, 1, 0) > 0)
+			break;
+	}
 }
 
 /* Runs before the client learns that it is authenticated or receives any server parameter. */
@@ -170,7 +191,7 @@ authenticated(Port *port, int status)
 	if (status != STATUS_OK || is_exempt(port))
 		return;
 	wait_out_lapse(port);
-	if (left_ms(PG_UINT64_MAX) > 0 && leaves_reserve_free())
+	if (left_ms(PG_UINT64_MAX) > 0 && leaves_free(1))
 		wait_for_opening();
 }
 

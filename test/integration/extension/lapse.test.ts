@@ -1,7 +1,7 @@
 // While the lease has lapsed, writes wait and reads go on.
 // @postgres 13 18
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { after, afterEach, before, beforeEach, describe, it } from "node:test";
 import type pg from "pg";
@@ -216,6 +216,18 @@ describe("fence: a lapsed lease", () => {
       const { rows } = await (await arrival).query("SHOW transaction_read_only");
       assert.deepEqual(rows, [{ transaction_read_only: end === renew ? "off" : "on" }]);
     }
+  });
+
+  it("a waiting login frees its connection when the client gives up, and pg_isready does not wait", async () => {
+    const isHeld = () => serversIn(server.pgdata).some((pid) => /waiting for the lease/.test(titleOf(pid)));
+    const address = `host=127.0.0.1 port=${server.port} user=postgres`;
+    lapse();
+    const leaving = spawn(join(bindir, "psql"), ["-Xc", "", `${address} application_name=app`]);
+    await waitFor("the client to be held", isHeld);
+    assert.equal(spawnSync(join(bindir, "pg_isready"), ["-t", "20", "-d", address]).status, 0);
+    leaving.kill("SIGKILL");
+    // Both limits are below the 30 s after which a login stops waiting anyway.
+    await waitFor("its backend to stop waiting", () => !isHeld(), 20_000);
   });
 
   it("the server counts a lapse and its duration, even if the supervisor was frozen", async () => {
