@@ -418,6 +418,7 @@ agent_message_config(const char *marker_key)
 	json_append_number(&json, "prePromoteTimeoutMs", pg_replica_pre_promote_timeout_ms);
 	json_append_number(&json, "unresponsiveTimeoutMs", pg_replica_unresponsive_timeout_ms);
 	json_append_number(&json, "failoverDelayMs", pg_replica_failover_delay_ms);
+	json_append_number(&json, "leaseWaitMs", pg_replica_lease_wait_ms);
 	json_append_number(&json, "crashRecoveryTimeoutMs", pg_replica_crash_recovery_timeout_ms);
 	append_server(&json);
 	json_append_text(&json, "markerKey", marker_key);

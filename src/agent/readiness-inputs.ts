@@ -7,7 +7,7 @@ import { maxRoundTripMs } from "../control/failover/lease.js";
 import type { ControlState } from "../control/state/control-state.js";
 import { isElectable, isReleased, memberById } from "../control/state/queries.js";
 import { type Finding, warning } from "../control/values/findings.js";
-import { checkLapses } from "../control/values/lapses.js";
+import { checkLapses, checkLeaseWait } from "../control/values/lapses.js";
 import type { NodeId } from "../raft/types.js";
 import type { RaftDriver } from "./consensus/raft-driver.js";
 import type { Reconciler } from "./failover/reconciler.js";
@@ -68,6 +68,7 @@ export function readinessInputs(
       ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs, network.isAuthenticated()),
       ...checkLagLimit({ state: driver.state, selfId, gossip: peerStatus.gossip }, lagLimits(config(), driver.state)),
       ...checkLapses(reconciler.observation?.lapses),
+      ...checkLeaseWait(config()),
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
       ...(reconciler.observation?.usesLogin ? [loginFallback] : []),

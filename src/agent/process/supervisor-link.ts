@@ -64,6 +64,7 @@ export const configSchema = v.object({
   prePromoteTimeoutMs: v.exactOptional(v.number()),
   unresponsiveTimeoutMs: v.exactOptional(v.number()),
   failoverDelayMs: v.exactOptional(v.number()),
+  leaseWaitMs: v.exactOptional(v.number()),
   crashRecoveryTimeoutMs: v.exactOptional(v.number()),
   stateDir: v.string(),
   tags: v.pipe(

@@ -19,6 +19,8 @@ export interface AgentConfig {
   readonly failoverTimeoutMs: Millis;
   /** `pg_replica.failover_delay`; undefined on a witness, and if the server still runs a library before 0.6.0. */
   readonly failoverDelayMs?: Millis;
+  /** `pg_replica.lease_wait`; likewise. */
+  readonly leaseWaitMs?: Millis;
   readonly advertiseDsn: string;
   /** The role that other nodes use on this server. If absent or empty, they use the user of `advertiseDsn`. */
   readonly replicationUser?: string;

@@ -74,6 +74,7 @@ describe("supervisor: the protocol on fd 3", () => {
       drainTimeoutMs: -1,
       unresponsiveTimeoutMs: 15_000,
       failoverDelayMs: 4000,
+      leaseWaitMs: 10_000,
       crashRecoveryTimeoutMs: 30_000,
     });
     const { bindir, versionNum, systemIdentifier, workers, ...rest } = facts as Record<string, unknown>;
