@@ -5,7 +5,7 @@
 
 import { describeError } from "../../control/errors.js";
 import { defaultCrashRecoveryTimeoutMs, unreplicatedFrom } from "../../control/failover/crash-wait.js";
-import { lastAdvanceMs } from "../../control/peers/advance.js";
+import { lastAdvanceMs, replayStallMs } from "../../control/peers/advance.js";
 import type { Gossip, WalOffer } from "../../control/peers/gossip.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
@@ -78,11 +78,11 @@ export class LastCommit {
   /** True while a handover is about to begin or advances. If it stalls, most of the election's wait is left for a restart. */
   get isHandingOver(): boolean {
     const { state, clock, leaseMs } = this.#options;
-    const isRecent = (atMs: number) => clock.now() - atMs < Math.min(leaseMs(), this.waitMs / 4);
+    const isRecent = (atMs: number, limitMs = leaseMs()) => clock.now() - atMs < Math.min(limitMs, this.waitMs / 4);
     if (this.#reading !== null && this.mayBeAwaited && isRecent(this.#readSinceMs)) return true;
     if (this.#found === null || this.#offer() === null || state().phase.kind !== "recruit") return false;
     const { atMs } = this.#found;
-    return this.progressAtMs > atMs ? isRecent(this.progressAtMs) : this.mayBeAwaited && isRecent(atMs);
+    return this.progressAtMs > atMs ? isRecent(this.progressAtMs, replayStallMs) : this.mayBeAwaited && isRecent(atMs);
   }
 
   gossip(): Pick<Gossip, "crashWaitMs" | "lastCommit" | "walOffer"> {

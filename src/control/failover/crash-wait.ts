@@ -7,6 +7,7 @@ import type { Millis, NodeId } from "../../raft/types.js";
 import { lastAdvanceMs } from "../peers/advance.js";
 import type { Gossip } from "../peers/gossip.js";
 import type { ControlState } from "../state/control-state.js";
+import type { Member } from "../state/member.js";
 import { isElectable, memberById, promotionOf } from "../state/queries.js";
 import { type Finding, warning } from "../values/findings.js";
 import type { Lsn } from "../values/lsn.js";
@@ -17,7 +18,7 @@ import { finalCommitOf, hasEveryCommit } from "./completeness.js";
 import type { LeaderInput } from "./decisions.js";
 import { holderWaitMs } from "./lease.js";
 import { type Candidate, isRejoining, positionOf, type Recruit } from "./positions.js";
-import { walOfferOf, whyHandoverIsAwaited } from "./wal-handover.js";
+import { walOfferOf, whyHandoverIsAwaited, whyReplayIsAwaited } from "./wal-handover.js";
 
 /** Applies while the server runs a library that lacks `pg_replica.crash_recovery_timeout`. */
 export const defaultCrashRecoveryTimeoutMs: Millis = 30_000;
@@ -29,6 +30,9 @@ export type CrashVerdict =
 
 const nothingAtRisk: CrashVerdict = { waits: false, remark: "" };
 
+/** A promotion replays the remaining WAL first, and could time out over more than this. */
+const promotionBacklogBytes = 64 * 1024 * 1024;
+
 export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candidate): CrashVerdict {
   const { lastGranted, durability, leaseMs } = input.state;
   if (lastGranted === null || durability.inForce !== null) return nothingAtRisk;
@@ -37,8 +41,13 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
   if (holder === undefined || positionOf(input, holder.id) !== null) return nothingAtRisk;
   const handover = whyHandoverIsAwaited(input, recruit, chosen);
   if (handover !== null) return { waits: true, why: handover };
-  if (hasEveryCommit(input, chosen)) return nothingAtRisk;
   const heard = input.gossip.get(holder.id);
+  const awaitReplay = (members: readonly Member[], leastBytes: number): CrashVerdict | null => {
+    const mayWait = !recruit.allowDataLoss && heard?.gossip.crashWaitMs !== 0;
+    const why = mayWait ? whyReplayIsAwaited(input, chosen, members, leastBytes) : null;
+    return why === null ? null : { waits: true, why };
+  };
+  if (hasEveryCommit(input, chosen)) return awaitReplay([chosen.member], promotionBacklogBytes) ?? nothingAtRisk;
   if (heard === undefined) {
     // A leader whose agent has just started cannot tell yet whether that host is up.
     const isEarly = input.now - input.raft.electedAtMs <= leaseMs / 2;
@@ -53,8 +62,11 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
     waits: false,
     remark: `Node ${chosen.member.name} ${lacks}, ${why}.`,
   });
-  if (holder.id !== input.selfId && input.now - heard.receivedAtMs > silenceLimitMs(heard.gossip, leaseMs))
-    return heard.gossip.role === "stopped" ? giveUp("whose agent no longer answers") : nothingAtRisk;
+  if (holder.id !== input.selfId && input.now - heard.receivedAtMs > silenceLimitMs(heard.gossip, leaseMs)) {
+    // WAL that a standby has already fetched does not depend on that host.
+    const replay = awaitReplay(input.state.members.filter(isElectable), 0);
+    return replay ?? (heard.gossip.role === "stopped" ? giveUp("whose agent no longer answers") : nothingAtRisk);
+  }
   if (recruit.allowDataLoss) return giveUp("and an operator accepted their loss");
   if (!isElectable(holder) || isRejoining(input, holder.id)) return giveUp("which cannot be promoted again");
   if (limitMs === 0) return giveUp("whose storage has failed or whose pg_replica.crash_recovery_timeout is 0");

@@ -67,10 +67,13 @@ export function elect(input: LeaderInput, recruit: Recruit): Election {
 
   // 4. Would waiting keep more commits?
   const lag = lagOf(input, recruit, chosen);
-  const why = shutdownNotReplayed(input, recruit, ballot) ?? overLagLimit(recruit, chosen, lag);
-  if (why !== null) return { ready: false, why };
+  const unreplayed = shutdownNotReplayed(input, recruit, ballot);
+  if (unreplayed !== null) return { ready: false, why: unreplayed };
   const crash = judgeCrash(input, recruit, chosen);
   if (crash.waits) return { ready: false, why: crash.why };
+  // This comes last, because its remedy is to accept the loss of commits that the waits above may still bring.
+  const refusal = overLagLimit(recruit, chosen, lag);
+  if (refusal !== null) return { ready: false, why: refusal };
 
   const text = describeChoice(input, recruit, ballot, chosen, [
     lag.text && `It ${lag.text}.`,

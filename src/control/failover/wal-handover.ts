@@ -3,9 +3,11 @@
  * one of them is chosen. docs/internals/wal-handover.md explains why that is safe.
  */
 import type { Millis } from "../../raft/types.js";
+import { replayStallMs } from "../peers/advance.js";
 import type { WalOffer } from "../peers/gossip.js";
+import type { Member } from "../state/member.js";
 import { comparePreference, isElectable, memberById, nodeName } from "../state/queries.js";
-import { compareLsn } from "../values/lsn.js";
+import { compareLsn, lsnDifference } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput, NodeAction, NodeInput } from "./decisions.js";
 import { type Candidate, dataVoters, hasReached, positionsOf, type Recruit } from "./positions.js";
@@ -58,6 +60,25 @@ export function whyHandoverIsAwaited(input: LeaderInput, recruit: Recruit, chose
     (isElectable(member) && comparePreference(state, member, chosen.member) < 0);
   const behind = positionsOf(input, dataVoters(input)).find((one) => matters(one) && lacks(one, offer));
   return behind === undefined ? null : `waiting a moment for ${behind.member.name} to fetch the last primary's WAL`;
+}
+
+/**
+ * Says which of `members` is still replaying more than `leastBytes` of handed WAL beyond the chosen position, or returns
+ * null. Fetching can run far ahead of replay, and only replayed positions are reported.
+ */
+export function whyReplayIsAwaited(
+  { state, gossip, now }: LeaderInput,
+  chosen: Candidate,
+  members: readonly Member[],
+  leastBytes: number,
+): string | null {
+  const replaying = members.find(({ id }) => {
+    const advance = gossip.get(id)?.advance;
+    if (advance === undefined || advance.atMs === null || now - advance.atMs > replayStallMs) return false;
+    const isLastPrimarys = tokensEqual(advance.token, state.lastGranted?.token ?? null);
+    return isLastPrimarys && lsnDifference(advance.handedLsn, chosen.report.lsn) > leastBytes;
+  });
+  return replaying === undefined ? null : `waiting for ${replaying.name} to replay the last primary's WAL`;
 }
 
 /** True if the node has all WAL that the last primary ever wrote. */

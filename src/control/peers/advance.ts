@@ -6,6 +6,9 @@ import { compareLsn, type Lsn } from "../values/lsn.js";
 import { type Token, tokensEqual } from "../values/token.js";
 import type { Gossip } from "./gossip.js";
 
+/** A standby gossips no new position during an attempt to pledge, which takes up to 5 s. A longer standstill is real. */
+export const replayStallMs: Millis = 7000;
+
 /** The highest positions under `token`. A standby that restarts and repeats its work makes no progress. */
 export interface Advance {
   readonly token: Token;
@@ -27,12 +30,15 @@ export function noteAdvance(before: Advance | undefined, gossip: Gossip, nowMs: 
 
 /** When a possible successor last received or replayed WAL of the last primary, or negative infinity. */
 export function lastAdvanceMs(
-  { members, lastGranted }: ControlState,
+  { members, lastGranted, promotions }: ControlState,
   gossip: ReadonlyMap<number, { readonly advance?: Advance | undefined }>,
 ): Millis {
-  const times = members.flatMap((member) => {
-    const advance = member.id !== lastGranted?.holder && isElectable(member) && gossip.get(member.id)?.advance;
-    return advance && tokensEqual(advance.token, lastGranted?.token ?? null) ? (advance.atMs ?? []) : [];
+  // If the promotion after a long handover fails, that handover must not have used up the time for the next election.
+  const sources = [lastGranted, promotions.findLast(({ hasOpened }) => hasOpened === true)];
+  const times = members.filter(isElectable).flatMap(({ id }) => {
+    const advance = gossip.get(id)?.advance;
+    const counts = advance && sources.some((one) => one && one.holder !== id && tokensEqual(one.token, advance.token));
+    return counts ? (advance.atMs ?? []) : [];
   });
   return Math.max(...times);
 }

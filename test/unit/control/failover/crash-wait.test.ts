@@ -4,6 +4,7 @@ import { checkCrashWait, OutageClock, unreplicatedFrom } from "../../../../src/c
 import type { LeaderInput } from "../../../../src/control/failover/decisions.js";
 import { decideLeader } from "../../../../src/control/failover/leader.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import type { Heard } from "../../../../src/control/peers/heard.js";
 import type { Member } from "../../../../src/control/state/member.js";
 import type { Report } from "../../../../src/control/state/promotion.js";
 import { gossip, leaderInput, newCluster, position, quorumCluster, steadyCluster, tags } from "../fixtures.js";
@@ -22,6 +23,9 @@ interface Scene {
   readonly ownLsn?: string;
   readonly allowDataLoss?: boolean;
   readonly isCDown?: boolean;
+  /** How far a standby has fetched, and how long ago it last advanced. */
+  readonly fetched?: readonly [id: number, handedLsn: string, agoMs: number];
+  readonly maximumLag?: number;
 }
 
 /** Node a has crashed; b is at 0/300 and c at 0/200. Returns the leader's decision as text. */
@@ -38,11 +42,21 @@ function decide({ cluster = steadyCluster(), lastCommit, silentMs = 10, outageMs
     ...scene.said,
   });
   const own: Report = scene.ownLsn ? position({ token, lsn: scene.ownLsn }) : { kind: "unable", why: "it is down" };
+  const all = new Map<number, Heard>([[1, { receivedAtMs: now - silentMs, gossip: JSON.parse(JSON.stringify(said)) }]]);
+  if (scene.fetched) {
+    const [id, handedLsn, agoMs] = scene.fetched;
+    all.set(id, {
+      receivedAtMs: now,
+      gossip: gossip(id),
+      advance: { token, handedLsn, replayLsn: "0/200", atMs: now - agoMs },
+    });
+  }
   const change: Partial<LeaderInput> = {
+    ...(scene.maximumLag !== undefined && { maximumLagOnFailover: scene.maximumLag }),
     selfId: scene.leader ?? 2,
     mayGrant: { ok: scene.isLeaseOver ?? true, why: "" },
     outageSinceMs: now - outageMs,
-    gossip: new Map([[1, { receivedAtMs: now - silentMs, gossip: JSON.parse(JSON.stringify(said)) }]]),
+    gossip: all,
     reports: new Map([
       [1, own],
       [2, position({ token, lsn: "0/300" })],
@@ -61,6 +75,25 @@ const promotedAtOnce = /^Promoting node b[^.]*\.( It [^.]*behind[^.]*\.)?$/;
 
 test("a standby that has the crashed primary's last commit is promoted at once", () => {
   assert.match(decide({ lastCommit: "0/300" }), promotedAtOnce);
+});
+
+test("a standby with every commit is not promoted while it replays a large backlog of handed WAL", () => {
+  assert.match(decide({ lastCommit: "0/300", fetched: [2, "0/9000000", 100] }), /waiting for b to replay/);
+  assert.match(decide({ lastCommit: "0/300", fetched: [2, "0/9000000", 7001] }), promotedAtOnce, "replay has stalled");
+  assert.match(decide({ lastCommit: "0/300", fetched: [2, "0/9000", 100] }), promotedAtOnce, "the backlog is small");
+  assert.match(decide({ lastCommit: "0/300", fetched: [3, "0/9000000", 100] }), promotedAtOnce, "it is another node's");
+});
+
+test("commits that a standby has fetched are awaited after the old primary's host is lost", () => {
+  const lost = { lastCommit: "0/900", silentMs: 20_000 };
+  assert.match(decide({ ...lost, fetched: [3, "0/900", 100] }), /waiting for c to replay/);
+  assert.match(decide({ ...lost, fetched: [3, "0/900", 7001] }), /^Promoting node b/);
+  assert.match(decide({ ...lost, fetched: [3, "0/900", 100], allowDataLoss: true }), /^Promoting node b/);
+});
+
+test("the lag limit is reported only when the wait for the crashed primary is over", () => {
+  assert.match(decide({ lastCommit: "0/900", maximumLag: 0 }), /waiting for a to recover/);
+  assert.match(decide({ lastCommit: "0/900", maximumLag: 0, outageMs: 31_000 }), /maximum_lag_on_failover/);
 });
 
 test("a standby that has the last commit needs no report from another standby", () => {

@@ -22,3 +22,14 @@ test("a standby advances when it receives or replays more of the last primary's 
     assert.equal(after(6, 3, { replayLsn, token: { term: 0, index: 1 } }), 3, "another history");
   }
 });
+
+test("a handover's progress counts until a successor has opened", () => {
+  const cluster = steadyCluster();
+  const all = new Map([[2, { advance: { token: cluster.first, handedLsn: "0/400", replayLsn: "0/400", atMs: 7 } }]]);
+  cluster.begin();
+  cluster.promote(2, cluster.first);
+  cluster.grant();
+  assert.equal(lastAdvanceMs(cluster.state, all), 7);
+  cluster.failover(3, cluster.first, 3, "0/400");
+  assert.equal(lastAdvanceMs(cluster.state, all), Number.NEGATIVE_INFINITY);
+});
