@@ -182,20 +182,21 @@ const sourceLost: Scenario = {
 
 export const unreadHandedWal: Scenario = {
   name: "unread-handed-wal",
-  text: "A standby whose agent died before handed WAL was read does not follow a primary that lacks this WAL.",
+  text: "A standby that has not read the WAL handed to it since its pledge does not follow a primary that lacks this WAL.",
   nodes: 5,
-  knobs: { crashRecoveryTimeoutMs: 0, rereadWalMs: 60_000, withoutHandover: [] },
+  knobs: { crashRecoveryTimeoutMs: 1000, rereadWalMs: 60_000, handoverRecords: 1, handoverPieceMs: 100 },
   async run(script) {
     const first = await script.steady();
     const taker = script.hosts.findLast((host) => host !== first) as AgentHost;
     const others = script.hosts.filter((host) => host !== first && host !== taker).map(({ id }) => id);
-    Object.assign(script.cluster.knobs, { withoutHandover: others });
+    Object.assign(script.cluster.knobs, { withoutHandover: [...others, taker.id] });
     await crashWithUnsentWal(script);
-    await script.until("a standby to write handed WAL", () => taker.knownEnd !== null);
-    // The agent dies before it can wake the server.
+    await script.until("the standby to pledge", () => taker.conninfo === 0);
+    Object.assign(script.cluster.knobs, { withoutHandover: others });
+    await script.until("it to write handed WAL", () => taker.knownEnd !== null);
+    // The startup process misses the wake-up, and the rest of the WAL never arrives.
     const { wake } = taker;
     taker.wake = () => undefined;
-    script.crashAgent(taker.id);
     script.cutAgents(taker.id);
     await script.until("a new primary", () => script.cluster.writable !== first && script.cluster.writable);
     taker.wake = wake;
