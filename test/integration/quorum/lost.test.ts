@@ -74,9 +74,12 @@ underLoad(
     const others = names(cluster).filter((name) => name !== before.primary);
     await waitForQuorumSet(cluster, 1, 2);
     cluster.node(before.primary).pauseAgent();
+    const pausedMs = performance.now();
     try {
       await load.waitForNewPrimary(before);
       const { primary } = await standing(cluster, others);
+      // Without its agent, the old server reports that it is writable until pg_replica.lease_wait is over.
+      await load.waitForRefusal(before.primary, pausedMs);
       // The old server is still up, first in the list or not, and takes connections.
       const asked = await psql(cluster, cluster.connectionString(), "SELECT current_setting('port')");
       assert.equal(asked.out, String(cluster.node(primary).port), asked.err);
