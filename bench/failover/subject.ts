@@ -41,16 +41,22 @@ export class ReplicaSubject implements Subject {
     return this.#cluster.nodes.map((node) => ({ name: node.name, config: serverConfig(this.#cluster, node) }));
   }
 
-  /** Waits until the cluster is healthy and idle, and the primary is the Raft leader again. */
+  /**
+   * Waits until the cluster is healthy and idle. The primary normally becomes the Raft leader again, but one that has lost
+   * the leadership repeatedly is not offered it for minutes, so that wait is short.
+   */
   async steady(): Promise<SubjectNode> {
     const cluster = this.#cluster;
     await cluster.waitForHealthy(deadlineMs);
     const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
+    const transferDueMs = performance.now() + 5000;
     await waitFor(
       `${primary.name} to lead the Raft group too, and the others to have replayed everything`,
       async () => {
         const view = await primary.view();
-        if (view.leader !== primary.name) return `the leader is ${view.leader ?? "unknown"}`;
+        const awaitsLeader =
+          view.leader === null || (view.leader !== primary.name && performance.now() < transferDueMs);
+        if (awaitsLeader) return `the leader is ${view.leader ?? "unknown"}`;
         // Do not use the view: in an idle cluster, a standby's report can always be older than the primary's last
         // probe.
         return (await standbysBehind(cluster)) || true;
