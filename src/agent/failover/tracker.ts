@@ -182,7 +182,9 @@ export class Tracker {
     this.#stage = null;
     let end: WalPoint | null = null;
     if (seen.reachable) {
-      if (!isAttached && !seen.replayDone && watch.standsStillForMs < blockedMs) return;
+      // A delayed standby may have unreplayed WAL past a primary's switch point, so its position is final only after the delay.
+      const awaitsDelay = keepsDelay && (seen.replayDelayMs ?? 0) > 0 && this.#options.state().standby === undefined;
+      if (!isAttached && !seen.replayDone && (awaitsDelay || watch.standsStillForMs < blockedMs)) return;
       const { timeline, lsn } = await server.pledge({
         waitLsn: null,
         waitMs: 0,
@@ -190,6 +192,7 @@ export class Tracker {
         keepsDelay,
         expectedMarker: watch.expectedMarker,
       });
+      if (awaitsDelay && isAttached) return;
       end = { timeline, lsn };
       if (!(await this.#finishRejoin(token))) return;
     } else if (isAttached) return server.followUnasked(null);

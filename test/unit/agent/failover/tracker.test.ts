@@ -153,6 +153,16 @@ describe("following a source", () => {
     assert.deepEqual(node.log.lines, ["info: following a"]);
   });
 
+  test("after the cluster's promotion, a delayed standby is compared only when it has replayed its WAL", async () => {
+    const node = new TrackedNode(afterPromotion(), 2, { a: primary(forkedEarlier) });
+    node.keepsDelay = true;
+    await node.pass({ ...streaming, primaryConninfo: "host=c", replayDelayMs: 60_000, replayLsn: "0/180" });
+    await node.run(10_000, replaying);
+    assert.deepEqual(node.steps, ["pledge"]);
+    await node.compare({ ...idle, replayLsn: "0/200" });
+    assert.deepEqual(node.steps, ["pledge", "pledge", "rewind"]);
+  });
+
   test("after the cluster's promotion, a node follows the primary as in any other cluster", async () => {
     const node = new TrackedNode(afterPromotion(), 2, { a: primary(forkedEarlier) });
     await node.compare({ replayLsn: "0/180" });

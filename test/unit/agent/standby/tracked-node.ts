@@ -25,6 +25,7 @@ export class TrackedNode extends ScriptedNode {
   /** The reasons for which a reinit was canceled. */
   readonly cancellations: Array<string | undefined> = [];
   isAuthenticated = true;
+  keepsDelay = false;
 
   readonly rejoiner: Pick<Rejoiner, "rebuildAsked" | "rejoin" | "cancelRebuild"> = {
     rebuildAsked: false,
@@ -84,7 +85,7 @@ export class TrackedNode extends ScriptedNode {
     const { state } = this.cluster;
     const id = state.standby?.leader ?? currentHolder(state);
     const source = id === this.context.selfId ? null : (memberById(state, id ?? 0) ?? null);
-    return { type: "track", token: current(this.cluster), source, keepsDelay: false, text: "" };
+    return { type: "track", token: current(this.cluster), source, keepsDelay: this.keepsDelay, text: "" };
   }
 
   /** What `doctor` reports. */
