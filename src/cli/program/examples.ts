@@ -80,7 +80,10 @@ const core: Examples = {
     "operating/troubleshooting.md#the-majority-is-permanently-lost",
     "pg_replica force-quorum -D /srv/pgdata --dry-run",
   ],
-  haproxy: ["setup/clients.md#haproxy", "pg_replica haproxy > /etc/haproxy/haproxy.cfg && systemctl reload haproxy"],
+  haproxy: [
+    "reference/standalone-proxies.md#haproxy",
+    "pg_replica haproxy > /etc/haproxy/haproxy.cfg && systemctl reload haproxy",
+  ],
   demo: ["quickstart.md#the-demo", "pg_replica demo --failover"],
   report: [
     "operating/troubleshooting.md#asking-for-help",

@@ -1,4 +1,4 @@
-/** PgBouncers that follow the primary, and hide switchovers from their clients (docs/setup/pgbouncer.md). */
+/** PgBouncers that follow the primary, and hide switchovers from their clients (docs/setup/proxies.md). */
 
 import type { Feature } from "../feature.js";
 import { poolerAgent } from "./agent/feature.js";

@@ -20,17 +20,17 @@ export const cli: CliPart = {
     },
   },
   examples: {
-    "proxy setup": ["setup/pgbouncer.md#on-the-nodes", "pg_replica proxy setup"],
-    "proxy token": ["setup/pgbouncer.md#on-an-applications-host", "pg_replica proxy token --user app"],
+    "proxy setup": ["setup/proxies.md#on-an-applications-host", "pg_replica proxy setup"],
+    "proxy token": ["setup/proxies.md#on-an-applications-host", "pg_replica proxy token --user app"],
     "pgbouncer generate": [
-      "setup/pgbouncer.md#setting-up-a-pooler",
+      "reference/standalone-proxies.md#pgbouncer",
       "pg_replica pgbouncer --directory /var/lib/postgresql/pooler --user app",
     ],
     "pgbouncer follow": [
-      "setup/pgbouncer.md#setting-up-a-pooler",
+      "reference/standalone-proxies.md#pgbouncer",
       "pg_replica pgbouncer follow --directory /var/lib/postgresql/pooler",
     ],
-    "pgbouncer revoke": ["setup/pgbouncer.md#security", "pg_replica pgbouncer revoke ID"],
+    "pgbouncer revoke": ["setup/proxies.md#security", "pg_replica pgbouncer revoke ID"],
   },
   ...proxiesInSetup,
   list: listProxies,
