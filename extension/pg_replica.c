@@ -431,6 +431,18 @@ prefer_syncfs(void)
 }
 
 /*
+ * A client whose host is lost closes nothing, and Linux's defaults leave its session and its locks for over two hours. These
+ * end the session after 45 s, and outlast a network outage of 25 s. The configuration overrides them.
+ */
+static void
+prefer_short_keepalives(void)
+{
+	SetConfigOption("tcp_keepalives_idle", "15", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
+	SetConfigOption("tcp_keepalives_interval", "5", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
+	SetConfigOption("tcp_keepalives_count", "6", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
+}
+
+/*
  * Only a primary advances or drops the slot for retain_dead_tuples. On a former one, hot_standby_feedback would send its xmin for
  * ever, and hold back VACUUM in the whole cluster. PostgreSQL deletes a ".tmp" slot as it starts, and a primary creates a new one.
  */
@@ -486,6 +498,7 @@ _PG_init(void)
 	clear_upstream();
 	limit_restore_command();
 	force_settings();
+	prefer_short_keepalives();
 	raise_limits(as_primary);
 	pg_replica_install_hooks();
 	pg_replica_register_supervisor();

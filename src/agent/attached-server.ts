@@ -19,6 +19,7 @@ import { ArchivePermit } from "./server/archive-permit.js";
 import type { HealthMonitor } from "./server/health.js";
 import { LastingHang } from "./server/lasting-hang.js";
 import type { LeaseKeeper } from "./server/lease.js";
+import { lostClientsJob } from "./server/lost-clients.js";
 import type { SlotKeeper } from "./server/slots.js";
 import { SmartStop } from "./server/smart-stop.js";
 import { StallMonitor } from "./server/stall-monitor.js";
@@ -78,6 +79,7 @@ export function attachedServer(
     ),
     streamRepair: new StreamRepair(withServer(env, { ...context, upstream })),
     lastingHang: new LastingHang({ health, loop, config }),
+    terminateLostClients: lostClientsJob(() => env.server, log),
     smartStop: new SmartStop({
       log,
       isStopping: () => !serverStatus.leaving && postmaster.isStopping(),

@@ -196,6 +196,7 @@ export class Jobs {
     onServer(1000, () => attached.files.poll());
     onServer(1000, () => void attached.database.poll());
     onServer(2000, () => attached.smartStop.poll());
+    onServer(4000, attached.terminateLostClients);
     onServer(3000, () => this.#node.slots.regularRound());
     onServer(1000, () => attached.successors.tick(), attached.successors);
     onServer(2000, () => disk.retention.tick());

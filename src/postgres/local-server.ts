@@ -5,6 +5,7 @@ import { describeError } from "../control/errors.js";
 import { countClients } from "./access/end-clients.js";
 import { createLoginAccess } from "./access/login-access.js";
 import { createLoginRoles } from "./access/login-roles.js";
+import { LostClients } from "./access/lost-clients.js";
 import { openTransactions } from "./access/open-transactions.js";
 import type { Deadlines, ServerAccess } from "./access/types.js";
 import { canUseWorkers, createWorkerAccess, type Workers } from "./access/worker-access.js";
@@ -84,6 +85,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
   const observer = new Observer({ access, marker, handedWal, pgdata, replayEnd: () => startupProcess.end(askReplay) });
   const divergedWal = new DivergedWal(stateDir, { timeoutMs: 6000 });
   const damage = new WalDamage(access, pgdata);
+  const lostClients = new LostClients(access.sql, options.port);
   const lastSegments = new LastSegments(pgdata);
   /** The promotion goes ahead regardless. At worst, a standby that was down is re-cloned. */
   const segmentFailed = (error: unknown) =>
@@ -188,6 +190,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     loginRoles: createLoginRoles(access.sql),
     markerDatabase,
     countClients: () => countClients(access.sql),
+    terminateLostClients: () => lostClients.terminate(),
     terminateReaders: () => access.terminateReaders(),
     close: async () => access.close(),
   };

@@ -116,6 +116,8 @@ export interface LocalServer {
   readonly markerDatabase?: MarkerDatabase;
   /** Counts client sessions, excluding those of this node's agent. */
   countClients(): Promise<number>;
+  /** See access/lost-clients.ts. Absent in the simulator. */
+  terminateLostClients?(): Promise<string[]>;
   /** Ends the sessions whose transactions could block replay. @returns their number */
   terminateReaders(): Promise<number>;
   close(): Promise<void>;

@@ -3,6 +3,7 @@
 import { resolve } from "node:path";
 import { describeError } from "../../control/errors.js";
 import { bySeverity, type Finding } from "../../control/values/findings.js";
+import { parseDurationMs } from "../../control/values/quantity.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkServerSettings } from "../../postgres/config/settings.js";
 import { parseBoolean, parseInteger, parseList } from "../../postgres/config/start-settings.js";
@@ -23,6 +24,7 @@ const rules: ReadonlyArray<(facts: ConfigFacts) => SettingFinding[]> = [
   checkAdvertised,
   checkTls,
   ({ files, nowMs }) => files.flatMap((file) => checkFile(file, nowMs)),
+  checkKeepalives,
   checkRest,
 ];
 
@@ -201,6 +203,32 @@ function checkExpiry(setting: string, path: string, endMs: number, nowMs: number
   if (text === null) return [];
   const level = endMs <= nowMs ? "error" : "warning";
   return [{ level, setting, problem: `${path} ${text}`, fix: "Replace it and its key, and reload." }];
+}
+
+/** The extension's defaults, and Linux's, which a setting of 0 selects. */
+const keepalives = [
+  { name: "tcp_keepalives_idle", own: 15, system: 7200 },
+  { name: "tcp_keepalives_interval", own: 5, system: 75 },
+  { name: "tcp_keepalives_count", own: 6, system: 9 },
+] as const;
+/** Leaves room for values that were chosen to outlast longer network outages. */
+const longestKeepaliveSeconds = 300;
+
+function checkKeepalives({ settings }: ConfigFacts): SettingFinding[] {
+  const [idle = 0, interval = 0, count = 0] = keepalives.map(({ name, own, system }) => {
+    const value = settings[name];
+    return value === undefined ? own : parseInteger(value) || (parseDurationMs(value, "s") ?? 0) / 1000 || system;
+  });
+  const seconds = idle + interval * count;
+  if (seconds <= longestKeepaliveSeconds) return [];
+  return [
+    {
+      level: "warning",
+      setting: keepalives.find(({ name }) => name in settings)?.name ?? "",
+      problem: `a client whose host is lost keeps its session and its locks for about ${Math.round(seconds / 60)} minutes`,
+      fix: `Run "pg_replica config set ${keepalives.map(({ name, own }) => `${name}=${own}`).join(" ")}".`,
+    },
+  ];
 }
 
 function checkRest({ pgdata, settings }: ConfigFacts): SettingFinding[] {

@@ -1,6 +1,8 @@
 // Network partitions between running nodes, with a client on every host and one outside. Uses network namespaces.
 // @long
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { join } from "node:path";
 import { sampleSocket } from "../../../src/postgres/os/tcp-socket.js";
 import { failoverTimeoutMs, useLabCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor, waitForText } from "../../harness/wait.js";
@@ -10,9 +12,10 @@ import type { Network } from "../../lab/network.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import type { Load } from "../../support/load.js";
 import { waitForQuorumSet } from "../../support/quorum.js";
+import { configure } from "../../support/settings.js";
 
 inLab("partitions between running nodes", () => {
-  const { network, underLoad } = useLabCluster({ settings: { "pg_replica.synchronous": "quorum" } });
+  const { network, scenario, underLoad } = useLabCluster({ settings: { "pg_replica.synchronous": "quorum" } });
   const cutOff: Array<readonly [string, (node: string, others: readonly string[]) => Way[]]> = [
     ["cut off from its peers", isolation],
     ["that cannot send to its peers", muteness],
@@ -80,6 +83,44 @@ inLab("partitions between running nodes", () => {
     }
     await settle(load, "none");
     assert.deepEqual(await standing(cluster), before);
+  });
+
+  scenario("a lost host's sessions lose their locks, but a client that stops reading does not", async (cluster) => {
+    const { primary } = await standing(cluster);
+    const lost = names(cluster).find((name) => name !== primary)!;
+    const limit = `SELECT current_setting('tcp_keepalives_idle')::int
+      + current_setting('tcp_keepalives_interval')::int * current_setting('tcp_keepalives_count')::int AS seconds`;
+    assert.deepEqual(await ask(cluster, primary, limit), [{ seconds: 45 }]);
+    await configure(cluster, [primary], { tcp_keepalives_idle: "1", tcp_keepalives_interval: "1" });
+    await waitFor("the shorter limit", async () => (await ask(cluster, primary, limit))[0]?.seconds === 7);
+
+    const { address, port } = cluster.node(primary);
+    const psql = [join(cluster.bindir, "psql"), "-Xq", `postgresql://${cluster.user}@${address}:${port}/postgres`];
+    const start = (prefix: readonly string[], lock: number, input: string) => {
+      const [program, ...args] = [...prefix, ...psql];
+      const env = { ...process.env, PGPASSWORD: cluster.password };
+      const child = spawn(program!, args, { env, stdio: ["pipe", "pipe", "ignore"] });
+      child.stdin.write(`SELECT pg_advisory_lock(${lock}); ${input}\n`);
+      return child;
+    };
+    const onLostHost = network().host(lost).enter!(null);
+    const clients = [
+      start([], 1, "COPY (SELECT repeat('x', 1000) FROM generate_series(1, 100000)) TO STDOUT;"),
+      start(onLostHost, 2, ""),
+      // Linux sends no keepalives to this one, because it always has a notice to acknowledge.
+      start(onLostHost, 3, "DO $$ BEGIN LOOP RAISE NOTICE 'busy'; PERFORM pg_sleep(1); END LOOP; END $$;"),
+    ];
+    const locks =
+      "SELECT string_agg(objid::text, ' ' ORDER BY objid) AS held FROM pg_locks WHERE locktype = 'advisory'";
+    const held = async () => (await ask(cluster, primary, locks))[0]?.held;
+    try {
+      await waitFor("the locks", async () => (await held()) === "1 2 3");
+      const heal = await network().cut(isolation(lost, [primary]));
+      await waitFor("only the reader's lock to remain", async () => (await held()) === "1", 60_000);
+      await heal();
+    } finally {
+      for (const client of clients) client.kill();
+    }
   });
 });
 

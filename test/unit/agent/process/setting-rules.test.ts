@@ -45,6 +45,25 @@ test("a valid configuration has no findings", () => {
   assert.deepEqual(check({ max_slot_wal_keep_size: "-1" }), []);
 });
 
+test("shorter keepalives are offered if a lost client would keep its locks for more than five minutes", () => {
+  assert.deepEqual(check({ tcp_keepalives_idle: "2min", tcp_keepalives_interval: "10" }), []);
+  const cases: Array<[Record<string, string>, number]> = [
+    [{ tcp_keepalives_idle: "0", tcp_keepalives_interval: "0", tcp_keepalives_count: "0" }, 131],
+    [{ tcp_keepalives_idle: "900", tcp_keepalives_interval: "100" }, 25],
+    [{ tcp_keepalives_interval: "1min" }, 6],
+  ];
+  for (const [settings, minutes] of cases) {
+    assert.deepEqual(check(settings), [
+      {
+        level: "warning",
+        setting: Object.keys(settings)[0],
+        problem: `a client whose host is lost keeps its session and its locks for about ${minutes} minutes`,
+        fix: 'Run "pg_replica config set tcp_keepalives_idle=15 tcp_keepalives_interval=5 tcp_keepalives_count=6".',
+      },
+    ]);
+  }
+});
+
 test("each mistake is reported with its setting and a fix", () => {
   const mistakes: Array<[Record<string, string>, "error" | "warning", string, RegExp]> = [
     [{ shared_preload_libraries: "" }, "error", "shared_preload_libraries", /loaded at server start/],
