@@ -7,7 +7,6 @@ import type { Token } from "../../src/control/values/token.js";
 import { compareTokens } from "../../src/control/values/token.js";
 import { waitFor } from "../harness/wait.js";
 import { names } from "../support/checks.js";
-import type { Load } from "../support/load.js";
 import type { AccidentPlan } from "./accident-plan.js";
 import { type Accident, accidents } from "./accidents.js";
 import type { ChaosOptions } from "./options.js";
@@ -21,7 +20,7 @@ const blockedRejoinMs = 3000;
 export async function inflictAccidents(
   { cluster, lab }: Stage,
   plan: AccidentPlan,
-  load: Load,
+  waitForClients: () => Promise<void>,
   options: ChaosOptions,
 ): Promise<number> {
   const operator = new Sessions(cluster, "chaos operator");
@@ -37,7 +36,7 @@ export async function inflictAccidents(
       caused.push(accident);
     }
     await delay(plan.crashAfterMs);
-    await crashAndFailOver(load, plan, caused, options);
+    await crashAndFailOver(cluster, waitForClients, plan, caused, options);
     if (caused.some(({ blocksRejoin }) => blocksRejoin)) await delay(blockedRejoinMs);
     else await cluster.waitForHealthy(options.healMs);
   } finally {
@@ -49,19 +48,19 @@ export async function inflictAccidents(
 }
 
 async function crashAndFailOver(
-  load: Load,
+  cluster: DemoCluster,
+  waitForClients: () => Promise<void>,
   { crash }: AccidentPlan,
   caused: readonly Accident[],
   { resumeMs }: ChaosOptions,
 ): Promise<void> {
-  const { cluster } = load;
   const { node, token } = await waitForOpenPrimary(cluster, null, resumeMs);
   const concurrent = Promise.all(caused.map(({ duringFailover }) => duringFailover?.()));
   if (crash === "hostDies") await node.killHost();
   else node.killPostmaster();
   await concurrent;
   await waitForOpenPrimary(cluster, token, resumeMs);
-  if (!caused.some(({ blocksClients }) => blocksClients)) await load.waitForClient(performance.now());
+  if (!caused.some(({ blocksClients }) => blocksClients)) await waitForClients();
   if (crash === "hostDies") node.startHost();
 }
 

@@ -8,6 +8,7 @@
 import assert from "node:assert/strict";
 import { Random } from "../../simulation/engine/random.js";
 import { describeError } from "../../src/control/errors.js";
+import { type LocalProxy, startLocalProxy } from "../clients/local-proxy.js";
 import { lastLogLines } from "../harness/logs.js";
 import { enterLab, isInLab, labProblem } from "../lab/enter.js";
 import { preferSecondSite } from "../lab/sites.js";
@@ -29,26 +30,38 @@ import { amountsTo, planStreamFault } from "./streams/plan.js";
 import { longestGapMs, type Times, Totals } from "./totals.js";
 import { Workloads } from "./workloads.js";
 
-async function runRound(stage: Stage, options: ChaosOptions, random: Random, totals: Totals): Promise<string> {
+async function runRound(
+  stage: Stage,
+  proxy: LocalProxy,
+  options: ChaosOptions,
+  random: Random,
+  totals: Totals,
+): Promise<string> {
   const { cluster } = stage;
   await cluster.waitForHealthy(options.healMs);
   const before = await standing(cluster);
   const load = await Load.start(cluster);
-  const workloads = await Workloads.start(cluster, String(totals.rounds + 1));
+  const workloads = await Workloads.start(cluster, proxy.config, String(totals.rounds + 1));
   const changes = new ConfigChanges(cluster);
+  const waitForClients = async () => {
+    const sinceMs = performance.now();
+    await load.waitForClient(sinceMs);
+    await workloads.waitForProxied(sinceMs);
+  };
   try {
-    const { overMs, modeChanged, inflicted } = await disturb(stage, options, random, totals, load);
+    const { overMs, modeChanged, inflicted } = await disturb(stage, options, random, totals, waitForClients);
     // A later change would repair a node that had failed to catch up by itself.
     void changes.stop();
     await cluster.waitForHealthy(options.healMs);
     const recoveryMs = performance.now() - overMs;
     if (modeChanged) await stage.mode.restore();
-    await load.waitForClient(performance.now());
+    await waitForClients();
     await Promise.all([load.stop(), workloads.stop(), changes.stop()]);
     await judge(stage, load, workloads, totals, inflicted);
     await changes.expectConverged(options.healMs);
     totals.configChanges += changes.acknowledged.length;
     totals.schemaChanges += workloads.schemaChanges;
+    totals.proxiedCommits += workloads.proxiedCommits;
     const times = timesOf(load, overMs, recoveryMs);
     totals.addTimes(times);
     assert(
@@ -74,7 +87,7 @@ async function disturb(
   options: ChaosOptions,
   random: Random,
   totals: Totals,
-  load: Load,
+  waitForClients: () => Promise<void>,
 ): Promise<{ overMs: number; modeChanged: boolean; inflicted?: readonly FaultName[] }> {
   const faults = options.only.filter((name) => stage.lab !== null || !needsLab(name));
   const accidents = options.accidents.filter((name) => stage.lab !== null || !needsLab(name));
@@ -108,7 +121,7 @@ async function disturb(
     console.error(`round ${round}: ${describeAccidents(plan)}`);
     const kills = plan.crash === "serverDies" || plan.accidents.includes("unsentWal");
     if (kills) totals.crashes.expect("kill", names(cluster));
-    return { overMs: await inflictAccidents(stage, plan, load, options), modeChanged: false };
+    return { overMs: await inflictAccidents(stage, plan, waitForClients, options), modeChanged: false };
   }
   const plans = planRound(random, {
     nodes: names(cluster),
@@ -218,12 +231,17 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
   if (options.backups) await startBackups(stage.cluster);
   const hasRoundsLeft = () => totals.rounds < options.rounds && performance.now() < untilMs;
   if (options.doctor !== null) return playDoctorRounds(stage, options, options.doctor, totals, hasRoundsLeft);
-  while (hasRoundsLeft() && !stage.crashSeries?.isOver) {
-    const held = await runRound(stage, options, random, totals);
-    await totals.crashes.collect(stage.cluster.nodes);
-    if (totals.crashes.found.length + totals.streams.errors.length > 0) break;
-    totals.rounds++;
-    console.error(`  held: ${held}, ${totals.acknowledged} transactions acknowledged so far`);
+  const proxy = await startLocalProxy(stage.cluster);
+  try {
+    while (hasRoundsLeft() && !stage.crashSeries?.isOver) {
+      const held = await runRound(stage, proxy, options, random, totals);
+      await totals.crashes.collect(stage.cluster.nodes);
+      if (totals.crashes.found.length + totals.streams.errors.length > 0) break;
+      totals.rounds++;
+      console.error(`  held: ${held}, ${totals.acknowledged} transactions acknowledged so far`);
+    }
+  } finally {
+    await proxy.stop();
   }
   await stage.streams?.finish(totals.streams);
   await expectEqualTables(stage.cluster);

@@ -45,6 +45,7 @@ export class Totals {
   promotions = 0;
   configChanges = 0;
   schemaChanges = 0;
+  proxiedCommits = 0;
   backupJobs = 0;
   /** Rounds in which acknowledged transactions were gone, or refused ones were there. */
   lost = 0;
@@ -81,6 +82,7 @@ export class Totals {
       ...{ rounds, lost, overlaps, anomalies, acknowledged, indeterminate, promotions, faults },
       configChanges: this.configChanges,
       schemaChanges: this.schemaChanges,
+      proxiedCommits: this.proxiedCommits,
       crashes: this.crashes.found.length,
       crashCauses: this.crashes.found,
       fullCopies: this.fullCopies.found.length,

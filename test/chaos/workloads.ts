@@ -1,4 +1,4 @@
-// Clients of the bank, of the lists and of schema changes, beside the load of single inserts.
+// Clients of the bank, of the lists and of schema changes, beside the load of single inserts. Some use the local proxy.
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import pg from "pg";
@@ -11,6 +11,7 @@ import { accounts, checkBank, opening, type SeenTotal, transferOf } from "./bank
 import { expectEqualTables } from "./equal-tables.js";
 import { checkLists, keys, keysOf, type SeenList } from "./lists.js";
 import type { Outcome } from "./promise.js";
+import { type Perform, ProxiedWriter } from "./proxied-writer.js";
 import { changedTables, changeSchema } from "./schema-changes.js";
 
 const pauseMs = 30;
@@ -20,13 +21,14 @@ const clientsEach = 2;
 const idsPerClient = 1_000_000_000;
 const tokenQuery = "(pg_replica.lease()).token";
 
-type Perform = (client: pg.Client, id: number, server: string) => Promise<string | null>;
+type Writer = ClusterWriter | ProxiedWriter;
 
 export class Workloads {
   readonly #cluster: DemoCluster;
   readonly #suffix: string;
-  readonly #tellers: readonly ClusterWriter[];
-  readonly #appenders: readonly ClusterWriter[];
+  readonly #tellers: readonly Writer[];
+  readonly #appenders: readonly Writer[];
+  readonly #proxied: readonly ProxiedWriter[];
   readonly #reader: ClusterWriter;
   readonly #migrator: ClusterWriter;
   readonly #seenLists: SeenList[] = [];
@@ -34,19 +36,22 @@ export class Workloads {
   #auditing: Promise<unknown> = Promise.resolve();
   #stopping = false;
 
-  private constructor(cluster: DemoCluster, suffix: string) {
+  private constructor(cluster: DemoCluster, proxy: pg.ClientConfig, suffix: string) {
     this.#cluster = cluster;
     this.#suffix = suffix;
-    this.#tellers = this.#clients(clientsEach, this.#transfer);
-    this.#appenders = this.#clients(clientsEach, this.#append);
+    const teller = this.#proxiedClient(proxy, this.#transfer);
+    const appender = this.#proxiedClient(proxy, this.#append);
+    this.#proxied = [teller, appender];
+    this.#tellers = [...this.#clients(clientsEach, this.#transfer), teller];
+    this.#appenders = [...this.#clients(clientsEach, this.#append), appender];
     this.#reader = this.#clients(1, this.#read)[0] as ClusterWriter;
     this.#migrator = this.#clients(1, changeSchema, schemaPauseMs)[0] as ClusterWriter;
   }
 
   /** With tables of their own. */
-  static async start(cluster: DemoCluster, suffix: string): Promise<Workloads> {
+  static async start(cluster: DemoCluster, proxy: pg.ClientConfig, suffix: string): Promise<Workloads> {
     const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
-    const workloads = new Workloads(cluster, suffix);
+    const workloads = new Workloads(cluster, proxy, suffix);
     await withClient(serverConfig(cluster, primary), (client) =>
       client.query(`
         CREATE TABLE accounts_${suffix} (id int PRIMARY KEY, balance bigint NOT NULL);
@@ -64,6 +69,15 @@ export class Workloads {
   async stop(): Promise<void> {
     this.#stopping = true;
     await Promise.all([this.#auditing, ...this.#writers.map((writer) => writer.stop())]);
+  }
+
+  /** Waits until each client of the local proxy has committed a transaction that it sent after `sinceMs`. */
+  async waitForProxied(sinceMs: number): Promise<void> {
+    for (const writer of this.#proxied) await writer.waitForCommit(sinceMs);
+  }
+
+  get proxiedCommits(): number {
+    return acknowledgedBy(this.#proxied).length;
   }
 
   get acknowledged(): Acknowledged[] {
@@ -120,7 +134,7 @@ export class Workloads {
     return expectSameAnswer<T>(this.#cluster, `${query}_${this.#suffix} ORDER BY 1`);
   }
 
-  get #writers(): ClusterWriter[] {
+  get #writers(): Writer[] {
     return [...this.#tellers, ...this.#appenders, this.#reader, this.#migrator];
   }
 
@@ -142,6 +156,11 @@ export class Workloads {
           perform,
         }),
     );
+  }
+
+  #proxiedClient(proxy: pg.ClientConfig, perform: Perform): ProxiedWriter {
+    const pace = { pauseMs, retryMs: 100, firstId: (clientsEach + 1) * idsPerClient };
+    return new ProxiedWriter(this.#cluster, { ...proxy, lock_timeout: lockTimeoutMs }, pace, perform);
   }
 
   readonly #transfer: Perform = (client, id) => {
@@ -234,13 +253,13 @@ async function transaction(client: pg.Client, body: () => Promise<string | null>
   return result;
 }
 
-function acknowledgedBy(writers: readonly ClusterWriter[]): Acknowledged[] {
+function acknowledgedBy(writers: readonly Writer[]): Acknowledged[] {
   return writers.flatMap((writer) =>
     writer.acknowledged.map(({ returned, ...rest }) => ({ ...rest, token: returned ?? "" })),
   );
 }
 
-function known(writers: readonly ClusterWriter[]) {
+function known(writers: readonly Writer[]) {
   return {
     acknowledged: acknowledgedBy(writers),
     indeterminate: writers.flatMap((writer) => writer.indeterminate),

@@ -11,5 +11,6 @@ test("four rounds of failures and operator accidents on five hosts lose nothing,
   assert.deepEqual({ lost, overlaps, anomalies, failure }, held, log);
   assert(Number(rounds) >= 2, "the run must include a round of accidents and a round of failures");
   assert(Number(result.schemaChanges) > 0, "the load must include DDL");
+  assert(Number(result.proxiedCommits) > 0, "the load must also use the local proxy");
   context.diagnostic(JSON.stringify(result));
 });
