@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
 # What applications see of a change of primary, with fsync on. Needs network namespaces.
-#   bench/clients.sh [--json] [--parts pgbench,routing,busy,streams] [--switchovers N] [--rounds N] [--failovers N]
+#   bench/clients.sh [--json] [--parts pgbench,busy,streams] [--switchovers N] [--rounds N] [--failovers N]
 #                    [--managers pg_replica,patroni,bare] [--scale N] [--clients N] [--keep]
 # pgbench: errors through PgBouncer in --switchovers (20) switchovers, in each durability mode.
-# routing: the gap of five kinds of client in --rounds (3) switchovers, crashes and silent host losses. Needs JDBC.
-#          The direct clients opt in to short timeouts, and have no target.
-# busy:    the switchover gap of each manager, idle and under --clients (200) at --scale (50). Needs Patroni and etcd.
+# busy:    the gap in --rounds (3) switchovers of each manager, idle and under --clients (200) at --scale (50).
+#          Needs Patroni and etcd.
 # streams: the rows that a subscriber and pg_recvlogical miss in --failovers (10) failovers in quorum mode.
 # Exit code 0: every target met; 1: one missed; 2: could not measure.
 set -euo pipefail

@@ -2,13 +2,13 @@
 import { rm } from "node:fs/promises";
 import { loadavg } from "node:os";
 import { join } from "node:path";
-import Table from "cli-table3";
 import { enterLab, labProblem } from "../../test/lab/enter.js";
 import { Network } from "../../test/lab/network.js";
 import { patroniProblem, patroniVersion } from "../failover/patroni-cluster.js";
 import { machine } from "../lib/machine.js";
 import { Parts } from "../lib/resume.js";
 import { inDirectory, note, runBenchmark, unlessStopped } from "../lib/run.js";
+import { showTable } from "../lib/show-table.js";
 import { round } from "../lib/statistics.js";
 import { BareTrio } from "./bare.js";
 import { createTemplate, makeDirectory, type Template } from "./data.js";
@@ -71,12 +71,6 @@ async function measure(directory: string, options: BusyOptions): Promise<Round[]
   return rounds;
 }
 
-function show([head = [], ...lines]: string[][]): void {
-  const table = new Table({ head, style: { head: [], border: [], compact: true } });
-  table.push(...lines);
-  console.log(table.toString());
-}
-
 async function main(): Promise<number> {
   const options = readOptions(process.argv.slice(2));
   const hasPatroni = rows.some((row) => options.rounds("patroni", row) > 0);
@@ -88,8 +82,8 @@ async function main(): Promise<number> {
   const { scale, clients, route, bindir } = options;
   const patroni = hasPatroni ? patroniVersion() : null;
   const result: BusyResult = { scale, clients, route, leaseMs, patroni, rounds, machine: machine(bindir), loadBefore };
-  show(figureTable(result));
-  show(verdictTable(result));
+  showTable(figureTable(result));
+  showTable(verdictTable(result));
   const verdicts = judge(result);
   if (options.json) console.log(JSON.stringify({ verdicts, ...result }));
   return verdicts.some(({ isMet }) => isMet === false) ? 1 : 0;

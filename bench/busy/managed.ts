@@ -1,18 +1,13 @@
 /** The two systems that have a manager. Both adopt copies of the database. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import type pg from "pg";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { freePorts } from "../../src/cli/demo/free-ports.js";
-import { TestPooler } from "../../test/clients/pooler.js";
+import { startLocalProxy } from "../../test/clients/local-proxy.js";
 import { createCluster } from "../../test/harness/cluster.js";
 import { outside } from "../../test/lab/network.js";
-import { pgReplica } from "../../test/support/commands.js";
-import { startHaproxy } from "../../test/support/haproxy.js";
 import { fastestTimes, PatroniCluster } from "../failover/patroni-cluster.js";
 import { ReplicaSubject, type SubjectNode } from "../failover/subject.js";
-import type { Route } from "./result.js";
 import { hosts, type Node, type Primary, type Stage, type System } from "./system.js";
 
 /** The default of `pg_replica.failover_timeout_ms`. */
@@ -33,10 +28,10 @@ export async function startReplica({ directory, network, template, options }: St
     config: serverConfig(cluster, node),
   }));
   const subject = new ReplicaSubject(cluster);
-  const proxy = await startProxy(cluster, options.route);
+  const proxy = options.route === "direct" ? null : await startLocalProxy(cluster);
   return {
     nodes,
-    proxy: proxy?.config ?? null,
+    proxy: (options.route === "pooled" ? proxy?.pooled : proxy?.config) ?? null,
     steady: async () => {
       const primary = await subject.steady();
       const node = cluster.node(primary.name);
@@ -47,22 +42,6 @@ export async function startReplica({ directory, network, template, options }: St
       for (const node of cluster.nodes) await node.killHost();
     },
   };
-}
-
-interface Proxy {
-  readonly config: pg.ClientConfig;
-  stop(): Promise<void>;
-}
-
-export async function startProxy(cluster: DemoCluster, route: Route): Promise<Proxy | null> {
-  if (route === "direct") return null;
-  if (route === "pgbouncer") return TestPooler.start(cluster);
-  const [port = 0, replicaPort] = await freePorts(2);
-  const flags = ["--bind", "127.0.0.1", "--port", `${port}`, "--replica-port", `${replicaPort}`];
-  const { out } = await pgReplica(cluster, hosts[0], "haproxy", ...flags);
-  const { stop } = await startHaproxy(join(cluster.directory, "haproxy.cfg"), out);
-  const { user, password } = cluster;
-  return { config: { host: "127.0.0.1", port, user, password, database: "postgres" }, stop };
 }
 
 export async function startPatroni({ directory, network, template, options }: Stage): Promise<System> {

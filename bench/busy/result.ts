@@ -9,8 +9,8 @@ export type SystemName = (typeof systems)[number];
 export const rows = ["crash", "switchover", "host", "wal"] as const;
 export type Row = (typeof rows)[number];
 
-/** `direct` is the baselines' client. It shows what a proxy adds, but pg_replica does not generate it. */
-export const routes = ["pgbouncer", "haproxy", "direct"] as const;
+/** The local proxy's primary address, its pooled address, and the baselines' client, which shows what a proxy adds. */
+export const routes = ["proxy", "pooled", "direct"] as const;
 export type Route = (typeof routes)[number];
 
 /** How the old primary's data was made fit to follow the new one. */

@@ -9,8 +9,8 @@ import { note, runBenchmark } from "../lib/run.js";
 import { measureProfiles } from "./busy.js";
 import { measureChangeStreams } from "./change-streams.js";
 import { leaseMs, parseOptions } from "./options.js";
+import { measurePgbench } from "./pgbench.js";
 import { evaluate, type Gaps, type PgbenchRun } from "./result.js";
-import { measurePgbench, measureRouting } from "./routing.js";
 
 async function main(): Promise<number> {
   const options = parseOptions(process.argv.slice(2));
@@ -27,16 +27,14 @@ async function main(): Promise<number> {
   const pgbench: PgbenchRun[] = [];
   for (const mode of parts.includes("pgbench") ? ["async", "quorum"] : [])
     pgbench.push(await measurePgbench(options, network, mode));
-  const routing = parts.includes("routing") ? await measureRouting(options, network) : {};
   const profiles: Gaps = {};
   for (const manager of managers) profiles[manager] = await measureProfiles(manager, options);
   const { bindir, failovers } = options;
   const streams = parts.includes("streams") ? await measureChangeStreams({ bindir, failovers, onStep: note }) : null;
 
-  const measured = { pgbench, routing, profiles, streams };
+  const measured = { pgbench, profiles, streams };
   const verdict = evaluate(measured);
   if (pgbench.length > 0) console.table(pgbench.map((run) => ({ ...run, pauseMs: run.pauseMs.median })));
-  showMedians(routing);
   showMedians(profiles);
   if (streams !== null) console.table({ subscriber: streams.subscriber, pg_recvlogical: streams.recvlogical });
   for (const target of verdict.missed) console.log(`MISSED: ${target}`);

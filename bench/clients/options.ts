@@ -27,7 +27,7 @@ export function parseOptions(args: string[]) {
     bindir: values.bindir ?? "",
     json: values.json === true,
     keep: values.keep === true,
-    parts: subset("--parts", values.parts, ["pgbench", "routing", "busy", "streams"]),
+    parts: subset("--parts", values.parts, ["pgbench", "busy", "streams"]),
     managers: subset("--managers", values.managers, ["pg_replica", "patroni", "bare"]),
     switchovers: wholeNumber("--switchovers", values.switchovers ?? "20"),
     rounds: wholeNumber("--rounds", values.rounds ?? "3"),

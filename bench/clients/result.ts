@@ -1,8 +1,6 @@
 /** The result of bench/clients.sh and its targets. */
-import { failoverDelayMs } from "../lib/defaults.js";
 import type { Summary } from "../lib/statistics.js";
 import type { ChangeStreamResult } from "./change-streams.js";
-import { leaseMs } from "./options.js";
 
 export interface PgbenchRun {
   readonly mode: string;
@@ -17,25 +15,15 @@ export type Gaps = Record<string, Record<string, Summary>>;
 
 export interface Measured {
   readonly pgbench: readonly PgbenchRun[];
-  /** By fault and client. */
-  readonly routing: Gaps;
   /** By manager, `idle` and `busy`. */
   readonly profiles: Gaps;
   readonly streams: ChangeStreamResult | null;
 }
 
-export function evaluate({ pgbench, routing, profiles, streams }: Measured) {
+export function evaluate({ pgbench, profiles, streams }: Measured) {
   const missed = pgbench.flatMap(({ mode, clientErrors }) =>
     clientErrors > 0 ? [`${clientErrors} client errors in ${mode} mode`] : [],
   );
-  for (const [fault, gaps] of Object.entries(routing)) {
-    for (const [client, { median, max }] of Object.entries(gaps)) {
-      const isProxy = client === "haproxy" || client === "pgbouncer";
-      if (isProxy && median > (gaps.libpq?.median ?? 0) + 500) missed.push(`${fault}: ${client} adds more than 0.5 s`);
-      if (isProxy && fault === "silent" && max > leaseMs + failoverDelayMs + 3000)
-        missed.push(`silent: ${client} exceeds the lease and the failover delay plus 3 s`);
-    }
-  }
   if (streams !== null && streams.subscriber.missed + streams.recvlogical.missed > 0)
     missed.push("a change stream missed acknowledged rows");
   const [own, patroni] = [profiles.pg_replica?.busy, profiles.patroni?.busy];

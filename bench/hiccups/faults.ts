@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isolation, type Way } from "../../test/lab/cuts.js";
 import { type Network, outside } from "../../test/lab/network.js";
 import { freeze, freezeAll } from "../../test/support/freeze.js";
-import type { Node } from "./systems.js";
+import type { Node } from "../lib/trio.js";
 
 export interface Scene {
   readonly network: Network;

@@ -1,5 +1,6 @@
 /** The result of `bench/hiccups.sh`, and its targets. */
 import { seconds } from "../busy/result.js";
+import { proxyFailoverLimitMs } from "../lib/defaults.js";
 import type { Machine } from "../lib/machine.js";
 import { percentile } from "../lib/statistics.js";
 import { disturbances, failures } from "./faults.js";
@@ -14,7 +15,8 @@ const systemNames: Readonly<Record<SystemName, string>> = {
   patroni: "Patroni",
 };
 
-const routes = ["direct", "haproxy", "pgbouncer"] as const;
+/** The last two are the primary address and the pooled address of the local proxy. */
+const routes = ["direct", "proxy", "pooled"] as const;
 export type Route = (typeof routes)[number];
 
 export interface Write {
@@ -67,10 +69,14 @@ export function misses(round: Round): string[] {
   const failure = failures.find(({ name }) => name === round.fault);
   const limitMs = failure?.limitMs ?? resumeLimitMs;
   const mayLose = failure !== undefined && round.system === "async";
+  const proxyMs = failure === undefined ? 0 : (round.routes.find(({ route }) => route === "proxy")?.ms ?? 0);
   return [
     ...(failure === undefined ? disruptions([round]) : []),
     ...(mayLose ? [] : counted(round.lost, "lost commit")),
     ...(round.ms > limitMs ? [`${seconds(round.ms)} exceeds ${seconds(limitMs)}`] : []),
+    ...(proxyMs > proxyFailoverLimitMs
+      ? [`${seconds(proxyMs)} through the proxy exceeds ${seconds(proxyFailoverLimitMs)}`]
+      : []),
   ];
 }
 

@@ -1,14 +1,14 @@
 /** One round: start the clients, inject a fault, and count what it has cost them. */
-import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { missingAfter } from "../../src/cli/client/wait-until.js";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { waitFor } from "../../test/harness/wait.js";
 import { leaseMs } from "../busy/managed.js";
+import { type Node, nodeNamed } from "../lib/trio.js";
 import { Client, kinds } from "./client.js";
 import { type Disturbance, type Failure, fail, type Scene } from "./faults.js";
 import { type Outcome, resumeMs } from "./result.js";
-import type { Node, System } from "./systems.js";
+import type { System } from "./systems.js";
 
 const giveUpMs = 30_000;
 const pollMs = 25;
@@ -57,8 +57,7 @@ export class RoundRunner {
   }
 
   async #steadyPrimary(): Promise<Node> {
-    const { name } = await this.system.steady();
-    return this.system.nodes.find((node) => node.name === name) ?? assert.fail(`unknown primary ${name}`);
+    return nodeNamed(this.system, (await this.system.steady()).name);
   }
 
   async #prepare(): Promise<{ scene: Scene; standbys: Node[]; timeline: number }> {

@@ -1,2 +1,5 @@
 /** The default of `pg_replica.failover_delay`, which the loss of a silent host costs beyond the lease. */
 export const failoverDelayMs = 4000;
+
+/** With the default settings, a client of the local proxy must write again this soon after any failure of the primary. */
+export const proxyFailoverLimitMs = 9000;

@@ -15,7 +15,8 @@ import { barPlot } from "./plot.js";
 
 const routeNames = {
   pgbouncer: "the PgBouncer that `pg_replica pgbouncer` generates",
-  haproxy: "the HAProxy that `pg_replica haproxy` configures",
+  proxy: "the primary address of a proxy on its own host",
+  pooled: "the pooled address of a proxy on its own host",
   direct: "no proxy",
 } as const;
 

@@ -1,7 +1,7 @@
 /** The section of the performance page that shows bench/clients.sh. */
 import type { Gaps, Measured } from "../clients/result.js";
 import type { Machine } from "../lib/machine.js";
-import { delayCaveat, describeRun, type Kept, table } from "./parts.js";
+import { describeRun, type Kept, table } from "./parts.js";
 
 export interface ClientsResult extends Measured {
   readonly leaseMs: number;
@@ -25,11 +25,6 @@ export function clientsSection(kept: Kept<ClientsResult>): string {
 Plain pgbench through PgBouncer, with 16 clients at 200 transactions per second and \`fsync\` on:
 
 ${table([["Mode", "Switchovers", "Transactions", "Errors", "Median pause"], ...runs])}
-
-The median gap between commits in ${result.rounds} rounds, with a lease of ${result.leaseMs} ms. The direct clients have short timeouts; with the defaults, they take
-[much longer](../setup/clients.md#timeouts) to leave a silent host.${delayCaveat(kept)}
-
-${medians(result.routing)}
 
 The median switchover gap with 1 GB of shared buffers, idle and under ${result.clients} saturating pgbench clients at scale ${result.scale}.
 One additional client measures it; the pgbench clients do not reconnect. The bare servers are a pair, and the others have three nodes.

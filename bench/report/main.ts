@@ -16,6 +16,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   control: "bench/overhead.sh --control --json",
   quorum: "bench/quorum.sh --json",
   footprint: "bench/footprint.sh --json",
+  routes: "bench/routes.sh --json",
   hiccups: "bench/hiccups.sh --json",
   busy: "bench/failover.sh --busy --rounds 5,bare:host=0,wal=0,pg_replica:wal=1 --json",
   failover: "bench/failover.sh --rounds 31 --json",

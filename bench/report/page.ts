@@ -5,6 +5,7 @@ import type { HiccupsResult } from "../hiccups/result.js";
 import type { FootprintResult } from "../resources/footprint-result.js";
 import { comparison, partNames, parts } from "../resources/footprint-result.js";
 import type { SaturatedResult, SoakResult } from "../resources/soak-result.js";
+import type { RoutesResult } from "../routes/result.js";
 import type { ScaleResult } from "../scale/result.js";
 import { busySection } from "./busy.js";
 import { type ClientsResult, clientsSection } from "./clients.js";
@@ -14,6 +15,7 @@ import { type LifecycleResult, restoresSection, upgradesSection } from "./lifecy
 import { saturatedSection, soakSection } from "./long.js";
 import { describeMachine, describeRun, type Kept, megabytes, table } from "./parts.js";
 import { barPlot } from "./plot.js";
+import { routesSection } from "./routes.js";
 import { scaleSection } from "./scale.js";
 import { type SitesResult, sitesSection } from "./sites.js";
 import {
@@ -29,6 +31,7 @@ export interface Results {
   readonly overhead?: Kept<OverheadResult>;
   readonly control?: Kept<OverheadResult>;
   readonly footprint?: Kept<FootprintResult>;
+  readonly routes?: Kept<RoutesResult>;
   readonly hiccups?: Kept<HiccupsResult>;
   readonly busy?: Kept<BusyResult>;
   readonly failover?: Kept<FailoverResult>;
@@ -49,6 +52,7 @@ export const resultNames = [
   "control",
   "quorum",
   "footprint",
+  "routes",
   "hiccups",
   "busy",
   "failover",
@@ -64,6 +68,7 @@ export const resultNames = [
 
 /** Those that take too long, or need too much, to be measured without being named. */
 export const namedOnly: ReadonlySet<keyof Results> = new Set([
+  "routes",
   "hiccups",
   "busy",
   "scale",
@@ -82,6 +87,7 @@ export interface Report {
 export function report(results: Results): Report {
   const plots = new Map<string, string>();
   const sections = [
+    ...(results.routes === undefined ? [] : [routesSection(results.routes)]),
     ...(results.hiccups === undefined ? [] : [hiccupsSection(results.hiccups)]),
     ...(results.busy === undefined ? [] : [busySection(results.busy, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),

@@ -1,14 +1,12 @@
 // One writing client for each way of reaching the primary, configured with what pg_replica prints. Needs the lab.
 
-import { execFileSync, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { fileURLToPath } from "node:url";
 import { ClusterWriter } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
-import { pgConfig } from "../harness/installation.js";
 import { waitFor } from "../harness/wait.js";
 import { isolation } from "../lab/cuts.js";
 import { type Network, outside } from "../lab/network.js";
@@ -16,6 +14,7 @@ import { ask, names, standing } from "../support/checks.js";
 import { pgReplica } from "../support/commands.js";
 import { startHaproxy } from "../support/haproxy.js";
 import { javaWriter } from "./jdbc.js";
+import { buildLibpqWriter } from "./libpq.js";
 import { TestPooler } from "./pooler.js";
 
 export const faults = ["switchover", "crash", "silent"] as const;
@@ -28,7 +27,6 @@ export interface Commit {
 }
 
 const insert = "INSERT INTO fleet VALUES (0) RETURNING inet_server_port()";
-const libpqSource = fileURLToPath(new URL("../../../test/clients/writer.c", import.meta.url));
 
 /** The longest interval between two commits, up to the first one on another server; null before that commit. */
 export function gapMs(commits: readonly Commit[]): number | null {
@@ -58,10 +56,7 @@ export class Fleet {
     const pooler = await TestPooler.start(cluster);
     this.#stops.push(() => pooler.stop());
 
-    const libpq = join(cluster.directory, "writer");
-    const libdir = pgConfig("--libdir");
-    const flags = ["-I", pgConfig("--includedir"), "-L", libdir, `-Wl,-rpath,${libdir}`, "-lpq"];
-    execFileSync("cc", [libpqSource, "-o", libpq, ...flags]);
+    const libpq = buildLibpqWriter(cluster.directory);
     // Without these options, a direct client that has sent a statement to a dead host waits for TCP to give up.
     const uri = ["uri", "-U", cluster.user, "--socket-timeout", "3", "--connect-timeout", "2"];
     this.#spawn("libpq", libpq, await printed(...uri));

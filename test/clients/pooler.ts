@@ -7,7 +7,7 @@ import { appendFileSync, openSync, readFileSync, rmSync, writeSync } from "node:
 import { join } from "node:path";
 import type pg from "pg";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
 import { poolerPaths, unitName } from "../../src/features/pooler/cli/files.js";
 import { account } from "../harness/installation.js";
@@ -17,6 +17,8 @@ import { standing } from "../support/checks.js";
 import { pgReplica } from "../support/commands.js";
 
 type Part = "pgbouncer" | "follower" | "haproxy";
+
+const thisHost: DemoHost = { address: "127.0.0.1" };
 
 export class TestPooler {
   readonly directory: string;
@@ -34,6 +36,7 @@ export class TestPooler {
     /** 0 without HAProxy. */
     readonly primaryPort = 0,
     readonly readPort = 0,
+    readonly host = thisHost,
   ) {
     this.directory = join(cluster.directory, `pooler${port}`);
     this.#logFile = openSync(`${this.directory}.log`, "a");
@@ -52,11 +55,15 @@ export class TestPooler {
   }
 
   /** All three addresses. The pooled one serves a superuser only if `options` name it with --user. */
-  static async startProxies(cluster: DemoCluster, ...options: string[]): Promise<TestPooler> {
+  static startProxies(cluster: DemoCluster, ...options: string[]): Promise<TestPooler> {
+    return TestPooler.startProxiesOn(cluster, thisHost, ...options);
+  }
+
+  static async startProxiesOn(cluster: DemoCluster, host: DemoHost, ...options: string[]): Promise<TestPooler> {
     const [port = 0, primaryPort, readPort] = await freePorts(3);
-    const pooler = new TestPooler(cluster, port, null, primaryPort, readPort);
+    const pooler = new TestPooler(cluster, port, null, primaryPort, readPort, host);
     const ports = [`--pooled-port=${port}`, `--primary-port=${primaryPort}`, `--read-port=${readPort}`];
-    const flags = ["--directory", pooler.directory, "--no-start", "--bind=127.0.0.1", ...ports, ...options];
+    const flags = ["--directory", pooler.directory, "--no-start", `--bind=${host.address}`, ...ports, ...options];
     return TestPooler.#generate(pooler, "proxy", "setup", ...flags);
   }
 
@@ -74,7 +81,7 @@ export class TestPooler {
   get config(): pg.ClientConfig {
     const { user, password } = this.cluster;
     const ssl = { ca: readFileSync(poolerPaths(this.directory).cert) };
-    return { host: "127.0.0.1", port: this.port, user, password, database: "postgres", ssl };
+    return { host: this.host.address, port: this.port, user, password, database: "postgres", ssl };
   }
 
   /** For one of HAProxy's ports. */
@@ -114,11 +121,13 @@ export class TestPooler {
     if (part === "pgbouncer" && this.program !== null) command = command?.replace(/^".*"/, `"${this.program}"`);
     if (part === "pgbouncer") rmSync(poolerPaths(this.directory).pid, { force: true });
     const env = { PATH: process.env.PATH };
-    const child = spawn("sh", ["-c", `exec ${command}`], {
+    const enter = this.host.enter?.(account);
+    const [program = "", ...args] = [...(enter ?? []), "sh", "-c", `exec ${command}`];
+    const child = spawn(program, args, {
       stdio: ["ignore", "ignore", "pipe"],
       cwd: "/",
       env,
-      ...account,
+      ...(enter === undefined && account),
     });
     child.stderr.on("data", (data) => {
       this.log += data;

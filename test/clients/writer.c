@@ -20,7 +20,7 @@ main(int argc, char **argv)
 			PQclear(result);
 			usleep(10000);
 		}
-		fputs(PQerrorMessage(connection), stderr);
+		fprintf(stderr, "failed: %s", PQerrorMessage(connection));
 		PQclear(result);
 		PQfinish(connection);
 	}

@@ -78,6 +78,13 @@ export class Network {
     return this.#changeFor(ways, count(1), count(-1));
   }
 
+  /** Takes a host off the bridge, until that function has been called. Unlike a cut, this also stops its answers to ARP. */
+  async unplug(name: string): Promise<() => Promise<void>> {
+    const set = (state: string) => this.#inTurn(() => ip(null, [`link set to-${name} ${state}`]));
+    await set("nomaster");
+    return () => set(`master ${this.#place(outside).device}`);
+  }
+
   /** These packets are late, or get lost at random, until that function has been called. The worst counts. */
   async worsen(ways: readonly Way[], quality: Quality): Promise<() => Promise<void>> {
     this.#badLinks ??= BadLinks.start(this.#place(outside).device);

@@ -11,7 +11,7 @@ const clean: Round = {
   acknowledged: 50,
   lost: 0,
 };
-const bad: Round = { ...clean, ms: 3000, routes: [{ route: "haproxy", errors: 2, ms: 3000 }], failovers: 1, lost: 3 };
+const bad: Round = { ...clean, ms: 3000, routes: [{ route: "proxy", errors: 2, ms: 3000 }], failovers: 1, lost: 3 };
 const write = (sentMs: number, ackedMs: number) => ({ sentMs, ackedMs });
 
 describe("bench/hiccups", () => {
@@ -27,7 +27,7 @@ describe("bench/hiccups", () => {
 
   it("any error, failover, lost commit or slow recovery in a disturbance is a miss, except for Patroni", () => {
     assert.deepEqual(misses(clean), []);
-    assert.deepEqual(misses(bad), ["2 haproxy errors", "1 failover", "3 lost commits", "3.00 s exceeds 2.00 s"]);
+    assert.deepEqual(misses(bad), ["2 proxy errors", "1 failover", "3 lost commits", "3.00 s exceeds 2.00 s"]);
     assert.deepEqual(misses({ ...bad, system: "patroni" }), []);
   });
 
@@ -35,6 +35,8 @@ describe("bench/hiccups", () => {
     assert.deepEqual(misses({ ...bad, fault: "silent", ms: 8000 }), []);
     assert.deepEqual(misses({ ...bad, fault: "kill-node", ms: 4100 }), ["4.10 s exceeds 4.00 s"]);
     assert.deepEqual(misses({ ...bad, fault: "silent", system: "quorum" }), ["3 lost commits"]);
+    const late: Round = { ...clean, fault: "silent", routes: [{ route: "proxy", errors: 1, ms: 9100 }] };
+    assert.deepEqual(misses(late), ["9.10 s through the proxy exceeds 9.00 s"]);
   });
 
   it("the tables of disturbances add up their rounds and leave out failures", () => {
@@ -43,7 +45,7 @@ describe("bench/hiccups", () => {
       ["pg_replica, async", "1 of 2", "1", "3 of 100", "2.50 s, 3.00 s"],
     ]);
     assert.deepEqual(disturbanceTable(rounds).slice(1), [
-      ["all nodes paused, 5 s", "2.50 s, 3.00 s; 2 haproxy errors; 1 failover; 3 lost commits"],
+      ["all nodes paused, 5 s", "2.50 s, 3.00 s; 2 proxy errors; 1 failover; 3 lost commits"],
     ]);
   });
 });

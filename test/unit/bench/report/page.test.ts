@@ -147,7 +147,7 @@ describe("bench/report", () => {
       { ...rest, system: "pg_replica", outageMs: 1600, lost: 0, backMs: 5000, repair: "none" },
       { ...rest, system: "bare", outageMs: 800, lost: 3, backMs: null, repair: "rewind" },
     ] as const;
-    const conditions = { scale: 50, clients: 200, route: "pgbouncer", leaseMs: 3000, patroni: null } as const;
+    const conditions = { scale: 50, clients: 200, route: "proxy", leaseMs: 3000, patroni: null } as const;
     const { page, plots } = report({ busy: kept({ ...conditions, rounds, machine, loadBefore: [0.1] }) });
     assert.match(page, /killed \| pg_replica \| 1 \| 1\.60 s \| 1\.60 s \| 0 of 900 \| 5\.00 s \| 1 followed \|/);
     assert.match(page, /killed \| bare \| 1 \| 0\.80 s \| 0\.80 s \| 3 of 900 \| {2}\| 1 rewound \|/);

@@ -1,8 +1,8 @@
-/** The parts `pgbench` and `routing`: clients that reach the primary through the generated configurations. */
+/** The part `pgbench`: switchovers under plain pgbench, through the generated PgBouncer. */
 
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { Fleet, faults, gapMs } from "../../test/clients/fleet.js";
+import { gapMs } from "../../test/clients/fleet.js";
 import { Pgbench } from "../../test/clients/pgbench.js";
 import { TestPooler } from "../../test/clients/pooler.js";
 import { createCluster } from "../../test/harness/cluster.js";
@@ -12,7 +12,7 @@ import { names } from "../../test/support/checks.js";
 import { inDirectory, note, unlessStopped } from "../lib/run.js";
 import { summarize } from "../lib/statistics.js";
 import { leaseMs, type Options } from "./options.js";
-import type { Gaps, PgbenchRun } from "./result.js";
+import type { PgbenchRun } from "./result.js";
 
 function withCluster<T>(
   { keep, bindir }: Options,
@@ -21,8 +21,7 @@ function withCluster<T>(
   use: (cluster: DemoCluster) => Promise<T>,
 ): Promise<T> {
   return inDirectory(keep, async (directory) => {
-    // The clients must move, but a crashed primary would be chosen again for its last commit.
-    const settings = { fsync: "on", "pg_replica.synchronous": mode, "pg_replica.crash_recovery_timeout": "0" };
+    const settings = { fsync: "on", "pg_replica.synchronous": mode };
     const host = (name: string) => network.host(name);
     const cluster = await createCluster({ directory, bindir, failoverTimeoutMs: leaseMs, settings, host });
     const run = async () => {
@@ -68,25 +67,5 @@ export function measurePgbench(options: Options, network: Network, mode: string)
     await probe.stop();
     await pooler.stop();
     return { mode, switchovers: pauses.length, transactions, clientErrors: errors.length, pauseMs: summarize(pauses) };
-  });
-}
-
-export function measureRouting(options: Options, network: Network): Promise<Gaps> {
-  return withCluster(options, network, "async", async (cluster) => {
-    const fleet = new Fleet(cluster, network);
-    const gaps: Gaps = {};
-    await fleet.start();
-    for (const fault of faults) {
-      const row: Gaps[string] = {};
-      for (let round = 1; round <= options.rounds; round++) {
-        note(`${fault}: round ${round}`);
-        for (const [client, ms] of Object.entries(await fleet.survive(fault))) {
-          row[client] = summarize([...(row[client]?.values ?? []), Math.round(ms)]);
-        }
-      }
-      gaps[fault] = row;
-    }
-    await fleet.stop();
-    return gaps;
   });
 }

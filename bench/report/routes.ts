@@ -1,0 +1,32 @@
+/** The section of docs/reference/performance.md about what an application sees on each route. */
+import { type RoutesResult, routeTable } from "../routes/result.js";
+import { describeRun, type Kept, table } from "./parts.js";
+
+export function routesSection(kept: Kept<RoutesResult>): string {
+  const { rounds, patroni } = kept.result;
+  const count = rounds.filter(({ route, event }) => route === rounds[0]?.route && event === rounds[0].event).length;
+  return `## What clients see
+
+A connected libpq application commits every 10 ms, sets no timeout of its own, and reconnects 50 ms after an error. Each route leads to
+three asynchronous nodes with default settings. A cell has the errors in one round, including failed attempts to connect, and then the
+longest pause between two commits: the median and the worst of ${count} rounds.
+
+${table(routeTable(kept.result))}
+
+- The local proxy is the primary address on the application's own host, with a URL that has one host and no parameters.
+- The remote proxies run on the nodes' machines, and the application has the output of \`pg_replica uri --address primary\`. **The lost standby's
+  machine is the one whose proxy is in use.** The loss of the primary's machine has the same effect if the proxy in use is there.
+- Multi-host libpq has the output of \`pg_replica uri\`. The [virtual IP hook](hooks.md#virtual-ip-address) announces its address with \`arping\`.${
+    patroni === null
+      ? ""
+      : `\n- Patroni ${patroni.replace(/^patroni /, "")} has the \`haproxy.cfg\` that comes with it. HAProxy runs on the application's host, so it is never lost.`
+  }
+
+A lost machine sends nothing more, so an application that hangs goes on waiting until TCP gives up, which takes about 15 minutes on Linux. A crash
+is a killed postmaster.
+
+Throughput is relative to a direct connection to the same primary. The workload is \`pgbench -S -M prepared\` with 4 clients, which is the worst case for a
+proxy. Here the proxy also takes its CPU time from the server.
+
+${describeRun(kept)}`;
+}

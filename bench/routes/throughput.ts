@@ -1,0 +1,73 @@
+/** Compares a route with a direct connection to the same primary. The two sides take short turns, as in bench/throughput. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Pgbench } from "../../test/clients/pgbench.js";
+import { waitFor } from "../../test/harness/wait.js";
+import { round } from "../lib/statistics.js";
+import { nodeNamed } from "../lib/trio.js";
+import type { Login } from "./application.js";
+import type { System } from "./systems.js";
+
+/** Single reads are the worst case for a proxy, because they give the server the least work for each round trip. */
+const workload = ["-n", "-S", "-M", "prepared", "-c", "4", "-j", "2"];
+const turnMs = 50;
+const turnsOfPair = 20;
+
+export async function measureThroughput(system: System, bindir: string, pairs: number): Promise<number[]> {
+  const { config } = nodeNamed(system, (await system.steady()).name);
+  await Pgbench.initialize(bindir, config, 1);
+  await system.steady();
+  const direct = { ...system.login, url: `postgresql://${config.user}@${config.host}:${config.port}/postgres` };
+  const reachesPrimary = async () => {
+    const { url, password } = system.login;
+    const psql = spawn(join(bindir, "psql"), ["-XAtc", "SHOW transaction_read_only", url], {
+      env: { PGPASSWORD: password },
+    });
+    return (await text(psql.stdout)) === "off\n" || text(psql.stderr);
+  };
+  await waitFor("the route to lead to the primary", reachesPrimary);
+  const ratios: number[] = [];
+  while (ratios.length < pairs) {
+    const sides = [new Side(bindir, system.login), new Side(bindir, direct)] as const;
+    const order = ratios.length % 2 === 0 ? sides : sides.toReversed();
+    for (let turn = 0; turn < turnsOfPair; turn++) for (const side of order) await side.takeTurn();
+    const [routed, plain] = await Promise.all([sides[0].finish(), sides[1].finish()]);
+    ratios.push(round(routed / plain, 3));
+  }
+  return ratios;
+}
+
+/** A pgbench that runs only in its turns. */
+class Side {
+  readonly #child;
+  readonly #output: Promise<[string, string, unknown]>;
+  #turnsMs = 0;
+
+  constructor(bindir: string, { url, password }: Login) {
+    this.#child = spawn(join(bindir, "pgbench"), [...workload, "-T", "3600", url], { env: { PGPASSWORD: password } });
+    this.#child.kill("SIGSTOP");
+    this.#output = Promise.all([text(this.#child.stdout), text(this.#child.stderr), once(this.#child, "close")]);
+  }
+
+  async takeTurn(): Promise<void> {
+    const startMs = performance.now();
+    this.#child.kill("SIGCONT");
+    await sleep(turnMs);
+    this.#child.kill("SIGSTOP");
+    this.#turnsMs += performance.now() - startMs;
+  }
+
+  /** @returns the transactions for each millisecond of its turns */
+  async finish(): Promise<number> {
+    // This is how pgbench learns that its time is up.
+    this.#child.kill("SIGALRM");
+    this.#child.kill("SIGCONT");
+    const [out, err] = await this.#output;
+    const transactions = Number(/actually processed: (\d+)/.exec(out)?.[1]);
+    if (this.#child.exitCode !== 0 || !(transactions > 0)) throw new Error(`pgbench failed: ${err}`);
+    return transactions / this.#turnsMs;
+  }
+}
