@@ -3,12 +3,13 @@
 #
 # Packages for several PostgreSQL versions must coexist for pg_upgrade, so none of them can own the command in /usr/bin,
 # the manual page, the completions or the units. The first one installed provides these until it is removed.
-# Nothing here starts or restarts a service.
+# The package for an application's host has no units, and provides the command only while no server's package does.
+# An installation or upgrade starts and restarts nothing.
 set -eu
 bindir="@BINDIR@"
 share="@AGENT_DIR@"
 unit_dir=/usr/lib/systemd/system
-units="pg_replica.service pg_replica-witness.service"
+units="@UNITS@"
 marker="# Copied from $share and replaced at each upgrade. Use \"systemctl edit\" to make changes."
 version=${bindir%/bin}
 listing=/etc/postgresql/${version##*/}/pg_replica/postgresql.conf
@@ -20,7 +21,7 @@ provides_unit() { [ "$(head -n 1 "$unit_dir/$1" 2>/dev/null)" = "$marker" ]; }
 
 add() {
   mkdir -p "$unit_dir" /usr/share/man/man1 /usr/share/bash-completion/completions "@ZSH_DIR@" /usr/share/fish/vendor_completions.d
-  update-alternatives --install /usr/bin/pg_replica pg_replica "$bindir/pg_replica" 50 \
+  update-alternatives --install /usr/bin/pg_replica pg_replica "$bindir/pg_replica" @PRIORITY@ \
     --slave /usr/share/man/man1/pg_replica.1.gz pg_replica.1.gz "$share/pg_replica.1.gz" \
     --slave /usr/share/bash-completion/completions/pg_replica pg_replica.bash "$share/completion.bash" \
     --slave "@ZSH_DIR@/_pg_replica" pg_replica.zsh "$share/completion.zsh" \
@@ -50,6 +51,26 @@ rename_listing() {
   if grep -qs "^# Written by pg_replica for pg_lsclusters" "$1"; then runuser -u postgres -- mv -f "$1" "$2" || true; fi
 }
 
+# The proxies' units run the common command. A follower changes to the remaining package's without ending a session.
+# If no package remains, the units could only fail, over and over.
+release_proxies() {
+  for follower in /etc/systemd/system/pg_replica-pgbouncer-*-follow.service; do
+    grep -qsF /usr/bin/pg_replica "$follower" || continue
+    port=${follower%-follow.service}
+    port=${port##*-}
+    if [ -e /usr/bin/pg_replica ]; then
+      if has_systemd; then systemctl try-restart "${follower##*/}" || true; fi
+      continue
+    fi
+    for unit in "pg_replica-haproxy-$port" "pg_replica-pgbouncer-$port" "pg_replica-pgbouncer-$port-follow"; do
+      [ -e "/etc/systemd/system/$unit.service" ] || continue
+      if has_systemd; then systemctl stop "$unit" || true; fi
+      systemctl --quiet disable "$unit" || true
+    done
+    echo "Disabled the proxies on port $port. After installing pg_replica again, run \"pg_replica proxy setup\"."
+  done
+}
+
 remove() {
   rename_listing "$listing" "$listing.unlisted"
   rm -f "$share/launcher.cache"
@@ -61,6 +82,7 @@ remove() {
   if successor=$(readlink -e /etc/alternatives/pg_replica); then
     "${successor%/bin/pg_replica}/lib/pg_replica_register" add
   fi
+  release_proxies
 }
 
 case ${1:-} in

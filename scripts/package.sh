@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Builds a .deb and an .rpm that include Node.js, and prints their paths.
+#   --proxy          build the package for an application's host instead, which needs no server
 #   --pg MAJOR       PostgreSQL version (default: that of PG_CONFIG, else the installed one, else the distribution's)
 #   --format FORMAT  only deb or only rpm (default: both, or only rpm on a system without dpkg)
 #   --runtime DIR    include the Node.js at DIR/bin/node (default: download the pinned official build)
@@ -10,8 +11,9 @@ set -euo pipefail
 caller=$PWD
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
-wanted_major="" runtime="" release=1 output=$PWD/dist fast=false formats=(rpm)
+wanted_major="" runtime="" release=1 output=$PWD/dist fast=false kind=server formats=(rpm)
 if have dpkg-deb; then formats=(deb rpm); fi
+proxy_prefix=/usr/lib/pg_replica-proxy
 # The values for @KEY@ in the templates.
 declare -A values
 
@@ -23,6 +25,7 @@ parse_options() {
       --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
       -h | --help) usage scripts/package.sh; exit ;;
       --fast) fast=true; shift; continue ;;
+      --proxy) kind=proxy; shift; continue ;;
       --pg | --format | --runtime | --release | --output) [ -n "${2:-}" ] || die "option $1 needs a value" ;;
       *) die "unrecognized argument \"$1\"" "Try scripts/package.sh --help." ;;
     esac
@@ -76,13 +79,17 @@ copy_runtime() {
 
 # Builds in a copy, because the source tree may contain objects for another PostgreSQL version.
 build() {
-  say "building for PostgreSQL $pg_major"
+  if [ "$kind" = proxy ]; then say "building for an application's host"; else say "building for PostgreSQL $pg_major"; fi
   mkdir "$work/source"
   cp -r Makefile package.json package-lock.json tsconfig.json extension packaging scripts src "$work/source"
   ln -s "$PWD/node_modules" "$work/source"
   (cd "$work/source" && node scripts/prepare.mjs)
   make -s -C "$work/source/extension" clean >&2
-  make -s -C "$work/source" -j"$(nproc)" extension rpath= >&2
+  if [ "$kind" = proxy ]; then
+    make -s -C "$work/source/extension" pg_replica_libpq rpath= >&2
+  else
+    make -s -C "$work/source" -j"$(nproc)" extension rpath= >&2
+  fi
 }
 
 fill() {
@@ -95,12 +102,25 @@ fill() {
 # The environment is cleared so that the builder's PGDATA does not appear as a default in the manual page.
 generate() { env -i "$runtime/bin/node" "$work/source/dist/pg_replica.mjs" "$@"; }
 
+# stage_server and stage_proxy take ROOT PREFIX DATADIR POSTGRES_HOME.
+stage_server() {
+  values+=([PRIORITY]=50 [UNITS]="pg_replica.service pg_replica-witness.service")
+  make -s -C "$work/source" install install-units DESTDIR="$1" NODE_RUNTIME="$work/runtime" SERVICE_TYPE=notify \
+    bindir="$2/bin" pkglibdir="$2/lib" datadir="$3" UNIT_DIR="$3/pg_replica" POSTGRES_HOME="$4" >&2
+}
+
+stage_proxy() {
+  values+=([PRIORITY]=10 [UNITS]="")
+  make -s -C "$work/source" install-agent install-runtime DESTDIR="$1" NODE_RUNTIME="$work/runtime" \
+    bindir="$2/bin" pkglibdir="$2/lib" datadir="$3" >&2
+  install "$work/source/extension/pg_replica_libpq" "$1$2/bin"
+}
+
 # stage ROOT NAME PREFIX DATADIR POSTGRES_HOME ZSH_DIR
 stage() {
   local root=$1 share=$1$4/pg_replica doc=$1/usr/share/doc/$2 shell
   values+=([NAME]=$2 [BINDIR]=$3/bin [PKGLIBDIR]=$3/lib [DATADIR]=$4 [AGENT_DIR]=$4/pg_replica [ZSH_DIR]=$6)
-  make -s -C "$work/source" install install-units DESTDIR="$root" NODE_RUNTIME="$work/runtime" SERVICE_TYPE=notify \
-    bindir="$3/bin" pkglibdir="$3/lib" datadir="$4" UNIT_DIR="$4/pg_replica" POSTGRES_HOME="$5" >&2
+  "stage_$kind" "$root" "$3" "$4" "$5"
   fill packaging/register.sh >"$root$3/lib/pg_replica_register"
   chmod +x "$root$3/lib/pg_replica_register"
   generate man | gzip -9n >"$share/pg_replica.1.gz"
@@ -122,10 +142,12 @@ stage() {
 
 build_deb() {
   local root=$work/deb name=postgresql-$pg_major-pg-replica compression=xz script file
-  stage "$root" "$name" "/usr/lib/postgresql/$pg_major" "/usr/share/postgresql/$pg_major" /var/lib/postgresql /usr/share/zsh/vendor-completions
+  local prefix=/usr/lib/postgresql/$pg_major datadir=/usr/share/postgresql/$pg_major control=control
+  if [ "$kind" = proxy ]; then name=pg-replica-proxy prefix=$proxy_prefix datadir=$proxy_prefix/share control=proxy.control; fi
+  stage "$root" "$name" "$prefix" "$datadir" /var/lib/postgresql /usr/share/zsh/vendor-completions
   values+=([ARCHITECTURE]=$(dpkg --print-architecture) [SIZE]=$(du -sk "$root" | cut -f1) [MORE_DEPENDS]=${needs_libatomic:+, libatomic1})
   mkdir "$root/DEBIAN"
-  fill packaging/debian/control | grep -v '^#' >"$root/DEBIAN/control"
+  fill "packaging/debian/$control" | grep -v '^#' >"$root/DEBIAN/control"
   for script in postinst prerm; do
     fill "packaging/debian/$script" >"$root/DEBIAN/$script"
     chmod +x "$root/DEBIAN/$script"
@@ -139,10 +161,11 @@ build_deb() {
 }
 
 build_rpm() {
-  local payload=w6T0.xzdio
-  stage "$work/rpm" "pg_replica_$pg_major" "/usr/pgsql-$pg_major" "/usr/pgsql-$pg_major/share" /var/lib/pgsql /usr/share/zsh/site-functions
+  local payload=w6T0.xzdio name=pg_replica_$pg_major prefix=/usr/pgsql-$pg_major spec=pg_replica.spec
+  if [ "$kind" = proxy ]; then name=pg_replica-proxy prefix=$proxy_prefix spec=proxy.spec; fi
+  stage "$work/rpm" "$name" "$prefix" "$prefix/share" /var/lib/pgsql /usr/share/zsh/site-functions
   values[MORE_DEPENDS]=${needs_libatomic:+, libatomic}
-  fill packaging/rpm/pg_replica.spec >"$work/pg_replica.spec"
+  fill "packaging/rpm/$spec" >"$work/pg_replica.spec"
   if "$fast"; then payload=w0.gzdio; fi
   rpmbuild --quiet -bb --define "_topdir $work/rpmbuild" --define "_dbpath $work/rpmdb" --define "staged $work/rpm" \
     --define "_binary_payload $payload" "$work/pg_replica.spec" >&2

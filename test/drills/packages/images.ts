@@ -130,7 +130,8 @@ export async function built(release: Release, script: string, commit?: string): 
   });
 }
 
-/** A directory with the .deb and the .rpm, built on the release for which they are intended. */
+/** A directory with the .deb and the .rpm, built on the release for which they are intended. Those for an application's host are in proxy/. */
 export function packages(release: Release): Promise<string> {
-  return built(release, `scripts/package.sh --pg ${release.major} --fast --output /out`);
+  const script = `scripts/package.sh --pg ${release.major} --fast`;
+  return built(release, `${script} --output /out; ${script} --proxy --output /out/proxy`);
 }

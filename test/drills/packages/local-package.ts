@@ -22,7 +22,12 @@ export function localPackage(): Promise<string> {
   return built;
 }
 
-async function build(): Promise<string> {
+/** Returns a directory with the .deb for an application's host. */
+export function localProxyPackage(): Promise<string> {
+  return build("--proxy");
+}
+
+async function build(...options: string[]): Promise<string> {
   const output = temporaryDirectory();
   process.on("exit", () => rmSync(output, { recursive: true, force: true }));
   const runtime = dirname(dirname(process.execPath));
@@ -34,6 +39,7 @@ async function build(): Promise<string> {
     runtime,
     "--output",
     output,
+    ...options,
   ]);
   return output;
 }

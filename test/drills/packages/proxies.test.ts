@@ -5,7 +5,7 @@ import type { ChildProcess } from "node:child_process";
 import { after, before, describe, it } from "node:test";
 import { connectHost, createBridge } from "./bridge.js";
 import { bootableImage } from "./images.js";
-import { localPackage, localRelease, withLocalPackage } from "./local-package.js";
+import { localPackage, localProxyPackage, localRelease, withLocalPackage } from "./local-package.js";
 import { Machine } from "./machine.js";
 import { mainPid, sql, waitForOutput } from "./node.js";
 
@@ -24,7 +24,8 @@ describe("the proxies under systemd", withLocalPackage, () => {
   };
 
   before(async () => {
-    machine = new Machine(await bootableImage(localRelease ?? assert.fail()), { "/packages": await localPackage() });
+    const mounts = { "/packages": await localPackage(), "/proxy": await localProxyPackage() };
+    machine = new Machine(await bootableImage(localRelease ?? assert.fail()), mounts);
     await machine.run("apt-get update && apt-get install -y --no-install-recommends /packages/*.deb haproxy pgbouncer");
     network = await connectHost(await createBridge(), 1);
     await machine.boot("a", network);
@@ -76,5 +77,14 @@ describe("the proxies under systemd", withLocalPackage, () => {
     await machine.powerOff();
     await machine.boot("a", network);
     await connectToAllAddresses();
+  });
+
+  it("when the server's package is removed, the follower changes to the package for an application's host", async () => {
+    const follower = "pg_replica-pgbouncer-6433-follow";
+    const haproxy = await mainPid(machine, "pg_replica-haproxy-6433");
+    await machine.run(`dpkg --install /proxy/*.deb; dpkg --remove postgresql-${localRelease?.major}-pg-replica`);
+    const program = `readlink /proc/$(systemctl show --property MainPID --value ${follower})/exe`;
+    await waitForOutput(machine, program, /^\/usr\/lib\/pg_replica-proxy\//);
+    assert.equal(await mainPid(machine, "pg_replica-haproxy-6433"), haproxy);
   });
 });

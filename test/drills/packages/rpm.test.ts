@@ -18,8 +18,11 @@ test("the RPM installs, fails over, and can be replaced and erased", on(debian12
   const unit = await machine.run("cat /usr/lib/systemd/system/pg_replica.service");
   assert.match(unit, /PGDATA=\/var\/lib\/pgsql\/pg_replica\nEnvironment=PGBIN=\/usr\/pgsql-15\/bin\n/);
   assert.match(await machine.run("pg_replica demo --failover"), /ok: \w was rewound/);
+  await machine.run("rpm --install --nodeps /packages/proxy/*.rpm; rpm --erase pg_replica_15; pg_replica --version");
   assert.equal(
-    await machine.run("rpm --erase pg_replica_15 >&2; find /usr /etc -name '*pg_replica*' ! -name 'pg_replication_*'"),
+    await machine.run(
+      "rpm --erase pg_replica-proxy >&2; find /usr /etc -name '*pg_replica*' ! -name 'pg_replication_*'",
+    ),
     "",
   );
 });

@@ -9,6 +9,7 @@ import { after, afterEach, before, it } from "node:test";
 import { trackLog } from "../../harness/logs.js";
 import { waitFor } from "../../harness/wait.js";
 import { ip } from "../../lab/namespaces.js";
+import { asApplication, installApplicationHost, proxyUnits } from "./application-host.js";
 import { connectHost, createBridge } from "./bridge.js";
 import { bootableImage, type Release } from "./images.js";
 import { Machine, pollMs, timeoutMs } from "./machine.js";
@@ -22,15 +23,18 @@ export interface Scenario {
   readonly witness: boolean;
   /** Returns a directory with the .deb. */
   readonly build: () => Promise<string>;
+  /** Returns a directory with the .deb for an application's host. */
+  readonly buildProxy: () => Promise<string>;
 }
 
 /** Declares the tests. Call it inside `describe`. */
-export function testUnderSystemd({ release, adopt, witness, build }: Scenario): void {
+export function testUnderSystemd({ release, adopt, witness, build, buildProxy }: Scenario): void {
   const name = `postgresql-${release.major}-pg-replica`;
   const runtime = `/usr/lib/postgresql/${release.major}/lib/pg_replica_runtime/bin/node`;
   const thirdUnit = witness ? "pg_replica-witness" : "pg_replica";
-  let template: Machine, a: Machine, b: Machine, c: Machine;
-  let networkOfA: ChildProcess, networkOfB: ChildProcess;
+  let template: Machine, a: Machine, b: Machine, c: Machine, app: Machine;
+  let networkOfA: ChildProcess, networkOfB: ChildProcess, networkOfApp: ChildProcess;
+  let url = "";
 
   let journals = "";
 
@@ -45,15 +49,20 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     const isWritten = () => Promise.any(machines.map(insert)).then(() => true);
     return waitFor(`row ${id} to be written`, isWritten, timeoutMs, pollMs);
   };
+  const waitForApplication = (port = 5000) => {
+    const query = () => asApplication(networkOfApp, url.replace(":5000", `:${port}`), "SELECT txid_current()");
+    return waitFor(`the application to write on port ${port}`, () => query().then(() => true), timeoutMs, pollMs);
+  };
   const waitForRow = (machine: Machine, id: number) =>
     waitForRows(machine, `SELECT count(*) FROM t WHERE id = ${id}`, "1");
 
   before(async () => {
     journals = mkdtempSync(join(tmpdir(), "pgr-"));
     const [packages, image] = await Promise.all([build(), bootableImage(release)]);
-    const mounts = { "/packages": packages };
+    const mounts = { "/packages": packages, "/proxy": await buildProxy() };
     template = new Machine(image, mounts);
     await template.run("apt-get update && apt-get install -y --no-install-recommends /packages/*.deb");
+    app = await installApplicationHost(image, mounts);
     const bridge = await createBridge();
     const clone = () => new Machine(template.snapshot(), mounts);
     [a, b, c] = [clone(), clone(), clone()];
@@ -62,18 +71,20 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     networkOfB = await connectHost(bridge, 2);
     await b.boot("b", networkOfB);
     await c.boot("c", await connectHost(bridge, 3));
-    for (const machine of [a, b, c]) await machine.run("systemctl is-system-running --wait || systemctl --failed");
+    networkOfApp = await connectHost(bridge, 4);
+    await app.boot("app", networkOfApp);
+    for (const machine of [a, b, c, app]) await machine.run("systemctl is-system-running --wait || systemctl --failed");
   });
   // The harness can show only logs that are files on this machine.
   afterEach(async () => {
-    for (const [host, machine] of Object.entries({ a, b, c })) {
+    for (const [host, machine] of Object.entries({ a, b, c, app })) {
       const path = join(journals, `${host}.log`);
       writeFileSync(path, await machine.run("journalctl -u 'pg_replica*' -n 200 || true"));
       trackLog(path)();
     }
   });
   after(async () => {
-    for (const machine of [a, b, c, template]) await machine?.destroy();
+    for (const machine of [a, b, c, app, template]) await machine?.destroy();
     rmSync(journals, { recursive: true, force: true });
   });
 
@@ -99,6 +110,19 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     assert.equal(await sql(a, "SHOW pg_replica.node_path"), "node");
     assert.equal(await agentProgram(a), runtime);
     await c.run(`systemctl is-enabled ${thirdUnit}; systemctl reload ${thirdUnit}; pg_replica doctor`);
+  });
+
+  it("one command on a host without PostgreSQL starts the proxies, and prints a URL that works", async () => {
+    await sql(a, "CREATE ROLE app LOGIN PASSWORD 'app'; CREATE DATABASE shop OWNER app");
+    await a.run("pg_replica config allow 10.77.0.4 --ssl --user app --yes");
+    const token = await a.run("pg_replica proxy token --user app --dbname shop");
+    url = /postgresql:\S+/.exec(await app.run(`echo ${token} | pg_replica proxy setup --token-file -`))?.[0] ?? "";
+    assert.equal(url, "postgresql://app@127.0.0.1:5000/shop?sslmode=require");
+    assert.equal(await asApplication(networkOfApp, url, "SELECT inet_client_addr()"), "10.77.0.4");
+    await waitForApplication(6432);
+    assert((await app.run("pg_replica proxy setup")).endsWith(url), "a repeated run prints the URL");
+    // The follower makes its trial logins with pg_replica_libpq.
+    assert.doesNotMatch(await a.run("pg_replica doctor"), /app:6432/);
   });
 
   const listed = `${release.major} pg_replica`;
@@ -187,9 +211,30 @@ export function testUnderSystemd({ release, adopt, witness, build }: Scenario): 
     await waitForHealthy();
     await a.powerOff();
     await write([b, c], 3);
+    await waitForApplication();
     await a.boot("a", networkOfA);
     await waitForRow(a, 3);
     await waitForHealthy();
+  });
+
+  it("the proxies start at boot, and stop with their package", async () => {
+    await app.powerOff();
+    await app.boot("app", networkOfApp);
+    await waitForApplication();
+    const [, key] = /pooler key (\w+)/.exec(await app.run("pg_replica proxy setup")) ?? assert.fail();
+    await app.run("dpkg --purge pg-replica-proxy");
+    assert.doesNotMatch(await app.run(`systemctl is-active ${proxyUnits} || true`), /^activ/m);
+    assert.doesNotMatch(await app.run(`systemctl is-enabled ${proxyUnits} || true`), /enabled/);
+    assert.equal(await app.run("find /usr /etc/alternatives -name '*pg?replica*'"), "");
+    await b.run(`pg_replica pgbouncer revoke ${key}`);
+  });
+
+  it("the package for an application's host leaves the command to a server's package beside it", async () => {
+    const [pid, command] = [await mainPid(b), await b.run("readlink -e /usr/bin/pg_replica")];
+    for (const step of ["--install --force-depends /proxy/*.deb", "--purge pg-replica-proxy"]) {
+      await b.run(`dpkg ${step}; test -e /usr/lib/systemd/system/pg_replica.service`);
+      assert.deepEqual([await mainPid(b), await b.run("readlink -e /usr/bin/pg_replica")], [pid, command]);
+    }
   });
 
   it("the primary restarts in place, and the agent that outlives a standby's server votes during a new copy", async () => {

@@ -11,6 +11,10 @@ const scenarios = [
 for (const { title, ...scenario } of scenarios) {
   const { release } = scenario;
   describe(`${release.name}: ${title}`, on(release), () => {
-    testUnderSystemd({ ...scenario, build: () => packages(release) });
+    testUnderSystemd({
+      ...scenario,
+      build: () => packages(release),
+      buildProxy: async () => `${await packages(release)}/proxy`,
+    });
   });
 }

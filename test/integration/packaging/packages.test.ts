@@ -21,11 +21,11 @@ function run(program: string, args: readonly string[], options: ExecFileSyncOpti
 const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
 const root = join(directory, "root");
 const share = join(root, `usr/share/postgresql/${major}/pg_replica`);
+const runtime = join(directory, "runtime");
 let [deb, rpm] = ["", ""];
 
 before(() => {
   // This machine's Node.js may be one that cannot be packaged, and is large.
-  const runtime = join(directory, "runtime");
   mkdirSync(join(runtime, "bin"), { recursive: true });
   writeFileSync(join(runtime, "bin/node"), `#!/bin/sh\nexec '${process.execPath}' "$@"\n`, { mode: 0o755 });
   writeFileSync(join(runtime, "LICENSE"), "the runtime's licence");
@@ -67,6 +67,24 @@ test("the RPM uses PGDG's names and directories, and does not depend on Node.js"
   const files = query("--list").split("\n");
   for (const path of ["bin/pg_replica_node", "lib/pg_replica.so", "share/extension/pg_replica.control"]) {
     assert(files.includes(`/usr/pgsql-${major}/${path}`), path);
+  }
+});
+
+test("the packages for an application's host need no server, and share no file with a server's package", () => {
+  const options = ["--proxy", "--fast", "--runtime", runtime, "--output", directory];
+  const [proxyDeb = "", proxyRpm = ""] = run("scripts/package.sh", options).split("\n");
+  const query = (option: string) => run("rpm", ["--dbpath", join(directory, "rpmdb"), "-qp", option, proxyRpm]);
+  const debFiles = run("dpkg-deb", ["-c", proxyDeb]).replace(/^d.*\n/gm, "");
+  assert.equal(basename(proxyDeb).split("_")[0], "pg-replica-proxy");
+  for (const [depends, files] of [
+    [run("dpkg-deb", ["-f", proxyDeb, "Depends"]), debFiles],
+    [query("--requires"), query("--list")],
+  ] as const) {
+    for (const needed of [/haproxy/, /pgbouncer/, /libpq/]) assert.match(depends, needed);
+    assert.doesNotMatch(depends, /postgresql-?\d|node/);
+    for (const file of ["bin/pg_replica", "bin/pg_replica_libpq", "lib/pg_replica_runtime/bin/node"])
+      assert(files.includes(`/usr/lib/pg_replica-proxy/${file}\n`), file);
+    for (const line of files.trim().split("\n")) assert.match(line, /\/pg[_-]replica-proxy/);
   }
 });
 
