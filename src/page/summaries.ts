@@ -22,7 +22,10 @@ export function poolerSummary({ poolers, node }: PageState): Summary | null {
   if (connected.length > 0)
     return { status: { text: `${connected.length} connected`, tone: "good" }, lines: connected };
   if (keys === 0) {
-    return { status: { text: "none", tone: "idle" }, lines: ['Run "pg_replica pgbouncer" to set one up.'] };
+    return {
+      status: { text: "none", tone: "idle" },
+      lines: [`Run "pg_replica proxy setup" on an application's host to set one up.`],
+    };
   }
   const registered = keys === 1 ? "A pooler key is" : `${keys} pooler keys are`;
   return {

@@ -7,7 +7,10 @@ const core: Examples = {
   topology: ["operating/monitoring.md#cluster-state", "pg_replica topology --watch"],
   watch: ["operating/monitoring.md#cluster-state", "pg_replica watch 5"],
   history: ["operating/monitoring.md#history", "pg_replica history"],
-  uri: ["setup/clients.md", "pg_replica uri --address primary --driver django --user app --dbname orders"],
+  uri: [
+    "setup/clients.md",
+    "pg_replica uri --address primary --proxy 127.0.0.1 --driver jdbc --user app --dbname orders",
+  ],
   explain: ["operating/troubleshooting.md", "pg_replica explain"],
   doctor: ["operating/monitoring.md#readiness-checks", "pg_replica doctor", "pg_replica doctor --strict --format json"],
   events: ["operating/monitoring.md#history", "pg_replica events --follow --format json"],

@@ -61,7 +61,7 @@ function addShowCommands(program: Command, terminal: Terminal): void {
     )
     .option(
       "--connect-timeout <seconds>",
-      "try the next host after this time; 0 disables (default: 20, or JDBC's own)",
+      "give up on a host after this time; 0 disables (default: 20, or the driver's own for JDBC and for one proxy)",
       seconds(0, 32_767),
     )
     .addOption(

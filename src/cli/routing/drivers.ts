@@ -17,6 +17,13 @@ export interface Connection extends Omit<UriOptions, "proxy" | "sslmode" | "sslr
   readonly leaseMs: number;
 }
 
+/** The parts of a URL that do not depend on the proxy. */
+export interface Login {
+  readonly user?: string | undefined;
+  readonly dbname: string;
+  readonly sslmode?: string | undefined;
+}
+
 /** Tells the user what the URI cannot do, and what to do about it. */
 export type Warn = (text: string) => void;
 
@@ -31,6 +38,11 @@ export const uriFormats: Readonly<Record<DriverName, (connection: Connection, wa
   "node-postgres": nodePostgres,
   "postgres.js": postgresJs,
 };
+
+/** The URL of one proxy, as a hosted service would print it. */
+export function plainUrl(endpoint: Endpoint, { user, dbname, sslmode }: Login): string {
+  return standardUri({ endpoints: [endpoint], user: user ?? null, dbname }, { sslmode });
+}
 
 function libpq(connection: Connection): string {
   return standardUri(connection, libpqParameters(connection));
@@ -50,7 +62,7 @@ function jdbc(connection: Connection, warn: Warn): string {
     // up on it after 5 s.
     sslResponseTimeout: 1000 * Math.max(connectTimeout ?? 0, answerSeconds),
     socketTimeout,
-    tcpKeepAlive: "true",
+    tcpKeepAlive: isPlain(connection) ? undefined : "true",
     ...tls,
   })}`;
 }
@@ -83,6 +95,7 @@ function asyncpg(connection: Connection, warn: Warn): string {
 
 /** Ruby rejects a list of hosts after "//". Rails 6.1 takes the hosts from the query only if the URI has no "//". */
 function rails(connection: Connection): string {
+  if (isPlain(connection)) return libpq(connection);
   const { endpoints, dbname, user } = connection;
   const parameters = { ...hostParameters(endpoints), username: user || undefined, ...libpqParameters(connection) };
   return `postgresql:${encodeURIComponent(dbname)}${query(parameters)}`;
@@ -128,7 +141,7 @@ function nodePostgresTls(tls: Connection["tls"]): Parameters {
 
 /** Like asyncpg, Postgres.js sends a parameter that it does not know to the server. */
 function postgresJs(connection: Connection, warn: Warn): string {
-  const { endpoints, dbname, connectTimeout, socketTimeout, tls } = connection;
+  const { endpoints, dbname, socketTimeout, tls } = connection;
   if (socketTimeout) throw unsupported(connection, "--socket-timeout", "query_timeout");
   const needsVersion4 = (what: string, option: string) =>
     warn(`Postgres.js 3 cannot read ${what} from a URI; upgrade it, or use its option "${option}" instead`);
@@ -138,28 +151,41 @@ function postgresJs(connection: Connection, warn: Warn): string {
   return standardUri(connection, {
     // With "read-write", version 3 accepts a standby.
     target_session_attrs: checksRole(connection) ? "primary" : undefined,
-    connect_timeout: connectTimeout ?? connectTimeoutSeconds,
+    connect_timeout: connectTimeoutOf(connection),
     ...tls,
   });
+}
+
+/**
+ * The URI of one proxy has no parameters but those for TLS and those that an option asks for. The others serve to leave one host
+ * for the next, and drivers that do not use libpq reject them or send them to the server.
+ */
+function isPlain({ address, endpoints }: Connection): boolean {
+  return address !== undefined && endpoints.length === 1;
+}
+
+function connectTimeoutOf(connection: Connection): number | undefined {
+  return connection.connectTimeout ?? (isPlain(connection) ? undefined : connectTimeoutSeconds);
 }
 
 /**
  * On the primary address, the check takes a client past a proxy that is cut off together with a fenced server. On the pooled
  * address, it would wait for a server connection, and so turn a busy or paused pool into a failed login.
  */
-function checksRole({ address }: Connection): boolean {
-  return address === undefined || address === "primary";
+function checksRole(connection: Connection): boolean {
+  return connection.address === undefined || (connection.address === "primary" && !isPlain(connection));
 }
 
 function libpqParameters(connection: Connection): Parameters {
-  const tcp = tcpTimeouts(connection.leaseMs, connection.socketTimeout);
+  const { leaseMs, socketTimeout } = connection;
+  const tcp = isPlain(connection) && !socketTimeout ? undefined : tcpTimeouts(leaseMs, socketTimeout);
   return {
     target_session_attrs: checksRole(connection) ? "read-write" : undefined,
-    connect_timeout: connection.connectTimeout ?? connectTimeoutSeconds,
-    keepalives_idle: tcp.idleSeconds,
-    keepalives_interval: tcp.intervalSeconds,
-    keepalives_count: tcp.count,
-    tcp_user_timeout: tcp.userTimeoutMs,
+    connect_timeout: connectTimeoutOf(connection),
+    keepalives_idle: tcp?.idleSeconds,
+    keepalives_interval: tcp?.intervalSeconds,
+    keepalives_count: tcp?.count,
+    tcp_user_timeout: tcp?.userTimeoutMs,
     ...connection.tls,
   };
 }
@@ -172,7 +198,7 @@ function unsupported({ driver }: Connection, flag: string, option: string): CliE
 type Parameters = Readonly<Record<string, string | number | readonly string[] | undefined>>;
 
 function standardUri(
-  { user, endpoints, dbname }: Connection,
+  { user, endpoints, dbname }: Pick<Connection, "user" | "endpoints" | "dbname">,
   parameters: Parameters,
   path = encodeURIComponent(dbname),
 ): string {

@@ -1,13 +1,16 @@
 /** `pg_replica uri`: chooses the hosts and the TLS mode of a connection URI, for the nodes or for one of the proxies' addresses. */
 
 import { isIPv6 } from "node:net";
+import { bracketed } from "../../control/api/view.js";
 import type { NodeView, ProxyView } from "../../control/view/node-view.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
+import { isLoopback } from "../../transport/addresses.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 import { type Connection, type Endpoint, uriFormats, type Warn } from "./drivers.js";
 import { pooledLimits } from "./pooled-limits.js";
+import { remoteProxyNotice } from "./remote-proxies.js";
 import { connectTimeoutSeconds, jdbcConnectTimeoutSeconds } from "./timeouts.js";
 import type { AddressName, UriOptions } from "./uri-options.js";
 
@@ -53,6 +56,13 @@ function proxyEndpoints(view: NodeView, address: AddressName, named: UriOptions[
   });
   const portOn = (host: string) => known.find((proxy) => proxy.host === host)?.port ?? defaultPorts[address];
   const endpoints = named?.map((text) => parseProxy(text, portOn)) ?? chooseProxies(known, address, warn);
+  const isLocal = (endpoint: Endpoint) =>
+    isLoopback(endpoint.host) || known.some((proxy) => proxy.isLocal && isSameEndpoint(proxy, endpoint));
+  if (!endpoints.every(isLocal)) {
+    for (const line of remoteProxyNotice) warn(line);
+    const local = known.find((proxy) => proxy.isLocal);
+    if (local !== undefined) warn(`For the URI of such a proxy, add --proxy ${bracketed(local.host)}:${local.port}.`);
+  }
   if (address === "pooled") {
     const listed = known.filter((proxy) => endpoints.some((endpoint) => isSameEndpoint(proxy, endpoint)));
     for (const line of limitsOf(listed)) warn(line);
@@ -62,7 +72,7 @@ function proxyEndpoints(view: NodeView, address: AddressName, named: UriOptions[
 
 function chooseProxies(known: readonly (ProxyView & Endpoint)[], address: AddressName, warn: Warn): Endpoint[] {
   if (known.length === 0) {
-    const hint = 'Run "pg_replica proxy setup", or name your proxies with --proxy.';
+    const hint = 'Run "pg_replica proxy setup" on the application\'s host, or name your proxies with --proxy.';
     throw new CliError(
       "no-proxy",
       `this node knows of no proxy that serves the ${address} address`,
@@ -71,7 +81,6 @@ function chooseProxies(known: readonly (ProxyView & Endpoint)[], address: Addres
     );
   }
   const shared = known.filter(({ isLocal }) => !isLocal);
-  if (shared.length === 0) warn("the proxies listen on a loopback address, so this URI works only on their hosts");
   // A proxy that is down may come back, but no client should have to wait for it.
   const chosen = (shared.length === 0 ? known : shared).toSorted(
     (a, b) => Number(b.isConnected) - Number(a.isConnected),
@@ -79,7 +88,13 @@ function chooseProxies(known: readonly (ProxyView & Endpoint)[], address: Addres
   for (const { name, isConnected } of chosen) {
     if (!isConnected) warn(`proxy "${name}" is not connected; check it with "pg_replica doctor"`);
   }
-  return chosen.filter((proxy) => chosen.find((other) => isSameEndpoint(proxy, other)) === proxy);
+  const distinct = chosen.filter((proxy) => chosen.find((other) => isSameEndpoint(proxy, other)) === proxy);
+  if (shared.length > 0) return distinct;
+  // An application can reach only the proxy on its own host.
+  warn("the proxies listen on a loopback address, so this URI works only on their hosts");
+  for (const { name, host, port } of distinct.slice(1))
+    warn(`for proxy "${name}", add --proxy ${bracketed(host)}:${port}`);
+  return distinct.slice(0, 1);
 }
 
 function isSameEndpoint(a: Endpoint, b: Endpoint): boolean {
@@ -102,19 +117,16 @@ function limitsOf(poolers: readonly ProxyView[]): readonly string[] {
   return pooledLimits(oldest || null, "pg_replica uri --address primary");
 }
 
-/**
- * If the nodes insist on TLS among themselves, every server offers it, and a client must not settle for less. PgBouncer always
- * requires it. Verification is not the default, because only the operator knows where a client keeps the CA certificate.
- */
-function tlsParameters(
-  { members }: NodeView,
-  { address, sslmode, sslrootcert }: UriOptions,
-  warn: Warn,
-): Connection["tls"] {
-  const nodesUseTls = members.every(
+/** If the nodes insist on TLS among themselves, every server offers it, and a client must not settle for less. */
+export function nodesUseTls({ members }: NodeView): boolean {
+  return members.every(
     ({ role, dsn }) => role === "witness" || /^(require|verify-)/.test(parseConninfo(dsn).get("sslmode") ?? ""),
   );
-  const needed = nodesUseTls || address === "pooled" ? "require" : undefined;
+}
+
+/** PgBouncer always requires TLS. Verification is not the default, because only the operator knows where a client keeps the CA certificate. */
+function tlsParameters(view: NodeView, { address, sslmode, sslrootcert }: UriOptions, warn: Warn): Connection["tls"] {
+  const needed = nodesUseTls(view) || address === "pooled" ? "require" : undefined;
   // Through HAProxy a client gets the certificate of a node, which does not name the proxy's host.
   const isHaproxy = address === "primary" || address === "read";
   if (isHaproxy && sslmode === "verify-full") {

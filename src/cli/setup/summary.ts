@@ -6,6 +6,7 @@ import type { NodeView } from "../../control/view/node-view.js";
 import { sizeMemory } from "../../postgres/config/memory-sizing.js";
 import { memoryLimit } from "../../postgres/os/memory.js";
 import { describeChoices } from "../node/database-choices.js";
+import { remoteProxyNotice } from "../routing/remote-proxies.js";
 import { clientUri } from "../routing/uri.js";
 import { describeChangedSettings } from "./adoption.js";
 import { setAsideDirectory } from "./debian-files.js";
@@ -84,6 +85,7 @@ export function describeAccess(view: NodeView): string {
   return [
     `Connection URI ("pg_replica uri${hasProxies ? " --address primary" : ""}" includes nodes that join later):`,
     `  ${clientUri(view, { dbname: "postgres", user: null, ...address })}`,
+    ...(hasProxies ? remoteProxyNotice : []),
     ...(view.standbyCluster ? ["Until this cluster is promoted, connect with target_session_attrs=any instead."] : []),
     `To verify the servers, give clients a copy of ${credentialFiles.ca}, and name it with "pg_replica uri --sslrootcert".`,
     "",
@@ -92,8 +94,17 @@ export function describeAccess(view: NodeView): string {
       : "To admit an application, run this on any node, with its network and role:",
     "  pg_replica config allow 192.0.2.0/24 --ssl --user app",
     ...(hasProxies ? ["If the proxies are outside that network, repeat it with their addresses."] : []),
+    // A standby cluster cannot register a proxy.
+    ...(view.standbyCluster ? [] : localProxyAdvice),
   ].join("\n");
 }
+
+const localProxyAdvice = [
+  "To give it a URL that survives the loss of any node, get a token:",
+  "  pg_replica proxy token --user app --dbname app",
+  "Then install the package pg-replica-proxy on the application's host, and give it the token there:",
+  "  pg_replica proxy setup --token-file -",
+];
 
 export function describeMissingNodes(missing: number, token: string | null, hasProxies = false): string {
   const command = `pg_replica setup${hasProxies ? " --proxies" : ""} --join`;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { clientUri } from "../../../src/cli/routing/uri.js";
-import type { UriOptions } from "../../../src/cli/routing/uri-options.js";
+import { addressNames, driverNames, type UriOptions } from "../../../src/cli/routing/uri-options.js";
 import type { ProxyView } from "../../../src/control/view/node-view.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
 
@@ -49,6 +49,48 @@ test("each driver gets the primary address in its own form", () => {
   }
 });
 
+test("the URI of one proxy has no parameter but those for TLS, and those that an option asks for", () => {
+  for (const [address, port] of [
+    ["primary", 10],
+    ["read", 20],
+    ["pooled", 30],
+  ] as const) {
+    for (const driver of ["libpq", "sqlalchemy", "django", "rails", "asyncpg", "postgres.js"] as const) {
+      const view = primaryView({ members, proxies: [local] });
+      const uri = clientUri(view, { dbname: "d", user: "u", address, driver });
+      assert.equal(uri, `postgresql://u@127.0.0.1:${port}/d?sslmode=require`);
+    }
+  }
+  const one = { address: "primary", proxy: ["p"] } as const;
+  assert.equal(
+    print({ ...one, driver: "jdbc" }).uri,
+    "jdbc:postgresql://p:10/d?user=u&sslResponseTimeout=20000&sslmode=require",
+  );
+  assert.match(
+    print({ ...one, connectTimeout: 3, socketTimeout: 9 }).uri,
+    /\?connect_timeout=3&tcp_user_timeout=9000&ssl/,
+  );
+});
+
+test("every URI of a proxy on another host comes with a warning, and that of a local one does not", () => {
+  const warning = /machine is lost.*never try a second host.*application's host/s;
+  for (const driver of driverNames) {
+    for (const address of addressNames) {
+      assert.match(print({ address, driver }).notes, warning);
+      assert.match(print({ address, driver, proxy: ["unknown"] }, [local]).notes, warning);
+      assert.doesNotMatch(print({ address, driver }, [local]).notes, warning);
+      assert.doesNotMatch(print({ address, driver, proxy: ["::1"] }).notes, warning);
+    }
+  }
+  assert.match(print({ address: "primary" }, [local, proxy("p")]).notes, /add --proxy 127.0.0.1:10/);
+});
+
+test("of local proxies with different ports, a URI names one, and a note names the others", () => {
+  const { uri, notes } = print({ address: "primary" }, [local, { ...local, name: "other", primaryPort: 11 }]);
+  assert.equal(uri, "postgresql://u@127.0.0.1:10/d?sslmode=require");
+  assert.match(notes, /for proxy "other", add --proxy 127.0.0.1:11/);
+});
+
 test("the read and pooled addresses do not ask for a writable server", () => {
   for (const driver of ["libpq", "jdbc", "postgres.js"] as const) {
     assert.match(print({ address: "read", driver }).uri, /p:20,q:20\/(?!.*target)/);
@@ -75,7 +117,7 @@ test("--proxy takes names and IP addresses, with or without a port", () => {
 
 test("a pooled address comes with the limits of its oldest PgBouncer", () => {
   const proxies = [proxy("p"), proxy("q", { pgbouncerVersion: "1.18.0" })];
-  assert.match(print({ address: "pooled" }, proxies).notes, /^.*prepared.*1\.18.*\n.*--address primary$/);
+  assert.match(print({ address: "pooled" }, proxies).notes, /^.*prepared.*1\.18.*\n.*--address primary$/m);
   assert.doesNotMatch(print({ address: "pooled", proxy: ["p"] }, proxies).notes, /prepared/);
 });
 

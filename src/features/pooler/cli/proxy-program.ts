@@ -7,6 +7,7 @@ import type { CliFeature } from "../../../cli/features.js";
 import { agentOf, withTarget } from "../../../cli/options/options.js";
 import { collectList, wholeNumber } from "../../../cli/options/values.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
+import { remoteProxyNotice } from "../../../cli/routing/remote-proxies.js";
 import { formatNetwork, networkBits } from "../../../control/config/network.js";
 import type { NodeView } from "../../../control/view/node-view.js";
 import type { ProxySetupFlags } from "./proxy-setup.js";
@@ -30,7 +31,8 @@ export const proxiesInSetup: Pick<CliFeature, "setupOptions" | "beforeSetup" | "
   },
   async afterSetup({ proxies }, node, terminal) {
     if (!proxies) return false;
-    return (await import("./proxy-setup.js")).runProxySetup({ ...node, directory, start: true }, terminal);
+    const flags = { ...node, directory, start: true, isPartOfSetup: true };
+    return (await import("./proxy-setup.js")).runProxySetup(flags, terminal);
   },
 };
 
@@ -40,9 +42,7 @@ export function addProxyCommands(program: Command, terminal: Terminal): void {
   const port = wholeNumber(1024, 65535);
   const roles = "roles that may use the pooled address (default: all without special privileges)";
   const setup = withTarget(proxy.command("setup"))
-    .description(
-      "install and start HAProxy and PgBouncer services on this machine; a repeated run keeps earlier options",
-    )
+    .description("start HAProxy and PgBouncer on this machine, and print the URL; a repeated run keeps earlier options")
     .option("--token-file <file>", 'on a host without a node: the output of "proxy token", or - for standard input')
     .option("--bind <addresses>", "IP addresses to listen on (default: *, or 127.0.0.1 with a token)", parseBind)
     .option("--address <host>", "this machine's name in connection strings (default: its IP address)", parseHost)
@@ -59,7 +59,8 @@ export function addProxyCommands(program: Command, terminal: Terminal): void {
   });
   withTarget(proxy.command("token"))
     .description("print credentials for the proxies on applications' hosts")
-    .option("-U, --user <roles...>", roles, collectList)
+    .option("-U, --user <roles...>", `${roles}; a single one is also named in the URL`, collectList)
+    .option("-d, --dbname <name>", 'database to name in the URL that "proxy setup" prints', "postgres")
     .option("--cacert <file>", "CA certificate of the nodes' HTTPS endpoints")
     .action(async (flags: TargetOptions & TokenOptions) =>
       (await import("./proxy-token.js")).runProxyToken(await agentOf(flags), flags, terminal),
@@ -114,6 +115,7 @@ export function listProxies({ poolers, proxies = [] }: NodeView): ReturnType<Non
   const lines = [
     ...[...hostsByPorts].map(([ports, hosts]) => `Proxies (${ports}): ${hosts.join(", ")}`),
     ...(plain.length > 0 ? [`Poolers: ${plain.join(", ")}`] : []),
+    ...(proxies.some(({ isLocal }) => !isLocal) ? remoteProxyNotice : []),
   ];
   return lines.length > 0
     ? { data: { ...(poolers && { poolers }), ...(proxies.length > 0 && { proxies }) }, lines }

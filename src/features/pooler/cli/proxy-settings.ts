@@ -6,6 +6,12 @@ import { readFileIfThere } from "../../../storage/durable-file.js";
 
 const port = v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(65535));
 const list = v.pipe(v.array(v.string()), v.readonly());
+/** What the application's URL says besides the proxy's address. */
+export const loginSchema = v.object({
+  user: v.optional(v.string()),
+  dbname: v.string(),
+  sslmode: v.optional(v.string()),
+});
 const settingsSchema = v.object({
   bind: v.string(),
   primaryPort: port,
@@ -19,6 +25,8 @@ const settingsSchema = v.object({
   user: list,
   /** True if the credentials came from a token. */
   hasToken: v.boolean(),
+  /** From the token. Absent if that was made before 0.7.0. */
+  login: v.optional(loginSchema),
 });
 export type ProxySettings = v.InferOutput<typeof settingsSchema>;
 

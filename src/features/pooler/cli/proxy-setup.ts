@@ -6,7 +6,6 @@ import { findAgent, readView, type TargetOptions } from "../../../cli/client/age
 import { missingAfter } from "../../../cli/client/wait-until.js";
 import { CliError, describeError, exitCodes } from "../../../cli/errors.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
-import { pooledLimits } from "../../../cli/routing/pooled-limits.js";
 import { runSystemCommand, serverAccount } from "../../../cli/setup/host.js";
 import { serverUser } from "../../../cli/setup/layout.js";
 import { createServerDirectory } from "../../../cli/setup/server-directory.js";
@@ -19,14 +18,20 @@ import { type CertificateFiles, writeProxyDirectory } from "./proxy-directory.js
 import { checkHost } from "./proxy-host.js";
 import { findProgram, proxyServices, serviceManager } from "./proxy-services.js";
 import { defaultProxySettings, type ProxySettings, readProxySettings } from "./proxy-settings.js";
+import { describeAddresses, describeConnecting } from "./proxy-summary.js";
 import { type ProxyToken, parseProxyToken } from "./proxy-token.js";
 import { pgbouncerVersion } from "./version.js";
 
-export interface ProxySetupFlags extends TargetOptions, CertificateFiles, Partial<Omit<ProxySettings, "hasToken">> {
+export interface ProxySetupFlags
+  extends TargetOptions,
+    CertificateFiles,
+    Partial<Omit<ProxySettings, "hasToken" | "login">> {
   readonly directory: string;
   readonly tokenFile?: string;
   readonly allUsers?: boolean;
   readonly start: boolean;
+  /** True under `setup --proxies`, whose own summary says how to connect. */
+  readonly isPartOfSetup?: boolean;
 }
 
 const startTimeoutMs = 60_000;
@@ -71,11 +76,12 @@ export async function runProxySetup(flags: ProxySetupFlags, terminal: Terminal):
     );
   const directory = resolve(flags.directory);
   const before = readProxySettings(directory);
-  const settings = chooseSettings(
+  const chosen = chooseSettings(
     flags,
     before ?? adoptedSettings(flags, readFileIfThere(poolerPaths(directory).config)),
   );
   const token = flags.tokenFile === undefined ? null : await readToken(flags.tokenFile, terminal);
+  const settings = token?.login === undefined ? chosen : { ...chosen, login: token.login };
   const { mustStopPackagedPooler } = await checkHost(directory, settings, flags.start);
 
   if (isRoot) createServerDirectory(directory, 0o700, serverAccount());
@@ -92,7 +98,8 @@ export async function runProxySetup(flags: ProxySetupFlags, terminal: Terminal):
   terminal.print(
     flags.start ? serviceManager().summary : `To run the proxies, install and start the units in ${directory}.`,
   );
-  terminal.print(describeAddresses(settings, written.keyId));
+  terminal.print(describeAddresses(settings, written.keyId, pgbouncerVersion(findProgram("pgbouncer"))));
+  if (!flags.isPartOfSetup) terminal.print(describeConnecting(settings));
   return wasDown || hasChanges(written.pending) || JSON.stringify(before) !== JSON.stringify(settings);
 }
 
@@ -120,6 +127,7 @@ export function chooseSettings(flags: ProxySetupFlags, before: ProxySettings | n
     address: flags.address ?? base.address,
     user: flags.allUsers ? [] : (flags.user ?? base.user),
     hasToken,
+    login: base.login,
   };
 }
 
@@ -202,19 +210,4 @@ async function waitUntilListed(
     const own = proxies?.find(({ name }) => name === poolerName(pooledPort));
     return own?.isConnected === true && own.primaryPort === primaryPort && own.readPort === readPort;
   });
-}
-
-function describeAddresses(
-  { bind, primaryPort, readPort, pooledPort, hasToken }: ProxySettings,
-  keyId: string,
-): string {
-  return [
-    `They listen on ${bind === "*" ? "all addresses" : bind}, and use pooler key ${keyId}.`,
-    `  primary  port ${primaryPort}  any application`,
-    `  pooled   port ${pooledPort}  transaction pooling, without errors in a switchover`,
-    `  read     port ${readPort}  standbys that keep up, or else the primary`,
-    ...pooledLimits(pgbouncerVersion(findProgram("pgbouncer")), `port ${primaryPort}`),
-    'The rules of "pg_replica config allow" must cover this machine as well as the clients.',
-    `For a connection string, run "pg_replica uri --address primary${hasToken ? ` --proxy 127.0.0.1:${primaryPort}` : ""}" on a node.`,
-  ].join("\n");
 }
