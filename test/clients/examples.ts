@@ -60,10 +60,22 @@ ${indent(write, 8)}
       try { ${write} console.log("ok"); } catch (error) { console.log("error " + error); }
     }`,
   },
+  go: {
+    file: "example.go",
+    // Debian's libraries are in a GOPATH. "go run" would leave the program running when it is killed.
+    command: () => [
+      ...["env", "GO111MODULE=off", "GOPATH=/usr/share/gocode", `GOCACHE=${driversDirectory()}/go-build`],
+      ...["sh", "-c", 'go build -o example "$0" && exec ./example'],
+    ],
+    loop: (write) => `for ; ; time.Sleep(200 * time.Millisecond) {
+      ${write}
+      if err == nil { os.Stdout.WriteString("ok\\n") } else { os.Stdout.WriteString("error " + err.Error() + "\\n") }
+    }`,
+  },
 } satisfies Record<string, Language>;
 
 /** A bare connection is opened again. Django and Rails make these calls after each request. The other drivers have a pool. */
-const recoveries: Partial<Record<DriverName, string>> = {
+const recoveries: Partial<Record<ExampleName, string>> = {
   libpq: 'db = psycopg.connect(os.environ["DATABASE_URL"], autocommit=True)',
   jdbc: "db = source.getConnection();",
   django: "django.db.close_old_connections()",
@@ -82,22 +94,31 @@ export interface Client {
   readonly enter?: readonly string[];
 }
 
-export function exampleOf(driver: DriverName): Program {
+/** These take the URL of one proxy as it is, so `uri --driver` does not know them. */
+export const goDrivers = ["lib/pq", "pgx"] as const;
+export type ExampleName = DriverName | (typeof goDrivers)[number];
+
+export function exampleOf(driver: ExampleName): Program {
+  if (driver === "pgx") {
+    const { code } = exampleOf("lib/pq");
+    return { language: "go", code: code.replace("lib/pq", "jackc/pgx/v4/stdlib").replace('"postgres"', '"pgx"') };
+  }
   const sections = readFileSync("docs/setup/clients.md", "utf8").split(/^#+ /m);
-  const section = sections.find((text) => text.startsWith(`${driver}\n`)) ?? "";
+  const section = sections.find((text) => text.split("\n", 1)[0]?.split(" and ").includes(driver)) ?? "";
   const [, language = "", code = ""] = /^```(\w+)\n(.*?)^```/ms.exec(section) ?? [];
   assert(language in languages, `the clients page has no example for ${driver}`);
   return { language: language as Program["language"], code };
 }
 
 /** The example, changed to insert `page` until it is stopped. */
-export function loopOf(driver: DriverName, page: string): Program {
+export function loopOf(driver: ExampleName, page: string): Program {
   const { language, code } = exampleOf(driver);
   // SQLAlchemy's write includes the line that begins its transaction.
   const write = /^( *)((?:with .*\n)?.*\bhome\b.*)/m;
   const repeat = (_: string, margin: string, statement: string) =>
     indent(languages[language].loop(statement.replace("home", page), recoveries[driver] ?? ""), margin.length);
-  return { language, code: code.replace(write, repeat) };
+  const loop = code.replace(write, repeat);
+  return { language, code: language === "go" ? loop.replace('"os"', '"os"; "time"') : loop };
 }
 
 export function startProgram(
@@ -107,7 +128,7 @@ export function startProgram(
   const { file, command } = languages[language];
   const [program = "", ...args] = [...enter, ...command()];
   const directory = mkdtempSync(join(tmpdir(), "pgr-example-"));
-  if (language === "js") symlinkSync(npmDrivers(), join(directory, "node_modules"));
+  if (language === "js") symlinkSync(join(driversDirectory(), "node_modules"), join(directory, "node_modules"));
   const javaClass = `class Example { public static void main(String[] args) throws Exception {\n${code}} }`;
   writeFileSync(join(directory, file), language === "java" ? javaClass : code);
   const env = { PATH: process.env.PATH, LANG: "C.UTF-8", HOME: directory, DATABASE_URL: uri, PGPASSWORD: password };
@@ -125,10 +146,10 @@ export async function runProgram(program: Program, client: Client): Promise<stri
   return out;
 }
 
-function npmDrivers(): string {
+function driversDirectory(): string {
   const directory = execFileSync("scripts/drivers.sh", ["--where"], { encoding: "utf8" }).trim();
   assert(existsSync(directory), "the drivers are missing; run scripts/drivers.sh");
-  return join(directory, "node_modules");
+  return directory;
 }
 
 function indent(text: string, width: number): string {

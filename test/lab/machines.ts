@@ -20,7 +20,7 @@ import type { Network } from "./network.js";
 export const hasDebianTools =
   existsSync(`/usr/lib/postgresql/${major}/bin/initdb`) && existsSync("/usr/bin/pg_createcluster");
 
-/** Runs as process 1. The stand-in for apt-get does what the packages do: it provides the command and Debian's own cluster. */
+/** Runs as process 1. The stand-in for apt-get does what the packages do: it provides the command and, with a server, Debian's own cluster. */
 const boot = `
 for directory in /run /var/lib /var/log /dev/shm; do mount -t tmpfs -o mode=755 none $directory; done
 chmod 1777 /dev/shm
@@ -35,6 +35,7 @@ hostname "$1"
 install -d -o postgres -g postgres /var/lib/postgresql /var/log/postgresql /run/postgresql /etc/postgresql
 cat > /run/bin/apt-get <<END
 #!/bin/sh -e
+case "\\$*" in *pg-replica-proxy*) exec ln -s "$2"/pg_replica "$2"/psql /run/bin ;; esac
 ln -s "$2"/pg_* "$2"/postgres "$2"/psql "$2"/createuser "$2"/createdb /run/bin
 ${hasDebianTools ? `pg_createcluster ${major} main --start > /dev/null` : ""}
 END

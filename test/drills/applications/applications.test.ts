@@ -1,10 +1,19 @@
-// Real drivers, with their defaults and the URIs that `uri` prints, against a cluster that `setup --proxies` has created.
-// The nodes run Debian 13's PgBouncer. The application's host has proxies of its own, with the newest PgBouncer.
+// Real drivers, with their defaults and the URIs that `proxy setup` and `uri` print, against a cluster that `setup` has created.
+// The application's host has its own proxies, with the newest PgBouncer. The nodes have proxies too, with Debian 13's.
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { after, type TestContext, test } from "node:test";
 import { type DriverName, driverNames } from "../../../src/cli/routing/uri-options.js";
-import { type Client, exampleOf, loopOf, type Program, runProgram, startProgram } from "../../clients/examples.js";
+import {
+  type Client,
+  type ExampleName,
+  exampleOf,
+  goDrivers,
+  loopOf,
+  type Program,
+  runProgram,
+  startProgram,
+} from "../../clients/examples.js";
 import { temporaryDirectory } from "../../harness/installation.js";
 import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
@@ -14,22 +23,28 @@ import { Writer } from "./writer.js";
 
 const password = "secret";
 const routes = {
-  primary: "--address primary",
-  pooled: "--address pooled",
-  "pooled by the newest PgBouncer": "--address pooled --proxy 127.0.0.1",
+  primary: "--address primary --proxy 127.0.0.1",
+  pooled: "--address pooled --proxy 127.0.0.1",
+  "primary on the nodes": "--address primary",
+  "pooled on the nodes": "--address pooled",
   direct: "",
 };
 /** These cannot select the primary by their URI alone. */
 const needProxy: readonly DriverName[] = ["asyncpg", "node-postgres"];
 
+/** Their formats need `uri --driver`. */
+const ownFormat: readonly ExampleName[] = ["jdbc", "node-postgres"];
+
 withMachines("applications", () => {
   const shared = temporaryDirectory();
   const writers: Writer[] = [];
   let network: Network;
+  let url = "";
   let db1: Machine, db2: Machine, db3: Machine, app: Machine;
 
-  async function client(driver: DriverName, flags: string, database = "app"): Promise<Client> {
-    const output = await db3.run(`pg_replica uri --user app --dbname ${database} --driver ${driver} ${flags}`);
+  async function client(driver: ExampleName, flags: string, database = "app"): Promise<Client> {
+    const format = driverNames.find((name) => name === driver) ?? "libpq";
+    const output = await db3.run(`pg_replica uri --user app --dbname ${database} --driver ${format} ${flags}`);
     const [uri] = /^(jdbc:)?postgresql:.*/m.exec(output) ?? assert.fail(output);
     return { uri, password, enter: network.host("app").enter?.(null) ?? assert.fail() };
   }
@@ -73,7 +88,7 @@ withMachines("applications", () => {
     [db1, db2, db3, app] = await Promise.all([boot("db1"), boot("db2"), boot("db3"), boot("app")]);
     await forAll([db1, db2, db3, app], async (machine) => {
       const pgbouncer = debianProgram("pgbouncer", { isUnstable: machine === app });
-      await machine.run(`apt-get install pg-replica; ln -s ${pgbouncer} /run/bin`);
+      await machine.run(`apt-get install pg-replica${machine === app ? "-proxy" : ""}; ln -s ${pgbouncer} /run/bin`);
       context.diagnostic(`${machine.name}: ${await machine.run("pgbouncer --version | sed -n 1p")}`);
     });
     // Four machines and all applications share the cores, and must not cause a failover.
@@ -83,9 +98,9 @@ withMachines("applications", () => {
       `CREATE ROLE app LOGIN PASSWORD '${password}'; CREATE DATABASE app OWNER app; CREATE DATABASE restored OWNER app`,
     );
     await db1.run(`pg_replica config allow samenet --ssl --user app --yes
-      pg_replica proxy token > ${shared}/token
+      pg_replica proxy token --user app --dbname app > ${shared}/token
       cp /var/lib/pg_replica/ca.crt ${shared}`);
-    await app.run(`pg_replica proxy setup --token-file ${shared}/token`);
+    url = /postgresql:\S+/.exec(await app.run(`pg_replica proxy setup --token-file ${shared}/token`))?.[0] ?? "";
     await query(routes.primary, "CREATE TABLE visits (page text)");
   });
 
@@ -96,10 +111,18 @@ withMachines("applications", () => {
     assert.equal(await query(routes.primary, "SELECT count(*) FROM visits"), String(driverNames.length));
   });
 
+  test("each example runs with the URL that proxy setup has printed, unless its format differs", async () => {
+    await query(routes.primary, "TRUNCATE visits");
+    const drivers = [...driverNames, ...goDrivers].filter((driver) => !ownFormat.includes(driver));
+    const target = { ...(await client("libpq", routes.primary)), uri: url };
+    await forAll(drivers, async (driver) => void (await runProgram(exampleOf(driver), target)));
+    assert.equal(await query(routes.primary, "SELECT count(*) FROM visits"), String(drivers.length));
+  });
+
   test("each driver reaches a standby on the read address", async () => {
     for (const node of [db2, db3]) await node.waitForRows("SELECT count(*) >= 0 FROM visits", "t", "app");
     await forAll(driverNames, async (driver) => {
-      const reader = await client(driver, "--address read");
+      const reader = await client(driver, "--address read --proxy 127.0.0.1");
       await assert.rejects(runProgram(exampleOf(driver), reader), /cannot execute INSERT in a read-only transaction/);
     });
   });
@@ -124,7 +147,8 @@ withMachines("applications", () => {
 
   test("every driver writes on every route at once", async (context) => {
     for (const [route, flags] of Object.entries(routes)) {
-      for (const driver of driverNames.filter((name) => route !== "direct" || !needProxy.includes(name))) {
+      const drivers = driverNames.filter((name) => route !== "direct" || !needProxy.includes(name));
+      for (const driver of [...drivers, ...(route === "primary" ? goDrivers : [])]) {
         const target = await client(driver, flags);
         const start = (name: string, change = (program: Program) => program) =>
           writers.push(new Writer(name, startProgram(change(loopOf(driver, name)), target)));
@@ -152,7 +176,7 @@ withMachines("applications", () => {
     for (const { errors } of writers) errors.length = 0;
     await db2.crash();
     await waitForWriters(context);
-    const local = await client("asyncpg", `${routes.primary} --proxy 127.0.0.1`);
+    const local = await client("asyncpg", routes.primary);
     assert.equal(await runProgram(jobQueue, local), "False\n0\n1\n2");
   });
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { type DriverName, driverNames } from "../../../src/cli/routing/uri-options.js";
-import { exampleOf, runProgram } from "../../clients/examples.js";
+import { exampleOf, goDrivers, runProgram } from "../../clients/examples.js";
 import { scramIterations } from "../../clients/jdbc.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
@@ -33,6 +33,7 @@ async function expectWrites(cluster: DemoCluster, dbname: string, drivers: reado
   for (const driver of drivers)
     await runProgram(exampleOf(driver), { uri: await uriFor(driver), password: cluster.password });
   assert.equal((await psql(cluster, uri, "SELECT count(*) FROM visits")).out, String(drivers.length));
+  return uriFor("libpq");
 }
 
 scenario("every driver that takes several hosts writes without a proxy, and verifies the server", async (cluster) => {
@@ -43,7 +44,15 @@ scenario("every driver that takes several hosts writes without a proxy, and veri
 scenario("every driver writes on the primary address, to a database whose name needs escapes", async (cluster) => {
   const proxies = await TestPooler.startProxies(cluster);
   try {
-    await expectWrites(cluster, "café & bar+1", driverNames, "--address", "primary");
+    const uri = await expectWrites(cluster, "café & bar+1", driverNames, "--address", "primary");
+    assert.match(uri, /^postgresql:\/\/[^,?]+\?sslmode=require$/);
+    for (const driver of goDrivers) await runProgram(exampleOf(driver), { uri, password: cluster.password });
+    const count = await psql(
+      cluster,
+      `${uri}&password=${encodeURIComponent(cluster.password)}`,
+      "SELECT count(*) FROM visits",
+    );
+    assert.equal(count.out, String(driverNames.length + goDrivers.length));
   } finally {
     await proxies.stop();
   }

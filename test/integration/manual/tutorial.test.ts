@@ -5,7 +5,7 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { rmSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import { parseJoinToken } from "../../../src/transport/join-token.js";
@@ -19,7 +19,7 @@ const names = ["db1", "db2", "db3"];
 const password = "the application's password";
 const answers = [
   [/\[y\/N\]/, "y"],
-  [/Enter (password for new role|it again): |Password for user app: /, password],
+  [/Enter (new password for user "app"|it again): |Password for user app: /, password],
 ] as const;
 
 /** These change nothing, so a reader repeats them until the cluster has settled. */
@@ -33,34 +33,32 @@ withMachines("the tutorial", () => {
   const on = (name: string) => machines.get(name) ?? assert.fail(`no machine ${name}`);
   let network: Network;
   let token = "";
+  let proxyToken = "";
   let uri = "";
-  /** Leads through the proxies, whereas `uri` names the servers. */
-  let printedUri = "";
+  /** Leads through the application's proxy, whereas `uri` names the servers. */
+  let url = "";
 
+  const fillIn = (command: string) =>
+    command.replace("TOKEN", token).replace("URL", url).replace("'SECRET'", `"${password}"`);
   const type = (host: string, command: string): Promise<string> =>
-    on(host).run(`export PSQL_PAGER=cat\n${command.replace("TOKEN", token).replace("URI", printedUri)}`, { answers });
+    on(host).run(`export PSQL_PAGER=cat\n${fillIn(command)}`, { answers: [...answers, [/Proxy token: /, proxyToken]] });
 
   /** Runs the commands of one step, and returns their output. */
-  async function follow(heading: string): Promise<string> {
+  async function follow(heading: string, commands = commandsOf(heading)): Promise<string> {
     let transcript = "";
-    for (const { host, command, sample } of commandsOf(heading)) {
-      if (command.startsWith("psql ")) await waitForProxy();
+    for (const { host, command, sample } of commands) {
       const attempt = async () => {
         const output = await type(host, command);
         expectSample(output, sample);
         return { output };
       };
       const { output } = await (inquiry.test(command) ? waitFor(command, attempt, 120_000, 1000) : attempt());
-      if (command === "pg_replica setup --proxies") token = tokenIn(output);
-      if (command.startsWith("pg_replica uri")) printedUri = uriIn(output);
+      if (command === "pg_replica setup") token = tokenIn(output);
+      if (command.startsWith("pg_replica proxy token")) proxyToken = /pgrproxy1\.\S+/.exec(output)?.[0] ?? "";
+      if (command.startsWith("pg_replica proxy setup")) url = uriIn(output);
       transcript += `${output}\n`;
     }
     return transcript;
-  }
-
-  async function waitForProxy(): Promise<void> {
-    const isWritable = () => type("app", `psql 'URI' -c "SELECT txid_current()"`).then(() => true);
-    await waitFor("a proxy to reach the primary", isWritable, 120_000, 500);
   }
 
   async function asApplication(statement: string): Promise<string> {
@@ -80,13 +78,16 @@ withMachines("the tutorial", () => {
     rmSync(shared, { recursive: true, force: true, maxRetries: 10 });
   });
 
-  test("has an application, proxies and backups after at most 12 commands, none of which is compound or edits a file", () => {
-    const steps = ["Create the cluster", "Admit the application", "Connect", "Set up backups"];
+  test("has an application's URL and backups after at most 12 commands, none of which is compound or edits a file", () => {
+    const steps = ["Create the cluster", "Admit the application", "Start the application's proxy", "Set up backups"];
     const commands = steps.flatMap(commandsOf);
     assert(commands.length <= 12, `${commands.length} commands`);
     for (const { command } of commands) {
-      assert.match(command, /^(apt-get install|pg_replica|psql|runuser -u postgres -- create(user|db)) [^;&|<>$`]+$/);
+      assert.match(command, /^(apt-get install|pg_replica|runuser -u postgres -- psql) [^;&|<>$`]+$/);
     }
+    const page = readFileSync("docs/tutorial.md", "utf8");
+    const all = [...page.matchAll(/^## \d\. (.*)/gm)].flatMap(([, heading = ""]) => commandsOf(heading));
+    assert(all.length <= 19, `${all.length} commands in all`);
   });
 
   test("builds a cluster that is ready to fail over", async () => {
@@ -95,7 +96,10 @@ withMachines("the tutorial", () => {
     for (const name of names) await on(name).run(`mount --bind ${shared} /mnt; install -d -o postgres /mnt/backups`);
     const transcript = (await follow("Create the cluster")) + (await follow("Admit the application"));
     uri = uriIn(await on("db1").run("pg_replica uri --user app --dbname app"));
-    assert.match(transcript, /Failover would work now.*in the background.*postgresql:\/\/.*config allow/s);
+    assert.match(
+      transcript,
+      /Failover would work now.*in the background.*postgresql:\/\/.*config allow.*proxy token.*proxy setup/s,
+    );
     assert.doesNotMatch(transcript, /ERROR|warning:/);
     assert.match(uri, /&sslmode=require$/);
     const [, planned] = /shared_buffers = (\d+MB)/.exec(transcript) ?? assert.fail(transcript);
@@ -132,13 +136,18 @@ withMachines("the tutorial", () => {
 
   test("the application can use all three addresses, and a repeated setup restarts no proxy", async () => {
     assert.notEqual(uri, "", "the cluster was not built");
-    await follow("Connect");
-    const pids = await on("db2").run("cat /run/pg_replica-*.pid");
-    assert.equal(await on("db2").run("pg_replica proxy setup > /dev/null; cat /run/pg_replica-*.pid"), pids);
-    const psql = `PGPASSWORD="${password}" psql -XAt -h ${on("db2").address} -U app -c "SELECT pg_is_in_recovery()"`;
-    await on("app").waitForCommand(`${psql} -p 6432`, /^f$/);
-    await on("app").waitForCommand(`${psql} -p 5001`, /^t$/);
-    assert.match(await on("db2").run("pg_replica proxy setup --read-port 8008", { status: 2 }), /port 8008 is in use/);
+    const app = on("app");
+    assert.doesNotMatch(await follow("Start the application's proxy"), /warning:|machine is lost/);
+    assert.equal(url, "postgresql://app@127.0.0.1:5000/app?sslmode=require");
+    const psql = (port: number, query: string) =>
+      `PGPASSWORD="${password}" psql -XAt '${url.replace(":5000", `:${port}`)}' -c "${query}"`;
+    assert.equal(await app.run(psql(5000, "SELECT inet_client_addr()")), app.address);
+    await app.waitForCommand(psql(6432, "SELECT pg_is_in_recovery()"), /^f$/);
+    await app.waitForCommand(psql(5001, "SELECT pg_is_in_recovery()"), /^t$/);
+    assert.equal(uriIn(await on("db1").run("pg_replica uri --address primary --user app --dbname app")), url);
+    const pids = await app.run("cat /run/pg_replica-*.pid");
+    assert.equal(uriIn(await app.run("pg_replica proxy setup")), url);
+    assert.equal(await app.run("cat /run/pg_replica-*.pid"), pids);
   });
 
   test("adds backups and monitoring, and switches over", async () => {
@@ -146,18 +155,24 @@ withMachines("the tutorial", () => {
     await on("db1").waitForCommand("pg_replica doctor --strict");
     await follow("Set up backups");
     await on("db1").waitForCommand("pg_replica backup list", /\| full \|/);
-    await follow("Monitor the cluster");
+    await follow("Check and monitor the cluster");
     await on("db1").waitForCommand("pg_replica switchover --candidate db1 --dry-run");
     await follow("Switch over");
     await expectEncryptedStandbys(on("db1"));
     await on("db1").waitForCommand("pg_replica doctor --strict");
   });
 
-  test("the application still connects after a failover with a rewind", async () => {
+  test("a connected client writes again after a failover with a rewind", async () => {
     assert.notEqual(uri, "", "the cluster was not built");
     const db1 = on("db1");
     const key = await db1.run("sha256sum /var/lib/pg_replica/node.key");
     for (const name of names) await on(name).waitForRows("TABLE notes", "before", "app");
+    const [client = assert.fail(), ...inquiries] = commandsOf("Rehearse a failover");
+    await on(client.host).run(`cat > /run/client <<'END'\n${fillIn(client.command)}\nEND
+      setsid bash /run/client < /dev/null &> /run/client.log & echo $! > /run/client.pid`);
+    const waitForTwoWrites = ({ address }: Machine) =>
+      on(client.host).waitForCommand("cat /run/client.log", new RegExp(`\\|${address}\\n.*\\|${address}$`));
+    await waitForTwoWrites(db1);
     const heal = await network.cut(
       ["db2", "db3", "app"].flatMap((name) => [["db1", name] as const, [name, "db1"] as const]),
     );
@@ -168,7 +183,9 @@ withMachines("the tutorial", () => {
       return [on("db2"), on("db3")].find((machine) => machine.address === address);
     };
     const successor = await waitFor("the application to reach a new primary", findSuccessor, 120_000, 500);
-    await follow("Rehearse a failover");
+    await waitForTwoWrites(successor);
+    expectSample(await on(client.host).run("kill -- -$(cat /run/client.pid); cat /run/client.log"), client.sample);
+    await follow("Rehearse a failover", inquiries);
     await heal();
     await follow("Bring the machine back");
     await expectEncryptedStandbys(successor);
@@ -183,10 +200,16 @@ withMachines("the tutorial", () => {
     assert.equal(await db1.run("sha256sum /var/lib/pg_replica/node.key"), key);
   });
 
-  test("a token sets up proxies on the application's host", async () => {
-    const proxyToken = await on("db1").run("pg_replica proxy token 2> /dev/null");
-    await on("app").run(`echo ${proxyToken} | ${bindir}/pg_replica proxy setup --token-file -`);
+  test("a node can also get proxies for other hosts, and whatever names them warns of its loss", async () => {
+    const db2 = on("db2");
+    assert.match(await db2.run("pg_replica proxy setup --read-port 8008", { status: 2 }), /port 8008 is in use/);
+    for (const command of ["setup --proxies --yes", "proxy setup", "uri --address primary", "list"]) {
+      const output = await db2.run(`pg_replica ${command}`);
+      assert.match(output, /machine is lost.*never try a second host.*application's host/s, command);
+    }
     for (const port of [5000, 5001, 6432])
-      await on("app").waitForCommand(`PGPASSWORD="${password}" psql -h 127.0.0.1 -p ${port} -U app -c "TABLE orders"`);
+      await on("app").waitForCommand(
+        `PGPASSWORD="${password}" psql -h ${db2.address} -p ${port} -U app -c "TABLE orders"`,
+      );
   });
 });
