@@ -1,4 +1,4 @@
-/** The layout of a WAL record (xlogrecord.h). Its contents differ between versions, and are left to pg_waldump. */
+/** The layout of a WAL record (xlogrecord.h). Most contents differ between versions, and are left to pg_waldump. */
 import { crc32c } from "../../storage/crc32c.js";
 import { isLittleEndian, viewOf } from "./bytes.js";
 
@@ -17,6 +17,32 @@ const oidBytes = 4;
 
 export function recordLength(record: DataView): number {
   return record.getUint32(0, isLittleEndian);
+}
+
+export type RecordKind = "checkpoint" | "switch" | "commit" | "end-prepared" | "copy-database" | "other";
+
+/** By xl_rmid and the operation in xl_info. These numbers are the same in every version. */
+const kinds: Readonly<Record<number, Readonly<Record<number, RecordKind>>>> = {
+  // XLOG_CHECKPOINT_SHUTDOWN, XLOG_CHECKPOINT_ONLINE and XLOG_SWITCH (pg_control.h)
+  0: { 0: "checkpoint", 1: "checkpoint", 4: "switch" },
+  // XLOG_XACT_COMMIT, XLOG_XACT_COMMIT_PREPARED and XLOG_XACT_ABORT_PREPARED, also with XLOG_XACT_HAS_INFO (xact.h)
+  1: { 0: "commit", 3: "end-prepared", 4: "end-prepared", 8: "commit", 11: "end-prepared", 12: "end-prepared" },
+  // XLOG_DBASE_CREATE_FILE_COPY, which is XLOG_DBASE_CREATE before version 15 (dbcommands_xlog.h)
+  4: { 0: "copy-database" },
+};
+
+export function kindOf(record: DataView): RecordKind {
+  return kinds[record.getUint8(infoOffset + 1)]?.[record.getUint8(infoOffset) >> 4] ?? "other";
+}
+
+export function recordXid(record: DataView): number {
+  return record.getUint32(lengthBytes, isLittleEndian);
+}
+
+/** The first transaction ID that was unused when a checkpoint began (struct CheckPoint in pg_control.h). */
+export function checkpointNextXid(record: DataView, major: number): number {
+  const shortDataOffset = recordHeaderBytes + 2;
+  return Number(BigInt.asUintN(32, record.getBigUint64(shortDataOffset + (major < 19 ? 24 : 32), isLittleEndian)));
 }
 
 function checksumOf(record: Buffer): number {

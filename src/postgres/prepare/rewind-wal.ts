@@ -7,6 +7,7 @@ import { errorCode, isFullDisk } from "../../storage/errors.js";
 import { readBytesSync } from "../../storage/limited-read.js";
 import { isThere } from "../directory/entries.js";
 import { type ControlFileDetails, changeControlFile, readControlFile } from "../formats/control-file.js";
+import type { WalRange } from "../formats/record-heads.js";
 import {
   chainSegments,
   commonSegments,
@@ -91,8 +92,12 @@ export async function checkUnchangedWal(
   return null;
 }
 
-/** Puts all the WAL that the rewound node needs to become consistent into the shadow directory. */
-export async function completeRewoundWal(rejoin: Rejoin, source: Source, divergence: bigint): Promise<string | null> {
+/** Puts all the WAL that the rewound node needs to become consistent into the shadow directory, and returns its range. */
+export async function completeRewoundWal(
+  rejoin: Rejoin,
+  source: Source,
+  divergence: bigint,
+): Promise<WalRange | string> {
   const { shadow } = rejoin;
   const control = readControlFile(shadow.path);
   const start = startOfBackupLabel(readFileIfThere(join(shadow.path, "backup_label")) ?? "");
@@ -115,7 +120,9 @@ export async function completeRewoundWal(rejoin: Rejoin, source: Source, diverge
   });
   keepGuardedSegments(rejoin, chain, await readGuardedLsn(source));
   leaveCopiedWalToItsSource(shadow.path);
-  return lost === null ? null : `${source.node} removed the WAL segment ${lost} during the rewind`;
+  if (lost !== null) return `${source.node} removed the WAL segment ${lost} during the rewind`;
+  // The source may not have written its WAL that far yet.
+  return { ...chain, endLsn: toLsn < chain.endLsn ? toLsn - 1n : chain.endLsn - 1n };
 }
 
 /** Keeps the node's own segments from before the divergence, which the source may have removed, and no later ones. */

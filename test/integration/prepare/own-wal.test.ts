@@ -10,7 +10,7 @@ import type { Session, Statements } from "../../../src/postgres/access/types.js"
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { isSegmentName } from "../../../src/postgres/formats/wal-chain.js";
 import { maintainSlots } from "../../../src/postgres/replication/slots.js";
-import { temporaryDirectory } from "../../harness/installation.js";
+import { major, temporaryDirectory } from "../../harness/installation.js";
 import { caughtUp, diverge, makeStandby, RejoinServer, segmentsToArchiveAgain, startsAndStreams } from "./servers.js";
 
 const path = (server: RejoinServer, name = "") => join(server.pgdata, "pg_wal", name);
@@ -112,4 +112,43 @@ test("a new primary retains the last common checkpoint for a member that has rem
   assert.equal(result.action, "rewound", result.text);
   assert.match(result.text, /fetched WAL from b/);
   await startsAndStreams(a, b);
+});
+
+test("a node is copied again where a rewind would succeed with a wrong result", async (t) => {
+  const { a, b } = await startPair(t, "wal_keep_size = '128MB'\nmax_prepared_transactions = 1\n");
+  const copyDatabase = (server: RejoinServer, name: string) =>
+    server.query(`CREATE DATABASE ${name} TEMPLATE template1 ${major < 15 ? "" : "STRATEGY file_copy"}`);
+  const expectCopy = async (node: RejoinServer, source: RejoinServer, reason: RegExp) => {
+    await node.ask(source);
+    const result = await node.prepare();
+    assert.equal(result.action, "rebuilt", result.text);
+    assert.match(result.text, reason);
+    await startsAndStreams(node, source);
+  };
+  const loseAndPromote = async (old: RejoinServer, next: RejoinServer, lost: () => Promise<unknown>) => {
+    await caughtUp(old, next);
+    await next.stop();
+    await lost();
+    await old.stop();
+    await next.start();
+    await next.promote();
+  };
+
+  await diverge(a, b, "copied");
+  await copyDatabase(b, "tenant");
+  await expectCopy(a, b, /full copy: the primary has copied or moved a database/);
+
+  const session = await b.connect();
+  await session.query("BEGIN; INSERT INTO mark VALUES ('spans the checkpoint')");
+  await b.query("CHECKPOINT");
+  await loseAndPromote(b, a, () => session.query("COMMIT"));
+  await expectCopy(b, a, /full copy: transaction \d+ is lost and began before the last common checkpoint/);
+
+  await a.query("BEGIN; INSERT INTO mark VALUES ('prepared'); PREPARE TRANSACTION 'p'");
+  await loseAndPromote(a, b, () => a.query("ROLLBACK PREPARED 'p'"));
+  await b.query("COMMIT PREPARED 'p'");
+  await expectCopy(a, b, /full copy: this node finished a prepared transaction/);
+
+  await loseAndPromote(b, a, () => copyDatabase(b, "lost"));
+  await expectCopy(b, a, /full copy: this node copied or moved a database/);
 });
