@@ -27,8 +27,14 @@ case $(pgbouncer --version) in "PgBouncer 1.1"?.* | "PgBouncer 1.2"[012].*) repe
 ulimit -Sn 16384 2>/dev/null || true
 follow() { while :; do pg_replica pgbouncer follow --directory "$directory" || sleep 0.2; done; }
 haproxy=
-if [ -e "$directory/haproxy.cfg" ]; then
+follower=
+if [ -e "$directory/haproxy.cfg" ] || [ -e "$directory/hba.conf" ]; then
   follow &
+  follower=$!
+fi
+# Until then, PgBouncer would refuse the clients from other hosts.
+while grep -qs '^# The rules have not arrived' "$directory/hba.conf"; do sleep 0.2; done
+if [ -e "$directory/haproxy.cfg" ]; then
   # Probes check PgBouncer, so it starts last, when HAProxy has somewhere to send its clients.
   until grep -q 'weight 1$' "$directory/haproxy.cfg"; do sleep 0.2; done
   haproxy -W -S "$directory/master,mode,600" -p "$directory/haproxy.pid" -f "$directory/haproxy.cfg" &
@@ -41,5 +47,5 @@ fi
 pgbouncer "$directory/pgbouncer.ini" &
 pooler=$!
 trap 'signal=INT; while kill -$signal $pooler 2>/dev/null; do signal=$repeated; sleep 0.2; done; exit 0' TERM INT
-[ -n "$haproxy" ] || follow &
+[ -n "$follower" ] || follow &
 wait -n $pooler ${haproxy:+"$haproxy"}

@@ -10,6 +10,7 @@ import type { Finding } from "../control/values/findings.js";
 import { Seam } from "../control/values/seam.js";
 import type { Token } from "../control/values/token.js";
 import type { NodeView } from "../control/view/node-view.js";
+import type { RuleReview } from "../postgres/cluster-config/types.js";
 import type { LocalServer } from "../postgres/types.js";
 import type { NodeId } from "../raft/types.js";
 import type { NodeContext } from "./context.js";
@@ -67,6 +68,7 @@ export interface Running<Node = unknown> {
   /** Renews the findings, for `doctor`. */
   check?(): Promise<void>;
   findings?(): readonly Finding[];
+  readonly reviewRules?: RuleReview;
   gossip?(): Partial<Gossip>;
   view?(): Partial<NodeView>;
   readonly drain?: DrainParticipants;

@@ -7,6 +7,7 @@ import type { Member } from "../control/state/member.js";
 import { type Finding, warning } from "../control/values/findings.js";
 import type { Token } from "../control/values/token.js";
 import type { NodeView } from "../control/view/node-view.js";
+import type { RuleReview } from "../postgres/cluster-config/types.js";
 import type { DrainParticipants } from "./failover/switchover.js";
 import { type AgentFeature, agentFeatures, type FeatureMember, featureWithCommand, type Running } from "./features.js";
 import { execute } from "./requests/command.js";
@@ -53,6 +54,10 @@ export class RunningFeatures implements DrainParticipants {
       ...[...this.#failures].map(([{ name }, { problem }]) => warning("feature", name, problem, fix)),
       ...this.running.flatMap((running) => running.findings?.() ?? []),
     ];
+  }
+
+  get ruleReviews(): RuleReview[] {
+    return this.running.flatMap(({ reviewRules }) => reviewRules ?? []);
   }
 
   gossip(): Partial<Gossip> {

@@ -53,7 +53,7 @@ export async function writeConfig(request: HttpRequest, options: ConfigOptions):
   // A PUT whose body went missing must not erase the configuration.
   if (!hasChanges && paused === undefined) throw new BodyError(400, "the request body is empty");
   const isPrivileged = await hasConfigToken(request, options);
-  let changed: Versioned | undefined;
+  let changed: Changed | undefined;
   if (hasChanges || request.method === "PUT") {
     if (!isPrivileged) {
       const hint = 'Send the token in pg_replica.http_config_token_file, or use "pg_replica config".';
@@ -75,8 +75,12 @@ export async function writeConfig(request: HttpRequest, options: ConfigOptions):
   return respond({ ...view, paused: paused ?? view.paused }, changed ?? (await read(options, isPrivileged)));
 }
 
+interface Changed extends Versioned {
+  readonly warnings?: readonly string[] | undefined;
+}
+
 /** Without If-Match, the request is evaluated again if another change commits first. */
-async function change(request: HttpRequest, body: Record<string, unknown>, options: ConfigOptions): Promise<Versioned> {
+async function change(request: HttpRequest, body: Record<string, unknown>, options: ConfigOptions): Promise<Changed> {
   const expected = expectedVersion(request.headers.get("if-match") ?? "*");
   for (let attempt = 1; ; attempt++) {
     const current = await read(options, true);
@@ -85,8 +89,11 @@ async function change(request: HttpRequest, body: Record<string, unknown>, optio
     }
     const document = fromPatroni(body, request.method === "PATCH", options.view(), current.document);
     try {
-      const { version } = (await options.command("configChange", { document, base: current.version })) as Versioned;
-      return { version, document };
+      const { version, warnings } = (await options.command("configChange", {
+        document,
+        base: current.version,
+      })) as Changed;
+      return { version, document, warnings };
     } catch (error) {
       const isConflict = error instanceof Error && "code" in error && error.code === "config-conflict";
       if (!isConflict || attempt === maxAttempts) throw error;
@@ -106,6 +113,11 @@ async function read({ view, command }: ConfigOptions, withSecrets: boolean): Pro
   return (await command(withSecrets ? "configGet" : "publicConfig", {})) as Versioned;
 }
 
-function respond(view: NodeView, { version, document }: Versioned): Reply {
-  return json(200, toPatroni(view, document, version), { ETag: `"${version}"` });
+/** The body must remain a valid request, so warnings go into a header. Clients limit the size of that. */
+function respond(view: NodeView, { version, document, warnings = [] }: Changed): Reply {
+  const values = warnings
+    .slice(0, 8)
+    .map((text) => `299 - ${JSON.stringify(text.slice(0, 700).replace(/[^ -~]/g, "?"))}`);
+  const headers = { ETag: `"${version}"`, ...(values.length > 0 && { Warning: values.join(", ") }) };
+  return json(200, toPatroni(view, document, version), headers);
 }

@@ -21,6 +21,7 @@ spec:
             - pooler
             - --user={{ prepend .Values.pooler.extraUsers .Values.auth.username | uniq | join "," }}
             - --pool-mode={{ .Values.pooler.poolMode }}
+            - --client-rules
             {{- if include "pg-replica.proxyService" . }}
             - --proxies
             {{- with (.Values.proxyService).admit }}

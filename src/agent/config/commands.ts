@@ -28,7 +28,7 @@ import {
 
 interface ConfigNode extends ConfigContext {
   readonly attached: { readonly applier: ConfigApplier; readonly drift: DriftMonitor } | null;
-  readonly features: Pick<RunningFeatures, "execute">;
+  readonly features: Pick<RunningFeatures, "execute" | "ruleReviews">;
 }
 
 export interface Versioned {
@@ -146,14 +146,14 @@ const askedDuringChange: Readonly<Record<string, AnyCommand<ConfigNode>>> = {
 };
 
 async function validate(
-  { state, configuration, isServerUp, selfName, attached }: ConfigNode,
+  { state, configuration, isServerUp, selfName, attached, features }: ConfigNode,
   { document, node }: v.InferOutput<typeof validateRequest>,
 ): Promise<Validation> {
   if (attached === null || configuration === null || !isServerUp())
     throw new CommandError("no-server", "the server is not running");
   const config = nodeConfig(parseDocument(document), node);
   const result = await configuration
-    .validate(config, node === selfName ? attached.applier.membership : null)
+    .validate(config, node === selfName ? attached.applier.membership : null, features.ruleReviews)
     .catch(serverFailed);
   if (result.objection !== null || managesFiles(state().config)) return result;
   // A cluster that was created from a backup or an upstream still has the generated files of the original.

@@ -79,7 +79,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   operation: ["operating/operations.md#failures", "The newest operation has not failed or stopped advancing."],
   pooler: [
     "reference/poolers.md#checks",
-    "Each pooler can make new connections to the agents and servers, and none uses copies of the passwords.",
+    "Each pooler can make new connections, locks no client out, and uses no copies of the passwords.",
   ],
   priority: ["operating/nodes.md#tags", "No untagged node outranks a tagged one."],
   repair: [

@@ -39,7 +39,7 @@ export function createServerConfiguration(
   return {
     hasFallenBack: () => fallback.hasFallenBack(),
     confirmStart: () => fallback.started(postmaster.runId()),
-    validate: (config, membership) => queue.run(() => validate(server, config, membership)),
+    validate: (config, membership, reviews) => queue.run(() => validate(server, config, membership, reviews)),
     isInstalled: async (config) => changesOf(await planFiles(installation, config)).length === 0,
     async installedAccess() {
       const files = await planFiles(installation, { parameters: {}, pg_hba: [], pg_ident: [] });

@@ -1,6 +1,7 @@
 /** The local server's side of the cluster configuration. */
 
 import type { ConfigProfile } from "../../control/config/drift.js";
+import type { HbaRule } from "../../control/config/hba.js";
 import type { NodeConfig, ServerConfig } from "../../control/state/config.js";
 import type { Member } from "../../control/state/member.js";
 
@@ -17,6 +18,9 @@ export interface Validation {
   readonly objection: Objection | null;
   readonly warnings: readonly string[];
 }
+
+/** Returns warnings about a proposed change of this node's pg_hba.conf. */
+export type RuleReview = (before: readonly HbaRule[], after: readonly HbaRule[]) => Promise<string[]>;
 
 /** The data nodes that must remain able to log in to `self`. */
 export interface Membership {
@@ -36,7 +40,7 @@ export interface ServerConfiguration {
   /** Records that the server came up. Call it before the first `install`. */
   confirmStart(): Promise<void>;
   /** Changes nothing. @param membership null for another node's configuration, of which only the syntax is checked */
-  validate(config: NodeConfig, membership: Membership | null): Promise<Validation>;
+  validate(config: NodeConfig, membership: Membership | null, reviews?: readonly RuleReview[]): Promise<Validation>;
   isInstalled(config: NodeConfig): Promise<boolean>;
   /** The rules and TLS parameters in the generated files. Absent in a model. */
   installedAccess?(): Promise<NodeConfig>;

@@ -22,7 +22,7 @@ import {
 import { pathProblem } from "../os/system.js";
 import { peerClients } from "./peer-clients.js";
 import { currentHba, type LineError, proposedHba, proposedIdentErrors } from "./rules.js";
-import type { Membership, Objection, Validation } from "./types.js";
+import type { Membership, Objection, RuleReview, Validation } from "./types.js";
 
 export interface ConfiguredServer {
   readonly installation: Installation & { readonly versionNum: number };
@@ -43,6 +43,7 @@ export async function validate(
   server: ConfiguredServer,
   config: NodeConfig,
   membership: Membership | null,
+  reviews: readonly RuleReview[] = [],
 ): Promise<Validation> {
   const { installation, parser } = server;
   const isComplete = parser !== undefined;
@@ -65,8 +66,20 @@ export async function validate(
       (name) => `ALTER SYSTEM or the command line overrides ${name}`,
     ),
     ...[files.pg_hba, files.pg_ident].flatMap(remainingCopies),
+    ...(objection === null && membership !== null ? await reviewRules(server, files.pg_hba, reviews) : []),
   ];
   return { isComplete, objection, warnings: membership === null ? [] : warnings };
+}
+
+async function reviewRules(
+  { inspect, parser }: ConfiguredServer,
+  file: FileChange,
+  reviews: readonly RuleReview[],
+): Promise<string[]> {
+  if (parser === undefined || reviews.length === 0 || file.before === file.after) return [];
+  const before = await currentHba(inspect);
+  const { rules } = await proposedHba(parser, file);
+  return (await Promise.all(reviews.map((review) => review(before, rules)))).flat();
 }
 
 export function overriddenNames(parameters: Parameters, values: Values): string[] {

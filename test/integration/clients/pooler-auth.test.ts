@@ -44,6 +44,13 @@ async function session(config: pg.ClientConfig): Promise<pg.Client> {
   return client;
 }
 
+/** The follower replaces the server connections after a rule has taken access away. */
+async function untilPoolerReloads(change: () => Promise<unknown>): Promise<void> {
+  const before = pooler.log.length;
+  await change();
+  await waitFor("the pooler to reload", () => pooler.log.includes('serving node "a"', before), 30_000);
+}
+
 const generate = (...users: string[]) => generateWith("--user", pooler.cluster.user, ...users);
 
 /** On the standby, which has to ask the primary. */
@@ -107,7 +114,6 @@ scenario("doctor and a switchover's checks find the logins that only a new conne
   await client.query("SELECT");
   const dryRun = (...flags: string[]) => pgReplica(cluster, "a", "switchover", "--dry-run", ...flags);
   const expectRefusal = async (cause: RegExp) => {
-    await client.query("SELECT");
     assert.match(await poolerFindings(), new RegExp(`^error: pooler \\S+ ${cause.source}`, "m"));
     const refused = await dryRun();
     assert.equal(refused.code, 2);
@@ -126,12 +132,14 @@ scenario("doctor and a switchover's checks find the logins that only a new conne
       await waitFor("the reload", async () => (await getsIn(config, "app", "one")) === admits, 30_000);
     }
   };
-  await useRules(`host all app all reject\n${rules}`, false);
+  await untilPoolerReloads(() => useRules(`host all app all reject\n${rules}`, false));
   await expectRefusal(/cannot make a new login to node "b": .*pg_hba.conf rejects/);
   await useRules(rules, true);
+  await client.query("SELECT");
 
   const { user, password } = lookupLogin();
   await sql(`ALTER ROLE ${user} PASSWORD 'other'`);
+  await client.query("SELECT");
   await expectRefusal(/cannot look up passwords in database "postgres": .*password authentication failed/);
   await sql(`ALTER ROLE ${user} PASSWORD '${password}'`);
   assert.equal((await dryRun()).code, 0);
@@ -214,21 +222,37 @@ scenario("--all-users serves roles that are created later, unless they have spec
   await generate("app");
 });
 
+scenario("a pool does not lend its connections to a role that a new rule rejects", async (cluster) => {
+  const hba = `${cluster.node("a").pgdata}/pg_hba.conf`;
+  const rules = readFileSync(hba, "utf8");
+  await sql("CREATE ROLE leaver LOGIN PASSWORD 'one'");
+  await generate("app", "leaver");
+  assert(await getsIn(pooler.config, "leaver", "one"));
+  writeFileSync(hba, `host all leaver all reject\n${rules}`);
+  await untilPoolerReloads(() => sql("SELECT pg_reload_conf()"));
+  assert.equal(await getsIn(pooler.config, "leaver", "one"), false);
+  assert(await getsIn(pooler.config, "app", "one"));
+  writeFileSync(hba, rules);
+  await sql("SELECT pg_reload_conf()");
+  await generate("app");
+});
+
 scenario("--client-rules admits a client only while a rule matches its own address and its group", async (cluster) => {
   await pooler.stop();
   await generate("app", "--client-rules");
   await pooler.ensureRunning();
-  const getsInFrom = (localAddress: string) => {
+  const getsInFrom = (localAddress: string, database?: string) => {
     const stream = () => {
       const socket = new Socket();
       const open = socket.connect.bind(socket);
       return Object.assign(socket, { connect: (port: number, host: string) => open({ port, host, localAddress }) });
     };
-    return getsIn({ ...pooler.config, stream }, "app", "one");
+    return getsIn({ ...pooler.config, stream }, "app", "one", database);
   };
   const hba = `${cluster.node("a").pgdata}/pg_hba.conf`;
   const rules = readFileSync(hba, "utf8");
-  const added = "host all +staff 127.0.1.2/32 md5\nhost all all 127.0.1.9/24 reject\nhost all app 127.0.0.0/8 md5\n";
+  const added =
+    "host all +staff 127.0.1.2/32 md5\nhost samerole all 127.0.1.3/32 md5\nhost /^x /^y all reject\nhost all all 127.0.1.9/24 reject\nhost all app 127.0.0.0/8 md5\n";
   writeFileSync(hba, added + rules);
   await sql("SELECT pg_reload_conf()");
   await waitFor("the primary's rules", () => getsInFrom("127.0.2.1"), 30_000);
@@ -236,6 +260,8 @@ scenario("--client-rules admits a client only while a rule matches its own addre
   await sql("CREATE ROLE staff ROLE app");
   await waitFor("the group's member to be admitted", () => getsInFrom("127.0.1.2"), 30_000);
   assert.equal(await getsInFrom("127.0.1.3"), false);
+  await sql("CREATE DATABASE staff");
+  await waitFor("the group's database to be admitted", () => getsInFrom("127.0.1.3", "staff"), 30_000);
   writeFileSync(hba, rules);
   await sql("SELECT pg_reload_conf()");
   // The option would otherwise persist, and each new rule would reload PgBouncer during a later scenario's login.
@@ -318,7 +344,7 @@ scenario("admitting only the application's role gives a working pooler, in eithe
   await sql(
     "CREATE ROLE early LOGIN PASSWORD 'one'; CREATE ROLE team; CREATE ROLE late LOGIN PASSWORD 'one' IN ROLE team",
   );
-  await sql("SELECT pg_reload_conf()");
+  await untilPoolerReloads(() => sql("SELECT pg_reload_conf()"));
   const config = async (...args: string[]) => {
     const ran = await pgReplica(cluster, "b", "config", ...args, "--yes");
     assert.equal(ran.code, 0, ran.err);

@@ -43,14 +43,14 @@ async function session(port: number): Promise<pg.Client> {
 }
 
 /** Waits until a client with this address can, or cannot, log in on the primary address. */
-async function waitForAccess(localAddress: string, expected: boolean): Promise<void> {
+async function waitForAccess(localAddress: string, expected: boolean, through = proxy): Promise<void> {
   const stream = () => {
     const socket = new Socket();
     const open = socket.connect.bind(socket);
     return Object.assign(socket, { connect: (port: number, host: string) => open({ port, host, localAddress }) });
   };
   const canLogIn = () =>
-    proxy.serverPort({ ...proxy.through(proxy.primaryPort), stream }).then(
+    through.serverPort({ ...through.through(through.primaryPort), stream }).then(
       () => true,
       () => false,
     );
@@ -85,20 +85,46 @@ scenario("proxies that were set up with a token serve a later role, and change s
   assert.match((await run(cluster, "list")).out, new RegExp(`Proxies \\(primary ${proxy.primaryPort}, .*127.0.0.1`));
 });
 
-scenario(
-  "HAProxy refuses a client that would gain the access of its own address, unless it is admitted",
-  async (cluster) => {
-    await waitForAccess("127.0.0.9", false);
-    await run(cluster, "config", "allow", "127.0.0.8/31", "--database=all,replication", "--yes");
+scenario("a lock-out on a proxy for other hosts is predicted, and a proxy on loopback has none", async (cluster) => {
+  const { out, err } = await run(cluster, "proxy", "token");
+  const file = join(cluster.directory, "remote-token");
+  writeFileSync(file, out);
+  const remote = await TestPooler.startProxies(cluster, "--token-file", file, "--bind=0.0.0.0");
+  const allow = async (...options: string[]) => (await run(cluster, "config", "allow", ...options)).err;
+  try {
+    await waitForAccess("127.0.0.9", false, remote);
     await waitForAccess("127.0.0.9", true);
-    await run(cluster, "config", "allow", "127.0.0.1", "--user=app", "--method=trust", "--yes");
-    await waitForAccess("127.0.0.9", false);
-    await waitForFinding(cluster, /refuses 127.0.0.9 on the primary address.*trust/s);
-    await run(cluster, "proxy", "setup", "--no-start", "--directory", proxy.directory, "--admit=127.0.0.9");
-    await waitForAccess("127.0.0.9", true);
-    await waitForAccess("127.0.0.8", false);
-  },
-);
+    assert.doesNotMatch(await allow("127.0.0.8/31", "--database=all,replication", "--yes"), /proxy/);
+    await waitForAccess("127.0.0.9", true, remote);
+
+    const { primary } = await standing(cluster);
+    const standby = names(cluster).find((name) => name !== primary) ?? assert.fail();
+    const hba = join(cluster.node(standby).pgdata, "pg_hba.conf");
+    const rules = readFileSync(hba, "utf8");
+    writeFileSync(hba, `host all app samehost trust\nhost all app 127.0.0.1/32 trust\n${rules}`);
+    await waitForFinding(cluster, /after the next reload, the primary and read addresses of proxy .*127.0.0.8\/31/s);
+    writeFileSync(hba, rules);
+
+    const trust = ["127.0.0.1", "--user=app", "--method=trust"];
+    const warnings = await allow(...trust, "--dry-run");
+    for (const name of names(cluster))
+      assert.match(
+        warnings,
+        new RegExp(`node "${name}": .* proxy \\S+:${remote.port} refuse clients from 127.0.0.8/31.* trust"`),
+      );
+    assert.doesNotMatch(warnings, /--admit/);
+    await allow(...trust, "--yes");
+    await waitForAccess("127.0.0.9", false, remote);
+    await waitForFinding(cluster, /refuse clients from 127.0.0.8\/31/);
+    await run(cluster, "proxy", "setup", "--no-start", "--directory", remote.directory, "--admit=127.0.0.9");
+    await waitForAccess("127.0.0.9", true, remote);
+    await waitForAccess("127.0.0.8", false, remote);
+    await waitForAccess("127.0.0.8", true);
+  } finally {
+    await remote.stop();
+  }
+  await run(cluster, "pgbouncer", "revoke", /revoke (\w+)/.exec(err)?.[1] ?? assert.fail(err));
+});
 
 scenario("the read address falls back to the primary while no standby keeps up", async (cluster) => {
   const { primary } = await standing(cluster);

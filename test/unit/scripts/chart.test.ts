@@ -52,6 +52,13 @@ const ofKind = (manifests: readonly Manifest[], ...kinds: string[]): Manifest[] 
 const templates = (all: Manifest[]) => ofKind(all, "StatefulSet", "Deployment").map(({ spec }) => spec.template);
 const configOf = (all: Manifest[]) => ofKind(all, "ConfigMap")[0]?.data ?? {};
 
+test("the pooled address applies the access rules, with or without the other addresses", () => {
+  for (const enabled of [true, false]) {
+    const [pooler] = templates(ofKind(render({ proxyService: { enabled } }), "Deployment"));
+    assert(pooler?.spec.containers[0]?.args.includes("--client-rules"));
+  }
+});
+
 const awkward = `it's "$(HOME)": #1`;
 const everything = {
   auth: { existingSecret: "own-app", existingClusterSecret: "own-cluster" },

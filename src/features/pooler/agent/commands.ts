@@ -49,6 +49,15 @@ const addressesSchema = v.object({
   pgbouncerVersion: v.optional(word),
 });
 
+const network = v.pipe(v.string(), v.regex(/^[\w.:%/-]{1,80}$/));
+const accessSchema = v.object({
+  sources: v.record(v.string(), network),
+  admit: v.pipe(v.array(network), v.readonly()),
+  isLocal: v.boolean(),
+  hasHaproxy: v.boolean(),
+  filtersPool: v.boolean(),
+});
+
 /** A `PoolerReport`, and the digest of the pooler's key. */
 const pollArgs = v.object({
   digest: checkedByHandler<string>(),
@@ -61,7 +70,7 @@ const pollArgs = v.object({
   checked: lenient(v.object({ id: v.number(), problems: v.pipe(v.array(problemSchema), v.readonly()) })),
   isTrial: flag,
   addresses: lenient(addressesSchema),
-  needsNode: flag,
+  access: lenient(accessSchema),
 });
 export type PoolerPoll = v.InferOutput<typeof pollArgs>;
 

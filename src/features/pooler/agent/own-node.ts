@@ -1,14 +1,15 @@
 /** Keeps this node's part of the route current: its access rules, and whether it can serve the read address. */
 
 import type { NodeContext } from "../../../agent/context.js";
-import type { HbaRule } from "../../../control/config/hba.js";
 import type { NodeView } from "../../../control/view/node-view.js";
 import type { RouteSources } from "../process/route-sources.js";
 import { noteReplay, type ReplayProgress } from "../state/keeping-up.js";
-import type { RouteNode } from "../state/route.js";
+import type { RouteNode, RouteRule } from "../state/route.js";
 
 export interface OwnNodeOptions extends Pick<NodeContext, "clock"> {
-  readonly sources: Pick<RouteSources, "isReplica" | "changedRules">;
+  readonly sources: Pick<RouteSources, "isReplica" | "rulesInForce" | "resolve">;
+  /** The addresses from which the proxies connect. */
+  readonly proxySources: () => readonly string[];
   readonly isServerUp: () => boolean;
   readonly view: () => NodeView;
 }
@@ -19,7 +20,7 @@ const behind: ReplayProgress = { keepsUp: false, goal: null };
 export class OwnNode {
   readonly #options: OwnNodeOptions;
   #progress = behind;
-  #rules: readonly HbaRule[] | undefined;
+  #rules: readonly RouteRule[] | undefined;
   #isReading = false;
   #dueMs = 0;
   #revision = 0;
@@ -39,17 +40,23 @@ export class OwnNode {
 
   /** Never rejects. A poll must not wait for it, because the server may hang. */
   async refresh(): Promise<void> {
-    const { clock, sources, isServerUp } = this.#options;
+    const { clock, isServerUp } = this.#options;
     if (clock.now() < this.#dueMs) return;
     this.#dueMs = clock.now() + refreshMs;
     this.#noteProgress();
     if (this.#isReading || !isServerUp()) return;
     this.#isReading = true;
-    const rules = await sources.changedRules().catch(() => null);
+    const rules = await this.#readRules().catch(() => null);
     this.#isReading = false;
-    if (rules === null) return;
+    if (rules === null || JSON.stringify(rules) === JSON.stringify(this.#rules)) return;
     this.#rules = rules;
     this.#revision++;
+  }
+
+  async #readRules(): Promise<RouteRule[] | null> {
+    const { sources, proxySources } = this.#options;
+    const rules = await sources.rulesInForce();
+    return rules && sources.resolve(rules, proxySources());
   }
 
   #noteProgress(): void {

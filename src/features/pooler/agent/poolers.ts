@@ -15,8 +15,16 @@ import { tokensEqual } from "../../../control/values/token.js";
 import type { ProxyAddresses, ProxyView } from "../../../control/view/node-view.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";
 import { poolerKeyId } from "../state/keys.js";
+import type { KnownProxy } from "../state/lockouts.js";
 import { plannedPause } from "../state/pause.js";
-import { type CheckRequest, type Route, routeExpiryMs, routePollMs, type ServerAddress } from "../state/route.js";
+import {
+  type CheckRequest,
+  type ProxyAccess,
+  type Route,
+  routeExpiryMs,
+  routePollMs,
+  type ServerAddress,
+} from "../state/route.js";
 import { PoolerCheck } from "./check.js";
 import { type PoolerPoll, revokedKey } from "./commands.js";
 import type { OwnNode } from "./own-node.js";
@@ -49,7 +57,7 @@ interface Seen {
   readonly usesLookup: boolean;
   readonly canCheck: boolean;
   readonly isReplaceable: boolean;
-  readonly needsNode: boolean;
+  readonly access: ProxyAccess | undefined;
   readonly addresses: ProxyAddresses | undefined;
 }
 
@@ -88,11 +96,27 @@ export class Poolers {
   /** Includes those that are down, so that a connection string printed meanwhile still lists them. */
   proxies(): ProxyView[] {
     const connected = this.connected();
-    return [...this.#seen, ...[...this.#lost].filter(([, { isReplaceable }]) => !isReplaceable)]
+    return this.#expected()
       .flatMap(([name, { addresses }]) =>
         addresses ? { name, isConnected: connected.includes(name), ...addresses } : [],
       )
       .sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+
+  /** Includes those that are down, because they will meet the same rules when they return. */
+  knownProxies(): KnownProxy[] {
+    const self = memberById(this.#options.state(), this.#options.selfId)?.name ?? "";
+    return this.#expected()
+      .flatMap(([name, { access }]) => {
+        const source = access?.sources[self];
+        return access && typeof source === "string" ? { ...access, name, source } : [];
+      })
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+
+  #expected(): Array<[string, Seen]> {
+    this.connected();
+    return [...this.#seen, ...[...this.#lost].filter(([, { isReplaceable }]) => !isReplaceable)];
   }
 
   #lose(name: string): void {
@@ -177,12 +201,12 @@ export class Poolers {
   async poll(report: PoolerPoll): Promise<Route> {
     const { digest, revision, state: reported, usesLookup = false, canCheck = false, checked } = report;
     const name = String(report.name);
-    const { isReplaceable = false, needsNode = false, addresses } = report;
-    const traits = { usesLookup, canCheck, isReplaceable, needsNode, addresses };
+    const { isReplaceable = false, access, addresses } = report;
+    const traits = { usesLookup, canCheck, isReplaceable, access, addresses };
     const { clock } = this.#options;
     this.#requireKey(digest);
     if (report.isTrial) return this.#route(name);
-    if (needsNode) this.#refreshOwnNode();
+    this.#refreshOwnNode();
     if (checked !== undefined) this.#check.answered(name, checked);
     const isCurrent = revision === this.#revision();
     const isDraining = this.#status() === "drain";
@@ -205,7 +229,7 @@ export class Poolers {
   notify(): void {
     if (this.#isAuthoritative) void this.#sweep.poll();
     if (this.#seen.size > 0 && this.#check.isDue && this.#options.state().handover === null) void this.check();
-    if ([...this.#seen.values()].some(({ needsNode }) => needsNode)) this.#refreshOwnNode();
+    if (this.#options.state().poolerKeys !== undefined) this.#refreshOwnNode();
     this.#wake();
   }
 

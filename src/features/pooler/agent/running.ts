@@ -4,6 +4,7 @@ import type { FeatureCode } from "../../../agent/features.js";
 import type { NodeWithServer } from "./commands.js";
 import { admitPooler, configurePooler, hasPoolerLookup, pooler, poolerLookups, revokePooler } from "./commands.js";
 import { LookupGrants } from "./grants.js";
+import { Lockouts } from "./lockouts.js";
 import { OwnNode } from "./own-node.js";
 import { Poolers } from "./poolers.js";
 
@@ -28,8 +29,11 @@ export const code: FeatureCode<NodeWithServer & { readonly poolers: Poolers }> =
     const grants = new LookupGrants(member, poolerRoles);
     const sources = await member.access.routeSources?.();
     const { clock, isServerUp } = member;
-    const ownNode = sources && new OwnNode({ clock, sources, isServerUp, view: () => member.view() });
-    const poolers = new Poolers({ ...member, server, ownNode });
+    const proxies = () => poolers.knownProxies();
+    const proxySources = () => proxies().map(({ source }) => source);
+    const ownNode = sources && new OwnNode({ clock, sources, isServerUp, proxySources, view: () => member.view() });
+    const poolers: Poolers = new Poolers({ ...member, server, ownNode });
+    const lockouts = sources && new Lockouts({ clock, sources, isServerUp, proxies });
     return {
       node: { server, poolers },
       drain: poolers,
@@ -37,9 +41,17 @@ export const code: FeatureCode<NodeWithServer & { readonly poolers: Poolers }> =
       announced() {
         poolers.notify();
         if (poolers.isServing) void grants.poll();
+        lockouts?.poll(`${ownNode?.revision} ${JSON.stringify(proxies())}`);
       },
-      check: () => poolers.check(),
-      findings: () => [...poolers.findings, ...(poolers.isServing ? grants.findings : [])],
+      async check() {
+        await Promise.all([poolers.check(), lockouts?.check()]);
+      },
+      reviewRules: async (before, after) => (await lockouts?.review(before, after)) ?? [],
+      findings: () => [
+        ...poolers.findings,
+        ...(lockouts?.findings ?? []),
+        ...(poolers.isServing ? grants.findings : []),
+      ],
       poolersByKey: () => poolers.byKey(),
       view() {
         const connected = poolers.connected();

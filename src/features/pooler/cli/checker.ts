@@ -2,7 +2,6 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { describeError } from "../../../cli/errors.js";
 import { LoginError } from "../../../postgres/client/login-error.js";
-import { readFileIfThere } from "../../../storage/durable-file.js";
 import {
   anySuccessor,
   type CheckAnswer,
@@ -12,7 +11,6 @@ import {
 } from "../state/route.js";
 import { AdminConsole, type Pool, serverCount } from "./console.js";
 import { poolerPaths } from "./files.js";
-import { inexactEntries } from "./hba.js";
 import { type Login, type Lookup, TrialLogins } from "./logins.js";
 import { PasswordChanges } from "./passwords.js";
 import { checkCertificates } from "./renewals.js";
@@ -128,14 +126,7 @@ export class Checker {
         .map(([login, error]) => refused(server, login, error, server === primary)),
     );
     const ofFiles = await checkCertificates(this.#directory, settings.client_tls_cert_file ?? "", Date.now());
-    return [...ofNodes, ...ofRoles, ...ofFiles, ...this.#checkRules()];
-  }
-
-  #checkRules(): PoolerProblem[] {
-    const entries = inexactEntries(readFileIfThere(poolerPaths(this.#directory).hba) ?? "");
-    if (entries.length === 0) return [];
-    const problem = `may refuse clients that pg_hba.conf admits, because PgBouncer cannot evaluate ${entries.join(", ")}`;
-    return [{ level: "warning", problem, fix: "Use IP addresses and plain names in those rules." }];
+    return [...ofNodes, ...ofRoles, ...ofFiles];
   }
 
   /** Roles and passwords are replicated, so the primary answers for all nodes. */

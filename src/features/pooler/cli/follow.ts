@@ -64,7 +64,15 @@ class Follower {
     this.#log = log;
     this.#pooler = new Pooler(directory, settings.port, log);
     const isRevoked = () => this.#isRevoked;
-    this.#proxy = new ProxyFollower({ directory, pooledPort: settings.port, table: this.#routes, isRevoked, log });
+    const isContainer = settings.isReplaceable === true;
+    this.#proxy = new ProxyFollower({
+      directory,
+      pooledPort: settings.port,
+      isContainer,
+      table: this.#routes,
+      isRevoked,
+      log,
+    });
     this.#programs = new ReplacedPrograms(directory, settings.port);
     this.#savedCa = settings.ca;
     const name = poolerName(settings.port);
@@ -162,8 +170,8 @@ class Follower {
   }
 
   async #runCheck(request: CheckRequest): Promise<CheckAnswer> {
-    const [{ id, problems }, ofProxy] = await Promise.all([this.#checker.check(request), this.#proxy.problems()]);
-    return { id, problems: [...problems, ...ofProxy, ...this.#programs.problems()] };
+    const { id, problems } = await this.#checker.check(request);
+    return { id, problems: [...problems, ...this.#proxy.problems(), ...this.#programs.problems()] };
   }
 
   /** The directory may have been generated again, with a new key. The sessions of the old key end in any case. */
@@ -193,7 +201,7 @@ class Follower {
       this.#next = null;
       try {
         if (this.#isRevoked) return await this.#pooler.close().then(() => "down" as const);
-        const goal = { ...this.#routes.goal(performance.now()), rules: this.#proxy.clientRules };
+        const goal = { ...this.#routes.goal(performance.now()), ...this.#proxy.pooledAccess };
         const state = await this.#pooler.converge(goal);
         this.#problems.delete(subject);
         return state;

@@ -87,7 +87,7 @@ export function writeDirectory(
   if (!existsSync(paths.version)) replaceFileDurably(paths.version, versionIni());
   if (!existsSync(paths.local)) replaceFileDurably(paths.local, "; Your own settings for the [pgbouncer] section.\n");
   saveSources(layout.directory, sources);
-  if (layout.clientRules && !existsSync(paths.hba)) replaceFileDurably(paths.hba, poolerHba([]));
+  if (layout.clientRules && !existsSync(paths.hba)) replaceFileDurably(paths.hba, poolerHba(null));
   replaceFileDurably(paths.config, pgbouncerIni(layout, lookupRole));
   if (!layout.clientRules) rmSync(paths.hba, { force: true });
 }

@@ -36,6 +36,8 @@ export class Pooler {
   #mustForget = false;
   /** True until PgBouncer has read a changed certificate or changed access rules. */
   #mustReload = false;
+  /** Null at first, because the rules may have changed while no follower was running. */
+  #revocations: number | null = null;
   /** Null while an agent tells the state of the target. */
   #pinger: Pinger | null = null;
 
@@ -84,6 +86,12 @@ export class Pooler {
   async #converge(goal: PoolerGoal): Promise<PoolerReport["state"]> {
     const { primary, isHolderAlive, isPlanned } = goal;
     if (!goal.paused && this.#writeRules(goal)) this.#mustReload = true;
+    // PostgreSQL applies its rules only to new connections, and the pools would go on lending the old ones to new clients.
+    if (goal.revocations !== undefined && goal.revocations !== this.#revocations) {
+      this.#revocations = goal.revocations;
+      this.#mustForget = true;
+      this.#mustReload = true;
+    }
     if (this.#renewals.poll()) this.#mustReload = true;
     if (isPlanned) this.#mustForget = true;
     // The file comes first, so that a PgBouncer that is down starts with the right target.

@@ -1,14 +1,15 @@
 /** Turns the agents' routes into a goal for HAProxy. */
-import type { HbaRule } from "../../../control/config/hba.js";
-import { isLoopback, networkContains } from "../../../control/config/network.js";
+import { isLoopback } from "../../../control/config/network.js";
 import {
-  applicationRules,
+  admitsApplications,
   clientVerdicts,
   type Destination,
-  hasApplicationRule,
+  ownHost,
+  rulesByAddress,
   type Verdict,
 } from "../state/admission.js";
-import type { PoolerProblem, Route, ServerAddress } from "../state/route.js";
+import { mayRevoke, withMembers } from "../state/resolved-rules.js";
+import type { PoolerProblem, Route, RouteRule, ServerAddress } from "../state/route.js";
 import type { HaproxyGoal } from "./haproxy.js";
 import { type Listener, listeners, type Routing } from "./haproxy-files.js";
 import type { NodeAddresses } from "./node-addresses.js";
@@ -17,17 +18,24 @@ import type { ProxySettings } from "./proxy-settings.js";
 export class ProxyRoutes {
   readonly #addresses: Pick<NodeAddresses, "of">;
   /** The last rules of each node. They outlast a restart of its agent. */
-  readonly #rules = new Map<string, readonly HbaRule[]>();
+  readonly #rules = new Map<string, readonly RouteRule[]>();
   readonly #verdicts = new Map<Listener, { readonly input: string; readonly verdicts: readonly Verdict[] }>();
   #servers: readonly ServerAddress[] = [];
   #primary: ServerAddress | null = null;
+  #isBeforeRules = false;
+  #pooledRules: readonly RouteRule[] | undefined;
+  #revocations = 0;
 
   constructor(addresses: Pick<NodeAddresses, "of">) {
     this.#addresses = addresses;
   }
 
   heard({ node }: Pick<Route, "node">): void {
-    if (node?.rules !== undefined) this.#rules.set(node.name, node.rules);
+    if (node?.rules !== undefined)
+      this.#rules.set(
+        node.name,
+        node.rules.map(withMembers).filter(({ users }) => users.length > 0),
+      );
   }
 
   /** @param route the best one */
@@ -36,15 +44,38 @@ export class ProxyRoutes {
     if (route === undefined || route.status === "hold" || route.primary === null) return;
     const { primary, servers } = route;
     this.#primary = primary;
-    // An agent before 0.6.0 names only the primary.
+    // An agent before 0.6.0 names only the primary, and sends no rules.
+    this.#isBeforeRules = servers === undefined;
     this.#servers = servers ?? [...this.#servers.filter(({ name }) => name !== primary.name), primary];
+    const [before, after] = [this.#pooledRules, this.#rulesOf(primary)[0]];
+    if (before && after && before !== after && mayRevoke(before, after)) this.#revocations++;
+    this.#pooledRules = after;
   }
 
-  /** PgBouncer sees the role and the database, so it can apply the primary's rules to the client's own address. */
-  pooledRules(chosen: readonly string[]): HbaRule[] | undefined {
-    const rules = this.#primary === null ? undefined : this.#rulesOf(this.#primary)[0];
+  /** See `PoolerGoal`. */
+  get revocations(): number {
+    return this.#revocations;
+  }
+
+  /** See `ProxyAccess`. */
+  get sources(): Record<string, string> {
+    const known = this.#servers.flatMap((server) => {
+      const source = this.#addresses.of(server)?.source;
+      return source === undefined ? [] : [[server.name, source]];
+    });
+    return Object.fromEntries(known);
+  }
+
+  /**
+   * PgBouncer sees the role and the database, so it can apply the primary's rules to the client's own address.
+   * @param isContainer the chart of an earlier release had no such rules, and its upgrade must not lock the clients out
+   */
+  pooledRules(chosen: readonly string[], isLocal: boolean, isContainer: boolean): RouteRule[] | undefined {
     const anyone = { line: 0, type: "host", databases: ["all"], users: ["all"], method: "scram-sha-256", options: [] };
-    return rules && [...chosen.map((address) => ({ ...anyone, address })), ...rules];
+    const admit = (networks: readonly string[]) => networks.map((address) => ({ ...anyone, address }));
+    if (isLocal) return admit(ownHost(true));
+    if (this.#pooledRules !== undefined) return [...admit(chosen), ...this.#pooledRules];
+    return isContainer && this.#isBeforeRules ? admit(["all"]) : undefined;
   }
 
   /** Null until a primary is known. @param readable the standbys that keep up */
@@ -69,46 +100,37 @@ export class ProxyRoutes {
     return { settings, held, routing };
   }
 
-  /** @param refused the clients that HAProxy has recently refused */
-  problems(refused: readonly string[]): PoolerProblem[] {
+  /** Each node reports what its own rules do to the clients from other hosts. */
+  problems(settings: ProxySettings): PoolerProblem[] {
     const primary = this.#primary;
     if (primary === null) return [];
     const warning = (problem: string, fix: string) => [{ level: "warning" as const, problem, fix }];
     if (this.#addresses.of(primary) === undefined)
       return warning(`cannot find the primary's host "${primary.host}"`, "Check DNS and the routes on its host.");
-    const [destination] = this.#destinations([primary]);
-    if (destination === undefined)
+    if (this.#destinations([primary]).length === 0)
       return warning(
         "has not received the access rules, so HAProxy may refuse all clients",
         "Upgrade every node, and correct any error in pg_hba.conf.",
       );
-    const { rules, source } = destination;
-    if (!hasApplicationRule(rules, source) && applicationRules(rules).some(({ address }) => !isLoopback(address)))
-      return warning(
-        `connects from ${source}, from where no rule admits an application`,
-        `Run "pg_replica config allow ${source}" with the applications' roles.`,
-      );
-    // Hosts that have rules of their own but never use the proxy are no problem.
-    for (const client of refused) {
-      for (const [listener, { verdicts }] of this.#verdicts) {
-        const verdict = verdicts.find(({ network }) => networkContains(network, client));
-        if (verdict?.kind !== "gains") continue;
-        const { type, databases, users, address, method } = verdict.rule;
-        return warning(
-          `refuses ${client} on the ${listener} address, because that client would come under the rule "${type} ${databases} ${users} ${address} ${method}"`,
-          `Give the client the same rule, or accept this with "--admit ${client}" in the proxy's setup.`,
-        );
-      }
-    }
-    return [];
+    const admits = (server: ServerAddress) =>
+      this.#destinations([server]).every(({ rules, source }) => admitsApplications(rulesByAddress(rules)(source)));
+    // Only a difference between the nodes is certain, because the network may translate this host's address.
+    const closed = isLocalProxy(settings) && admits(primary) ? this.#servers.filter((server) => !admits(server)) : [];
+    return closed.flatMap(({ name }) =>
+      warning(
+        `could not use node "${name}", where no rule admits an application from ${this.sources[name]}`,
+        'Admit the applications on all nodes with "pg_replica config allow".',
+      ),
+    );
   }
 
-  #decide(listener: Listener, servers: readonly ServerAddress[], { admit }: ProxySettings): readonly Verdict[] | null {
+  #decide(listener: Listener, servers: readonly ServerAddress[], settings: ProxySettings): readonly Verdict[] | null {
     const destinations = this.#destinations(servers);
     if (destinations.length === 0) return null;
-    const input = JSON.stringify([destinations, admit]);
+    const policy = { admit: settings.admit, isLocal: isLocalProxy(settings) };
+    const input = JSON.stringify([destinations, policy]);
     const before = this.#verdicts.get(listener);
-    const verdicts = before?.input === input ? before.verdicts : clientVerdicts(destinations, admit);
+    const verdicts = before?.input === input ? before.verdicts : clientVerdicts(destinations, policy);
     this.#verdicts.set(listener, { input, verdicts });
     return verdicts;
   }
@@ -121,8 +143,12 @@ export class ProxyRoutes {
   }
 
   /** A node whose agent has never answered can still become the primary. The other nodes' rules then stand in for its own. */
-  #rulesOf(server: ServerAddress): Array<readonly HbaRule[]> {
+  #rulesOf(server: ServerAddress): Array<readonly RouteRule[]> {
     const known = this.#rules.has(server.name) ? [server] : this.#servers;
     return known.map(({ name }) => this.#rules.get(name)).filter((rules) => rules !== undefined);
   }
+}
+
+export function isLocalProxy({ bind }: ProxySettings): boolean {
+  return bind.split(",").every(isLoopback);
 }

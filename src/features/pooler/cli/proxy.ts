@@ -2,17 +2,15 @@
 import { existsSync } from "node:fs";
 import { describeError } from "../../../cli/errors.js";
 import { isLoopback } from "../../../cli/node/peers.js";
-import type { HbaRule } from "../../../control/config/hba.js";
 import type { ProxyAddresses } from "../../../control/view/node-view.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
 import { Queue } from "../../../storage/queue.js";
-import type { PoolerProblem, PoolerReport, Route, RouteTable } from "../state/route.js";
+import type { PoolerGoal, PoolerProblem, PoolerReport, Route, RouteTable } from "../state/route.js";
 import { iniSetting, poolerPaths } from "./files.js";
 import { Haproxy, type HaproxyGoal } from "./haproxy.js";
-import { HaproxyConsole } from "./haproxy-console.js";
 import { closedRouting } from "./haproxy-files.js";
 import { NodeAddresses } from "./node-addresses.js";
-import { ProxyRoutes } from "./proxy-routes.js";
+import { isLocalProxy, ProxyRoutes } from "./proxy-routes.js";
 import { type ProxySettings, readProxySettings } from "./proxy-settings.js";
 import { pgbouncerPid } from "./replaced.js";
 import { pgbouncerVersion } from "./version.js";
@@ -20,6 +18,7 @@ import { pgbouncerVersion } from "./version.js";
 export interface ProxyOptions {
   readonly directory: string;
   readonly pooledPort: number;
+  readonly isContainer: boolean;
   readonly table: RouteTable;
   readonly isRevoked: () => boolean;
   readonly log: (text: string) => void;
@@ -46,14 +45,22 @@ export class ProxyFollower {
     this.#settings = readProxySettings(directory);
   }
 
-  get report(): Pick<PoolerReport, "addresses" | "needsNode"> {
-    const needsNode = this.#settings !== null || existsSync(poolerPaths(this.#options.directory).hba);
-    return { addresses: this.#addresses, needsNode };
+  get report(): Pick<PoolerReport, "addresses" | "access" | "needsNode"> {
+    const settings = this.#settings;
+    const access = {
+      sources: this.#routes.sources,
+      admit: settings?.admit ?? [],
+      isLocal: settings === null ? this.#own.isLocal : isLocalProxy(settings),
+      hasHaproxy: settings !== null,
+      filtersPool: existsSync(poolerPaths(this.#options.directory).hba),
+    };
+    return { addresses: this.#addresses, access, needsNode: true };
   }
 
-  /** For PgBouncer. Undefined until the primary's are known. */
-  get clientRules(): HbaRule[] | undefined {
-    return this.#routes.pooledRules(this.#settings?.admit ?? []);
+  get pooledAccess(): Pick<PoolerGoal, "rules" | "revocations"> {
+    const isLocal = this.#settings !== null && this.#own.isLocal;
+    const rules = this.#routes.pooledRules(this.#settings?.admit ?? [], isLocal, this.#options.isContainer);
+    return { rules, revocations: this.#routes.revocations };
   }
 
   /** Call after the table has heard this route. */
@@ -69,6 +76,7 @@ export class ProxyFollower {
     this.#settings = readProxySettings(directory) ?? this.#settings;
     const primary = table.best(performance.now())?.primary;
     const source = primary && this.#nodes.of(primary)?.source;
+    this.#own.readFiles();
     if (source) this.#addresses = this.#own.read(this.#settings, source);
   }
 
@@ -85,13 +93,11 @@ export class ProxyFollower {
     return this.#next;
   }
 
-  /** Never rejects. */
-  async problems(): Promise<PoolerProblem[]> {
-    const { directory, pooledPort } = this.#options;
+  problems(): PoolerProblem[] {
+    const { pooledPort } = this.#options;
     if (this.#settings === null) return [];
-    const refused = this.#failure ?? (await new HaproxyConsole(directory).refusedClients().catch(describeError));
-    if (typeof refused !== "string") return this.#routes.problems(refused);
-    const problem = `cannot control HAProxy, which serves its primary and read addresses: ${refused}`;
+    if (this.#failure === null) return this.#routes.problems(this.#settings);
+    const problem = `cannot control HAProxy, which serves its primary and read addresses: ${this.#failure}`;
     return [{ level: "error", problem, fix: `See "systemctl status pg_replica-haproxy-${pooledPort}" on its host.` }];
   }
 
@@ -108,6 +114,7 @@ export class ProxyFollower {
 class OwnAddresses {
   readonly #directory: string;
   readonly #port: number;
+  #ini = "";
   #running: { readonly pid: number; readonly version: string | undefined } | undefined;
 
   constructor(directory: string, port: number) {
@@ -115,22 +122,32 @@ class OwnAddresses {
     this.#port = port;
   }
 
+  readFiles(): void {
+    const { config, local } = poolerPaths(this.#directory);
+    this.#ini = `${readFileIfThere(config)}\n${readFileIfThere(local)}`;
+  }
+
+  /** True if PgBouncer listens on loopback only. */
+  get isLocal(): boolean {
+    return this.#bound.every((host) => isLoopback(host));
+  }
+
+  get #bound(): string[] {
+    return (iniSetting(this.#ini, "listen_addr") ?? "*").split(/ *, */);
+  }
+
   /** @param source this host's address in the nodes' network */
   read(proxy: ProxySettings | null, source: string): ProxyAddresses {
-    const { config, local } = poolerPaths(this.#directory);
-    const ini = `${readFileIfThere(config)}\n${readFileIfThere(local)}`;
-    const bound = (iniSetting(ini, "listen_addr") ?? "*").split(/ *, */);
-    const outward = bound.find((host) => !isLoopback(host));
-    const host = outward ?? bound[0] ?? "*";
+    const host = this.#bound.find((one) => !isLoopback(one)) ?? this.#bound[0] ?? "*";
     const pid = pgbouncerPid(this.#directory);
     if (pid !== this.#running?.pid) this.#running = { pid, version: runningVersion(pid) };
     return {
       host: proxy?.address ?? (["*", "0.0.0.0", "::"].includes(host) ? source : host),
-      isLocal: outward === undefined,
+      isLocal: this.isLocal,
       primaryPort: proxy?.primaryPort,
       readPort: proxy?.readPort,
       pooledPort: this.#port,
-      poolMode: iniSetting(ini, "pool_mode") ?? "transaction",
+      poolMode: iniSetting(this.#ini, "pool_mode") ?? "transaction",
       pgbouncerVersion: this.#running.version,
     };
   }

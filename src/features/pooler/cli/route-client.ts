@@ -17,6 +17,7 @@ const ruleSchema = v.object({
   method: v.string(),
   options: v.array(v.string()),
   members: v.optional(v.array(v.string())),
+  except: v.exactOptional(v.array(v.string())),
 });
 const nodeSchema = v.object({ name: v.string(), agent: v.nullable(v.pipe(v.string(), v.url())), server: serverSchema });
 const routeSchema = v.pipe(

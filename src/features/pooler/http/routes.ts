@@ -15,7 +15,7 @@ const reportSchema = v.object({
   isReplaceable: v.optional(v.boolean()),
   checked: v.optional(v.unknown()),
   addresses: v.optional(v.unknown()),
-  needsNode: v.optional(v.boolean()),
+  access: v.optional(v.unknown()),
   isTrial: v.optional(v.boolean()),
 });
 

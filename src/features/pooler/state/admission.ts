@@ -3,15 +3,15 @@
  *
  * PostgreSQL applies the rules for the proxy's address, and HAProxy sees neither role nor database, because TLS passes through
  * it. So a client is admitted only if it gains nothing: each login that the rules allow from the proxy's address must also be
- * allowed from the client's, with the same proof or less. Whatever cannot be decided here, such as a host name or the members
- * of a group, counts against the client.
+ * allowed from the client's, with the same proof or less. Whatever the node could not resolve counts against the client.
  */
-import type { HbaRule } from "../../../control/config/hba.js";
-import { formatNetwork, networkBits, networkContains } from "../../../control/config/network.js";
+import { formatNetwork, networkBits } from "../../../control/config/network.js";
+import { covers, type Login, loginsOf, narrow } from "./logins.js";
+import type { ProxyAccess, RouteRule } from "./route.js";
 
 /** A server to which the proxy may send a client. */
 export interface Destination {
-  readonly rules: readonly HbaRule[];
+  readonly rules: readonly RouteRule[];
   /** The proxy's address, as that server sees it. */
   readonly source: string;
 }
@@ -24,124 +24,149 @@ type Outcome =
   /** No rule allows a login from there. */
   | { readonly kind: "unknown" }
   /** Through the proxy, the client would come under `rule`, which allows more than its own rules. */
-  | { readonly kind: "gains"; readonly rule: HbaRule };
+  | { readonly kind: "gains"; readonly rule: RouteRule };
 
-/** A kind of login. The database and the user are entries of a rule, and may stand for many names. */
-interface Login {
-  readonly transport: string;
-  readonly database: string;
-  readonly user: string;
+/** A rule that applies to an address, or may do so. */
+export interface Applicable {
+  readonly rule: RouteRule;
+  readonly isCertain: boolean;
 }
 
-type Match = "yes" | "maybe" | "no";
-
-/** A client with one of these addresses is on the proxy's host, and could connect directly from the proxy's address. */
-const ownHost: readonly string[] = ["127.0.0.1/32", "::1/128"];
-
-const transports: Readonly<Record<string, readonly string[]>> = {
-  host: ["plain", "tls", "gss"],
-  hostssl: ["tls"],
-  hostnossl: ["plain", "gss"],
-  hostgssenc: ["gss"],
-  hostnogssenc: ["plain", "tls"],
+/** What PostgreSQL does if no rule matches. */
+const implicitReject: RouteRule = {
+  line: 0,
+  type: "host",
+  databases: ["all", "replication"],
+  users: ["all"],
+  address: "all",
+  method: "reject",
+  options: [],
 };
 
+/** Each of these accepts a password that passes an earlier one. */
+const passwordMethods = ["scram-sha-256", "md5", "password"];
+
 /**
- * @param chosen the networks that the operator admits in any case
- * @returns verdicts that cover all addresses, the narrowest network first
+ * The clients that could connect directly from the proxy's address. A service mesh or a relay can give other hosts' clients
+ * some loopback address, but only if the proxy listens for them.
  */
-export function clientVerdicts(destinations: readonly Destination[], chosen: readonly string[]): Verdict[] {
-  const named = destinations.flatMap(({ rules, source }) => [source, ...rules.map(({ address }) => address)]);
-  const networks = ["0.0.0.0/0", "::/0", ...named, ...ownHost, ...chosen].flatMap((one) => networkBits(one) ?? []);
-  return [...new Set(networks)]
+export function ownHost(isLocal: boolean): string[] {
+  return [isLocal ? "127.0.0.0/8" : "127.0.0.1/32", "::1/128"];
+}
+
+/** @returns verdicts that cover all addresses, the narrowest network first */
+export function clientVerdicts(
+  destinations: readonly Destination[],
+  { admit, isLocal }: Pick<ProxyAccess, "admit" | "isLocal">,
+): Verdict[] {
+  const named = destinations.flatMap(({ rules, source }) => [
+    source,
+    ...(isLocal ? [] : rules.map(({ address }) => address)),
+  ]);
+  const chosen = toBits(admit);
+  const judges = destinations.map((destination) => judgeFor(destination, isLocal));
+  return [...new Set(toBits(["0.0.0.0/0", "::/0", ...named, ...ownHost(isLocal), ...admit]))]
     .sort((a, b) => b.length - a.length || (a < b ? -1 : 1))
-    .map(formatNetwork)
-    .map((network): Verdict => {
-      if (chosen.some((one) => networkContains(one, network))) return { network, kind: "admitted" };
-      const outcomes = destinations.map((destination) => outcomeFor(network, destination));
+    .map((bits): Verdict => {
+      const network = formatNetwork(bits);
+      if (chosen.some((one) => bits.startsWith(one))) return { network, kind: "admitted" };
+      const outcomes = judges.map((judge) => judge(network));
       return { network, ...(outcomes.find(({ kind }) => kind !== "admitted") ?? outcomes[0] ?? { kind: "unknown" }) };
     });
 }
 
-/** The rules for applications. Only nodes and poolers have the credentials for the others. */
-export function applicationRules(rules: readonly HbaRule[]): HbaRule[] {
-  return rules.filter((rule) => rule.method !== "reject" && !isForNodes(rule) && !isForLookups(rule));
+/** Returns a function that selects the rules for a network. */
+export function rulesByAddress(rules: readonly RouteRule[]): (network: string) => Applicable[] {
+  const parsed = rules.map((rule) => ({
+    rule,
+    prefix: rule.address === "all" ? "" : networkBits(rule.address),
+    except: toBits(rule.except ?? []),
+  }));
+  return (network) => {
+    const bits = networkBits(network) ?? "";
+    return parsed
+      .filter(({ prefix, except }) => (prefix === null ? !except.includes(bits) : bits.startsWith(prefix)))
+      .map(({ rule, prefix }) => ({ rule, isCertain: prefix !== null }));
+  };
 }
 
-/** False if the rules certainly allow no application's login from this address. */
-export function hasApplicationRule(rules: readonly HbaRule[], address: string): boolean {
-  return applicationRules(rules).some((rule) => matchAddress(rule, address) !== "no");
+/** Only nodes and poolers have the credentials for the other rules that admit someone. */
+export function isForApplications(rule: RouteRule): boolean {
+  return rule.method !== "reject" && !isForNodes(rule) && !isForLookups(rule);
 }
 
-function outcomeFor(client: string, { rules, source }: Destination): Outcome {
-  const isLocal = [source, ...ownHost].some((own) => networkContains(own, client));
-  // The proxy learns of a new rule after the server. Until then, such a client would come under it.
-  if (!isLocal && !hasApplicationRule(rules, client)) return { kind: "unknown" };
-  const ofProxy = rules.filter((rule) => matchAddress(rule, source) !== "no");
-  const ofClient = rules.filter((rule) => matchAddress(rule, client) !== "no");
-  const rule = ofProxy.find((granted, at) => {
-    if (granted.method === "reject" || isForLookups(granted)) return false;
-    // A login that one of these matches never gets as far as `granted`.
-    const earlier = ofProxy.slice(0, at).filter((other) => matchAddress(other, source) === "yes");
-    const logins = loginsOf(granted).filter((login) => !earlier.some((other) => matchLogin(other, login) === "yes"));
+/** The logins for which `rule` may be the first of `rules` that matches. */
+export function decidedBy(rule: RouteRule, rules: readonly Applicable[], logins = loginsOf(rule)): Login[] {
+  const earlier = certainBefore(rule, rules);
+  return logins.filter((login) => !earlier.some((other) => covers(other, login)));
+}
+
+/** False if the rules certainly allow no application to connect to a database. */
+export function admitsApplications(rules: readonly Applicable[]): boolean {
+  return rules.some(({ rule }) => isForApplications(rule) && decidedBy(rule, rules).some((one) => !one.isReplication));
+}
+
+function judgeFor({ rules, source }: Destination, isLocal: boolean): (client: string) => Outcome {
+  const rulesFor = rulesByAddress(rules);
+  const ofProxy = rulesFor(source);
+  const grants = ofProxy
+    .filter(({ rule }) => rule.method !== "reject" && !isForLookups(rule))
+    .map(({ rule }) => ({ rule, logins: decidedBy(rule, ofProxy), earlier: new Set(certainBefore(rule, ofProxy)) }))
+    .filter(({ logins }) => logins.length > 0);
+  const own = toBits([source, ...ownHost(isLocal)]);
+  return (client) => {
+    const isOwn = own.some((bits) => networkBits(client)?.startsWith(bits));
+    const ofClient = isOwn || isLocal ? [] : rulesFor(client);
+    // The proxy learns of a new rule after the server. Until then, such a client would come under it.
+    if (!isOwn && !ofClient.some(({ rule }) => isForApplications(rule))) return { kind: "unknown" };
     // ident would vouch for the user that runs HAProxy, whoever the client is.
-    if (granted.method === "ident") return logins.length > 0;
-    const own = ofClient.filter((other) => !earlier.includes(other));
-    return !isLocal && logins.some((login) => !isAllowed(own, client, login, granted));
-  });
-  return rule === undefined ? { kind: "admitted" } : { kind: "gains", rule };
+    const gained = grants.find((grant) => grant.rule.method === "ident" || (!isOwn && exceeds(grant, ofClient)));
+    return gained === undefined ? { kind: "admitted" } : { kind: "gains", rule: gained.rule };
+  };
 }
 
-/** True if whoever passes `granted` would also pass the client's own rules. */
-function isAllowed(rules: readonly HbaRule[], client: string, login: Login, granted: HbaRule): boolean {
-  for (const rule of rules) {
-    const match = matchLogin(rule, login);
-    if (match === "no") continue;
-    if (!asksNoMore(rule, granted)) return false;
-    if (match === "yes" && matchAddress(rule, client) === "yes") return true;
+interface Grant {
+  readonly rule: RouteRule;
+  readonly logins: readonly Login[];
+  /** None of these matches a login that gets as far as `rule`. */
+  readonly earlier: ReadonlySet<RouteRule>;
+}
+
+/** True if some login passes the proxy's rule, but may meet a stricter one among the client's. */
+function exceeds({ rule: granted, logins, earlier }: Grant, ofClient: readonly Applicable[]): boolean {
+  const lenient: RouteRule[] = [];
+  const isHarmless = (login: Login) => [...lenient, ...earlier].some((rule) => covers(rule, login));
+  for (const { rule, isCertain } of [...ofClient, { rule: implicitReject, isCertain: true }]) {
+    if (rule === granted && isCertain) return false;
+    if (earlier.has(rule)) continue;
+    if (asksNoMore(rule, granted)) {
+      if (isCertain) lenient.push(rule);
+    } else if (logins.some((login) => !narrow(login, rule).every(isHarmless))) return true;
   }
   return false;
 }
 
-function asksNoMore(rule: HbaRule, granted: HbaRule): boolean {
-  const { method, options } = rule;
-  // PAM's modules may check the address themselves.
-  if (method === "pam") return false;
-  if (method === "trust" || (method === "md5" && granted.method === "scram-sha-256"))
+function asksNoMore({ method, options }: RouteRule, granted: RouteRule): boolean {
+  const rank = passwordMethods.indexOf(granted.method);
+  if (method === "trust" || (rank >= 0 && passwordMethods.indexOf(method) >= rank))
     return options.every((option) => granted.options.includes(option));
   return method === granted.method && options.join() === granted.options.join();
 }
 
-function loginsOf({ type, databases, users }: HbaRule): Login[] {
-  return (transports[type] ?? []).flatMap((transport) =>
-    databases.flatMap((database) => users.map((user) => ({ transport, database, user }))),
-  );
+function certainBefore(last: RouteRule, rules: readonly Applicable[]): RouteRule[] {
+  const end = rules.findIndex(({ rule }) => rule === last);
+  return rules.slice(0, end).flatMap(({ rule, isCertain }) => (isCertain ? rule : []));
 }
 
-function matchAddress({ address }: HbaRule, network: string): Match {
-  if (address === "all" || networkContains(address, network)) return "yes";
-  return networkBits(address) === null ? "maybe" : "no";
-}
-
-function matchLogin({ type, databases, users }: HbaRule, { transport, database, user }: Login): Match {
-  if (!transports[type]?.includes(transport)) return "no";
-  // Physical replication is matched by its keyword alone, and not by "all".
-  const comparable = databases.filter((entry) => (entry === "replication") === (database === "replication"));
-  const matches = [matchEntry(comparable, database), matchEntry(users, user)];
-  return matches.includes("no") ? "no" : matches.includes("maybe") ? "maybe" : "yes";
-}
-
-function matchEntry(entries: readonly string[], wanted: string): Match {
-  if (entries.includes("all") || entries.includes(wanted)) return "yes";
-  const isSet = (entry: string) => /^([+/]|(all|same(user|role|group))$)/.test(entry);
-  return entries.some((entry) => isSet(entry) || isSet(wanted)) ? "maybe" : "no";
+function toBits(networks: readonly string[]): string[] {
+  return networks.flatMap((network) => networkBits(network) ?? []);
 }
 
 /** As `replicationRules` writes it. */
-function isForNodes({ type, databases, users, address }: HbaRule): boolean {
+function isForNodes({ type, databases, users, address }: RouteRule): boolean {
   return type === "hostssl" && databases.join() === "all,replication" && address === "all" && !users.includes("all");
 }
 
-function isForLookups({ users, method }: HbaRule): boolean {
+function isForLookups({ users, method }: RouteRule): boolean {
   return method === "scram-sha-256" && users.every((user) => user.startsWith("pgreplica_pooler_"));
 }

@@ -47,9 +47,27 @@ export interface Route {
   readonly node?: RouteNode | undefined;
 }
 
+/** See `resolveRules`. */
 export interface RouteRule extends HbaRule {
-  /** The login roles in the groups that `users` names. Absent if it names none. */
+  /** As in pg_hba.conf, for messages. */
+  readonly written?: { readonly address: string; readonly text: string };
+  /** The addresses that a rule for a domain does not match. */
+  readonly except?: readonly string[];
+  /** See `withMembers`. */
   readonly members?: readonly string[] | undefined;
+}
+
+/** What a node needs to know to predict which clients a proxy refuses. */
+export interface ProxyAccess {
+  /** The proxy's address as each node sees it, by the node's name. */
+  readonly sources: Readonly<Record<string, string>>;
+  /** The networks that the operator admits in any case. */
+  readonly admit: readonly string[];
+  /** True if it listens on loopback only. */
+  readonly isLocal: boolean;
+  readonly hasHaproxy: boolean;
+  /** True if PgBouncer applies the rules to its clients' addresses. */
+  readonly filtersPool: boolean;
 }
 
 export interface RouteNode {
@@ -103,7 +121,9 @@ export interface PoolerReport {
   /** The request only tests a new connection, and says nothing about the pooler. */
   readonly isTrial?: boolean;
   readonly addresses?: ProxyAddresses | undefined;
-  /** True if the follower uses `Route.node`, which costs the agent regular queries. */
+  /** Absent before 0.7.0. */
+  readonly access?: ProxyAccess | undefined;
+  /** An agent of release 0.6.0 keeps `Route.node` current only if this is true. */
   readonly needsNode?: boolean;
 }
 
@@ -121,6 +141,8 @@ export interface PoolerGoal {
   readonly isHoldOver?: true;
   /** The access rules for the pooler's clients. If absent, it keeps those that it has. */
   readonly rules?: readonly RouteRule[] | undefined;
+  /** Changes whenever the server may have stopped admitting a login for which the pooler has connections. */
+  readonly revocations?: number;
 }
 
 /** A pooler's knowledge of the cluster. */

@@ -1,11 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { inexactEntries, poolerHba } from "../../../../src/features/pooler/cli/hba.js";
+import { poolerHba } from "../../../../src/features/pooler/cli/hba.js";
+import { parseRules } from "./rule-text.js";
 
 function translate(text: string): string {
-  const [type = "", databases = "", users = "", address = "", method = "", ...options] = text.split(" ");
-  const rule = { line: 1, type, databases: databases.split(","), users: users.split(","), address, method, options };
-  return poolerHba([rule]).slice(poolerHba([]).length);
+  return poolerHba(parseRules([text])).slice(poolerHba([]).length);
 }
 
 test("PgBouncer's rules never admit a client that the server's rule would refuse", () => {
@@ -25,11 +24,6 @@ test("PgBouncer's rules never admit a client that the server's rule would refuse
     assert.deepEqual(translate(rule).match(/^[^#\n].*/gm) ?? [], expected, rule);
 });
 
-test("the entries that PgBouncer cannot evaluate are reported", () => {
-  assert.deepEqual(inexactEntries(translate("host all /^a web1 md5")), ['"/^a"', '"web1"']);
-  assert.deepEqual(inexactEntries(translate("host replication all db2 md5")), []);
-});
-
 test("without rules, only the pooler's host can log in", () => {
-  assert.deepEqual(poolerHba([]).match(/\S+\/\d+/g), ["127.0.0.1/32", "::1/128"]);
+  assert.deepEqual(poolerHba(null).match(/\S+\/\d+/g), ["127.0.0.1/32", "::1/128"]);
 });

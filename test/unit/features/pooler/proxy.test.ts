@@ -3,8 +3,6 @@ import { X509Certificate } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { test } from "node:test";
-import fc from "fast-check";
-import { decidingRules, type HbaRule } from "../../../../src/control/config/hba.js";
 import { networkContains } from "../../../../src/control/config/network.js";
 import { selfSignedKeyPair } from "../../../../src/features/pooler/cli/generate.js";
 import { outwardAddress } from "../../../../src/features/pooler/cli/node-addresses.js";
@@ -14,92 +12,12 @@ import { unitProgram } from "../../../../src/features/pooler/cli/proxy-services.
 import { defaultProxySettings } from "../../../../src/features/pooler/cli/proxy-settings.js";
 import { adoptedSettings, chooseSettings } from "../../../../src/features/pooler/cli/proxy-setup.js";
 import { parseProxyToken } from "../../../../src/features/pooler/cli/proxy-token.js";
-import { clientVerdicts } from "../../../../src/features/pooler/state/admission.js";
 import { noteReplay, type ReplayProgress, readLagLimitMs } from "../../../../src/features/pooler/state/keeping-up.js";
 import { temporaryDir } from "../../storage/helpers.js";
+import { parseRules as parse } from "./rule-text.js";
 
 const source = "10.0.0.2";
 const client = "10.1.0.7";
-
-function parse(lines: readonly string[]): HbaRule[] {
-  return lines.map((text, line) => {
-    const [type = "", databases = "", users = "", address = "", method = "scram-sha-256", ...options] = text.split(" ");
-    return { line, type, databases: databases.split(","), users: users.split(","), address, method, options };
-  });
-}
-
-function verdict(lines: readonly string[], address = client, from = source, chosen: string[] = []) {
-  const verdicts = clientVerdicts([{ rules: parse(lines), source: from }], chosen);
-  return verdicts.find(({ network }) => networkContains(network, address))?.kind;
-}
-
-const ofNodes = "hostssl all,replication replicator all scram-sha-256 clientcert=verify-ca";
-for (const [name, expected, ...rules] of [
-  ["shares a rule with the proxy", "admitted", ofNodes, "hostssl app app 10.0.0.0/8"],
-  ["has the same rule as the proxy", "admitted", "host app app 10.1.0.0/24", "host app app 10.0.0.2/32"],
-  ["may do more than the proxy", "admitted", "host all all 10.1.0.0/24", "hostssl app +staff 10.0.0.2/32"],
-  ["is subject to the same exception", "admitted", "host all postgres all reject", "host all all all"],
-  ["has only the nodes' rule", "unknown", ofNodes],
-  ["has no rule", "unknown", "host all all 10.0.0.0/24"],
-  ["is rejected within an admitted network", "gains", "host all all 10.1.0.7/32 reject", "host all all 10.0.0.0/8"],
-  ["would gain a role", "gains", "host app app 10.0.0.0/8", "host all postgres 10.0.0.2/32"],
-  ["would gain replication", "gains", "host all all all", "host replication all 10.0.0.2/32"],
-  ["would not need TLS", "gains", "hostssl all all 10.1.0.0/24", "host all all 10.0.0.0/24"],
-  [
-    "would not need a certificate",
-    "gains",
-    "host all all 10.0.0.2/32 md5",
-    "host all all all md5 clientcert=verify-ca",
-  ],
-  ["might be trusted by host name", "gains", "host all all db1 trust", "host all all all"],
-] as const) {
-  test(`HAProxy ${expected === "admitted" ? "admits" : "refuses"} a client that ${name}`, () => {
-    assert.equal(verdict(rules), expected);
-  });
-}
-
-test("trust for loopback reaches only the proxy's own host and the chosen networks", () => {
-  const rules = ["host all all 127.0.0.1/32 trust", "host all all all"];
-  assert.equal(verdict(rules), "admitted");
-  assert.equal(verdict(rules, client, "127.0.0.1"), "gains");
-  assert.equal(verdict(rules, "fd00::7", "127.0.0.1"), "gains");
-  assert.equal(verdict(rules, "::1", "127.0.0.1"), "admitted");
-  assert.equal(verdict(rules, client, "127.0.0.1", ["10.1.0.0/16"]), "admitted");
-});
-
-test("an ident rule for the proxy's address keeps out local clients too", () => {
-  assert.equal(verdict(["host all all all ident"], "127.0.0.1"), "gains");
-});
-
-test("an admitted client could make each of the proxy's logins directly", () => {
-  const fields = [
-    "host hostssl hostnossl",
-    "all all a a,b replication sameuser",
-    "all all a b +staff",
-    "all 10.0.0.0/8 10.0.0.2/32 10.1.0.0/24 named",
-    "scram-sha-256 scram-sha-256 trust reject",
-  ];
-  const rule = fc.tuple(...fields.map((all) => fc.constantFrom(...all.split(" ")))).map((words) => words.join(" "));
-  const logins = ["a", "b", "c"].flatMap((user) =>
-    ["a", "b", "c", null].flatMap((database) => ["require", "disable"].map((sslmode) => ({ user, database, sslmode }))),
-  );
-  const holds = (lines: string[], named: string, member: string) =>
-    verdict(lines) !== "admitted" ||
-    logins.every((login) => {
-      const [proxied, direct] = [source, client].map((address) => {
-        const facts = {
-          address,
-          aliases: address === named ? ["named"] : [],
-          roles: login.user === member ? ["staff"] : [],
-        };
-        return decidingRules({ rules: parse(lines), ssl: true }, { ...login, ...facts, passwordMethods: [] })[0]
-          ?.method;
-      });
-      return [undefined, "reject", direct].includes(proxied) || direct === "trust";
-    });
-  const rules = fc.array(rule, { minLength: 2, maxLength: 6 });
-  fc.assert(fc.property(rules, fc.constantFrom(source, client), fc.constantFrom("a", "c"), holds), { numRuns: 1000 });
-});
 
 test("a proxy applies the rules of the node that it routes to, and holds reads only without a standby", () => {
   const routes = new ProxyRoutes({ of: ({ host }) => ({ ip: host, source }) });
@@ -115,8 +33,40 @@ test("a proxy applies the rules of the node that it routes to, and holds reads o
   follow("b", "hold");
   assert.deepEqual([goal().held, goal().routing.targets], [["primary", "read"], { primary: ["a"], read: ["a"] }]);
   assert.deepEqual([goal("b").held, goal("b").routing.targets.read], [["primary"], ["b"]]);
-  assert.deepEqual(routes.problems([]), []);
-  assert.match(routes.problems([client])[0]?.problem ?? "", /refuses 10.1.0.7 on the read address/);
+  const kinds = ({ routing }: ReturnType<typeof goal>) =>
+    Object.values(routing.verdicts).map((all) => all?.find(({ network }) => networkContains(network, client))?.kind);
+  assert.deepEqual(kinds(goal("b")), ["admitted", "gains"]);
+});
+
+function routesWith(rules: Record<string, readonly string[]>): ProxyRoutes {
+  const routes = new ProxyRoutes({ of: ({ host }) => ({ ip: host, source }) });
+  const [primary = assert.fail(), ...others] = ["a", "b"].map((name) => ({ name, host: "10.0.0.9", port: 5432 }));
+  for (const [name, lines] of Object.entries(rules))
+    routes.heard({ node: { name, isReadable: false, rules: parse(lines) } });
+  routes.follow({ status: "open", primary, servers: [primary, ...others] });
+  return routes;
+}
+
+test("a proxy on loopback reports only a node that lacks the primary's rule for its host", () => {
+  const problems = (a: string, b: string) =>
+    routesWith({ a: [`host app app ${a}`], b: [`host app app ${b}`] }).problems({
+      ...defaultProxySettings,
+      bind: "127.0.0.1,::1",
+    });
+  assert.deepEqual([problems("all", "10.0.0.0/24"), problems("192.168.0.1/32", "192.168.0.1/32")], [[], []]);
+  assert.match(problems("all", "192.168.0.1/32")[0]?.problem ?? "", /could not use node "b", .* from 10.0.0.2/);
+});
+
+test("PgBouncer gets the primary's rules unless it is on loopback, or in a container beside nodes that send none", () => {
+  const addresses = (routes: ProxyRoutes, isLocal: boolean, isContainer: boolean) =>
+    routes.pooledRules([], isLocal, isContainer)?.map(({ address }) => address);
+  const current = routesWith({ a: ["host app app 10.1.0.0/24"] });
+  assert.deepEqual(addresses(current, false, true), ["10.1.0.0/24"]);
+  assert.deepEqual(addresses(current, true, false), ["127.0.0.0/8", "::1/128"]);
+  const silent = routesWith({});
+  assert.equal(addresses(silent, false, true), undefined);
+  silent.follow({ status: "open", primary: { name: "a", host: "10.0.0.9", port: 5432 } });
+  assert.deepEqual([addresses(silent, false, true), addresses(silent, false, false)], [["all"], undefined]);
 });
 
 test("a standby keeps up through a burst of WAL, but not while it stays behind", () => {

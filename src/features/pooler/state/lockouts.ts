@@ -1,0 +1,156 @@
+/** Predicts which clients a node's access rules admit directly, but keep from using a proxy. */
+import { isLoopback, networkBits, networkContains } from "../../../control/config/network.js";
+import {
+  type Applicable,
+  admitsApplications,
+  clientVerdicts,
+  decidedBy,
+  isForApplications,
+  rulesByAddress,
+} from "./admission.js";
+import { type Login, narrow } from "./logins.js";
+import type { ProxyAccess, RouteRule } from "./route.js";
+
+/** A proxy, as one node sees it. */
+export interface KnownProxy extends Omit<ProxyAccess, "sources"> {
+  readonly name: string;
+  readonly source: string;
+}
+
+export type Lockout =
+  /** HAProxy refuses the client, which would come under `rule`. If `isTrusted`, --admit would spare it a proof of identity. */
+  | { readonly kind: "refused"; readonly client: string; readonly rule: RouteRule; readonly isTrusted: boolean }
+  /** PostgreSQL refuses the proxy's address. Without a client, it does so for all applications. */
+  | { readonly kind: "uncovered"; readonly client?: string }
+  /** PgBouncer cannot evaluate the rule's address. */
+  | { readonly kind: "unresolved"; readonly client: string; readonly rule: RouteRule };
+
+/** A client whose logins are not allowed from the proxy's address was never meant to use the proxy, and is left out. */
+export function standingLockouts(rules: readonly RouteRule[], proxy: KnownProxy): Lockout[] {
+  const { source, isLocal, hasHaproxy, filtersPool } = proxy;
+  const rulesFor = rulesByAddress(rules);
+  const ofProxy = rulesFor(source);
+  const isTrusted = ofProxy.some(
+    ({ rule }) => ["trust", "ident"].includes(rule.method) && decidedBy(rule, ofProxy).length > 0,
+  );
+  const refused = (hasHaproxy ? clientVerdicts([{ rules, source }], proxy) : []).flatMap((verdict): Lockout[] => {
+    if (verdict.kind !== "gains") return [];
+    const clients = isLocal
+      ? ["its own host"]
+      : usesOf(verdict.network, source, rulesFor).flatMap(({ client, login }) =>
+          allows(ofProxy, login) ? client : [],
+        );
+    return [...new Set(clients)].map((client) => ({ kind: "refused", client, rule: verdict.rule, isTrusted }));
+  });
+  // The network may translate the address of an application's host, so that no rule seems to cover it.
+  if (isLocal) return refused;
+  const isUncovered =
+    hasHaproxy &&
+    !admitsApplications(ofProxy) &&
+    rules.some((rule) => isForOtherHosts(rule) && !isLoopback(rule.address));
+  const unresolved = filtersPool ? rules.filter(({ address }) => address !== "all" && !networkBits(address)) : [];
+  return [
+    ...refused,
+    ...(isUncovered ? [{ kind: "uncovered" as const }] : []),
+    ...unresolved.map((rule) => ({ kind: "unresolved" as const, client: rule.address, rule })),
+  ];
+}
+
+/** The lock-outs that a change of the rules would bring about. */
+export function newLockouts(before: readonly RouteRule[], after: readonly RouteRule[], proxy: KnownProxy): Lockout[] {
+  const keyOf = ({ kind, client }: Lockout) => `${kind} ${client}`;
+  const known = new Set(standingLockouts(before, proxy).map(keyOf));
+  const added = standingLockouts(after, proxy).filter((lockout) => !known.has(keyOf(lockout)));
+  const [rulesBefore, rulesAfter] = [rulesByAddress(before), rulesByAddress(after)];
+  const [had, has] = [rulesBefore(proxy.source), rulesAfter(proxy.source)];
+  if (admitsApplications(had) && !admitsApplications(has))
+    return [...added.filter(({ kind }) => kind !== "uncovered"), { kind: "uncovered" }];
+  const networks = proxy.isLocal ? [] : clientVerdicts([{ rules: after, source: proxy.source }], proxy);
+  const clients = networks.flatMap(({ network }) =>
+    usesOf(network, proxy.source, rulesAfter)
+      .filter(({ login }) => !allows(has, login) && allows(had, login) && allows(rulesBefore(network), login))
+      .map(({ client }) => client),
+  );
+  return [...added, ...[...new Set(clients)].map((client) => ({ kind: "uncovered" as const, client }))];
+}
+
+/** The applications' logins from a network, with a name for the network. Those of one rule differ only in role and database. */
+function usesOf(network: string, source: string, rulesFor: (network: string) => Applicable[]) {
+  const rules = isLoopback(network) && !isLoopback(source) ? [] : rulesFor(network);
+  return rules.flatMap(({ rule }) => {
+    const address = rule.written?.address ?? rule.address;
+    const client = address === "all" || networkBits(address) !== null ? network : address;
+    const logins = isForOtherHosts(rule) ? decidedBy(rule, rules) : [];
+    return logins
+      .filter(({ isReplication, transport }) => !isReplication && transport === logins[0]?.transport)
+      .map((login) => ({ client, login }));
+  });
+}
+
+function allows(rules: readonly Applicable[], login: Login): boolean {
+  return rules.some(({ rule }) => isForApplications(rule) && decidedBy(rule, rules, narrow(login, rule)).length > 0);
+}
+
+function isForOtherHosts(rule: RouteRule): boolean {
+  const isForDatabases = rule.databases.some((entry) => entry !== "replication");
+  return isForApplications(rule) && isForDatabases && rule.written?.address !== "samehost";
+}
+
+export interface Prediction {
+  readonly proxies: readonly string[];
+  readonly problem: string;
+  readonly fix: string;
+}
+
+/**
+ * One prediction for all proxies and clients with the same cause. No advice gives a client the proxy's rule, which may be "trust".
+ * @param nameOf identifies a rule for the reader
+ */
+export function describeLockouts(
+  found: ReadonlyArray<{ readonly proxy: KnownProxy; readonly lockout: Lockout }>,
+  nameOf: (rule: RouteRule) => string,
+): Prediction[] {
+  const groups = new Map<string, typeof found>();
+  for (const one of found) {
+    const { lockout, proxy } = one;
+    const cause = "rule" in lockout ? lockout.rule.line : lockout.client === undefined;
+    const key = JSON.stringify([lockout.kind, cause, proxy.isLocal]);
+    groups.set(key, [...(groups.get(key) ?? []), one]);
+  }
+  return [...groups.values()].flatMap((group) => {
+    const proxies = [...new Set(group.map(({ proxy }) => proxy.name))];
+    const subject = `${proxies.length === 1 ? "proxy" : "proxies"} ${listOf(proxies)}`;
+    const clients = listOf(widest(group.flatMap(({ lockout }) => lockout.client ?? [])));
+    const sources = listOf(group.map(({ proxy }) => proxy.source));
+    return group.slice(0, 1).map(({ lockout }): Prediction => {
+      if (lockout.kind === "unresolved") {
+        const problem = `the pooled address of ${subject} may refuse rightful clients, because it cannot evaluate the host name in ${nameOf(lockout.rule)}`;
+        return { proxies, problem, fix: "Use IP addresses or a full host name in that rule." };
+      }
+      if (lockout.kind === "uncovered") {
+        const problem = `${subject} cannot serve ${lockout.client === undefined ? "any application" : `some logins from ${clients}`}, because no rule allows them from ${sources}`;
+        const fix = `Admit the applications' roles from ${sources} with "pg_replica config allow", which requires a password.`;
+        return { proxies, problem, fix };
+      }
+      const problem = `the primary and read addresses of ${subject} refuse clients from ${clients}, which would gain the access of ${nameOf(lockout.rule)}`;
+      if (lockout.rule.method === "ident")
+        return { proxies, problem, fix: "Replace ident in that rule, because it would vouch for the user of HAProxy." };
+      const mayAdmit = group.every(({ lockout }) => lockout.kind === "refused" && !lockout.isTrusted);
+      const fix = `Run a proxy on each application's own host, or narrow that rule so that it does not cover ${sources}.`;
+      const accept = ' To grant that access instead, name the clients in "pg_replica proxy setup --admit".';
+      return { proxies, problem, fix: mayAdmit ? fix + accept : fix };
+    });
+  });
+}
+
+function widest(clients: readonly string[]): string[] {
+  const distinct = [...new Set(clients)];
+  return distinct
+    .filter((client) => !distinct.some((other) => other !== client && networkContains(other, client)))
+    .map((client) => (client.endsWith("/0") ? "other hosts" : client));
+}
+
+function listOf(items: readonly string[]): string {
+  const distinct = [...new Set(items)];
+  return distinct.slice(0, 5).join(", ") + (distinct.length > 5 ? ` and ${distinct.length - 5} more` : "");
+}
