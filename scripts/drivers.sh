@@ -16,8 +16,9 @@ case ${1:-} in
 esac
 
 plan_program javac default-jdk-headless
+plan_program go golang-go
 plan_debian_packages libpostgresql-jdbc-java ruby ruby-activerecord ruby-pg \
-  golang-go golang-github-lib-pq-dev golang-github-jackc-pgx-v4-dev \
+  golang-github-lib-pq-dev golang-github-jackc-pgx-v4-dev \
   python3-{asyncpg,dj-database-url,django,psycopg,psycopg2,sqlalchemy}
 need_node >&2
 
@@ -27,4 +28,6 @@ if [ "$(cat "$directory/.ready" 2>/dev/null)" != "${npm_packages[*]}" ]; then
   npm install --prefix "$directory" --ignore-scripts --no-audit --no-fund --loglevel=error "${npm_packages[@]}" >&2
   echo "${npm_packages[*]}" >"$directory/.ready"
 fi
+# Compiling these takes longer than all the examples together, so the tests find them in the cache.
+GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$directory/go-build go build github.com/lib/pq github.com/jackc/pgx/v4/stdlib >&2
 echo "$directory"
