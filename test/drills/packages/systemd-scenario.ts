@@ -207,7 +207,7 @@ export function testUnderSystemd({ release, adopt, witness, build, buildProxy }:
   });
 
   it("after the primary loses power, a standby takes over and the node rejoins at boot", async () => {
-    await a.run("pg_replica switchover --candidate a --yes");
+    await whenAllowed(a, "switchover --candidate a");
     await waitForHealthy();
     await a.powerOff();
     await write([b, c], 3);
