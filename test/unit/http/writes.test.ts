@@ -327,3 +327,21 @@ test("each request runs its commands as the kind of caller that its credentials 
     assert.deepEqual(calls.splice(0), expected, `${method} ${path}`);
   }
 });
+
+test("a change of the configuration returns its warnings in a header", async () => {
+  const warnings = ['node "b": proxy \u00e4 refuses\nclients', "another"];
+  const app = createApp({
+    view: () => ({ ...standbyView(), configVersion: 1 }),
+    onRequestError: assert.fail,
+    writes: {
+      isConfigured: () => true,
+      token: () => Promise.resolve(null),
+      configToken: () => Promise.resolve(token),
+      command: async (name) => (name === "configChange" ? { version: 2, warnings } : { version: 1, document: {} }),
+    },
+  });
+  const body = JSON.stringify({ postgresql: { pg_hba: ["host all all all reject"] } });
+  const { status, headers } = await app.request("/config", { method: "PATCH", headers: bearer, body });
+  assert.equal(status, 200);
+  assert.equal(headers.get("warning"), '299 - "node \\"b\\": proxy ? refuses?clients", 299 - "another"');
+});
