@@ -27,7 +27,6 @@
 #include "wal/archive_guard.h"
 #include "wal/catalog_horizon.h"
 #include "wal/feedback.h"
-#include "wal/leftover_files.h"
 #include "wal/stream_wait.h"
 #include "wal/walsenders.h"
 
@@ -96,5 +95,4 @@ pg_replica_install_hooks(void)
 	pg_replica_install_catalog_horizon();
 	pg_replica_install_walsenders();
 	pg_replica_install_stream_wait();
-	pg_replica_install_leftover_files();
 }

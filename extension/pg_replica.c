@@ -3,7 +3,7 @@
  *		_PG_init: makes every server start a standby start, unless "pg_replica prepare" has left a ticket.
  *
  * Side effects happen in a real postmaster only. initdb, single-user mode, pg_upgrade and `postgres -C` load the
- * library too, and must see nothing but the definitions of the settings.
+ * library too, and must see nothing but the definitions of the settings and the correction of replay.
  */
 #include "postgres.h"
 
@@ -34,6 +34,7 @@
 #include "primary_start.h"
 #include "shared_memory.h"
 #include "supervisor/supervisor.h"
+#include "wal/leftover_files.h"
 #include "workers/worker.h"
 
 PG_MODULE_MAGIC;
@@ -474,6 +475,8 @@ _PG_init(void)
 		SetConfigOption("pg_replica.enabled", "off", PGC_POSTMASTER, PGC_S_OVERRIDE);
 	/* This also runs for `postgres -C shared_memory_size`, which must include our shared memory. */
 	pg_replica_install_shared_memory();
+	/* Restores, copies and external standbys replay the cluster's WAL with pg_replica disabled. */
+	pg_replica_install_leftover_files();
 	if (real && !pg_replica_enabled && !disabled_by_environment())
 		refuse_second_primary();
 	/* Single-user recovery before a rewind adds to the same downtime. */

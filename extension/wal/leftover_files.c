@@ -41,11 +41,25 @@ typedef void (*RedoFunction) (XLogReaderState *record);
 static RedoFunction previous_storage_redo = NULL;
 static RedoFunction previous_tablespace_redo = NULL;
 
-/* Crash recovery is left alone. It reads only this server's own WAL, whose files are the right ones. */
 static bool
-standby_replays(XLogReaderState *record, uint8 type)
+is_of_type(XLogReaderState *record, uint8 type)
 {
-	return InArchiveRecovery && (XLogRecGetInfo(record) & ~XLR_INFO_MASK) == type;
+	return (XLogRecGetInfo(record) & ~XLR_INFO_MASK) == type;
+}
+
+/*
+ * A logged relation begins with its main fork, and an unlogged one with its init fork.
+ *
+ * Crash recovery reads only this server's own WAL, so its files are the right ones, and at wal_level minimal the only ones.
+ * But a power failure can lose a new init fork. The main fork has then escaped the cleanup at the start of recovery, and its
+ * reset at the end would fail.
+ */
+static bool
+needs_empty_start(const xl_smgr_create *create)
+{
+	if (InArchiveRecovery)
+		return create->forkNum == MAIN_FORKNUM || create->forkNum == INIT_FORKNUM;
+	return create->forkNum == INIT_FORKNUM && !smgrexists(smgropen(LOCATOR(create), INVALID_PROC_NUMBER), INIT_FORKNUM);
 }
 
 static bool
@@ -70,9 +84,7 @@ storage_redo(XLogReaderState *record)
 {
 	xl_smgr_create *create = (xl_smgr_create *) XLogRecGetData(record);
 
-	/* A logged relation begins with its main fork, and an unlogged one with its init fork. */
-	if (standby_replays(record, XLOG_SMGR_CREATE) &&
-		(create->forkNum == MAIN_FORKNUM || create->forkNum == INIT_FORKNUM) && has_files(create))
+	if (is_of_type(record, XLOG_SMGR_CREATE) && needs_empty_start(create) && has_files(create))
 	{
 		char	   *directory = DIRECTORY(create);
 
@@ -121,7 +133,7 @@ static void
 tablespace_redo(XLogReaderState *record)
 {
 	previous_tablespace_redo(record);
-	if (standby_replays(record, XLOG_TBLSPC_CREATE))
+	if (InArchiveRecovery && is_of_type(record, XLOG_TBLSPC_CREATE))
 		remove_other_links((xl_tblspc_create_rec *) XLogRecGetData(record));
 }
 

@@ -92,3 +92,15 @@ test("leftover forks neither prevent a promotion nor make it empty a logged tabl
   await expectThreeRowsEach();
   assert.equal(await former.value("SELECT count(*) FROM unlogged_over_index"), "0");
 });
+
+test("crash recovery resets an unlogged table whose new init fork a power failure has lost", async () => {
+  // The library corrects replay even while it is disabled.
+  const disabled = ["-c pg_replica.enabled=off"];
+  await successor.query("CHECKPOINT");
+  await successor.query("CREATE UNLOGGED TABLE scratch AS SELECT 1 AS i");
+  const path = String(await successor.value("SELECT pg_relation_filepath('scratch')"));
+  await successor.stop("immediate");
+  rmSync(join(successor.pgdata, `${path}_init`));
+  await successor.start(disabled);
+  assert.equal(await successor.value("SELECT count(*) FROM scratch"), "0");
+});
