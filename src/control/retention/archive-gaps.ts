@@ -1,5 +1,5 @@
 /** Notices of WAL that a restore may be unable to pass. Older members could not decode a new entry, so their text identifies them. */
-import type { HistoryEntry } from "../state/control-state.js";
+import type { ControlState, HistoryEntry } from "../state/control-state.js";
 import type { Lsn } from "../values/lsn.js";
 
 /** Ends each such notice. */
@@ -19,6 +19,16 @@ export function lastGapNotice(history: readonly HistoryEntry[]): HistoryEntry | 
 /** Unlike a missing file, a damaged one does not show in a listing of the archive. */
 export function lastDamageNotice(history: readonly HistoryEntry[]): HistoryEntry | undefined {
   return lastEndingWith(history, damageAdvice);
+}
+
+/** The positions in those notices, each with the timeline of the primary at the time. */
+export function reportedDamage({ history, promotions }: ControlState): Array<{ timeline: number; lsn: Lsn }> {
+  return history.flatMap((entry) => {
+    if (lastDamageNotice([entry]) === undefined) return [];
+    const lsn = / after ([0-9A-F]+\/[0-9A-F]+)/.exec(entry.text)?.[1];
+    const timeline = promotions.findLast((one) => one.timeline !== null && one.token.index < entry.index)?.timeline;
+    return lsn !== undefined && timeline ? [{ timeline, lsn }] : [];
+  });
 }
 
 function lastEndingWith(history: readonly HistoryEntry[], ending: string): HistoryEntry | undefined {

@@ -2,7 +2,17 @@
 // Restores from a repository that plain PostgreSQL and pgBackRest have filled.
 
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  closeSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+  writeSync,
+} from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { renderConfig } from "../../../src/features/backups/process/config-file.js";
@@ -10,7 +20,7 @@ import { listContents } from "../../../src/features/backups/state/listing.js";
 import { parseTarget } from "../../../src/features/backups/state/target.js";
 import { writeArchived } from "../../../src/features/backups/tasks/archive-files.js";
 import { archiveNow } from "../../../src/features/backups/tasks/archive-now.js";
-import { catalogName } from "../../../src/features/backups/tasks/catalog.js";
+import { catalogName, recordDamage } from "../../../src/features/backups/tasks/catalog.js";
 import { readContents } from "../../../src/features/backups/tasks/contents.js";
 import { pgbackrest } from "../../../src/features/backups/tasks/pgbackrest.js";
 import { planRestore } from "../../../src/features/backups/tasks/plan-restore.js";
@@ -49,6 +59,14 @@ async function createTablespace(name: string): Promise<void> {
   await server.query(`CREATE TABLE ${name} TABLESPACE ${name} AS SELECT 1 AS id`);
 }
 
+function damage(path: string, offset: number): void {
+  const file = openSync(join(server.pgdata, path), "r+");
+  writeSync(file, "damaged", offset);
+  closeSync(file);
+}
+
+const warningsOf = async (copy: RecoveredCopy) => copy.reached.warnings.join("\n");
+
 const plan = (target = "", timeline?: number, backup?: string) =>
   planRestore(repository, parseTarget(target), { timeline, backup, bindir, pgdata: server.pgdata });
 
@@ -83,7 +101,7 @@ before(async () => {
   const config = renderConfig({ location: "", stanza: "main", options }, place, join(root, "work"));
   writeFileSync(repository.configFile, `${config}pg1-user=postgres\n`);
   const archiveCommand = `pgbackrest --config=${repository.configFile} --stanza=main archive-push %p`;
-  await server.initdb(["--wal-segsize=1"], { archive_mode: "on", archive_command: archiveCommand });
+  await server.initdb(["--wal-segsize=1", "--data-checksums"], { archive_mode: "on", archive_command: archiveCommand });
   await pgbackrest(repository, ["stanza-create", "--no-online"]);
   await server.start();
   await server.query("CREATE TABLE rows (id int)");
@@ -112,6 +130,7 @@ test("recovery stops at a time, a WAL position and a restore point", async () =>
   assert.deepEqual(await restore(marks["time 1"], rowsOf), [1]);
   assert.deepEqual(await restore(marks["lsn 1"], rowsOf), [1]);
   assert.deepEqual(await restore("after two", rowsOf), [1, 2]);
+  for (const target of [marks["time 1"], "latest"]) assert.equal(await restore(target, warningsOf), "");
 });
 
 test("a target outside the archive is refused", async () => {
@@ -127,6 +146,10 @@ test("the end of the listed range is restored although no commit follows it", as
   await server.waitForTrue(`last_archived_wal >= '${last}' FROM pg_stat_archiver`);
   const [range] = listContents(await readContents(repository)).recoverable;
   const rows = await restore(range?.until, async (copy) => {
+    assert.match(
+      await warningsOf(copy),
+      /^the restore ended at \S+, before .*, because the archive has no later commit/,
+    );
     // A promotion looks for more WAL, which must not take the copy past its target.
     await server.query("CREATE TABLE afterwards ()");
     await archiveNow(server.dsn);
@@ -244,6 +267,56 @@ test("a backup's label is a target, and an earlier backup replaces a damaged one
   await assert.rejects(restore("latest", rowsOf), { message: new RegExp(`backup ${label}`), hint: /--backup/ });
   assert.deepEqual(await restore("latest", rowsOf, undefined, earlier), [1, 4, 5, 6]);
   renameSync(`${bundles}.lost`, bundles);
+});
+
+test("a backup that was taken while an index of an unlogged table was being built is restored", async () => {
+  await server.query(`
+    CREATE UNLOGGED TABLE staging AS SELECT 1 AS id;
+    CREATE FUNCTION held(id int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT pg_advisory_xact_lock(1); SELECT id'`);
+  const [holder, builder] = [await server.connect(), await server.connect()];
+  await holder.query("SELECT pg_advisory_lock(1)");
+  const build = builder.query("CREATE INDEX ON staging (held(id))");
+  await server.waitForTrue("EXISTS (SELECT FROM pg_locks WHERE NOT granted)");
+  await pgbackrest(repository, ["backup", "--type=incr"]);
+  await holder.query("SELECT pg_advisory_unlock(1)");
+  await build;
+  await archiveNow(server.dsn);
+  assert.deepEqual(await restore("latest", (copy) => copy.promote().then(() => rowsOf(copy))), [1, 4, 5, 6]);
+  assert.doesNotMatch(readFileSync(join(directory, "postgresql.auto.conf"), "utf8"), /pg_replica/);
+});
+
+test("a restore warns if it ends at damaged WAL in the last segment, and no later time is listed", async () => {
+  await server.query("SELECT pg_logical_emit_message(true, 'test', 'to be overwritten')");
+  const path = join("pg_wal", String(await server.value("SELECT pg_walfile_name(pg_current_wal_lsn())")));
+  // The server would write the last page again.
+  await server.query("SELECT pg_logical_emit_message(true, 'test', repeat('x', 20000))");
+  damage(path, readFileSync(join(server.pgdata, path)).indexOf("to be overwritten"));
+  await insert(7);
+  await archiveNow(server.dsn);
+  const lsn = await restore("latest", async (copy) => {
+    assert.match(await warningsOf(copy), /before the end of the archive, because the WAL after that is damaged/);
+    assert.deepEqual(await rowsOf(copy), [1, 4, 5, 6]);
+    return copy.reached.lsn;
+  });
+  await recordDamage(repository, { timeline: 4, lsn });
+  const { recoverable, warnings } = listContents(await readContents(repository));
+  assert.ok(recoverable.every(({ timeline }) => timeline !== 4));
+  assert.match(warnings.join(), new RegExp(`the WAL after ${lsn} on timeline 4 may be damaged`));
+  await pgbackrest(repository, ["backup", "--type=incr"]);
+  const listing = listContents(await readContents(repository));
+  assert.equal(listing.recoverable.at(-1)?.from, listing.backups.at(-1)?.finished);
+});
+
+test("a backup with a bad page is restored with a warning, and does not prevent an expiry", async () => {
+  await server.query("CREATE TABLE old_log AS SELECT generate_series(1, 1000)");
+  await server.query("CHECKPOINT");
+  damage(String(await server.value("SELECT pg_relation_filepath('old_log')")), 5000);
+  await pgbackrest(repository, ["backup", "--type=full"]);
+  await restore("latest", async (copy) => {
+    assert.match(await warningsOf(copy), /contains pages with invalid checksums/);
+    assert.deepEqual(await rowsOf(copy), [1, 4, 5, 6, 7]);
+  });
+  await pgbackrest(repository, ["expire", "--repo1-retention-full=1", "--dry-run"]);
 });
 
 test("a cluster's plan ignores the timelines of another cluster", async () => {

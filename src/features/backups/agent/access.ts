@@ -3,6 +3,7 @@
 import type { ConfigDocument } from "../../../control/state/config.js";
 import type { Finding } from "../../../control/values/findings.js";
 import type { Millis } from "../../../raft/types.js";
+import type { WalDamage } from "../state/contents.js";
 import type { Retention } from "../state/expiry.js";
 import type { BackupKind, JobResult, Range } from "../state/record.js";
 import type { RepositorySettings } from "../state/repository.js";
@@ -21,6 +22,8 @@ export interface SyncRequest {
   readonly retention: Retention;
   /** Whether to apply it now. */
   readonly expires: boolean;
+  /** What the cluster's history reports. */
+  readonly damagedWal: readonly WalDamage[];
 }
 
 export interface BackupAccess {

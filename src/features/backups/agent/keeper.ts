@@ -3,6 +3,7 @@
 import { hintOf } from "../../../agent/errors.js";
 import { describeError } from "../../../control/errors.js";
 import type { Gossip } from "../../../control/peers/gossip.js";
+import { reportedDamage } from "../../../control/retention/archive-gaps.js";
 import { type Finding, warning } from "../../../control/values/findings.js";
 import type { Token } from "../../../control/values/token.js";
 import { formatToken, tokensEqual } from "../../../control/values/token.js";
@@ -171,6 +172,7 @@ export class BackupKeeper {
       startedAtMs: opened?.atMs ?? clock.wallMs(),
       document: config?.document ?? {},
       expires,
+      damagedWal: reportedDamage(state),
       retention: {
         keep,
         isChosen: config?.document.backup?.keep !== undefined,

@@ -20,6 +20,12 @@ export interface BackupSet {
   readonly job: string | null;
 }
 
+/** A record that replay cannot pass. It begins at `lsn` in the history of `timeline`. */
+export interface WalDamage {
+  readonly timeline: number;
+  readonly lsn: Lsn;
+}
+
 /** One major version of the database. An upgrade adds another. */
 export interface StoredDatabase {
   /** Its directory in the archive, such as "15-1". */
@@ -34,6 +40,8 @@ export interface StoredDatabase {
   readonly damaged?: readonly string[];
   /** The labels of other backups, which pgBackRest still lists although their files are gone. */
   readonly incomplete?: readonly string[];
+  /** What the cluster has found. The archive's copy of that WAL may still be sound, so a restore is not refused. */
+  readonly damagedWal?: readonly WalDamage[];
   /** The times at which segments were archived, by timeline and segment number. */
   readonly segments: ReadonlyMap<number, ReadonlyMap<number, Millis>>;
 }
@@ -141,11 +149,20 @@ export function reachOf(history: History, backup: BackupSet): Reach {
   return { segment, archivedAtMs, isGap };
 }
 
+/** The damage that recovery from `backup` would meet. */
+export function damageAfter({ database, timeline, forks }: History, backup: BackupSet): WalDamage[] {
+  return (database.damagedWal ?? []).filter((damage) => {
+    const left = forks.find((fork) => fork.timeline === damage.timeline);
+    const isInHistory = damage.timeline === timeline || (left !== undefined && compareLsn(damage.lsn, left.lsn) < 0);
+    return isInHistory && compareLsn(damage.lsn, backup.startLsn) >= 0;
+  });
+}
+
 /** The oldest backup from which recovery reaches the end of the archive. */
 export function oldestRecoverable(history: History): BackupSet | undefined {
   return backupsOn(history).find((backup) => {
     const { isGap, archivedAtMs } = reachOf(history, backup);
-    return !isGap && archivedAtMs !== null;
+    return !isGap && archivedAtMs !== null && damageAfter(history, backup).length === 0;
   });
 }
 

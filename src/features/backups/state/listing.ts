@@ -3,6 +3,7 @@ import { compareLsn } from "../../../control/values/lsn.js";
 import {
   type BackupSet,
   backupsOn,
+  damageAfter,
   type History,
   joinContinued,
   oldestRecoverable,
@@ -62,6 +63,12 @@ export function listContents(contents: RepositoryContents) {
       .map(({ label }) => `backup ${label} is not listed: it lacks its WAL, or is not of the cluster's history`),
     ...damaged.map(describeDamage),
   ]);
+  const damagedWal = branches.flatMap((branch) => backupsOn(branch).flatMap((backup) => damageAfter(branch, backup)));
+  for (const { timeline, lsn } of new Set(damagedWal)) {
+    const outlook =
+      "so only times after the next backup are listed; a target before that position can still be restored";
+    warnings.push(`the WAL after ${lsn} on timeline ${timeline} may be damaged, ${outlook}`);
+  }
   const backups = databases.flatMap(({ major, backups: sets }) =>
     sets
       .filter((backup) => restorable.has(backup))

@@ -9,9 +9,12 @@ export interface BackupObjects {
   readonly databases: readonly string[];
   /** Their original directories, by OID. */
   readonly tablespaces: Readonly<Record<string, string>>;
+  /** True if pgBackRest found pages with invalid checksums. */
+  readonly hasBadPages: boolean;
 }
 
 const backupSchema = v.object({
+  error: v.nullish(v.boolean(), false),
   "database-ref": v.nullish(v.array(v.object({ name: v.string() })), []),
   tablespace: v.nullish(v.array(v.object({ oid: v.number(), destination: v.string() })), []),
 });
@@ -31,5 +34,6 @@ export async function objectsIn(
   return {
     databases: backup["database-ref"].map(({ name }) => name),
     tablespaces: Object.fromEntries(backup.tablespace.map(({ oid, destination }) => [oid, destination])),
+    hasBadPages: backup.error,
   };
 }

@@ -3,11 +3,12 @@
  * only that timeline's primary writes. Its name holds the period, so that one listing gives all of them.
  */
 import * as v from "valibot";
+import { normalizeLsn } from "../../../control/values/lsn.js";
 import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import type { Repository } from "../process/config-file.js";
-import type { Period } from "../state/contents.js";
+import type { Period, WalDamage } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
-import { type ArchivedFile, readArchived } from "./archive-files.js";
+import { type ArchivedFile, readArchived, writeArchived } from "./archive-files.js";
 import type { RunOptions } from "./pgbackrest.js";
 
 const entrySchema = v.object({
@@ -31,6 +32,24 @@ export function recordedPeriods(files: readonly ArchivedFile[]): Period[] {
     return [{ timeline: Number.parseInt(timeline, 16), startedAtMs: Number(startedAtMs), branch }];
   });
   return periods.sort((a, b) => a.timeline - b.timeline);
+}
+
+export function damageName({ timeline, lsn }: WalDamage): string {
+  return `pg_replica-${timelineName(timeline)}-${lsn.replace("/", "_")}.damaged`;
+}
+
+/** A listing of the archive would not show the damage, and `backup list` must know of it without the cluster. */
+export function recordDamage(repository: Repository, damage: WalDamage, run?: RunOptions): Promise<void> {
+  return writeArchived(repository, damageName(damage), `The WAL after ${damage.lsn} may be damaged.\n`, run);
+}
+
+export function recordedDamage(files: readonly ArchivedFile[]): WalDamage[] {
+  return files.flatMap(({ name }) => {
+    const [, timeline, high, low] =
+      /^pg_replica-([0-9A-F]{8})-([0-9A-F]{1,8})_([0-9A-F]{1,8})\.damaged$/.exec(name) ?? [];
+    if (timeline === undefined) return [];
+    return [{ timeline: Number.parseInt(timeline, 16), lsn: normalizeLsn(`${high}/${low}`) }];
+  });
 }
 
 /** Returns null if no cluster has used this archive. */

@@ -13,7 +13,7 @@ import {
 } from "../state/contents.js";
 import { clusterTag, isForeign, rivalOf, writerOf } from "../state/ownership.js";
 import { type ArchivedFile, listArchive, readArchived } from "./archive-files.js";
-import { type CatalogEntry, readNewestEntry, recordedPeriods } from "./catalog.js";
+import { type CatalogEntry, readNewestEntry, recordedDamage, recordedPeriods } from "./catalog.js";
 import { type DatabaseInfo, readInfo } from "./info.js";
 import { forksOf } from "./node.js";
 import type { RunOptions } from "./pgbackrest.js";
@@ -102,7 +102,8 @@ function storedDatabase(
     segments.set(timelineOf(name), ofTimeline.set(Number(segmentOf(name, BigInt(segmentBytes))), atMs));
   }
   const backups = info.backups.map(({ firstSegment: _, ...backup }) => backup);
-  return { ...info, backups, segments, segmentBytes, superuser: entry?.superuser ?? "postgres" };
+  const damagedWal = recordedDamage(files);
+  return { ...info, backups, segments, segmentBytes, damagedWal, superuser: entry?.superuser ?? "postgres" };
 }
 
 /** For a repository that pgBackRest alone has filled: the size with which the backups' positions match their file names. */

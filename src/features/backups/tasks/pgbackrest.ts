@@ -33,7 +33,9 @@ const tool = "pgbackrest";
 const installHint = 'Install it on every data node, for example with "apt install pgbackrest".';
 /** The first version with annotations, by which a job recognizes its backup. */
 const oldestVersion = "2.41";
-const versionForMajor: Readonly<Record<number, string>> = { 16: "2.46", 17: "2.53.1", 18: "2.55", 19: "2.59" };
+const versionForMajor: Readonly<Record<number, string>> = { 16: "2.46", 17: "2.53.1", 18: "2.55", 19: "2.60" };
+/** From this version on, one invalid page in a backup stops these commands by default. */
+const badPages = { version: "2.60", commands: ["restore", "expire"] };
 
 /** The directory in PATH that has the program. @throws BackupError */
 export function programDirectory(): string {
@@ -49,11 +51,25 @@ export function programDirectory(): string {
   throw new BackupError("no-pgbackrest", "pgBackRest is not installed, or not in PATH", installHint);
 }
 
+async function installedVersion(): Promise<string> {
+  const [line = ""] = await runTool({ bindir: programDirectory(), tool, args: ["version"] });
+  return /\d+(\.\d+)+/.exec(line)?.[0] ?? "0";
+}
+
+function isAtLeast(version: string, least: string): boolean {
+  return version.localeCompare(least, "en", { numeric: true }) >= 0;
+}
+
+/** A backup with one bad page still has all the others, and `chooseExpiry` keeps the last backup that has none. */
+async function toleranceFor([command = ""]: readonly string[]): Promise<string[]> {
+  const isNeeded = badPages.commands.includes(command) && isAtLeast(await installedVersion(), badPages.version);
+  return isNeeded ? ["--no-checksum-page-error"] : [];
+}
+
 /** Returns null if the installed pgBackRest works with that major version of PostgreSQL. */
 export async function whyUnsupported(major: number): Promise<string | null> {
   try {
-    const [line = ""] = await runTool({ bindir: programDirectory(), tool, args: ["version"] });
-    return whyTooOld(/\d+(\.\d+)+/.exec(line)?.[0] ?? "0", major);
+    return whyTooOld(await installedVersion(), major);
   } catch (error) {
     if (error instanceof BackupError || error instanceof ToolError) return error.message;
     throw error;
@@ -62,7 +78,7 @@ export async function whyUnsupported(major: number): Promise<string | null> {
 
 export function whyTooOld(version: string, major: number): string | null {
   const needed = versionForMajor[major] ?? oldestVersion;
-  if (version.localeCompare(needed, "en", { numeric: true }) >= 0) return null;
+  if (isAtLeast(version, needed)) return null;
   return `pgBackRest ${version} is too old; PostgreSQL ${major} needs ${needed} or later`;
 }
 
@@ -107,7 +123,7 @@ export async function pgbackrest(repository: Repository, args: readonly string[]
   const outcome = await runTool({
     bindir: programDirectory(),
     tool,
-    args: [...commonArguments(repository), ...logging, ...args],
+    args: [...commonArguments(repository), ...logging, ...args, ...(await toleranceFor(args))],
     // A background process would work on the queue of the node's own server.
     environment: { ...cleanEnvironment(), PGBACKREST_ARCHIVE_ASYNC: "n", ...run.environment },
     cwd: "/",

@@ -6,15 +6,18 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../../control/errors.js";
 import { formatLsn, type Lsn, lsnDifference, parseLsn } from "../../../control/values/lsn.js";
 import { oneRow, withConnection } from "../../../postgres/client/connection.js";
+import { withOwnLibrary } from "../../../postgres/config/settings.js";
 import { Deadline } from "../../../postgres/deadline.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
-import { segmentOf } from "../../../postgres/formats/wal-chain.js";
+import { isSegmentName, segmentOf, timelineOf } from "../../../postgres/formats/wal-chain.js";
 import { stallLimitOf, stallVariable } from "../../../postgres/os/stall-guard.js";
 import type { Bytes } from "../../../postgres/server/tools.js";
+import { endsInsideRecord } from "../../../postgres/wal/damaged-wal.js";
 import type { Repository } from "../process/config-file.js";
 import { BackupError } from "../state/errors.js";
-import { isOffered } from "../state/listing.js";
+import { describeDamage, isOffered } from "../state/listing.js";
 import { type RestorePlan, unreachable } from "../state/plan.js";
+import { describeTarget } from "../state/target.js";
 import { objectsIn } from "./backup-set.js";
 import { readContents } from "./contents.js";
 import { fetchingPrefix, heldPrefix, ignoreLaterWal, installFetchScript, workDirectory } from "./fetch-script.js";
@@ -27,18 +30,25 @@ export interface ReplayOptions extends RunOptions {
   readonly bindir: string;
   /** True if the copy becomes a cluster's database. Its new timeline is then queued for archiving, but not archived. */
   readonly willArchive: boolean;
-  /** shared_preload_libraries. They are loaded only if the WAL cannot be replayed without them. */
+  /** shared_preload_libraries. Other than pg_replica, they are loaded only if the WAL cannot be replayed without them. */
   readonly libraries?: string | undefined;
   /** Further settings, such as shared_buffers. */
   readonly settings?: Settings | undefined;
   /** Counts WAL. The total is an upper bound. */
   readonly onProgress?: ((progress: Bytes) => void) | undefined;
+  /** Called if replay ends at a damaged record, with the end of the one before. */
+  readonly onDamage?: (lsn: Lsn) => Promise<void>;
 }
 
-export interface Reached {
+interface Position {
   readonly lsn: Lsn;
   /** The time of the last commit; null if there was none since the backup began. */
   readonly lastCommitAt: string | null;
+}
+
+export interface Reached extends Position {
+  /** The ways in which the copy may not be what the operator asked for. */
+  readonly warnings: readonly string[];
 }
 
 const pollMs = 50;
@@ -61,6 +71,8 @@ export class Replay {
   /** True if the server runs as a standby, which waits at the end of the archive instead of failing there. */
   #waitsAtEnd: boolean;
   #libraries = "";
+  /** False if these binaries lack the library, which corrects replay (extension/wal/leftover_files.c). */
+  #hasOwnLibrary = true;
   #segment = "";
   #requests = 0;
   #isPaused = false;
@@ -76,7 +88,7 @@ export class Replay {
   /** Leaves the server waiting at the target. Starts it again whenever the WAL calls for other settings. @throws BackupError */
   async run(): Promise<{ readonly server: PrivateServer; readonly reached: Reached }> {
     const { directory, bindir, signal } = this.#options;
-    const { databases } = await objectsIn(this.#repository, this.#plan, { signal });
+    const { databases, hasBadPages } = await objectsIn(this.#repository, this.#plan, { signal });
     const command = installFetchScript(this.#repository, directory, bindir);
     writeFileSync(join(directory, this.#waitsAtEnd ? "standby.signal" : "recovery.signal"), "");
     for (let recorded = await recordedSettings(directory, bindir); ; ) {
@@ -88,7 +100,12 @@ export class Replay {
         const isChanged = JSON.stringify(needed) !== JSON.stringify(recorded);
         if (reached !== null && !isChanged) {
           await requireNoPartialDrop(server, this.#plan, { directory, bindir, lsn: reached.lsn });
-          return { server, reached: this.#requireEnd(reached) };
+          const warnings = [
+            ...(hasBadPages ? [`${describeDamage(this.#plan.backup.label)}, and so may the restored database`] : []),
+            ...(this.#hasOwnLibrary ? [] : [describeMissingLibrary(this.#plan)]),
+            ...(await this.#checkEnd(reached)),
+          ];
+          return { server, reached: { ...reached, warnings } };
         }
         await server.stop("fast");
         if (!(await this.#removeObstacle(server)) && !isChanged) throw this.#failure(server);
@@ -105,7 +122,7 @@ export class Replay {
     const settings = {
       ...this.#options.settings,
       ...base,
-      shared_preload_libraries: this.#libraries,
+      shared_preload_libraries: this.#hasOwnLibrary ? withOwnLibrary(this.#libraries) : this.#libraries,
       archive_mode: this.#options.willArchive ? "on" : "off",
       max_standby_archive_delay: "0",
       wal_retrieve_retry_interval: "1s",
@@ -139,7 +156,7 @@ export class Replay {
   }
 
   /** Resolves when replay waits, or with null if the server has exited. */
-  async #follow(server: PrivateServer): Promise<Reached | null> {
+  async #follow(server: PrivateServer): Promise<Position | null> {
     const limitMs = stallLimitOf({}) || Number.POSITIVE_INFINITY;
     const segmentBytes = BigInt(readControlFile(this.#options.directory).walSegmentBytes);
     let [deadline, mark] = [new Deadline(limitMs), ""];
@@ -170,7 +187,7 @@ export class Replay {
         await server.chooseDatabase();
         return await withConnection(server.dsn(), { query_timeout: 60_000 }, async (client) => {
           for (;;) {
-            const { isWaiting, ...reached } = await oneRow<Reached & { isWaiting: boolean }>(client, stateSql);
+            const { isWaiting, ...reached } = await oneRow<Position & { isWaiting: boolean }>(client, stateSql);
             if (isWaiting) return server.chooseDatabase().then(() => reached);
             await pause(reached.lsn);
           }
@@ -194,12 +211,24 @@ export class Replay {
     this.#options.onProgress?.({ doneBytes, totalBytes });
   }
 
-  /** A standby also waits at a damaged record. The last record can begin in the last segment and end beyond it. */
-  #requireEnd(reached: Reached): Reached {
-    const { walSegmentBytes } = readControlFile(this.#options.directory);
+  /**
+   * Returns a warning if replay has ended before the target. A standby also waits at a damaged record.
+   * @throws BackupError if more than the last segment is left
+   */
+  async #checkEnd({ lsn, lastCommitAt }: Position): Promise<string[]> {
+    if (!this.#waitsAtEnd) return [];
+    const { directory, onDamage } = this.#options;
     const { stop, archivedToLsn } = this.#plan;
-    if (!this.#waitsAtEnd || lsnDifference(archivedToLsn, reached.lsn) <= walSegmentBytes) return reached;
-    throw unreachable(stop, `replay stopped at ${reached.lsn}, but the archive ends at ${archivedToLsn}`, damagedHint);
+    const leftBytes = lsnDifference(archivedToLsn, lsn);
+    const isDamaged = leftBytes > 0 && (await isDamagedAt(directory, lsn, archivedToLsn));
+    if (isDamaged) await onDamage?.(lsn);
+    if (leftBytes > readControlFile(directory).walSegmentBytes)
+      throw unreachable(stop, `replay stopped at ${lsn}, but the archive ends at ${archivedToLsn}`, damagedHint);
+    const ended = `the restore ended at ${lsn}, before ${describeTarget(stop)}`;
+    const last = lastCommitAt === null ? "" : `; its last commit was at ${lastCommitAt}`;
+    if (isDamaged) return [`${ended}, because the WAL after that is damaged${last}`];
+    if (stop.kind !== "time") return [];
+    return [`${ended}, because the archive has no later commit${last}. Any commit that was not archived is missing`];
   }
 
   /** Returns true if another start can get further. */
@@ -218,6 +247,10 @@ export class Replay {
       ignoreLaterWal(directory);
       renameSync(join(directory, "recovery.signal"), join(directory, "standby.signal"));
       this.#waitsAtEnd = true;
+      return true;
+    }
+    if (this.#hasOwnLibrary && /could not access file "pg_replica"/.test(server.problem)) {
+      this.#hasOwnLibrary = false;
       return true;
     }
     if (this.#libraries === libraries || !/resource manager with ID \d+ not registered/.test(server.problem))
@@ -257,6 +290,23 @@ export class Replay {
 }
 
 const damagedHint = "Choose a target before that position, and take a new backup if the cluster is running.";
+
+function describeMissingLibrary({ major }: RestorePlan): string {
+  return `pg_replica is not installed for PostgreSQL ${major}, so replay could not remove files that a crash may have left in the backup`;
+}
+
+/** False if the segment is missing, or if the record after `lsn` merely continues beyond `endLsn`. */
+async function isDamagedAt(pgdata: string, lsn: Lsn, endLsn: Lsn): Promise<boolean> {
+  const directory = join(pgdata, "pg_wal");
+  const { walPageBytes, walSegmentBytes } = readControlFile(pgdata);
+  const size = BigInt(walSegmentBytes);
+  const files = readdirSync(directory).filter(
+    (name) => isSegmentName(name) && segmentOf(name, size) === parseLsn(lsn) / size,
+  );
+  if (files.length === 0) return false;
+  const timeline = Math.max(...files.map(timelineOf));
+  return !(await endsInsideRecord({ directory, timeline, walPageBytes, walSegmentBytes }, lsn, endLsn));
+}
 
 /** Replay may pass a time with higher limits again after a restart. */
 function withHigherLimits(settings: Settings, earlier: Settings): Settings {

@@ -5,13 +5,20 @@ import { oneRow, withConnection } from "../../../postgres/client/connection.js";
 import { timelineName } from "../../../postgres/formats/wal-chain.js";
 import { readHistory } from "../../../postgres/wal/timeline-history.js";
 import { type Repository, readConfig } from "../process/config-file.js";
-import type { StoredDatabase } from "../state/contents.js";
+import type { StoredDatabase, WalDamage } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import { chooseExpiry, type Retention } from "../state/expiry.js";
 import { describeDamage, rangeOf } from "../state/listing.js";
 import type { Range } from "../state/record.js";
 import { listArchive, writeArchived } from "./archive-files.js";
-import { type CatalogEntry, catalogName, readNewestEntry, recordedPeriods } from "./catalog.js";
+import {
+  type CatalogEntry,
+  catalogName,
+  damageName,
+  readNewestEntry,
+  recordDamage,
+  recordedPeriods,
+} from "./catalog.js";
 import { readContents } from "./contents.js";
 import { completeBackups, type DatabaseIdentity, listBackupDirectory, readDatabases } from "./info.js";
 import { type BackupNode, forksOf, localDsn, timelineSql } from "./node.js";
@@ -24,6 +31,7 @@ interface Request {
   readonly document: unknown;
   readonly retention: Retention;
   readonly expires: boolean;
+  readonly damagedWal: readonly WalDamage[];
 }
 
 const factsSql = `
@@ -106,6 +114,9 @@ export async function syncRepository(
   if (!isDeepStrictEqual(stored, entry)) {
     const name = catalogName(isRecorded ? newest : { ...request, timeline });
     await writeArchived(repository, name, JSON.stringify(entry), { signal });
+  }
+  for (const damage of request.damagedWal) {
+    if (!files.some(({ name }) => name === damageName(damage))) await recordDamage(repository, damage, { signal });
   }
   await expiry;
   const contents = await readContents(repository, { signal, clusterId: request.clusterId });

@@ -11,6 +11,7 @@ import type { Repository } from "../process/config-file.js";
 import { BackupError } from "../state/errors.js";
 import type { JobResult } from "../state/record.js";
 import { objectsIn } from "./backup-set.js";
+import { recordDamage } from "./catalog.js";
 import { librariesIn, makeCopy } from "./copy.js";
 import { type BackupNode, clusterIdOf } from "./node.js";
 import { planRestore } from "./plan-restore.js";
@@ -27,7 +28,7 @@ interface Request {
 /** Each step's share of the progress: where it begins, and its length. */
 const shares = { restore: [0, 50], replay: [50, 25] } as const;
 
-/** The copy has archive_mode = off, so nothing is written to the repository. @throws BackupError */
+/** The copy has archive_mode = off, so only a note of damaged WAL is written to the repository. @throws BackupError */
 export async function verifyBackup(
   repository: Repository,
   { server, stateDir }: BackupNode,
@@ -50,6 +51,11 @@ export async function verifyBackup(
       tablespaces: join(scratch, "tablespaces"),
       willArchive: false,
       settings: { fsync: "off" },
+      async onDamage(lsn) {
+        // The damage matters more than a repository that cannot be written to.
+        await recordDamage(repository, { timeline: plan.timeline, lsn }, { signal }).catch(() => undefined);
+        throw new BackupError("backup-failed", `the archived WAL after ${lsn} is damaged`, "Take a new backup.");
+      },
       onProgress: (step, { doneBytes, totalBytes }) =>
         onPercent(shares[step][0] + (shares[step][1] * doneBytes) / Math.max(1, totalBytes)),
     });

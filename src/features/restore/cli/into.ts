@@ -113,7 +113,7 @@ async function restoreInto(repository: Repository, request: Request, terminal: T
   const plan = await completePlan(repository, wish, rough, places);
   const libraries = pgdata === null ? undefined : await librariesIn(pgdata, lastConfigFile(pgdata));
   const bar = new ProgressBar(terminal);
-  const { lsn, lastCommitAt } = await makeCopy(repository, plan, {
+  const { lsn, lastCommitAt, warnings } = await makeCopy(repository, plan, {
     ...places,
     libraries,
     willArchive: false,
@@ -121,6 +121,7 @@ async function restoreInto(repository: Repository, request: Request, terminal: T
   }).finally(() => bar.end());
   await startReadOnly(home, bindir, libraries ?? (await librariesIn(directory)));
   rmSync(join(home, unfinishedFile));
+  for (const warning of warnings) terminal.note(`warning: ${warning}`);
   terminal.print(`restored to ${lsn}${lastCommitAt === null ? "" : `; the last commit was at ${lastCommitAt}`}`);
   terminal.print(instructions(home, bindir, plan));
 }

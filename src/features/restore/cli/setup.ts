@@ -133,12 +133,13 @@ export function restoreDatabase(
     const { catalog } = all.branches.at(-1)?.rival === undefined ? all : await readContents(repository, { clusterId });
     const document = newDocument(catalog?.document ?? {}, request, chosen.major, terminal);
     const bar = new ProgressBar(terminal);
-    const { lastCommitAt } = await makeCopy(repository, chosen, {
+    const { lastCommitAt, warnings } = await makeCopy(repository, chosen, {
       ...places,
       willArchive: request.continuesBackups,
       onProgress: (step, progress) => bar.update(step, progress),
       change: forgetOldCluster,
     }).finally(() => bar.end());
+    for (const warning of warnings) terminal.note(`warning: ${warning}`);
     if (lastCommitAt !== null) terminal.note(`the last restored commit was at ${lastCommitAt}`);
     await configure(plan, directory);
     const configFile = join(directory, "postgresql.conf");

@@ -85,7 +85,8 @@ async function stageInto(
   try {
     progress("ending recovery");
     const fork = await copy.promote(options.aboveTimeline);
-    promoted = { ...fork, warnings: await fitToCluster(copy, { ...options, major: plan.major }) };
+    const warnings = await fitToCluster(copy, { ...options, major: plan.major });
+    promoted = { ...fork, warnings: [...copy.reached.warnings, ...warnings] };
   } catch (error) {
     await copy.stop().catch(() => undefined);
     throw error;

@@ -53,6 +53,18 @@ test("a time is restored on the branch that was the cluster's then, from a backu
   assert.equal(chosen({ kind: "latest" }), "third on 3");
 });
 
+test("damaged WAL ends the range of the histories that contain it, until the next backup", () => {
+  const fromHour = (timeline: number, segment: number) => {
+    const { abandoned } = repository();
+    const database = { ...abandoned.database, damagedWal: [{ timeline, lsn: lsn(segment) }] };
+    const range = rangeOf({ ...abandoned, database });
+    return range && range.fromMs / hourMs;
+  };
+  assert.deepEqual([fromHour(1, 3), fromHour(2, 6), fromHour(2, 8)], [7, 7, null]);
+  // The failover has discarded the first, and the second is on another branch.
+  assert.deepEqual([fromHour(1, 5), fromHour(3, 8)], [2, 2]);
+});
+
 /** At hour 12, force-quorum began timeline 4 in segment 11, which timeline 2 and its short-lived successor never completed. */
 function afterForceQuorum(ofSuccessor = [11, 12], lastOfOld = 10) {
   const { abandoned } = repository();
@@ -238,5 +250,7 @@ test("a branch needs --timeline if the cluster that it was made from has gone on
 test("pgBackRest must be new enough for the server", () => {
   assert.equal(whyTooOld("2.45", 15), null);
   assert.equal(whyTooOld("2.100.0", 18), null);
+  assert.equal(whyTooOld("2.60.0", 19), null);
+  assert.match(whyTooOld("2.59.1", 19) ?? "", /needs 2\.60/);
   assert.equal(whyTooOld("2.53", 17), "pgBackRest 2.53 is too old; PostgreSQL 17 needs 2.53.1 or later");
 });
