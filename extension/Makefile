@@ -9,7 +9,7 @@
 SOURCES = \
 	$(addprefix base/,settings lease json_writer lapse_stats fault_points) \
 	$(addprefix fence/,fence_state lapse arrivals own_logins worker_wait member_names repair sessions role_guard marker_parking \
-		marker_guard fence fence_functions sync_wait) \
+		marker_guard lost_commits fence fence_functions sync_wait) \
 	$(addprefix config/,config_files socket_path sync_list pooler_lookup guc) \
 	$(addprefix wal/,slot_lookup walsenders archive_guard successors resume_check stream_wait feedback \
 		catalog_horizon slot_copies leftover_files) \

@@ -14,6 +14,7 @@
 #include "fence/arrivals.h"
 #include "fence/fence.h"
 #include "fence/fence_functions.h"
+#include "fence/lost_commits.h"
 #include "fence/marker_guard.h"
 #include "fence/member_names.h"
 #include "fence/own_logins.h"
@@ -92,6 +93,7 @@ pg_replica_install_hooks(void)
 	pg_replica_install_sessions();
 	pg_replica_install_arrivals();
 	pg_replica_install_own_logins();
+	pg_replica_install_lost_commits();
 	pg_replica_install_catalog_horizon();
 	pg_replica_install_walsenders();
 	pg_replica_install_stream_wait();

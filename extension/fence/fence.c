@@ -53,6 +53,7 @@
 #include "fence/fence.h"
 #include "fence/fence_state.h"
 #include "fence/lapse.h"
+#include "fence/lost_commits.h"
 #include "fence/marker_guard.h"
 #include "fence/repair.h"
 #include "fence/sessions.h"
@@ -599,6 +600,8 @@ pg_replica_fence_event(XactEvent event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
 			check_commit("COMMIT");
+			if (transaction.had_id)
+				pg_replica_before_commit(transaction.is_housekeeping);
 			return;
 
 		case XACT_EVENT_PRE_PREPARE:

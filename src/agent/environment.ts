@@ -168,6 +168,8 @@ export interface Postmaster {
   probeWalWrite(): Promise<void>;
   /** Reads the WAL files of `timeline`. `commitLsn` is `from` if no commit ends after that. */
   findWalEnd(timeline: number, from: Lsn): Promise<WalEnd>;
+  /** See `readUnflushedToken`. Absent in the simulator. */
+  unflushedToken?(): Promise<Token | null>;
   /** Flushes and returns a piece of WAL that begins at `from`, and ends at `to` or earlier within one segment. */
   readWal(timeline: number, from: Lsn, to: Lsn): Promise<Uint8Array>;
   /** Flushes and yields all of that WAL. Each piece is valid until the next is requested. */

@@ -35,7 +35,7 @@ import { WalDamage } from "./wal/damaged-wal.js";
 import { DivergedWal } from "./wal/diverged-wal.js";
 import { HandedWal } from "./wal/handed-wal.js";
 import { LastSegments } from "./wal/last-segment.js";
-import { countCommits } from "./wal/lost-commits.js";
+import { countCommits, readUnflushedToken } from "./wal/lost-commits.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
 import {
   forgetBypassedTimelines,
@@ -178,6 +178,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     openTransactions: () => openTransactions(access.sql),
     endSessions: () => access.disconnect(),
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
+    unflushedToken: () => readUnflushedToken(stateDir),
     chooseTimeline: (timeline) => chooseTimeline(pgdata, timeline),
     divergedWal: {
       keep: (divergence) => divergedWal.keep(join(pgdata, "pg_wal"), divergence),

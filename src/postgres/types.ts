@@ -3,6 +3,7 @@
 import type { KeptWal } from "../control/failover/lineage/loss.js";
 import type { SyncList } from "../control/state/durability.js";
 import type { Lsn } from "../control/values/lsn.js";
+import type { Token } from "../control/values/token.js";
 import type { LoginRoles } from "./access/login-roles.js";
 import type { OpenTransaction } from "./access/open-transactions.js";
 import type { ConfigParser, Inspect, Statements } from "./access/types.js";
@@ -100,6 +101,8 @@ export interface LocalServer {
   endSessions(): Promise<void>;
   /** Counts the commits in a range of this server's WAL. @throws if the WAL cannot be read in time */
   countCommits(piece: WalPiece, deadlineMs: number): Promise<number>;
+  /** See `readUnflushedToken`. Absent in the simulator. */
+  unflushedToken?(): Promise<Token | null>;
   /** Lets the server archive this timeline. Absent on a node without a server, as is the next. */
   chooseTimeline?(timeline: number): Promise<void>;
   /** See wal/diverged-wal.ts. */

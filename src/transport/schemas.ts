@@ -126,6 +126,7 @@ const coreGossip = {
   failoverDelayMs: v.exactOptional(integer),
   crashWaitMs: v.exactOptional(integer),
   lastCommit: v.exactOptional(v.object({ token, lsn })),
+  unflushedUnder: v.exactOptional(token),
   walOffer: v.exactOptional(
     v.object({
       token,

@@ -22,7 +22,7 @@ import type { NodeRecord } from "../server/node-record.js";
 export interface LastCommitOptions extends WalSenderOptions {
   readonly loop: { readonly activeMs: number };
   readonly driver: { status(): { readonly leader: NodeId } };
-  readonly postmaster: Pick<Postmaster, "findWalEnd" | "readWal" | "streamWal" | "probeWalWrite">;
+  readonly postmaster: Pick<Postmaster, "findWalEnd" | "readWal" | "streamWal" | "probeWalWrite" | "unflushedToken">;
   readonly network: Pick<Network, "isAuthenticated" | "seal">;
   readonly lease: Pick<LeaseKeeper, "endsByMs">;
   readonly health: { unresponsive(): string | null };
@@ -42,6 +42,7 @@ export class LastCommit {
   readonly #problems: Problems;
   /** Valid only while the lease still ends at `leaseEndMs`, because a renewal allows more commits. */
   #found: Found | null = null;
+  #unflushedUnder: Token | null = null;
   #haveBackendsExited = false;
   #reading: Promise<void> | null = null;
   #readSinceMs = 0;
@@ -54,6 +55,8 @@ export class LastCommit {
     this.#options = options;
     this.sender = new WalSender(options, () => this.#offer());
     this.#problems = new Problems(options.log, options.clock.now);
+    // A restarted primary can be chosen again before its WAL has been read.
+    void this.#readUnflushed();
   }
 
   /** `pg_replica.crash_recovery_timeout`, or 0 if the server could not recover on its storage. */
@@ -88,12 +91,15 @@ export class LastCommit {
     return this.progressAtMs > atMs ? isRecent(this.progressAtMs, replayStallMs) : this.mayBeAwaited && isRecent(atMs);
   }
 
-  gossip(): Pick<Gossip, "crashWaitMs" | "lastCommit" | "walOffer"> {
+  gossip(): Pick<Gossip, "crashWaitMs" | "lastCommit" | "unflushedUnder" | "walOffer"> {
     const found = this.#current();
-    if (found === null) return { crashWaitMs: this.waitMs };
+    const token = this.#token();
+    const isUnflushed = token !== null && tokensEqual(token, this.#unflushedUnder);
+    const always = { crashWaitMs: this.waitMs, ...(isUnflushed && { unflushedUnder: token }) };
+    if (found === null) return always;
     const walOffer = this.#offer();
     const lastCommit = { token: found.offer.token, lsn: found.commitLsn };
-    return { crashWaitMs: this.waitMs, lastCommit, ...(walOffer && { walOffer }) };
+    return { ...always, lastCommit, ...(walOffer && { walOffer }) };
   }
 
   /** Call once no backend can run again. Reads the WAL even if it was read before, because they may have added to it. Never rejects. */
@@ -150,14 +156,22 @@ export class LastCommit {
     });
   }
 
-  /** A commit is written before its last check of the lease, so every acknowledged one is in the files by now. */
+  async #readUnflushed(): Promise<void> {
+    this.#unflushedUnder = (await this.#options.postmaster.unflushedToken?.()) ?? null;
+  }
+
+  /**
+   * A commit is written before its last check of the lease, so every acknowledged one is in the files by now, unless it was
+   * made with synchronous_commit = off.
+   */
   async #findEnd(): Promise<void> {
     const { postmaster, lease, state, gossip, selfId, clock, leaseMs, announce } = this.#options;
     const token = this.#token();
     const from = token && unreplicatedFrom({ state: state(), gossip }, selfId, token);
-    if (token === null || from === null) return;
     const leaseEndMs = lease.endsByMs;
     const finality = this.#haveBackendsExited ? ({ isFinal: true } as const) : {};
+    if (postmaster.unflushedToken) await this.#readUnflushed();
+    if (token === null || from === null) return;
     try {
       const { endLsn, commitLsn } = await postmaster.findWalEnd(from.timeline, from.lsn);
       this.#found = {

@@ -25,7 +25,7 @@ import type { VolumeMonitor } from "../server/volumes.js";
 import { keepLostWal } from "./diverged-wal.js";
 
 export interface RejoinerOptions extends NodeContext {
-  readonly server: Pick<LocalServer, "countCommits" | "divergedWal">;
+  readonly server: Pick<LocalServer, "countCommits" | "divergedWal" | "unflushedToken">;
   readonly network: Pick<Network, "whyNoPrimary" | "whyNotCopyable">;
   /** The token of the rejoin that `prepare` abandoned before this start, or "". */
   readonly rejoinGivenUp: string;
@@ -139,14 +139,18 @@ export class Rejoiner {
     if (claim === null) return;
     const { server, log, selfId: node } = this.#options;
     const { token, lost, fromLsn, endLsn } = claim;
-    const transactions =
-      compareLsn(fromLsn, endLsn) === 0
-        ? 0
-        : await server.countCommits(claim, countMs).catch((error: unknown) => {
-            log.warning(`could not count the lost transactions: ${describeError(error)}`);
-            return null;
-          });
-    if (rejoinUnder && transactions !== 0) await keepLostWal(this.#options, rejoinUnder, claim);
+    const isEmpty = compareLsn(fromLsn, endLsn) === 0;
+    const counted = isEmpty
+      ? 0
+      : await server.countCommits(claim, countMs).catch((error: unknown) => {
+          log.warning(`could not count the lost transactions: ${describeError(error)}`);
+          return null;
+        });
+    // Commits that were still in memory at a crash have left no record to count.
+    const isIncomplete = server.unflushedToken !== undefined && tokensEqual(await server.unflushedToken(), lost);
+    if (isIncomplete && counted) log.warning(`the failover lost at least ${counted} committed transactions`);
+    const transactions = isIncomplete ? null : counted;
+    if (rejoinUnder && !isEmpty && transactions !== 0) await keepLostWal(this.#options, rejoinUnder, claim);
     await this.#options.propose({ type: "loss", token, lost, node, fromLsn, endLsn, transactions });
   }
 

@@ -37,7 +37,7 @@ function describeStep({ kind, node, text, loss }: HistoryEntry, previous: Histor
 /** A primary that fails in the middle of a switchover is replaced as in any failover. */
 function describeLoss(loss: HistoryEntry["loss"]): string {
   if (loss === undefined) return "";
-  if (loss.exact && loss.bytes === 0) return ", which has all committed transactions";
+  if (loss.exact && loss.bytes === 0 && loss.transactions === 0) return ", which has all committed transactions";
   return ', which may lack the last transactions; see "pg_replica history"';
 }
 

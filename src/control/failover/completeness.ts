@@ -25,6 +25,13 @@ export function hasAllWal(input: LeaderInput, candidate: Candidate): boolean {
   return hasReached(candidate.report, released.token, released.shutdownLsn);
 }
 
+/** True if the last primary may have acknowledged commits that never reached its own disk. No choice of a node can keep them. */
+export function mayHaveUnflushedCommits({ state: { lastGranted, released }, gossip }: LeaderInput): boolean {
+  if (lastGranted === null) return false;
+  if (released?.shutdownLsn && tokensEqual(released.token, lastGranted.token)) return false;
+  return tokensEqual(gossip.get(lastGranted.holder)?.gossip.unflushedUnder ?? null, lastGranted.token);
+}
+
 /** Where the last primary has reported that its acknowledged commits end, or null. */
 export function lastCommitOf({ state: { lastGranted }, gossip }: Pick<LeaderInput, "state" | "gossip">): Lsn | null {
   const reported = lastGranted === null ? undefined : gossip.get(lastGranted.holder)?.gossip.lastCommit;

@@ -21,7 +21,7 @@ import {
 } from "../state/queries.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
-import { hasAllWal, hasEveryCommit, lastCommitOf } from "./completeness.js";
+import { hasAllWal, hasEveryCommit, lastCommitOf, mayHaveUnflushedCommits } from "./completeness.js";
 import { judgeCrash } from "./crash-wait.js";
 import type { LeaderInput } from "./decisions.js";
 import { handicapOf, handicapWorthLossOf } from "./handicap.js";
@@ -361,10 +361,11 @@ function endOf(input: LeaderInput, recruit: Recruit): PrimaryEnd {
 /** Returns how much of the old primary's WAL is lost up to its last known commit, or undefined if there was no primary. */
 function lossBy(input: LeaderInput, recruit: Recruit, chosen: Candidate): Loss | undefined {
   if (input.state.lastGranted === null) return undefined;
-  if (hasAllWal(input, chosen)) return nothingLost;
+  const transactions = mayHaveUnflushedCommits(input) ? null : 0;
+  if (hasAllWal(input, chosen)) return { ...nothingLost, transactions };
   const end = endOf(input, recruit);
   const estimate = estimateLoss(end.lsn, sharedUpTo(input.state, end, chosen.report));
-  return hasEveryCommit(input, chosen) ? { ...estimate, transactions: 0 } : estimate;
+  return hasEveryCommit(input, chosen) ? { ...estimate, transactions } : estimate;
 }
 
 /** The preceding `begin` entry gives the reason for the failover. Each remark is a sentence, or empty. */

@@ -118,6 +118,8 @@ export interface Gossip {
   readonly crashWaitMs?: Millis;
   /** From the last primary while it has no lease: no commit that it acknowledged under `token` ends after `lsn`. */
   readonly lastCommit?: { readonly token: Token; readonly lsn: Lsn };
+  /** From the last primary: it has acknowledged commits under this token without flushing them. Absent before 0.7.0. */
+  readonly unflushedUnder?: Token;
   /** Sent with `lastCommit` if the peers are authenticated. Absent before 0.5.0. */
   readonly walOffer?: WalOffer;
   /** From a standby: how far it has written the offered WAL. Absent before 0.6.0. */

@@ -36,10 +36,10 @@ export interface Promotion {
 export interface Loss {
   /** Null if unknown. */
   readonly bytes: number | null;
-  /** The number of committed transactions lost, or null if they were not counted. */
+  /** The number of committed transactions lost, or null if they were not counted or some were never flushed. */
   readonly transactions: number | null;
   /**
-   * True if measured on the old primary or known to be zero. Otherwise it is a lower bound from its last known
+   * True if `bytes` was measured on the old primary or is known to be zero. Otherwise it is a lower bound from its last known
    * position.
    */
   readonly exact: boolean;

@@ -42,6 +42,12 @@ function tenureLoss(state: ControlState, tenure: Promotion): Report | undefined 
   const opened = state.history.find(({ kind, token }) => kind === "opened" && tokensEqual(token, tenure.token));
   const node = opened?.node ?? nodeName(state, tenure.holder);
   const isLater = ({ token }: { token: Token | null }) => token !== null && compareTokens(token, tenure.token) > 0;
+  if (loss.exact && bytes === 0) {
+    const entry = state.history.find((one) => one.kind === "promote" && isLater(one));
+    const advice = "They cannot be recovered. Use synchronous_commit = on for transactions that must survive a crash.";
+    const text = `The crash of ${node} may have lost the last commits that were made with synchronous_commit = off.`;
+    return entry && { node, transactions, atMs: entry.atMs, text, advice };
+  }
   if (loss.exact) {
     const entry = state.history.find((one) => one.kind === "loss" && isLater(one) && one.loss?.bytes === bytes);
     const advice = "Copy that WAL before it expires, and read it with pg_waldump.";
@@ -70,6 +76,7 @@ function forcedPromotions({ history }: ControlState): Report[] {
 
 function mayHaveLostCommits({ promised, hasOpened }: Promotion, { bytes, transactions, exact }: Loss): boolean {
   if (promised === true || transactions === 0) return false;
+  if (exact && transactions === null) return true;
   // A promotion that was abandoned before it opened counts only if WAL is known to be missing.
   return (bytes ?? 0) > 0 || (!exact && hasOpened === true);
 }

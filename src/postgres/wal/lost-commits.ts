@@ -1,6 +1,8 @@
-/** Counts the committed transactions in a range of this server's WAL. */
+/** Counts the commits in a range of this server's WAL of which a client may have been told. See extension/fence/lost_commits.c. */
 import { join } from "node:path";
 import type { Lsn } from "../../control/values/lsn.js";
+import { parseToken, type Token } from "../../control/values/token.js";
+import { readText } from "../../storage/limited-read.js";
 import { runTool } from "../server/tools.js";
 
 export interface WalPiece {
@@ -9,11 +11,7 @@ export interface WalPiece {
   readonly endLsn: Lsn;
 }
 
-/**
- * Excludes pg_replica's own probes, which each write a logical message. PostgreSQL 13's pg_waldump does not identify
- * those. The output parsed is only a few lines, however long the range is.
- * @throws ToolError if the WAL is gone or cannot be read within `deadlineMs`
- */
+/** @throws ToolError if the WAL is gone or cannot be read within `deadlineMs` */
 export async function countCommits(
   { bindir, pgdata }: { readonly bindir: string; readonly pgdata: string },
   { timeline, fromLsn, endLsn }: WalPiece,
@@ -21,9 +19,22 @@ export async function countCommits(
 ): Promise<number> {
   const signal = AbortSignal.timeout(deadlineMs);
   const piece = ["--path", join(pgdata, "pg_wal"), "--timeline", String(timeline), "--start", fromLsn, "--end", endLsn];
-  const dump = (...args: string[]) => runTool({ bindir, tool: "pg_waldump", args: [...piece, ...args], signal });
-  const commits = commitsIn(await dump("--rmgr=Transaction", "--stats=record"));
-  return Math.max(0, commits - ownMessagesIn(await dump("--rmgr=LogicalMessage")));
+  const dump = (args: readonly string[], onOutput: (line: string) => void = () => undefined) =>
+    runTool({ bindir, tool: "pg_waldump", args: [...piece, ...args], signal, onOutput });
+  // A summary is much faster than a line for each commit.
+  let commits = commitsIn(await dump(["--rmgr=Transaction", "--stats=record"]));
+  const marked = new Set<string>();
+  const noteMark = (line: string) => {
+    const xid = markedTransaction(line);
+    if (xid !== null) marked.add(xid);
+  };
+  if (commits > 0) await Promise.all(["XLOG", "LogicalMessage"].map((name) => dump([`--rmgr=${name}`], noteMark)));
+  if (marked.size === 0) return commits;
+  // A marked transaction may not have committed.
+  await dump(["--rmgr=Transaction"], (line) => {
+    if (marked.has(committedTransaction(line) ?? "")) commits -= 1;
+  });
+  return commits;
 }
 
 /** `Transaction/COMMIT   12 ( 80.00) ...`; a prepared transaction's commit is a record of its own kind. */
@@ -34,6 +45,21 @@ export function commitsIn(lines: readonly string[]): number {
   }, 0);
 }
 
-export function ownMessagesIn(lines: readonly string[]): number {
-  return lines.filter((line) => / transactional, prefix "pg_replica\./.test(line)).length;
+/**
+ * Returns the XID if the record shows that its transaction had no client. Libraries before 0.7.0 write no such record, but their
+ * probes have a logical message, which PostgreSQL 13's pg_waldump does not identify.
+ */
+export function markedTransaction(line: string): string | null {
+  return /tx: +([1-9]\d*), [^"]* desc: (?:NOOP|MESSAGE transactional, prefix "pg_replica\.)/.exec(line)?.[1] ?? null;
+}
+
+export function committedTransaction(line: string): string | null {
+  return /tx: +(\d+), .*? desc: COMMIT /.exec(line)?.[1] ?? null;
+}
+
+/** The token under which this server has acknowledged commits that a crash may have lost with its WAL buffers, or null. */
+export function readUnflushedToken(stateDir: string): Promise<Token | null> {
+  return readText(join(stateDir, "unflushed-commits"))
+    .then((text) => parseToken(text.trim()))
+    .catch(() => null);
 }

@@ -116,7 +116,7 @@ export function testFailures(engine: () => Engine): void {
       assert.equal(await waitForHealthy(nodes), primary);
       await primary.exec("pg_replica resume --yes");
       await mark();
-      for (const node of nodes) await node.waitForOutput("pg_replica doctor --strict", /Failover would work now/);
+      for (const node of nodes) await node.waitForOutput("pg_replica doctor --strict", /All checks passed/);
     });
 
     it("a node gets new credentials and keeps its data, but only with the join secret", async () => {

@@ -7,13 +7,12 @@ import { waitFor } from "../../harness/wait.js";
 import { knowsOf, leaveBehind, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
+import { crashWhenReplicated } from "../../support/crash.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { configure } from "../../support/settings.js";
 import { takeSnapshot } from "../../support/snapshot.js";
 
-/** Its transactions would be counted among the lost ones. */
-const withoutAutovacuum = ["--set", "autovacuum=off"];
-const { scenario, underLoad } = useCluster({ moreArguments: () => withoutAutovacuum });
+const { scenario, underLoad } = useCluster({ moreArguments: () => ["--set", "autovacuum_naptime=1"] });
 
 interface LossEvent {
   readonly kind: string;
@@ -106,6 +105,58 @@ scenario("a new cluster promotes a standby that lacks many megabytes of recent c
   cluster.node(primary).startHost();
   await cluster.waitForHealthy();
 });
+
+scenario("the commits of autovacuum are not counted as lost, and those of clients are", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const standbys = names(cluster).filter((name) => name !== primary);
+  const isAnalyzed = "SELECT FROM pg_stat_user_tables WHERE relname = 'stale' AND autoanalyze_count > 0";
+  const receivers = await freezeReceivers(cluster, standbys);
+  try {
+    await ask(cluster, primary, "CREATE TABLE public.stale AS SELECT generate_series(1, 1000)");
+    await waitFor(
+      "autovacuum",
+      async () => (await ask(cluster, primary, isAnalyzed)).length > 0 || "it has not run",
+      60_000,
+    );
+    await ask(cluster, primary, "INSERT INTO public.stale VALUES (0)");
+    await cluster.node(primary).killHost();
+  } finally {
+    receivers.end();
+  }
+  await cluster.waitForPrimary(standbys);
+  const { token } = await standing(cluster, standbys);
+  cluster.node(primary).startHost();
+  assert.equal((await lossOf(cluster, "loss", token)).lost_transactions, "2");
+  await cluster.waitForHealthy();
+});
+
+scenario(
+  "after commits with synchronous_commit = off, only a clean shutdown is reported as lossless",
+  async (cluster) => {
+    const commit = (node: string) =>
+      ask(
+        cluster,
+        node,
+        "SELECT set_config('synchronous_commit', 'off', true), pg_logical_emit_message(true, 'test', '')",
+      );
+    const first = await standing(cluster);
+    await commit(first.primary);
+    await pgReplica(cluster, first.primary, "switchover", "--yes");
+    await cluster.waitForHealthy();
+    const second = await standing(cluster);
+    assert.notEqual(second.token, first.token);
+    assert.equal((await lossOf(cluster, "promote", second.token)).lost_transactions, "0");
+
+    await commit(second.primary);
+    await crashWhenReplicated(cluster, second.primary);
+    await cluster.waitForHealthy();
+    const { primary, token } = await standing(cluster);
+    assert.equal((await lossOf(cluster, "promote", token)).lost_transactions, null);
+    const counts = `SELECT lost_transactions FROM pg_replica.history() WHERE token = '${token}' AND lost_transactions IS NOT NULL`;
+    assert.deepEqual(await ask(cluster, primary, counts), []);
+    assert.match((await pgReplica(cluster, primary, "doctor")).out, /synchronous_commit = off|were not counted/);
+  },
+);
 
 underLoad("history reports no loss after a switchover", async (cluster, load) => {
   const before = await standing(cluster);

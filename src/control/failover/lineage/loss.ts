@@ -121,6 +121,9 @@ function whereKept({ history }: ControlState, name: string, fromLsn: Lsn): strin
   return notice?.text ?? usual;
 }
 
+const unflushedLoss =
+  "No WAL on its disk was lost, but its crash may have lost the last commits that were made with synchronous_commit = off.";
+
 function describeLoss(
   name: string,
   { fromLsn, endLsn }: CommandOf<"loss">,
@@ -128,6 +131,7 @@ function describeLoss(
   promised: boolean,
 ): string {
   const back = `Node ${name}, a former primary, is back.`;
+  if (bytes === 0 && transactions === null && !promised) return `${back} ${unflushedLoss}`;
   if (bytes === 0) return `${back} Nothing that it had written was lost.`;
   const wal = `The ${bytes} bytes of WAL from ${fromLsn} to ${endLsn} did not reach its successor.`;
   if (transactions === 0) return `${back} No committed transaction was lost. ${wal}`;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { commitsIn, ownMessagesIn } from "../../../../src/postgres/wal/lost-commits.js";
+import { commitsIn, committedTransaction, markedTransaction } from "../../../../src/postgres/wal/lost-commits.js";
 
 test("commits are counted, of prepared transactions too, and nothing else", () => {
   const lines = [
@@ -18,13 +18,21 @@ test("commits are counted, of prepared transactions too, and nothing else", () =
   assert.equal(commitsIn([]), 0);
 });
 
-test("the extension's own transactions are told apart by their message", () => {
-  const head =
-    "rmgr: LogicalMessage len (rec/tot):     71/    71, tx:        742, lsn: 0/03000160, prev 0/03000128, desc: MESSAGE";
+const record = (xid: number, description: string) =>
+  `rmgr: Any         len (rec/tot):     71/    71, tx:        ${xid}, lsn: 0/03000160, prev 0/03000128, desc: ${description}`;
+
+test("transactions without a client are told apart by their mark, or by the message of an older probe", () => {
   const lines = [
-    `${head} transactional, prefix "pg_replica.probe"; payload (0 bytes):`,
-    `${head} transactional, prefix "outbox"; payload (2 bytes): 41 42`,
-    `${head} non-transactional, prefix "pg_replica.record"; payload (0 bytes):`,
+    record(741, "NOOP "),
+    record(742, 'MESSAGE transactional, prefix "pg_replica.probe"; payload (0 bytes):'),
+    record(743, 'MESSAGE transactional, prefix "outbox desc: NOOP"; payload (2 bytes): 41 42'),
+    record(744, 'MESSAGE non-transactional, prefix "pg_replica.record"; payload (0 bytes):'),
+    record(0, "NOOP "),
   ];
-  assert.equal(ownMessagesIn(lines), 1);
+  assert.deepEqual(lines.map(markedTransaction), ["741", "742", null, null, null]);
+});
+
+test("only a commit record ends a marked transaction", () => {
+  const lines = [record(741, "COMMIT 2030-01-31 14:05:00 UTC"), record(742, "ABORT 2030-01-31 14:05:00 UTC")];
+  assert.deepEqual(lines.map(committedTransaction), ["741", null]);
 });
