@@ -91,6 +91,7 @@ export function attachedServer(
     ...parts,
     get findings(): Finding[] {
       return [
+        ...parts.archivePermit.findings,
         ...parts.stalls.findings,
         ...parts.applier.findings,
         ...parts.drift.findings,

@@ -30,7 +30,8 @@ import { type ReplayEnd, StartupProcess } from "./server/startup-process.js";
 import { createUpstreamAccess } from "./standby/access.js";
 import type { LocalServer } from "./types.js";
 import { endAbandonedRecord } from "./wal/abandoned-record.js";
-import { chooseTimeline } from "./wal/chosen-timeline.js";
+import { ArchivedTimelines, type AskArchive } from "./wal/archived-timelines.js";
+import { chooseTimeline, chosenTimeline } from "./wal/chosen-timeline.js";
 import { WalDamage } from "./wal/damaged-wal.js";
 import { DivergedWal } from "./wal/diverged-wal.js";
 import { HandedWal } from "./wal/handed-wal.js";
@@ -62,6 +63,7 @@ export interface LocalServerOptions {
   readonly workers?: Workers | undefined;
   /** Asks the supervisor how far a server that rejects connections has recovered. */
   readonly askReplay: () => Promise<ReplayEnd>;
+  readonly askArchive?: AskArchive;
   readonly onLineDisabled?: (line: DisabledLine) => void;
 }
 
@@ -71,7 +73,7 @@ const defaultDeadlines: Deadlines = { connectMs: 2000, queryMs: 3000, probeMs: 1
 const idleCheckEveryMs = 5000;
 
 export function createLocalServer(options: LocalServerOptions): LocalServer {
-  const { pgdata, log, askReplay, onLineDisabled = () => undefined } = options;
+  const { pgdata, log, askReplay, askArchive, onLineDisabled = () => undefined } = options;
   const deadlines = { ...defaultDeadlines, ...options.deadlines };
   const workers = canUseWorkers() ? options.workers : undefined;
   const common = { ...options, dsn: () => options.dsn, deadlines };
@@ -180,6 +182,10 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
     unflushedToken: () => readUnflushedToken(stateDir),
     chooseTimeline: (timeline) => chooseTimeline(pgdata, timeline),
+    archivedTimelines:
+      askArchive && Number.isFinite(chosenTimeline(pgdata))
+        ? new ArchivedTimelines(pgdata, askArchive, (message) => log("info", message))
+        : undefined,
     divergedWal: {
       keep: (divergence) => divergedWal.keep(join(pgdata, "pg_wal"), divergence),
       prune: async () => (divergedWal.mayHaveCopies ? divergedWal.prune() : []),

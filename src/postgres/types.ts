@@ -18,6 +18,7 @@ import type { PledgeOptions, PledgeResult } from "./replication/pledge.js";
 import type { MemberSlots } from "./replication/slots.js";
 import type { SlotAccess } from "./retention/slot-access-types.js";
 import type { UpstreamAccess } from "./standby/types.js";
+import type { ArchivedTimelines } from "./wal/archived-timelines.js";
 import type { Divergence } from "./wal/diverged-wal.js";
 import type { HandedWal } from "./wal/handed-wal.js";
 import type { WalPiece } from "./wal/lost-commits.js";
@@ -105,6 +106,8 @@ export interface LocalServer {
   unflushedToken?(): Promise<Token | null>;
   /** Lets the server archive this timeline. Absent on a node without a server, as is the next. */
   chooseTimeline?(timeline: number): Promise<void>;
+  /** Undefined if the server does not archive. */
+  readonly archivedTimelines?: Pick<ArchivedTimelines, "firstAnswer" | "newest" | "refresh" | "obstacleTo"> | undefined;
   /** See wal/diverged-wal.ts. */
   readonly divergedWal?: { keep(divergence: Divergence): Promise<KeptWal | null>; prune(): Promise<string[]> };
   /** Runs one short read-only query as a superuser. Values are returned as `to_json` renders them. */

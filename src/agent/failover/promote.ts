@@ -31,7 +31,7 @@ import type { SlotKeeper } from "../server/slots.js";
 import type { SyncStandbys } from "../server/sync-standbys.js";
 
 export interface PromoterOptions extends NodeContext {
-  readonly server: Pick<LocalServer, "promote" | "writeMarker">;
+  readonly server: Pick<LocalServer, "promote" | "writeMarker" | "archivedTimelines">;
   readonly link: Pick<Link, "expire" | "allowRepair">;
   readonly lease: LeaseKeeper;
   readonly store: Pick<StateStore, "readFile">;
@@ -115,13 +115,18 @@ export class Promoter {
     if (isInRecovery) connectionHold.promoting(token);
     if (isInRecovery && this.#wasPrimaryOf(parent)) await this.#dismissStandbys();
     if (isInRecovery) await this.#options.retention.takeOver(token, parent);
+    // A cluster that has only just started may have been rolled back. A running one never waits for the archive.
+    const archive = server.archivedTimelines;
+    if (isInRecovery && archive && !this.#sawParent(token)) await archive.firstAnswer;
     // Save the token before promoting. If the server then restarts as a standby, the agent sees that the token was
     // used, and releases it instead of promoting a second time.
     await this.#options.record.savePromotion(token);
     if (!this.#isGranted(token)) return null;
     const parentTimeline = this.#timelineOf(parent);
     // A server that has left recovery already has its timeline ID.
-    const newestTimeline = isInRecovery ? Math.max(this.#knownTimeline, peerStatus.newestTimeline) : 1;
+    const newestTimeline = isInRecovery
+      ? Math.max(this.#knownTimeline, peerStatus.newestTimeline, archive?.newest ?? 1)
+      : 1;
     for (;;) {
       try {
         return await server.promote(this.#timeoutMs, parentTimeline, newestTimeline);

@@ -76,8 +76,8 @@ export function systemEnvironment(
   onCall?: OnCall,
 ): (agent: AgentHandle) => Environment {
   return (agent) => {
-    const server = agent.hasServer ? localServer(agent, link) : noServer;
     const runTask = taskCaller(parts.tasks, agent.config().server.bindir, agent.config().stateDir);
+    const server = agent.hasServer ? localServer(agent, link, runTask) : noServer;
     const { network, endpoints, provisioning, renewed } = sockets(agent, parts, runTask);
     const processes = localPostmaster(agent, link);
     const configured = { installation: agent.config().server, inspect: server.inspect, parser: server.parser };
@@ -126,7 +126,7 @@ export function systemEnvironment(
   };
 }
 
-function localServer(agent: AgentHandle, link: Link): LocalServer {
+function localServer(agent: AgentHandle, link: Link, runTask: RunTask): LocalServer {
   const { server, markerKey } = agent.config();
   return createLocalServer({
     ...server,
@@ -141,6 +141,7 @@ function localServer(agent: AgentHandle, link: Link): LocalServer {
     },
     log: (level, message) => agent.log[level](message),
     askReplay: () => link.replay(),
+    askArchive: (range) => runTask("findArchivedTimelines", { installation: agent.config().server, range }),
     workers: server.workers && { ...server.workers, status: () => link.status() },
     onLineDisabled: (line) => agent.lineDisabled(line),
   });

@@ -12,6 +12,11 @@ export function describeDamagedWal(lsn: Lsn): string {
   return `keeps receiving damaged WAL after ${lsn} and needs a re-clone${damageAdvice}`;
 }
 
+/** Completes a sentence that begins with the primary's name. */
+export function describeTakenTimeline(timeline: number, forkLsn: Lsn): string {
+  return `opened timeline ${timeline} after ${forkLsn}, but the archive has that number from another history${damageAdvice}`;
+}
+
 export function lastGapNotice(history: readonly HistoryEntry[]): HistoryEntry | undefined {
   return lastEndingWith(history, gapAdvice);
 }

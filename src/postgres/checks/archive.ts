@@ -8,9 +8,17 @@ import { readBytes } from "../../storage/limited-read.js";
 import { upstreamArchivePrefix } from "../config/restore-command.js";
 import { type Installation, parseBoolean, readStartSettings } from "../config/start-settings.js";
 import { isInProduction, readControlFile } from "../formats/control-file.js";
-import { chainSegments, isSegmentName, newestTimeline, segmentName, timelineName } from "../formats/wal-chain.js";
+import {
+  chainSegments,
+  historyForks,
+  isSegmentName,
+  newestTimeline,
+  segmentName,
+  timelineName,
+} from "../formats/wal-chain.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
 import type { ArchiveRequest, ArchiveState } from "../standby/types.js";
+import type { ArchiveAnswer, TimelineRange } from "../wal/archived-timelines.js";
 import { isBypassed, readHistory } from "../wal/timeline-history.js";
 
 /** Leaves time for the other checks of a `doctor` run. */
@@ -27,6 +35,41 @@ export async function checkArchive(installation: Installation): Promise<Finding[
   const problem = `the archive has timeline ${own + 1}, but the cluster is on timeline ${own}, so a restore would fail or follow the wrong history`;
   const fix = `Move the files whose names begin with ${timelineName(own + 1)} out of the archive, and stop the server that wrote them. Until then, restore with recovery_target_timeline = ${own}.`;
   return [warning("archive", name, problem, fix)];
+}
+
+/** pgBackRest with no options that only apply to archiving. It reads the same repository without a restore_command. */
+const pgbackrestPush = /(?:^|[;&{] *)((?:\/\S+\/)?pgbackrest(?: +--(?:config|stanza)=\S+)*) +archive-push /;
+const historyLimitMs = 10_000;
+/** Ends the search if a command returns a file for every name. */
+const mostTimelines = 1000;
+
+/** See `AskArchive`. */
+export async function findArchivedTimelines({
+  installation,
+  range,
+}: {
+  readonly installation: Installation;
+  readonly range: TimelineRange | null;
+}): Promise<ArchiveAnswer | null> {
+  const { pgdata } = installation;
+  const { values } = await readStartSettings(installation);
+  const program = pgbackrestPush.exec(values.get("archive_command") ?? "")?.[1];
+  // Only status 1 means that the file is missing.
+  const command = program
+    ? `${program} archive-get "%f" "%p" || exit $(($? == 1 ? 1 : 255))`
+    : await restoreCommandOf(installation);
+  if (command === undefined) return null;
+  const next = newestTimeline(await readdir(join(pgdata, "pg_wal"))) + 1;
+  const { from, to } = range ?? { from: next, to: next };
+  const found: number[] = [];
+  const answer = { found, isLikeArchiver: Boolean(program), standbysArchive: values.get("archive_mode") === "always" };
+  for (let timeline = from; timeline < to + mostTimelines; timeline += 1) {
+    const file = await fetchFile(pgdata, command, `${timelineName(timeline)}.history`, { limitMs: historyLimitMs });
+    if (typeof file === "string") return { ...answer, failure: file };
+    if (file !== null && historyForks(file.toString("latin1")).length > 0) found.push(timeline);
+    else if (timeline >= to) break;
+  }
+  return { ...answer, failure: null };
 }
 
 /** Undefined if this server does not archive or has no command. */

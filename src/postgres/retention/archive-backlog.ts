@@ -15,6 +15,8 @@ import { replaceFileDurably } from "../../storage/durable-file.js";
 import { readText } from "../../storage/limited-read.js";
 import { cloneLabel, historyForks, isSegmentName, segmentOf, timelineName, timelineOf } from "../formats/wal-chain.js";
 import { changeStatus, describeFiles, requeueDeferred } from "../wal/archive-status.js";
+import { timelinesInArchive } from "../wal/archived-timelines.js";
+import { chosenTimeline } from "../wal/chosen-timeline.js";
 import { ancestorHistories, placeholderHistory, readHistory } from "../wal/timeline-history.js";
 import { segmentsSince } from "./older-wal.js";
 import type { ArchiveProgress, WalPosition } from "./slot-access-types.js";
@@ -77,7 +79,11 @@ export class ArchiveBacklog {
     record: ArchiveRecord | undefined,
     ownTimeline: number,
   ): Promise<ArchiveProgress> {
-    if (!this.#hasInherited && record !== undefined) await this.#inherit(position, record, ownTimeline);
+    if (!this.#hasInherited && record !== undefined) {
+      // By the time the timeline is chosen, the archive has been asked for the history files that it has.
+      if (chosenTimeline(this.#pgdata) < position.timeline) return { record, warnings: [] };
+      await this.#inherit(position, record, ownTimeline);
+    }
     this.#hasInherited = true;
     const queued = await this.#queued();
     if (this.#inherited.size > 0) await this.#review(queued);
@@ -115,6 +121,10 @@ export class ArchiveBacklog {
       if (!isAncestor) this.#fillers.add(name);
     }
     for (const name of archived) names.delete(name);
+    // Some commands would replace the real history of a skipped timeline with a placeholder.
+    for (const name of timelinesInArchive(this.#pgdata).map((timeline) => `${timelineName(timeline)}.history`)) {
+      if (names.delete(name) && timelineOf(name) < ownTimeline) changeStatus(this.#pgdata, name, "ready", "done");
+    }
     const inherited = [...names].filter((name) => timelineOf(name) < ownTimeline || this.#fillers.has(name)).sort();
     const statistics = await this.#archiver.statistics();
     for (const name of inherited) if (present.has(name)) await this.#enqueue(name, statistics, 0);

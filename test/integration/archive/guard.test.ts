@@ -20,7 +20,7 @@ import {
 import { ask, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configureAll } from "../../support/settings.js";
-import { deadlineMs, roles, switchOver } from "../../support/slots.js";
+import { deadlineMs, roles, switchOver, waitUntilTrue } from "../../support/slots.js";
 
 const needsModules = { skip: major < 15 && "PostgreSQL 13 and 14 have no archive modules" };
 const command = copyTo("../archive");
@@ -67,6 +67,39 @@ scenario("doctor reports a higher timeline in the archive", async (cluster) => {
   await waitFor("the finding", async () => finding.test(await doctor()) || "doctor has none", 60_000);
   rmSync(foreign);
 });
+
+scenario(
+  "a promotion that has taken a number from the archive archives nothing, and the next one skips it",
+  async (cluster) => {
+    const { next, other } = await roles(cluster);
+    const { timeline } = await standing(cluster);
+    // As after a rollback to a snapshot, the archive has timelines that no node knows.
+    const foreign = [timeline + 1, timeline + 2].map((one) => join(sharedArchive(cluster), historyFile(one)));
+    const text = `${timeline}\t0/9000000\tforgotten\n`;
+    for (const path of foreign) writeFileSync(path, text, { mode: 0o644 });
+    const log = await watchLog(cluster, other);
+    await switchOver(cluster, next);
+    const doctor = async () => (await pgReplica(cluster, next, "doctor", "-f", "json")).out;
+    await waitFor(
+      "the finding",
+      async () => /from another history/.test(await doctor()) || "doctor has none",
+      deadlineMs,
+    );
+    assert.deepEqual(filesOfTimeline(sharedArchive(cluster), timeline + 1), [historyFile(timeline + 1)]);
+
+    const isKnown = async () => (await log()).includes(`the archive has timeline ${timeline + 2}`) || "it has not";
+    await waitFor(`${other} to ask the archive`, isKnown, deadlineMs);
+    await switchOver(cluster, other);
+    assert.equal((await standing(cluster)).timeline, timeline + 3);
+    await waitForFiles(sharedArchive(cluster), [historyFile(timeline + 3), await fillSegment(cluster, other)]);
+    await waitUntilTrue(
+      cluster,
+      other,
+      "NOT EXISTS (SELECT FROM pg_ls_archive_statusdir() WHERE name ~ 'ready|deferred')",
+    );
+    for (const path of foreign) assert.equal(readFileSync(path, "utf8"), text);
+  },
+);
 
 scenario(
   "an archive_library is guarded too, and can be set by a reload",

@@ -3,7 +3,7 @@
  * See docs/contributing/tasks.md.
  */
 
-import { findUnfetchedWal } from "../../../postgres/checks/archive.js";
+import { findArchivedTimelines, findUnfetchedWal } from "../../../postgres/checks/archive.js";
 import { askCandidate, inspectCandidate } from "../../../postgres/client/remote-server.js";
 import type { Configured } from "../../../postgres/config/settings.js";
 import { switchBinaries } from "../../../postgres/generation/binaries.js";
@@ -25,6 +25,7 @@ const tasks = {
     askCandidate(dsn, command, args),
   checkCopying,
   checkUpstream,
+  findArchivedTimelines,
   findUnfetchedWal,
   inspectCandidate,
   operationTask,

@@ -10,7 +10,7 @@ import { type BackupSet, isOnHistory } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import type { BackupKind, JobResult } from "../state/record.js";
 import { jobAnnotation, listBackupDirectory, readInfo } from "./info.js";
-import { type BackupNode, forksOf, localDsn, loginEnvironment, timelineSql } from "./node.js";
+import { awaitChosen, type BackupNode, forksOf, localDsn, loginEnvironment, timelineSql } from "./node.js";
 import { saveOutsideFiles } from "./outside-files.js";
 import { pgbackrest, requireSupported } from "./pgbackrest.js";
 
@@ -33,6 +33,7 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
   const { name, signal, onPercent } = request;
   await requireSupported(Math.floor(versionNum / 10_000));
   const timeline = await checkpointedTimeline(node);
+  await awaitChosen(node, timeline, signal);
   const history = { timeline, forks: forksOf(readHistory(pgdata, timeline)) };
   const isUsable = (backup: BackupSet | undefined) => backup !== undefined && isOnHistory(history, backup);
   const readBackups = async () =>

@@ -1,13 +1,17 @@
 /** The local server, as backups use it. */
 
+import { setTimeout as sleep } from "node:timers/promises";
 import type { AgentConfig } from "../../../control/config/agent-config.js";
 import { formatLsn } from "../../../control/values/lsn.js";
 import { roleOf } from "../../../postgres/access/session-settings.js";
 import { databaseOf, findPassword, withParameters } from "../../../postgres/client/conninfo.js";
+import { Deadline } from "../../../postgres/deadline.js";
 import { historyForks } from "../../../postgres/formats/wal-chain.js";
+import { chosenTimeline } from "../../../postgres/wal/chosen-timeline.js";
 import { withoutUnreached } from "../../../postgres/wal/timeline-history.js";
 import { readMeta } from "../../../storage/index.js";
 import type { History } from "../state/contents.js";
+import { BackupError } from "../state/errors.js";
 
 export interface BackupNode {
   readonly server: AgentConfig["server"];
@@ -49,6 +53,19 @@ export function loginEnvironment({ server, dsn }: BackupNode): Record<string, st
 }
 
 export const timelineSql = "('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int";
+
+const permitMs = 30_000;
+
+/** Like the archiver, writes nothing under a timeline's name until the agent permits it. @throws BackupError */
+export async function awaitChosen({ server }: BackupNode, timeline: number, signal: AbortSignal): Promise<void> {
+  for (const deadline = new Deadline(permitMs); chosenTimeline(server.pgdata) < timeline; ) {
+    if (deadline.passed) {
+      const hint = 'Run "pg_replica doctor" for the cause.';
+      throw new BackupError("backup-failed", `this server may not archive timeline ${timeline} yet`, hint);
+    }
+    await sleep(100, undefined, { signal });
+  }
+}
 
 /** @param history the content of a timeline's history file */
 export function forksOf(history: string): History["forks"] {

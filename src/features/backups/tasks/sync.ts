@@ -21,7 +21,7 @@ import {
 } from "./catalog.js";
 import { readContents } from "./contents.js";
 import { completeBackups, type DatabaseIdentity, listBackupDirectory, readDatabases } from "./info.js";
-import { type BackupNode, forksOf, localDsn, timelineSql } from "./node.js";
+import { awaitChosen, type BackupNode, forksOf, localDsn, timelineSql } from "./node.js";
 import { pgbackrest, requireSupported } from "./pgbackrest.js";
 
 interface Request {
@@ -103,6 +103,7 @@ export async function syncRepository(
   // This comes first, because nothing can be written to a full repository. Its failure must not prevent the records.
   const expiry = request.expires ? expire(repository, request, signal) : null;
   await expiry?.catch(() => undefined);
+  await awaitChosen(node, timeline, signal);
   // The archiver skips the history of a timeline that began before archiving did.
   const [historyName, history] = [`${timelineName(timeline)}.history`, readHistory(node.server.pgdata, timeline)];
   if (history !== "" && !files.some(({ name }) => name === historyName)) {

@@ -1,0 +1,50 @@
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import {
+  type ArchiveAnswer,
+  ArchivedTimelines,
+  timelinesInArchive,
+} from "../../../../src/postgres/wal/archived-timelines.js";
+
+/** A server that may archive timeline 2. The archive gives these answers in turn, and first at the agent's start. */
+async function server(t: TestContext, ...answers: Array<Partial<ArchiveAnswer>>) {
+  const pgdata = mkdtempSync(join(tmpdir(), "pg_replica-"));
+  t.after(() => rmSync(pgdata, { recursive: true }));
+  mkdirSync(join(pgdata, "pg_wal/archive_status"), { recursive: true });
+  writeFileSync(join(pgdata, "pg_wal/archive_status/chosen_timeline"), "00000002\n");
+  const usual = { found: [], failure: null, isLikeArchiver: true, standbysArchive: false };
+  const archive = new ArchivedTimelines(
+    pgdata,
+    async () => ({ ...usual, ...answers.shift() }),
+    () => undefined,
+  );
+  await archive.firstAnswer;
+  return { pgdata, archive };
+}
+
+const down = { failure: "no route to host" };
+
+test("the timelines of a forgotten history are skipped and kept, even if the archive fails afterwards", async (t) => {
+  const { pgdata, archive } = await server(t, { found: [3, 4] }, down);
+  assert.equal(archive.newest, 4);
+  assert.equal(await archive.obstacleTo([2, 5], 3), null);
+  assert.deepEqual(timelinesInArchive(pgdata), [3, 4]);
+});
+
+test("a promotion that did not know the archive waits for its answer, and a later one does not release it", async (t) => {
+  const { archive } = await server(t, down, down, { found: [3] }, { found: [3] }, {});
+  assert.deepEqual(await archive.obstacleTo([2, 3], 3), { kind: "unknown", why: down.failure });
+  assert.deepEqual(await archive.obstacleTo([2, 3], 3), { kind: "taken", timeline: 3 });
+  assert.deepEqual(await archive.obstacleTo([2, 3, 4], 3), { kind: "taken", timeline: 3 });
+  assert.equal(await archive.obstacleTo([2, 3, 4], 3), null, "with a new archive");
+});
+
+test("neither a failing restore_command nor a standby that archives first holds the primary back", async (t) => {
+  const failing = { ...down, isLikeArchiver: false };
+  const { archive } = await server(t, failing, failing, { found: [3], standbysArchive: true });
+  assert.equal(await archive.obstacleTo([3], 3), null);
+  assert.equal(await archive.obstacleTo([3], 3), null);
+});
