@@ -118,7 +118,7 @@ export class TestPooler {
     const name = part === "haproxy" ? `pg_replica-haproxy-${this.port}` : unitName(this.port);
     const unit = `${name}${part === "follower" ? "-follow" : ""}.service`;
     let command = /^ExecStart=(.*)/m.exec(readFileSync(join(this.directory, unit), "utf8"))?.[1];
-    if (part === "pgbouncer" && this.program !== null) command = command?.replace(/^".*"/, `"${this.program}"`);
+    if (part === "pgbouncer" && this.program !== null) command = command?.replace(/^\S+/, `"${this.program}"`);
     if (part === "pgbouncer") rmSync(poolerPaths(this.directory).pid, { force: true });
     const env = { PATH: process.env.PATH };
     const enter = this.host.enter?.(account);

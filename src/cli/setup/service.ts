@@ -1,32 +1,22 @@
 /** Runs the node: under systemd if its unit is installed, and otherwise as a background process. */
 
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import {
-  closeSync,
-  existsSync,
-  fchownSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  realpathSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdirSync, readdirSync, realpathSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { credentialFiles } from "../../agent/process/provisioning/files.js";
 import type { ClusterFacts } from "../../agent/requests/provisioning-messages.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import { isLocked } from "../../storage/index.js";
-import { missingAfter } from "../client/wait-until.js";
 import { configOption } from "../node/node-options.js";
 import { ownProgram } from "../run.js";
 import { superviseLauncher } from "../service/supervise.js";
-import { cleanEnvironment, queryProgram, runSystemCommand, serverAccount } from "./host.js";
+import { queryProgram, runSystemCommand } from "./host.js";
 import { formatEnvironment, logFile, nodeEnvironmentFile, type Plan, witnessEnvironmentFile } from "./layout.js";
 import { peerList } from "./node-flags.js";
+import { hasSystemd, processRunner, type Runner, unitRunner } from "./runner.js";
+import { quoteUnitWord, unitText } from "./unit-text.js";
 
-export interface Service {
+export interface Service extends Runner {
   /** True under systemd. */
   readonly isUnit: boolean;
   /** One line for the plan. */
@@ -36,12 +26,6 @@ export interface Service {
   readonly logCommand: string;
   readonly startCommand: string;
   readonly stopCommand: string;
-  isActive(): boolean;
-  /** Does nothing if the node is running. */
-  start(): Promise<void>;
-  /** Resolves when the service has ended. */
-  stop(): Promise<void>;
-  reload(): void;
 }
 
 type Node = Pick<Plan, "role" | "pgdata" | "bindir">;
@@ -49,7 +33,7 @@ type Node = Pick<Plan, "role" | "pgdata" | "bindir">;
 const pidFile = "/run/pg_replica.pid";
 
 export function serviceFor(plan: Node): Service {
-  if (!existsSync("/run/systemd/system")) return backgroundProcess(plan, "systemd is not running");
+  if (!hasSystemd()) return backgroundProcess(plan, "systemd is not running");
   const unit = plan.role === "witness" ? "pg_replica-witness.service" : "pg_replica.service";
   const definition = queryProgram("systemctl", "cat", unit);
   if (definition === null) return backgroundProcess(plan, `${unit} is not installed`);
@@ -58,33 +42,37 @@ export function serviceFor(plan: Node): Service {
 }
 
 function systemdUnit(unit: string, { role, pgdata }: Node): Service {
+  // The unit has no start timeout, so the caller does the waiting.
+  const runner = unitRunner(unit, "--no-block");
   return {
+    ...runner,
     isUnit: true,
     summary: `${unit}, started now and at boot`,
     instructions: `The node runs as ${unit} and starts at boot. For its log, run "journalctl -u ${unit}".`,
     logCommand: `journalctl -u ${unit}`,
     startCommand: `systemctl start ${unit}`,
     stopCommand: `systemctl stop ${unit}`,
-    isActive: () => /=(activ|reloading)/.test(queryProgram("systemctl", "show", "--property=ActiveState", unit) ?? ""),
     async start() {
       if (role !== "witness") requireMounts(pgdata);
       runSystemCommand("systemctl", "enable", unit);
-      // The unit has no start timeout, so the caller does the waiting.
-      runSystemCommand("systemctl", "start", "--no-block", unit);
+      await runner.start();
     },
-    stop: async () => runSystemCommand("systemctl", "stop", unit),
-    reload: () => runSystemCommand("systemctl", "reload", unit),
   };
 }
 
 function backgroundProcess(plan: Node, reason: string): Service {
   const command = plan.role === "witness" ? "witness" : "supervise";
   const stopCommand = `kill $(cat ${pidFile})`;
-  const runningPid = () => {
-    const pid = Number(readFileIfThere(pidFile));
-    return readFileIfThere(`/proc/${pid}/cmdline`)?.endsWith(`\0${command}\0`) ? pid : null;
-  };
+  const runner = processRunner({
+    // The command takes its options from the environment file.
+    command: [...(plan.role === "witness" ? [] : superviseLauncher(plan.bindir)), ...ownProgram(), command],
+    pidFile,
+    logFile,
+    startsAsRoot: true,
+    stopTimeoutMs: Number.POSITIVE_INFINITY,
+  });
   return {
+    ...runner,
     isUnit: false,
     summary: `"pg_replica ${command}" in the background, because ${reason}`,
     instructions: [
@@ -95,38 +83,11 @@ function backgroundProcess(plan: Node, reason: string): Service {
     logCommand: `tail ${logFile}`,
     startCommand: "pg_replica setup",
     stopCommand,
-    isActive: () => runningPid() !== null,
     async start() {
       const runsElsewhere = plan.role === "witness" ? await isLocked(plan.pgdata) : isServerRunning(plan.pgdata);
-      if (runningPid() === null && !runsElsewhere) await spawnDetached(command, plan);
-    },
-    async stop() {
-      const pid = runningPid();
-      if (pid !== null) process.kill(pid, "SIGTERM");
-      await missingAfter(Number.POSITIVE_INFINITY, 100, () => runningPid() === null);
-    },
-    reload() {
-      const pid = runningPid();
-      if (pid !== null) process.kill(pid, "SIGHUP");
+      if (!runsElsewhere) await runner.start();
     },
   };
-}
-
-/** The command takes its options from the environment file and gives up root by itself. */
-async function spawnDetached(command: string, { role, bindir }: Node): Promise<void> {
-  const { uid, gid } = serverAccount();
-  const [program = "", ...args] = [...(role === "witness" ? [] : superviseLauncher(bindir)), ...ownProgram()];
-  const log = openSync(logFile, "a", 0o600);
-  try {
-    fchownSync(log, uid, gid);
-    const options = { cwd: "/", env: cleanEnvironment(), detached: true };
-    const child = spawn(program, [...args, command], { ...options, stdio: ["ignore", log, log] });
-    await once(child, "spawn");
-    writeFileSync(pidFile, `${child.pid}\n`);
-    child.unref();
-  } finally {
-    closeSync(log);
-  }
 }
 
 function environmentFile({ role }: Node): string {
@@ -179,8 +140,6 @@ export function mountsDropIn(pgdata: string): string | null {
   if (!directories.every(existsSync)) return null;
   // systemd does not follow links. The server's user chooses their targets, so a line break must not reach the unit.
   const paths = new Set([pgdata, ...directories.map((path) => realpathSync(path))]);
-  const lines = [...paths]
-    .filter((path) => !/\p{Cc}/u.test(path))
-    .map((path) => `RequiresMountsFor="${path.replace(/["\\]/g, "\\$&").replaceAll("%", "%%")}"\n`);
-  return `# Written by pg_replica setup. Run it again after adding a tablespace.\n[Unit]\n${lines.join("")}`;
+  const mounts = [...paths].filter((path) => !/\p{Cc}/u.test(path)).map(quoteUnitWord);
+  return `# Written by pg_replica setup. Run it again after adding a tablespace.\n${unitText({ Unit: { RequiresMountsFor: mounts } })}`;
 }

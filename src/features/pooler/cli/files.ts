@@ -161,12 +161,6 @@ export function userList(roles: readonly RoleSecret[]): string {
   return roles.map(line).join("");
 }
 
-export interface UnitOptions extends Pick<PoolerLayout, "directory" | "port"> {
-  readonly user: string;
-  readonly pgbouncer: string;
-  readonly pgReplica: readonly string[];
-}
-
 /** The name by which the agents know the pooler on this host. */
 export function poolerName(port: number): string {
   return `${hostname()}:${port}`;
@@ -174,43 +168,6 @@ export function poolerName(port: number): string {
 
 export function unitName(port: number): string {
   return `pg_replica-pgbouncer-${port}`;
-}
-
-/** Two units, by file name, so that restarting the follower closes no client connection. */
-export function systemdUnits({ directory, port, user, pgbouncer, pgReplica }: UnitOptions): Record<string, string> {
-  const name = unitName(port);
-  const paths = poolerPaths(directory);
-  const quoted = (word: string) => JSON.stringify(word).replace(/[%$]/g, "$&$&");
-  const check = `ExecStartPre=${pgReplica.map(quoted).join(" ")} pgbouncer check-machine ${directory}`;
-  const service = `[Service]\nUser=${user}\nRestart=always\nRestartSec=200ms\n${check}`;
-  return {
-    [`${name}.service`]: `[Unit]
-Description=PgBouncer for pg_replica on port ${port}
-After=network-online.target
-Wants=network-online.target ${name}-follow.service
-StartLimitIntervalSec=0
-
-${service}
-ExecStartPre=/bin/rm -f ${paths.pid}
-ExecStart=${quoted(pgbouncer)} ${paths.config}
-ExecReload=/bin/kill -HUP $MAINPID
-KillSignal=SIGINT
-TimeoutStopSec=10
-LimitNOFILE=16384
-
-[Install]
-WantedBy=multi-user.target
-`,
-    [`${name}-follow.service`]: `[Unit]
-Description=Keeps the PgBouncer on port ${port} pointed at the primary
-After=${name}.service
-PartOf=${name}.service
-StartLimitIntervalSec=0
-
-${service}
-ExecStart=${pgReplica.map(quoted).join(" ")} pgbouncer follow --directory ${directory}
-`,
-  };
 }
 
 function requireText(what: string, text: string, pattern: RegExp, hint: string): void {

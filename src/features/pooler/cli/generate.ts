@@ -4,12 +4,11 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { isIP } from "node:net";
 import { hostname, networkInterfaces, userInfo } from "node:os";
-import { join, resolve } from "node:path";
+import { resolve } from "node:path";
 import { type AgentClient, readInformedView } from "../../../cli/client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../../../cli/errors.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { pooledLimits } from "../../../cli/routing/pooled-limits.js";
-import { lastingProgram } from "../../../cli/run.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
 import { readTextSync } from "../../../storage/limited-read.js";
 import { poolerKeyDigest } from "../http/routes.js";
@@ -25,11 +24,11 @@ import {
   pgbouncerIni,
   poolerPaths,
   primaryIni,
-  systemdUnits,
   unitName,
   versionIni,
 } from "./files.js";
 import { poolerHba } from "./hba.js";
+import { findProgram, proxyServices, writeUnits } from "./proxy-services.js";
 import { describeSource, type Sources, saveSources } from "./renewals.js";
 import { pgbouncerVersion } from "./version.js";
 
@@ -114,14 +113,8 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
   });
   const { key, lookupRole, warnings } = credentials;
   writeDirectory(inputs, credentials, { primary, agents });
-  const units = systemdUnits({
-    directory,
-    port,
-    user: userInfo().username,
-    pgbouncer: findPgbouncer(),
-    pgReplica: lastingProgram(),
-  });
-  for (const [name, text] of Object.entries(units)) replaceFileDurably(join(directory, name), text, 0o644);
+  const { pgbouncer, follower } = proxyServices(directory, port, userInfo().username, false);
+  writeUnits(directory, [pgbouncer, follower]);
 
   const id = poolerKeyId(poolerKeyDigest(key));
   const served = allUsers ? ["all ordinary roles", ...named] : named;
@@ -131,7 +124,7 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
       `If no rule admits these roles from the pooler's host yet, add one with "pg_replica config allow". It also admits ${lookupRole}.`,
     );
   if (layout.poolMode === "transaction")
-    terminal.print(pooledLimits(pgbouncerVersion(findPgbouncer()), 'see "pg_replica uri"').join("\n"));
+    terminal.print(pooledLimits(pgbouncerVersion(findProgram("pgbouncer")), 'see "pg_replica uri"').join("\n"));
   if (!layout.clientRules && layout.bind !== "127.0.0.1")
     terminal.print("The pooler accepts clients from any address. To apply pg_hba.conf to them, add --client-rules.");
   for (const warning of warnings) terminal.note(`warning: ${warning}`);
@@ -141,12 +134,6 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
       ? `To apply it, run as root:\n  systemctl ${verb} ${unitName(port)}`
       : `To start the pooler, run as root:\n  cp ${directory}/${unitName(port)}{,-follow}.service /etc/systemd/system/\n  systemctl enable --now ${unitName(port)}`,
   );
-}
-
-/** Falls back to Debian's path, since the directory may be meant for another host. */
-export function findPgbouncer(): string {
-  const candidates = (process.env.PATH ?? "").split(":").map((directory) => resolve(directory, "pgbouncer"));
-  return candidates.find((path) => existsSync(path)) ?? "/usr/sbin/pgbouncer";
 }
 
 function requireOwnDirectory(directory: string): void {

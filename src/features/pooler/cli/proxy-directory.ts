@@ -1,14 +1,13 @@
 /** The part of `proxy setup` that writes the directory. It runs as the proxies' user, because root never writes to that user's files. */
 import { spawn } from "node:child_process";
 import { userInfo } from "node:os";
-import { join } from "node:path";
 import { json, text } from "node:stream/consumers";
 import { findAgent, type TargetOptions } from "../../../cli/client/agent-client.js";
 import { CliError, describeError, exitCodeOf, exitCodes, hintOf } from "../../../cli/errors.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { ownProgram } from "../../../cli/run.js";
 import { becomeServerUser, cleanEnvironment } from "../../../cli/setup/host.js";
-import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
+import { readFileIfThere } from "../../../storage/durable-file.js";
 import { poolerKeyDigest } from "../http/routes.js";
 import { poolerKeyId, poolerRoleName } from "../state/keys.js";
 import { assumedLeaseMs, findRoute } from "./container.js";
@@ -17,7 +16,7 @@ import { lookupPassword, parseFollowerSettings, poolerPaths, userList } from "./
 import { createDirectory, type GenerateOptions, readCluster, readInputs, writeDirectory } from "./generate.js";
 import { writeProxySettings } from "./haproxy-files.js";
 import { type PendingChanges, readPendingChanges, savePendingChanges, withRestarts } from "./pending-changes.js";
-import { proxyServices } from "./proxy-services.js";
+import { proxyServices, writeUnits } from "./proxy-services.js";
 import { type ProxySettings, readProxySettings } from "./proxy-settings.js";
 import type { ProxyToken } from "./proxy-token.js";
 
@@ -54,8 +53,7 @@ export async function writeProxyDirectory(request: DirectoryRequest): Promise<Wr
   if (contents() !== before) pending.pgbouncer ??= "reload";
   if (inputs.before !== null) savePendingChanges(directory, pending);
   writeProxySettings(directory, settings);
-  for (const { name, unit } of Object.values(proxyServices(directory, settings.pooledPort, userInfo().username)))
-    replaceFileDurably(join(directory, `${name}.service`), unit, 0o644);
+  writeUnits(directory, Object.values(proxyServices(directory, settings.pooledPort, userInfo().username)));
   return { keyId: poolerKeyId(poolerKeyDigest(key)), pending, warnings };
 }
 

@@ -4,6 +4,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { createServer } from "node:net";
 import { CliError, describeError } from "../../../cli/errors.js";
 import { queryProgram } from "../../../cli/setup/host.js";
+import { hasSystemd } from "../../../cli/setup/runner.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
 import { checkLayout, parseFollowerSettings, poolerPaths } from "./files.js";
 import { bindAddresses } from "./haproxy-files.js";
@@ -40,7 +41,7 @@ export async function checkHost(
   const mustStopPackagedPooler =
     isUnusedPooler(readFileIfThere("/etc/pgbouncer/pgbouncer.ini") ?? "", pooledPort) &&
     ["is-active", "is-enabled"].some((question) => queryProgram("systemctl", question, "pgbouncer") !== null) &&
-    existsSync("/run/systemd/system");
+    hasSystemd();
   const own = [
     before?.primaryPort,
     before?.readPort,

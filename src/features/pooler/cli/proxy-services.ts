@@ -1,14 +1,15 @@
 /** Runs HAProxy, PgBouncer and their follower: under systemd if it is running, and otherwise as background processes. */
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { closeSync, existsSync, openSync, realpathSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, realpathSync, rmSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { missingAfter } from "../../../cli/client/wait-until.js";
 import { lastingProgram } from "../../../cli/run.js";
-import { cleanEnvironment, runSystemCommand, serverAccount } from "../../../cli/setup/host.js";
+import { runSystemCommand } from "../../../cli/setup/host.js";
+import { serverUser } from "../../../cli/setup/layout.js";
+import { hasSystemd, processRunner, type Runner, unitRunner } from "../../../cli/setup/runner.js";
+import { type UnitSection, unitCommand, unitText } from "../../../cli/setup/unit-text.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
-import { poolerPaths, systemdUnits, unitName } from "./files.js";
+import { poolerPaths, unitName } from "./files.js";
 import { haproxyArguments } from "./haproxy-files.js";
+import type { PendingChanges } from "./pending-changes.js";
 
 export interface ProxyService {
   readonly name: string;
@@ -17,16 +18,8 @@ export interface ProxyService {
   readonly unit: string;
 }
 
-export interface ServiceManager {
-  readonly summary: string;
-  readonly logCommand: string;
-  install(services: readonly ProxyService[]): void;
-  /** Starts the service if it is not running, and otherwise applies `change`. */
-  start(service: ProxyService, change: "restart" | "reload" | null): Promise<void>;
-  remove(service: ProxyService): Promise<void>;
-}
-
 const logFile = "/var/log/pg_replica-proxy.log";
+const unitDirectory = "/etc/systemd/system";
 const maxWrapperBytes = 65_536;
 const stopTimeoutMs = 10_000;
 
@@ -47,111 +40,112 @@ export function unitProgram(program: readonly string[], common = "/usr/bin/pg_re
   return isWrapper || realpathSync(common) === file ? [common] : program;
 }
 
+/**
+ * Each program has a unit of its own, so that restarting the follower closes no client connection.
+ * @param hasHaproxy false for a pooler alone, whose follower stops with PgBouncer
+ */
 export function proxyServices(
   directory: string,
   port: number,
   user: string,
-): Record<"haproxy" | "pgbouncer" | "follower", ProxyService> {
-  const [pgbouncer, pgReplica, name] = [findProgram("pgbouncer"), lastingProgram(), unitName(port)];
-  const units = systemdUnits({ directory, port, user, pgbouncer, pgReplica: unitProgram(pgReplica) });
-  // HAProxy needs the follower also while PgBouncer is stopped.
-  const followerUnit = (units[`${name}-follow.service`] ?? "").replace(/^PartOf=.*\n/m, "");
-  const haproxy = [findProgram("haproxy"), ...haproxyArguments(directory)];
-  const haproxyUnit = `[Unit]
-Description=HAProxy for pg_replica's primary and read addresses
-After=network-online.target
-Wants=network-online.target ${name}-follow.service
-StartLimitIntervalSec=0
-
-[Service]
-${followerUnit.match(/^(User|Restart\w*|ExecStartPre|ExecCondition)=.*/gm)?.join("\n")}
-ExecStart=${haproxy.map((word) => JSON.stringify(word).replace(/[%$]/g, "$&$&")).join(" ")}
-ExecReload=/bin/kill -USR2 $MAINPID
-KillMode=mixed
-SuccessExitStatus=143
-LimitNOFILE=16384
-
-[Install]
-WantedBy=multi-user.target
-`;
+  hasHaproxy = true,
+): Record<"follower" | "haproxy" | "pgbouncer", ProxyService> {
+  const [name, paths, pgReplica] = [unitName(port), poolerPaths(directory), lastingProgram()];
+  const own = (...words: string[]) => unitCommand([...unitProgram(pgReplica), ...words]);
+  const checkMachine = own("pgbouncer", "check-machine", directory);
+  const common = { User: user, Restart: "always", RestartSec: "200ms", ExecStartPre: checkMachine };
+  const proxy = (service: string, Description: string, command: string[], more: UnitSection): ProxyService => ({
+    name: service,
+    command,
+    unit: unitText({
+      Unit: {
+        Description,
+        After: "network-online.target",
+        Wants: `network-online.target ${name}-follow.service`,
+        StartLimitIntervalSec: 0,
+      },
+      Service: { ...common, ExecStart: unitCommand(command), ...more, LimitNOFILE: 16384 },
+      Install: { WantedBy: "multi-user.target" },
+    }),
+  });
+  const follow = ["pgbouncer", "follow", "--directory", directory];
   return {
-    haproxy: { name: `pg_replica-haproxy-${port}`, command: haproxy, unit: haproxyUnit },
-    pgbouncer: { name, command: [pgbouncer, poolerPaths(directory).config], unit: units[`${name}.service`] ?? "" },
     follower: {
       name: `${name}-follow`,
-      command: [...pgReplica, "pgbouncer", "follow", "--directory", directory],
-      unit: followerUnit,
+      command: [...pgReplica, ...follow],
+      unit: unitText({
+        Unit: {
+          Description: `Keeps the PgBouncer on port ${port} pointed at the primary`,
+          After: `${name}.service`,
+          PartOf: hasHaproxy ? undefined : `${name}.service`,
+          StartLimitIntervalSec: 0,
+        },
+        Service: { ...common, ExecStart: own(...follow) },
+      }),
     },
+    haproxy: proxy(
+      `pg_replica-haproxy-${port}`,
+      "HAProxy for pg_replica's primary and read addresses",
+      [findProgram("haproxy"), ...haproxyArguments(directory)],
+      { ExecReload: "/bin/kill -USR2 $MAINPID", KillMode: "mixed", SuccessExitStatus: 143 },
+    ),
+    pgbouncer: proxy(name, `PgBouncer for pg_replica on port ${port}`, [findProgram("pgbouncer"), paths.config], {
+      ExecStartPre: [checkMachine, `/bin/rm -f ${paths.pid}`],
+      ExecReload: "/bin/kill -HUP $MAINPID",
+      KillSignal: "SIGINT",
+      TimeoutStopSec: stopTimeoutMs / 1000,
+    }),
   };
 }
 
-export function serviceManager(): ServiceManager {
-  return existsSync("/run/systemd/system") ? systemd : background;
-}
-
-const unitFile = ({ name }: ProxyService) => `/etc/systemd/system/${name}.service`;
-
-const systemd: ServiceManager = {
-  summary: "The proxies are running, and start at boot.",
-  logCommand: "journalctl -u 'pg_replica-haproxy-*' -u 'pg_replica-pgbouncer-*'",
-  install(services) {
-    for (const service of services)
-      if (readFileIfThere(unitFile(service)) !== service.unit)
-        replaceFileDurably(unitFile(service), service.unit, 0o644);
-    // This also has systemd read the units again.
-    runSystemCommand(
-      "systemctl",
-      "enable",
-      ...services.flatMap(({ name, unit }) => (unit.includes("[Install]") ? name : [])),
-    );
-  },
-  async start({ name }, change) {
-    runSystemCommand("systemctl", change === "reload" ? "reload-or-restart" : (change ?? "start"), name);
-  },
-  async remove(service) {
-    if (!existsSync(unitFile(service))) return;
-    runSystemCommand("systemctl", "disable", "--now", service.name);
-    rmSync(unitFile(service));
-  },
-};
-
-const pidFile = ({ name }: ProxyService) => `/run/${name}.pid`;
-
-function runningPid(service: ProxyService): number | null {
-  const pid = Number(readFileIfThere(pidFile(service)));
-  return readFileIfThere(`/proc/${pid}/cmdline`)?.includes(`\0${service.command.at(-1)}\0`) ? pid : null;
-}
-
-const background: ServiceManager = {
-  summary: "The proxies run in the background, because systemd is not running. Repeat this command after a reboot.",
-  logCommand: `tail ${logFile}`,
-  install: () => undefined,
-  async start(service, change) {
-    if (change === "restart") await this.remove(service);
-    const pid = runningPid(service);
-    if (pid === null) await spawnDetached(service);
-    else if (change === "reload") process.kill(pid, "SIGHUP");
-  },
-  async remove(service) {
-    for (const signal of ["SIGTERM", "SIGKILL"]) {
-      const pid = runningPid(service);
-      if (pid !== null) process.kill(pid, signal);
-      await missingAfter(stopTimeoutMs, 50, () => runningPid(service) === null);
-    }
-  },
-};
-
-async function spawnDetached(service: ProxyService): Promise<void> {
-  const { uid, gid } = serverAccount();
-  const [program = "", ...args] = service.command;
-  const log = openSync(logFile, "a", 0o600);
-  try {
-    const options = { cwd: "/", env: cleanEnvironment(), detached: true, uid, gid };
-    const child = spawn(program, args, { ...options, stdio: ["ignore", log, log] });
-    await once(child, "spawn");
-    writeFileSync(pidFile(service), `${child.pid}\n`);
-    child.unref();
-  } finally {
-    closeSync(log);
+/** Leaves a file that already has the right text untouched. */
+export function writeUnits(directory: string, services: readonly ProxyService[]): void {
+  for (const { name, unit } of services) {
+    const file = `${directory}/${name}.service`;
+    if (readFileIfThere(file) !== unit) replaceFileDurably(file, unit, 0o644);
   }
+}
+
+export function serviceManager(): { readonly summary: string; readonly logCommand: string } {
+  if (hasSystemd())
+    return {
+      summary: "The proxies are running, and start at boot.",
+      logCommand: "journalctl -u 'pg_replica-haproxy-*' -u 'pg_replica-pgbouncer-*'",
+    };
+  return {
+    summary: "The proxies run in the background, because systemd is not running. Repeat this command after a reboot.",
+    logCommand: `tail ${logFile}`,
+  };
+}
+
+/** Starts the services that are not running, and applies the pending changes to the others. */
+export async function runProxyServices(directory: string, port: number, pending: PendingChanges): Promise<void> {
+  for (const former of pending.formerPorts ?? [])
+    for (const service of Object.values(proxyServices(directory, former, serverUser))) await remove(service);
+  const services = proxyServices(directory, port, serverUser);
+  if (hasSystemd()) {
+    writeUnits(unitDirectory, Object.values(services));
+    // This also has systemd read the units again. The other two start the follower.
+    runSystemCommand("systemctl", "enable", services.haproxy.name, services.pgbouncer.name);
+  }
+  for (const part of ["follower", "haproxy", "pgbouncer"] as const) {
+    const runner = runnerOf(services[part]);
+    const mustReload = pending[part] === "reload" && runner.isActive();
+    if (pending[part] === "restart") await runner.stop();
+    await runner.start();
+    if (mustReload) runner.reload();
+  }
+}
+
+function runnerOf({ name, command }: ProxyService): Runner {
+  if (hasSystemd()) return unitRunner(name);
+  return processRunner({ command, pidFile: `/run/${name}.pid`, logFile, startsAsRoot: false, stopTimeoutMs });
+}
+
+async function remove(service: ProxyService): Promise<void> {
+  if (!hasSystemd()) return runnerOf(service).stop();
+  const file = `${unitDirectory}/${service.name}.service`;
+  if (!existsSync(file)) return;
+  runSystemCommand("systemctl", "disable", "--now", service.name);
+  rmSync(file);
 }

@@ -7,7 +7,6 @@ import { missingAfter } from "../../../cli/client/wait-until.js";
 import { CliError, describeError, exitCodes } from "../../../cli/errors.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { runSystemCommand, serverAccount } from "../../../cli/setup/host.js";
-import { serverUser } from "../../../cli/setup/layout.js";
 import { createServerDirectory } from "../../../cli/setup/server-directory.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
 import { readBytes, readStream } from "../../../storage/limited-read.js";
@@ -16,7 +15,7 @@ import { HaproxyConsole } from "./haproxy-console.js";
 import { clearPendingChanges, hasChanges, type PendingChanges, readPendingChanges } from "./pending-changes.js";
 import { type CertificateFiles, writeProxyDirectory } from "./proxy-directory.js";
 import { checkHost } from "./proxy-host.js";
-import { findProgram, proxyServices, serviceManager } from "./proxy-services.js";
+import { findProgram, runProxyServices, serviceManager } from "./proxy-services.js";
 import { defaultProxySettings, type ProxySettings, readProxySettings } from "./proxy-settings.js";
 import { describeAddresses, describeConnecting } from "./proxy-summary.js";
 import { type ProxyToken, parseProxyToken } from "./proxy-token.js";
@@ -169,17 +168,11 @@ async function readToken(file: string, terminal: Terminal): Promise<ProxyToken> 
 }
 
 async function startServices(directory: string, settings: ProxySettings, pending: PendingChanges): Promise<void> {
-  const manager = serviceManager();
-  for (const port of pending.formerPorts ?? [])
-    for (const service of Object.values(proxyServices(directory, port, serverUser))) await manager.remove(service);
-  const services = proxyServices(directory, settings.pooledPort, serverUser);
-  manager.install(Object.values(services));
-  for (const name of ["follower", "haproxy", "pgbouncer"] as const)
-    await manager.start(services[name], pending[name] ?? null);
+  await runProxyServices(directory, settings.pooledPort, pending);
   clearPendingChanges(directory);
   const problem = await waitUntilReady(directory, settings, startTimeoutMs);
   if (problem === null) return;
-  const hint = `They keep trying. See "${manager.logCommand}". If the nodes use HTTPS with a private CA, run "pg_replica proxy setup --cacert FILE".`;
+  const hint = `They keep trying. See "${serviceManager().logCommand}". If the nodes use HTTPS with a private CA, run "pg_replica proxy setup --cacert FILE".`;
   throw new CliError(
     "timeout",
     `the proxies were not ready after ${startTimeoutMs / 1000} s: ${problem}`,
