@@ -119,7 +119,8 @@ ${each((name, address) => `server ${name} ${address} check`)}
 
 frontend verdicts
     mode http
-    bind ${socket}
+    # While HAProxy is at its maxconn, the checks below wait in this backlog. A timeout would end healthy sessions.
+    bind ${socket} backlog 1024
     # A node stays the primary until another node says that it is, or until it says that it is a standby.
 ${each((name) => reply(503, "primary", name, isUp("replica-check", name), `!${isUp("primary-check", name)}`))}
 ${each((name) => reply(200, "primary", name, answeredLast(name)))}
@@ -139,6 +140,7 @@ ${each((name) => reply(404, "replica", name, isUp("replica-grace", name)))}
     http-request return status 503
 
 backend primary-verdict
+    timeout check 24d
     option httpchk
     http-check send meth GET uri-lf /primary/%[srv_name]
     http-check disable-on-404
@@ -148,12 +150,14 @@ ${each((name) => `server ${name} ${socket} check`)}
 # A replaced primary stays up here for longer than one connection attempt, so that connecting clients move to its successor.
 # shutdown-sessions would leave them hanging: until the attempt ends in HAProxy 2.6, and for good in 3.0.11.
 backend primary-grace
+    timeout check 24d
     option httpchk
     http-check send meth GET uri-lf /primary/%[srv_name]
     default-server inter 100ms fall 8 rise 1
 ${each((name) => `server ${name} ${socket} check`)}
 
 backend replica-verdict
+    timeout check 24d
     option httpchk
     http-check send meth GET uri-lf /replica/%[srv_name]
     http-check disable-on-404

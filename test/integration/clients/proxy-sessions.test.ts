@@ -94,6 +94,30 @@ scenario(
   },
 );
 
+scenario("a full HAProxy keeps its sessions, and lets further clients wait", async (cluster) => {
+  const primary = await cluster.waitForPrimary(names(cluster));
+  const [write = 0, read = 0] = await freePorts(2);
+  const ports = ["--bind", "127.0.0.1", "--port", `${write}`, "--replica-port", `${read}`];
+  const { out } = await pgReplica(cluster, primary.name, "haproxy", ...ports);
+  const maxconn = 4;
+  const proxy = await startHaproxy(join(cluster.directory, "full.cfg"), `global\n    maxconn ${maxconn}\n${out}`);
+  try {
+    const at = (port: number) => ({ ...serverConfig(cluster, primary), port, connectionTimeoutMillis: 60_000 });
+    const isReady = async () =>
+      (await withClient(at(write), serverOf)) === primary.port &&
+      (await withClient(at(read), serverOf)) !== primary.port;
+    await waitFor("HAProxy to check the nodes", isReady, 30_000);
+    const open = await Promise.all([write, write, write, read].map((port) => session(at(port))));
+    const waiting = withClient(at(write), serverOf);
+    // Longer than two checks that time out after 2 s.
+    await Promise.all(open.map((client) => client.query("SELECT pg_sleep(6)")));
+    await Promise.all(open.map((client) => client.end()));
+    assert.equal(await waiting, primary.port);
+  } finally {
+    await proxy.stop();
+  }
+});
+
 scenario(
   "a follower that starts with a stale primary.ini does not end transactions on the current primary",
   async (cluster) => {
