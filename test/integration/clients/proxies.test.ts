@@ -2,6 +2,7 @@
 // @postgres installed
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { copyFileSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { Socket } from "node:net";
 import { join } from "node:path";
@@ -10,6 +11,7 @@ import pg from "pg";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { findProgram } from "../../../src/features/pooler/cli/proxy-services.js";
+import { leaveForStandbyMs } from "../../../src/features/pooler/state/keeping-up.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
@@ -42,15 +44,20 @@ async function session(port: number): Promise<pg.Client> {
   return client;
 }
 
-/** Waits until a client with this address can, or cannot, log in on the primary address. */
-async function waitForAccess(localAddress: string, expected: boolean, through = proxy): Promise<void> {
+/** For a client with this address. */
+function from(localAddress: string, port: number, through = proxy): pg.ClientConfig {
   const stream = () => {
     const socket = new Socket();
     const open = socket.connect.bind(socket);
     return Object.assign(socket, { connect: (port: number, host: string) => open({ port, host, localAddress }) });
   };
+  return { ...through.through(port), stream };
+}
+
+/** Waits until a client with this address can, or cannot, log in on the primary address. */
+async function waitForAccess(localAddress: string, expected: boolean, through = proxy): Promise<void> {
   const canLogIn = () =>
-    through.serverPort({ ...through.through(through.primaryPort), stream }).then(
+    through.serverPort(from(localAddress, through.primaryPort, through)).then(
       () => true,
       () => false,
     );
@@ -120,10 +127,29 @@ scenario("a lock-out on a proxy for other hosts is predicted, and a proxy on loo
     await waitForAccess("127.0.0.9", true, remote);
     await waitForAccess("127.0.0.8", false, remote);
     await waitForAccess("127.0.0.8", true);
+    assert.match(remote.log, /client 127.0.0.8 on the primary address .* was refused by the access rules/);
   } finally {
     await remote.stop();
   }
   await run(cluster, "pgbouncer", "revoke", /revoke (\w+)/.exec(err)?.[1] ?? assert.fail(err));
+});
+
+scenario("HAProxy logs which client is behind a failed login in the server's log", async (cluster) => {
+  await run(cluster, "config", "set", "log_line_prefix=%m %r ", "--yes");
+  const prefixIsSet = async (name: string) =>
+    (await ask<{ log_line_prefix: string }>(cluster, name, "SHOW log_line_prefix"))[0]?.log_line_prefix.includes("%r");
+  for (const name of names(cluster)) await waitFor("the new prefix", () => prefixIsSet(name), timeoutMs);
+  for (const [listener, port] of Object.entries({ primary: proxy.primaryPort, read: proxy.readPort })) {
+    const before = proxy.log.length;
+    await assert.rejects(proxy.serverPort({ ...from("127.0.0.9", port), user: `guess_${listener}` }), /guess_/);
+    const line = new RegExp(
+      `client 127.0.0.9 on the ${listener} address \\(node (\\w+), from port (\\d+)\\) was admitted`,
+    );
+    await waitFor("HAProxy's log", () => line.test(proxy.log.slice(before)) || proxy.log.slice(before), timeoutMs);
+    const [, node = "", source] = line.exec(proxy.log.slice(before)) ?? [];
+    const failure = new RegExp(`\\(${source}\\) ?FATAL.*guess_${listener}`);
+    await waitFor("the server's log", () => failure.test(readFileSync(cluster.node(node).logFile, "utf8")), timeoutMs);
+  }
 });
 
 scenario("the read address falls back to the primary while no standby keeps up", async (cluster) => {
@@ -140,8 +166,42 @@ scenario("the read address falls back to the primary while no standby keeps up",
   await reader.end();
 });
 
-scenario("a cancel request on the read address reaches the standby that runs the query", async () => {
+scenario("sessions leave a standby that has fallen behind, but not during a long transaction", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const standbys = names(cluster).filter((name) => name !== primary);
+  const [idle, dump] = [await session(proxy.readPort), await session(proxy.readPort)];
+  const { port } = (await dump.query("SELECT inet_server_port() AS port")).rows[0];
+  const slow = cluster.nodes.find((node) => node.port === port)?.name ?? assert.fail();
+  await dump.query("BEGIN");
+  await ask(cluster, slow, "SELECT pg_wal_replay_pause()");
+  await ask(cluster, primary, "INSERT INTO notes DEFAULT VALUES");
+  await waitForReads(
+    cluster,
+    standbys.filter((name) => name !== slow),
+  );
+  await dump.query("SELECT pg_sleep($1)", [leaveForStandbyMs / 1000 + 3]);
+  await idle.query("SELECT");
+  const ended = once(idle, "error");
+  await dump.query("COMMIT");
+  await ended;
+  await withClient(proxy.through(proxy.readPort), async (client) =>
+    assert.equal((await client.query("TABLE notes")).rowCount, 1),
+  );
+  await ask(cluster, slow, "SELECT pg_wal_replay_resume()");
+  await waitForReads(cluster, standbys);
+  assert.equal(await proxy.serverPort(proxy.through(proxy.readPort)), port);
+});
+
+scenario("a host's sessions and cancel requests on the read address reach the same standby", async () => {
   const reader = await session(proxy.readPort);
+  const others = await Promise.all([1, 2, 3].map(() => session(proxy.readPort)));
+  // As pg_dump --jobs does.
+  await reader.query("BEGIN");
+  const { id } = (await reader.query("SELECT pg_export_snapshot() AS id")).rows[0];
+  for (const other of others) {
+    await other.query(`BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT '${id}'`);
+    await other.end();
+  }
   const { processID, secretKey } = reader as unknown as Record<"processID" | "secretKey", number>;
   const request = Buffer.alloc(16);
   for (const [at, value] of [16, 80877102, processID, secretKey].entries()) request.writeInt32BE(value, 4 * at);

@@ -3,11 +3,11 @@
 import type { NodeContext } from "../../../agent/context.js";
 import type { NodeView } from "../../../control/view/node-view.js";
 import type { RouteSources } from "../process/route-sources.js";
-import { noteReplay, type ReplayProgress } from "../state/keeping-up.js";
+import { noteReplay, type ReplayProgress, type StandbyClients } from "../state/keeping-up.js";
 import type { RouteNode, RouteRule } from "../state/route.js";
 
 export interface OwnNodeOptions extends Pick<NodeContext, "clock"> {
-  readonly sources: Pick<RouteSources, "isReplica" | "rulesInForce" | "resolve">;
+  readonly sources: Pick<RouteSources, "isReplica" | "rulesInForce" | "resolve" | "clients">;
   /** The addresses from which the proxies connect. */
   readonly proxySources: () => readonly string[];
   readonly isServerUp: () => boolean;
@@ -20,6 +20,8 @@ const behind: ReplayProgress = { keepsUp: false, goal: null };
 export class OwnNode {
   readonly #options: OwnNodeOptions;
   #progress = behind;
+  #isReadable = false;
+  #lagging: StandbyClients | undefined;
   #rules: readonly RouteRule[] | undefined;
   #isReading = false;
   #dueMs = 0;
@@ -35,7 +37,7 @@ export class OwnNode {
   }
 
   get condition(): Omit<RouteNode, "name"> {
-    return { isReadable: this.#progress.keepsUp, rules: this.#rules };
+    return { isReadable: this.#isReadable, lagging: this.#lagging, rules: this.#rules };
   }
 
   /** Never rejects. A poll must not wait for it, because the server may hang. */
@@ -43,10 +45,12 @@ export class OwnNode {
     const { clock, isServerUp } = this.#options;
     if (clock.now() < this.#dueMs) return;
     this.#dueMs = clock.now() + refreshMs;
-    this.#noteProgress();
+    const isLagging = this.#noteProgress();
+    if (!isLagging || !isServerUp()) this.#setLagging(undefined);
     if (this.#isReading || !isServerUp()) return;
     this.#isReading = true;
     const rules = await this.#readRules().catch(() => null);
+    if (isLagging) this.#setLagging(await this.#options.sources.clients().catch(() => undefined));
     this.#isReading = false;
     if (rules === null || JSON.stringify(rules) === JSON.stringify(this.#rules)) return;
     this.#rules = rules;
@@ -59,14 +63,23 @@ export class OwnNode {
     return rules && sources.resolve(rules, proxySources());
   }
 
-  #noteProgress(): void {
+  /** Returns true if the node is known to lag. A standby that merely takes no new sessions, as in maintenance, does not. */
+  #noteProgress(): boolean {
     const { clock, sources } = this.#options;
     const view = this.#options.view();
-    const { replayLsn, lagBytes, replayDelayMs } = view.self;
-    const before = this.#progress;
+    const { role, replayLsn, lagBytes, replayDelayMs } = view.self;
+    const isStandby = role === "standby" && replayLsn !== null;
     // A node that is cut off cannot know how far behind it is.
-    const isFit = replayLsn !== null && replayDelayMs === undefined && view.quorum && sources.isReplica(view);
-    this.#progress = isFit ? noteReplay(before, replayLsn, lagBytes, clock.now()) : behind;
-    if (this.#progress.keepsUp !== before.keepsUp) this.#revision++;
+    this.#progress = isStandby && view.quorum ? noteReplay(this.#progress, replayLsn, lagBytes, clock.now()) : behind;
+    const { keepsUp, goal } = this.#progress;
+    const isReadable = keepsUp && replayDelayMs === undefined && sources.isReplica(view);
+    if (isReadable !== this.#isReadable) this.#revision++;
+    this.#isReadable = isReadable;
+    return isStandby && !keepsUp && (goal !== null || !view.quorum);
+  }
+
+  #setLagging(clients: StandbyClients | undefined): void {
+    if (JSON.stringify(clients) !== JSON.stringify(this.#lagging)) this.#revision++;
+    this.#lagging = clients;
   }
 }

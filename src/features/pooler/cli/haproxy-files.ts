@@ -4,6 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { existsSync, renameSync, writeFileSync } from "node:fs";
+import { hostname } from "node:os";
 import { join } from "node:path";
 import { CliError } from "../../../cli/errors.js";
 import { tcpTimeouts } from "../../../cli/routing/timeouts.js";
@@ -73,10 +74,23 @@ export function saveRouting(directory: string, settings: ProxySettings, routing:
 /** Changes with everything that takes a reload. HAProxy shows it as its description. */
 export function configRevision(directory: string, settings: ProxySettings, { servers }: Routing): string {
   const fixed = { ...closedRouting, servers: servers.map(({ name }) => ({ name, ip: null, port: 0 })) };
-  return createHash("sha256")
-    .update(configText(directory, settings, fixed, ""))
-    .digest("hex")
-    .slice(0, 16);
+  return digest(configText(directory, settings, fixed, "")).toString("hex", 0, 8);
+}
+
+function digest(text: string): Buffer {
+  return createHash("sha256").update(text).digest();
+}
+
+/** A server's ID decides which clients it gets. HAProxy would number the servers in order, so a new node would move most clients. */
+function withIds(servers: Routing["servers"]) {
+  const taken = new Set<number>();
+  return servers.map((server) => {
+    // HAProxy multiplies the ID by 4096, and keeps 32 bits of that.
+    let id = 2 + (digest(server.name).readUInt32BE() % 1_000_000);
+    while (taken.has(id)) id++;
+    taken.add(id);
+    return { ...server, id };
+  });
 }
 
 function configText(directory: string, settings: ProxySettings, { servers, targets }: Routing, revision: string) {
@@ -89,16 +103,19 @@ function configText(directory: string, settings: ProxySettings, { servers, targe
     [
       `listen ${listener}`,
       ...bindAddresses(settings.bind).map((ip) => `bind ${bracketed(ip)}:${port}${ip.includes(":") ? " v6only" : ""}`),
-      `acl admitted src,map_ip(${paths.clients(listener)}) -m str admitted`,
-      'log-format "refused %ci on the %f address because of the access rules; see pg_replica doctor"',
-      "tcp-request content set-log-level silent if admitted",
-      "tcp-request content track-sc0 src table refused unless admitted",
-      "tcp-request content reject unless admitted",
-      `server ${waitingServer} unix@${paths.waiting} backup ssl verify none`,
+      "# PostgreSQL sees only this proxy's address and port. The line is written when the connection is made.",
+      'log-format "%t client %[var(sess.client)] on the %f address (node %s, from port %bp) was %[var(sess.outcome)]"',
+      "tcp-request session set-var(sess.client) src",
       ...more,
-      ...servers.map(
-        (server) =>
-          `server ${server.name} ${bracketed(server.ip ?? "127.0.0.1")}:${server.port} weight ${Number(targets[listener].includes(server.name))}`,
+      `acl admitted var(sess.client),map_ip(${paths.clients(listener)}) -m str admitted`,
+      `tcp-request content set-var(sess.outcome) str(admitted) if admitted`,
+      `tcp-request content set-var(sess.outcome) 'str(refused by the access rules; see pg_replica doctor)' unless admitted`,
+      "tcp-request content track-sc0 var(sess.client) table refused unless admitted",
+      "tcp-request content reject unless admitted",
+      `server ${waitingServer} unix@${paths.waiting} backup ssl verify none no-check`,
+      ...withIds(servers).map(
+        ({ name, ip, port, id }) =>
+          `server ${name} ${bracketed(ip ?? "127.0.0.1")}:${port} id ${id} weight ${Number(targets[listener].includes(name))}`,
       ),
     ].join("\n    ");
   return `# Rewritten by "pg_replica pgbouncer follow". To change it, run "pg_replica proxy setup".
@@ -129,18 +146,17 @@ ${section("primary", settings.primaryPort)}
 ${section(
   "read",
   settings.readPort,
-  "# A cancel request is a new connection, which leastconn would send away from the server that runs the query.",
-  "# PostgreSQL clients send first, so this delays none of them.",
-  "tcp-request inspect-delay 5s",
-  "tcp-request content accept if { req.len ge 8 }",
-  "acl cancel req.payload(4,4) -m bin 04d2162e",
-  "stick-table type ipv6 size 10k",
-  "stick store-request src unless cancel",
-  "stick match src if cancel",
-  "# A lost host never closes its sessions.",
+  "# Cancel requests and the workers of a parallel dump must reach the standby that has the client's other sessions.",
+  "balance source",
+  "hash-type consistent",
+  "# Local clients have the same address on every host, and would all choose the same standby.",
+  `tcp-request session set-src ipv4(127.${digest(hostname()).subarray(0, 3).join(".")}) if { src 127.0.0.0/8 ::1 }`,
+  "# A lost host never closes its sessions. They outlast an outage of 10 s.",
   "option tcp-check",
   "tcp-check connect linger",
-  "default-server check inter 3s downinter 500ms fall 7 rise 1 on-marked-down shutdown-sessions",
+  "# Without this, each check would wait for a whole interval instead of one connection attempt.",
+  "timeout check 1s",
+  "default-server check inter 3s fastinter 1s downinter 500ms fall 11 rise 1 on-marked-down shutdown-sessions",
 )}
 
 # This never answers the TLS handshake, so the attempt times out, and the session tries again until there is a target.

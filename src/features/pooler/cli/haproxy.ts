@@ -20,6 +20,8 @@ export interface HaproxyGoal {
   /** The listeners whose new sessions must wait. */
   readonly held: readonly Listener[];
   readonly routing: Routing;
+  /** The standbys that the read address's sessions must leave. */
+  readonly stale?: readonly string[];
 }
 
 /** How soon a restarted HAProxy is noticed. */
@@ -71,7 +73,7 @@ export class Haproxy {
       if (!isApplied && (hasServers || routing.servers.length === 0)) await this.#apply(goal, worker.pid);
       if (held.length === 0) this.#watchdog.disarm();
       this.#applied = { pid: worker.pid, goal: wanted, atMs: performance.now() };
-      if (performance.now() >= this.#closeAtMs) await this.#closeObsoleteSessions(routing);
+      if (performance.now() >= this.#closeAtMs) await this.#closeObsoleteSessions(goal);
     } finally {
       // This comes last, so that a full or slow disk does not keep clients from a new primary.
       saveRouting(this.#directory, settings, routing);
@@ -106,13 +108,11 @@ export class Haproxy {
     this.#targets = targets;
   }
 
-  /** A standby that has fallen behind keeps its sessions. */
-  async #closeObsoleteSessions(routing: Routing): Promise<void> {
+  async #closeObsoleteSessions({ routing, stale = [] }: HaproxyGoal): Promise<void> {
     await this.#console.closeSessions("primary", routing.targets.primary);
-    await this.#console.closeSessions(
-      "read",
-      routing.servers.map(({ name }) => name),
-    );
+    const kept = routing.servers.map(({ name }) => name).filter((name) => !stale.includes(name));
+    await this.#console.closeSessions("read", kept);
+    for (const name of stale) this.#log(`ended the read sessions on node ${name}, because it has fallen behind`);
     this.#closeAtMs = Number.POSITIVE_INFINITY;
   }
 

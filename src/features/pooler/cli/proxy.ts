@@ -5,6 +5,7 @@ import { isLoopback } from "../../../cli/node/peers.js";
 import type { ProxyAddresses } from "../../../control/view/node-view.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
 import { Queue } from "../../../storage/queue.js";
+import { StaleStandbys } from "../state/keeping-up.js";
 import type { PoolerGoal, PoolerProblem, PoolerReport, Route, RouteTable } from "../state/route.js";
 import { iniSetting, poolerPaths } from "./files.js";
 import { Haproxy, type HaproxyGoal } from "./haproxy.js";
@@ -28,6 +29,7 @@ export class ProxyFollower {
   readonly #options: ProxyOptions;
   readonly #nodes = new NodeAddresses();
   readonly #routes = new ProxyRoutes(this.#nodes);
+  readonly #stale = new StaleStandbys();
   readonly #own: OwnAddresses;
   readonly #haproxy: Haproxy;
   readonly #passes = new Queue();
@@ -106,7 +108,20 @@ export class ProxyFollower {
     if (isRevoked()) return { settings, held: [], routing: closedRouting };
     const now = performance.now();
     this.#routes.follow(table.best(now));
-    return this.#routes.goal(settings, table.goal(now).paused, table.readable(now));
+    const goal = this.#routes.goal(settings, table.goal(now).paused, table.readable(now));
+    return goal && { ...goal, stale: this.#staleStandbys(now) };
+  }
+
+  #staleStandbys(now: number): string[] {
+    const { table } = this.#options;
+    const route = table.best(now);
+    // Without a working primary, no standby falls further behind.
+    const servers = route?.fromHolder && route.status === "open" ? (route.servers ?? []) : [];
+    const lagging = table.nodes(now).flatMap(({ name, lagging: clients }) => {
+      const server = servers.find((one) => one.name === name);
+      return server && clients ? { name, clients, source: this.#nodes.of(server)?.source } : [];
+    });
+    return this.#stale.choose(lagging, table.readable(now).length > 0, now);
   }
 }
 

@@ -35,7 +35,14 @@ const routeSchema = v.pipe(
     authorities: v.optional(v.string()),
     check: v.optional(v.object({ id: v.number(), nodes: v.array(nodeSchema) })),
     servers: v.optional(v.array(addressSchema)),
-    node: v.optional(v.object({ name: v.string(), isReadable: v.boolean(), rules: v.optional(v.array(ruleSchema)) })),
+    node: v.optional(
+      v.object({
+        name: v.string(),
+        isReadable: v.boolean(),
+        lagging: v.optional(v.object({ busy: v.array(v.string()), others: v.array(v.string()) })),
+        rules: v.optional(v.array(ruleSchema)),
+      }),
+    ),
   }),
 );
 

@@ -7,6 +7,7 @@ import type { NodeView } from "../../../control/view/node-view.js";
 import { isBalancedReplica } from "../../../http/health.js";
 import type { Inspect } from "../../../postgres/access/types.js";
 import { loadableHba } from "../../../postgres/cluster-config/rules.js";
+import { longTransactionMs, type StandbyClients } from "../state/keeping-up.js";
 import { hostNetwork, resolveRules } from "../state/resolved-rules.js";
 import type { RouteRule } from "../state/route.js";
 import { HostNames } from "./host-names.js";
@@ -28,6 +29,11 @@ const usersSql = `WITH RECURSIVE tree (entry, role) AS (
 
 const md5Sql = "SELECT 1 FROM pg_authid WHERE rolcanlogin AND starts_with(rolpassword, 'md5') LIMIT 1";
 
+const clientsSql = `SELECT host(a.client_addr) AS address,
+    bool_or(r.pid IS NOT NULL OR a.xact_start < now() - interval '${longTransactionMs} ms') AS busy
+  FROM pg_stat_activity a LEFT JOIN pg_stat_replication r ON r.pid = a.pid AND r.state = 'backup'
+  WHERE a.client_addr IS NOT NULL GROUP BY 1 ORDER BY 1`;
+
 export class RouteSources {
   readonly #inspect: Inspect;
   readonly #hosts = new HostNames();
@@ -41,6 +47,14 @@ export class RouteSources {
   /** As GET /replica. */
   isReplica(view: NodeView): boolean {
     return isBalancedReplica(view, { lagBytes: null, replicationState: null });
+  }
+
+  async clients(): Promise<StandbyClients> {
+    const rows = await this.#inspect<{ address: string; busy: boolean | null }>(clientsSql);
+    return {
+      busy: rows.flatMap(({ address, busy }) => (busy ? address : [])),
+      others: rows.flatMap(({ address, busy }) => (busy ? [] : address)),
+    };
   }
 
   /** The rules that the next reload would load. Null if the file has an error. */

@@ -1,11 +1,24 @@
 /**
- * Decides whether a standby is recent enough for the read address. A limit in bytes would drop it in every burst of WAL, and
- * never drop one that has stopped in a quiet cluster. So it must reach the primary's position within a time limit.
+ * Decides whether a standby is recent enough for the read address, and when its sessions must leave. A limit in bytes would drop
+ * it in every burst of WAL, and never drop one that has stopped in a quiet cluster. So it must reach the primary's position in time.
  */
 import { type Lsn, lsnDifference } from "../../../control/values/lsn.js";
 import type { Millis } from "../../../raft/types.js";
 
 export const readLagLimitMs = 10_000;
+/** A standby that has lost its new sessions keeps the others for this long, so that a short delay causes no error. */
+export const leaveForStandbyMs = 10_000;
+/** Heavy writing holds back all standbys at once, and their readers would add to the primary's load. */
+export const leaveForPrimaryMs = 300_000;
+/** An older transaction may be a dump or a report, which can itself be what holds up replay. */
+export const longTransactionMs = 5000;
+
+/** The addresses that have sessions on a standby. */
+export interface StandbyClients {
+  /** Those with a long transaction or a base backup. */
+  readonly busy: readonly string[];
+  readonly others: readonly string[];
+}
 
 export interface ReplayProgress {
   readonly keepsUp: boolean;
@@ -27,4 +40,34 @@ export function noteReplay(
   const isInTime = nowMs - goal.atMs <= readLagLimitMs;
   if (lsnDifference(replayed, goal.from) >= goal.bytes) return { keepsUp: isInTime, goal: next };
   return { keepsUp: keepsUp && isInTime, goal };
+}
+
+export interface LaggingStandby {
+  readonly name: string;
+  readonly clients: StandbyClients;
+  /** The proxy's own address on the way to that standby. */
+  readonly source: string | undefined;
+}
+
+/** A proxy's choice of the standbys whose sessions it ends. It acts only on what their agents keep reporting, never on silence. */
+export class StaleStandbys {
+  #sinceMs = new Map<string, Millis>();
+  #hadStandby = false;
+
+  /** @param hasStandby true if another standby keeps up */
+  choose(lagging: readonly LaggingStandby[], hasStandby: boolean, nowMs: Millis): string[] {
+    // After a common delay, the standbys catch up one after the other.
+    if (hasStandby && !this.#hadStandby) this.#sinceMs.clear();
+    this.#hadStandby = hasStandby;
+    this.#sinceMs = new Map(lagging.map(({ name }) => [name, this.#sinceMs.get(name) ?? nowMs]));
+    const limitMs = hasStandby ? leaveForStandbyMs : leaveForPrimaryMs;
+    return lagging
+      .filter((standby) => nowMs - (this.#sinceMs.get(standby.name) ?? nowMs) >= limitMs && !mayBeBusy(standby))
+      .map(({ name }) => name);
+  }
+}
+
+/** HAProxy cannot tell an idle session from a busy one. Behind NAT, any of the standby's clients may be this proxy. */
+function mayBeBusy({ clients: { busy, others }, source = "" }: LaggingStandby): boolean {
+  return busy.length > 0 && !others.includes(source);
 }

@@ -9,6 +9,7 @@ import type { Token } from "../../../control/values/token.js";
 import { compareTokens } from "../../../control/values/token.js";
 import type { ProxyAddresses } from "../../../control/view/node-view.js";
 import type { Millis } from "../../../raft/types.js";
+import type { StandbyClients } from "./keeping-up.js";
 
 /** An agent answers a pooler's request after this long even if nothing has changed. */
 export const routePollMs = 1500;
@@ -74,6 +75,8 @@ export interface RouteNode {
   readonly name: string;
   /** True for a standby that keeps up with the primary. */
   readonly isReadable: boolean;
+  /** Set while it is a standby that has fallen behind or is cut off. Absent before 0.7.0. */
+  readonly lagging?: StandbyClients | undefined;
   /** Its rules for TCP connections, in their order. Absent until it has read them. */
   readonly rules?: readonly RouteRule[] | undefined;
 }
@@ -170,10 +173,15 @@ export class RouteTable {
       .sort((a, b) => Number(b.fromHolder) - Number(a.fromHolder) || b.applied - a.applied)[0];
   }
 
+  /** What the data nodes have recently said about themselves. */
+  nodes(now: Millis): RouteNode[] {
+    return [...this.#answers.values()].flatMap(({ route, atMs }) => (now - atMs < routeExpiryMs && route.node) || []);
+  }
+
   /** The standbys that have recently offered to serve reads. */
   readable(now: Millis): string[] {
-    return [...this.#answers.values()]
-      .flatMap(({ route: { node }, atMs }) => (node?.isReadable && now - atMs < routeExpiryMs ? node.name : []))
+    return this.nodes(now)
+      .flatMap(({ name, isReadable }) => (isReadable ? name : []))
       .sort();
   }
 

@@ -12,7 +12,14 @@ import { unitProgram } from "../../../../src/features/pooler/cli/proxy-services.
 import { defaultProxySettings } from "../../../../src/features/pooler/cli/proxy-settings.js";
 import { adoptedSettings, chooseSettings } from "../../../../src/features/pooler/cli/proxy-setup.js";
 import { parseProxyToken } from "../../../../src/features/pooler/cli/proxy-token.js";
-import { noteReplay, type ReplayProgress, readLagLimitMs } from "../../../../src/features/pooler/state/keeping-up.js";
+import {
+  leaveForPrimaryMs,
+  leaveForStandbyMs,
+  noteReplay,
+  type ReplayProgress,
+  readLagLimitMs,
+  StaleStandbys,
+} from "../../../../src/features/pooler/state/keeping-up.js";
 import { temporaryDir } from "../../storage/helpers.js";
 import { parseRules as parse } from "./rule-text.js";
 
@@ -82,6 +89,34 @@ test("a standby keeps up through a burst of WAL, but not while it stays behind",
   assert(!keepsUp("1/0", 16, 3));
   assert(keepsUp("1/10", 16, 3.1));
   assert(keepsUp("1/10", null, 9));
+});
+
+const lagging = (busy: string[] = [], others = [source]) => [{ name: "b", clients: { busy, others }, source }];
+
+test("sessions leave a standby only after its agent has reported the lag without a break", () => {
+  const stale = new StaleStandbys();
+  assert.deepEqual(stale.choose(lagging(), true, 0), []);
+  assert.deepEqual(stale.choose([], true, 1), []);
+  assert.deepEqual(stale.choose(lagging(), true, leaveForStandbyMs), []);
+  assert.deepEqual(stale.choose(lagging(), true, 2 * leaveForStandbyMs), ["b"]);
+});
+
+test("sessions stay longer while all standbys lag, and do not leave for the first that catches up", () => {
+  const stale = new StaleStandbys();
+  stale.choose(lagging(), false, 0);
+  assert.deepEqual(stale.choose(lagging(), false, leaveForPrimaryMs - 1), []);
+  assert.deepEqual(stale.choose(lagging(), false, leaveForPrimaryMs), ["b"]);
+  assert.deepEqual(stale.choose(lagging(), true, leaveForPrimaryMs + 1), []);
+});
+
+test("a long transaction keeps the sessions of its own proxy, and of any proxy behind NAT", () => {
+  const stale = new StaleStandbys();
+  stale.choose(lagging(), true, 0);
+  const choose = (busy: string[], others: string[]) => stale.choose(lagging(busy, others), true, leaveForStandbyMs);
+  assert.deepEqual(choose([source], [client]), []);
+  assert.deepEqual(choose([client], [source]), ["b"]);
+  assert.deepEqual(choose(["192.0.2.1"], [client]), []);
+  assert.deepEqual(choose([], ["192.0.2.1"]), ["b"]);
 });
 
 test("the packaged PgBouncer counts as unused only without databases", () => {
