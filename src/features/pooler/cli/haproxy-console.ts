@@ -64,12 +64,6 @@ export class HaproxyConsole {
     }
   }
 
-  /** The addresses of the last 10 minutes. */
-  async refusedClients(): Promise<string[]> {
-    const table = await ask(this.#paths.worker, "show table refused");
-    return [...table.matchAll(/ key=(?:::ffff:)?(\S+)/g)].map(([, address = ""]) => address);
-  }
-
   /** The master executes the installed program again. Before 2.7, it drops this connection without an answer. */
   async reload(): Promise<void> {
     await ask(this.#paths.master, "reload").catch(() => undefined);

@@ -110,7 +110,6 @@ function configText(directory: string, settings: ProxySettings, { servers, targe
       `acl admitted var(sess.client),map_ip(${paths.clients(listener)}) -m str admitted`,
       `tcp-request content set-var(sess.outcome) str(admitted) if admitted`,
       `tcp-request content set-var(sess.outcome) 'str(refused by the access rules; see pg_replica doctor)' unless admitted`,
-      "tcp-request content track-sc0 var(sess.client) table refused unless admitted",
       "tcp-request content reject unless admitted",
       `server ${waitingServer} unix@${paths.waiting} backup ssl verify none no-check`,
       ...withIds(servers).map(
@@ -166,9 +165,6 @@ frontend waiting
     no log
     tcp-request inspect-delay ${2 * connectAttemptMs}ms
     tcp-request content reject if WAIT_END
-
-backend refused
-    stick-table type ipv6 size 1k expire 10m
 `;
 }
 
