@@ -49,19 +49,22 @@ export class HaproxyConsole {
     return all.every((servers) => [...servers.values()].some((weight) => weight > 0));
   }
 
-  /** Ends the listener's sessions on all servers but `kept`. */
-  async closeSessions(listener: Listener, kept: readonly string[]): Promise<void> {
+  /** Ends the listener's sessions on all servers but `kept`. Returns true if a former worker still had some. */
+  async closeSessions(listener: Listener, kept: readonly string[]): Promise<boolean> {
     const others = [...(await this.#servers(listener)).keys()].filter((name) => !kept.includes(name));
     await this.#run(others.map((name) => `shutdown sessions server ${listener}/${name}`));
     const [, former = ""] = (await ask(this.#paths.master, "show proc")).split("# old workers");
+    let hadSessions = false;
     for (const [, pid] of former.matchAll(/^(\d+) +worker/gm)) {
       // A former worker refuses commands that name a server.
       const sessions = await ask(this.#paths.master, `@!${pid} show sess`);
       for (const [, id, backend, server = ""] of sessions.matchAll(/^(0x\w+): .* be=(\S+) srv=(\S+)/gm)) {
-        if (backend === listener && ![...kept, waitingServer].includes(server))
-          await ask(this.#paths.master, `@!${pid} shutdown session ${id}`);
+        if (backend !== listener || [...kept, waitingServer].includes(server)) continue;
+        hadSessions = true;
+        await ask(this.#paths.master, `@!${pid} shutdown session ${id}`);
       }
     }
+    return hadSessions;
   }
 
   /** The master executes the installed program again. Before 2.7, it drops this connection without an answer. */

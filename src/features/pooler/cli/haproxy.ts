@@ -109,11 +109,12 @@ export class Haproxy {
   }
 
   async #closeObsoleteSessions({ routing, stale = [] }: HaproxyGoal): Promise<void> {
-    await this.#console.closeSessions("primary", routing.targets.primary);
+    const hadPrimary = await this.#console.closeSessions("primary", routing.targets.primary);
     const kept = routing.servers.map(({ name }) => name).filter((name) => !stale.includes(name));
-    await this.#console.closeSessions("read", kept);
+    const hadRead = await this.#console.closeSessions("read", kept);
     for (const name of stale) this.#log(`ended the read sessions on node ${name}, because it has fallen behind`);
-    this.#closeAtMs = Number.POSITIVE_INFINITY;
+    // HAProxy does not confirm that a session has ended, so look again.
+    this.#closeAtMs = hadPrimary || hadRead ? performance.now() + verifyMs : Number.POSITIVE_INFINITY;
   }
 
   async #reload(pid: number, reason: string): Promise<void> {
