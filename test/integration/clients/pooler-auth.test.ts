@@ -92,11 +92,14 @@ scenario("after each change to a role, the pooler admits the logins that Postgre
   assert.equal(await getsIn(pooler.config, "unlisted", "one"), false);
 });
 
-scenario("a new database works, and a client of a missing one gets an error", async () => {
+scenario("a new database works, and a client of a missing one gets an error until it is created", async () => {
   await sql("CREATE DATABASE fresh TEMPLATE template0");
   assert(await getsIn(pooler.config, "app", "one", "fresh"));
   const idle = await session(pooler.config);
-  await assert.rejects(session({ ...pooler.config, database: 'mis"sing' }), /database/);
+  await assert.rejects(session({ ...pooler.config, database: 'mis"sing' }), /query_wait_timeout|does not exist/);
+  await waitFor("the follower to drop the pool", () => /RESUME 'mis"sing'/.test(pooler.log), 30_000);
+  await sql('CREATE DATABASE "mis""sing" TEMPLATE template0');
+  assert(await getsIn(pooler.config, "app", "one", 'mis"sing'));
   await idle.query("SELECT");
   await idle.end();
 });
@@ -329,6 +332,10 @@ scenario(
     const isDropped = async () => (await sql(`SELECT FROM pg_roles WHERE rolname = '${user}'`)).length === 0;
     await waitFor("the role to be dropped", isDropped, 30_000);
     assert.doesNotMatch(read("primary"), /host=/);
+    await pooler.kill("pgbouncer");
+    pooler.launch("pgbouncer");
+    const refusal = () => session(pooler.config).then(() => "admitted", String);
+    await waitFor("a refusal that blames no password", async () => /no more connections/.test(await refusal()), 30_000);
     assert.doesNotMatch((await generate("app")).out, new RegExp(id));
     await pooler.kill("pgbouncer");
     await pooler.ensureRunning();

@@ -2,14 +2,18 @@
 // @long
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { after } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import pg from "pg";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
 import { TestPooler } from "../../clients/pooler.js";
+import { bindir } from "../../harness/installation.js";
 import { useLabCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { isolation } from "../../lab/cuts.js";
@@ -145,6 +149,29 @@ inLab("proxies during short outages", () => {
     }
     // A second transaction shows that the pools can grow again.
     for (const client of [...(await waiting), ...(await Promise.all(poolers.map(begin)))]) await client.end();
+  });
+
+  scenario("PgBouncer stops reporting a read-only server when the fenced primary opens again", async (cluster) => {
+    const primary = await cluster.waitForPrimary(names(cluster));
+    routes ??= await startProxies(cluster, primary);
+    const heal = await cutOff(cluster.nodes.filter((node) => node !== primary));
+    try {
+      for (const { config } of poolers) {
+        const isFenced = async () =>
+          (await withClient(config, (client) => client.query("SHOW transaction_read_only"))).rows[0]
+            .transaction_read_only === "on";
+        await waitFor("a pooled client to reach the fenced server", isFenced, 90_000, 500);
+      }
+    } finally {
+      await heal();
+    }
+    for (const { port } of poolers) {
+      const dsn = `host=127.0.0.1 port=${port} user=${cluster.user} dbname=postgres target_session_attrs=read-write`;
+      const env = { PGPASSWORD: cluster.password };
+      const connects = () =>
+        promisify(execFile)(`${bindir}/psql`, ["-wX", dsn, "-c", "SELECT"], { env }).then(() => true);
+      await waitFor("a client that asks for a writable server to get in", connects, 30_000, 250);
+    }
   });
 
   scenario("HAProxy moves clients that are connecting to a silent primary to its successor", async (cluster) => {

@@ -109,17 +109,16 @@ export class AdminConsole {
     return busy;
   }
 
-  /** Has PgBouncer replace its server connections, and read the server's parameters again. */
-  async reconnect(): Promise<void> {
-    await this.#query("RECONNECT");
-  }
-
-  /** Disconnects all clients of a database. Returns false if an operator has paused PgBouncer. */
-  async disconnect(database: string): Promise<boolean> {
+  /** Drops the pools of a database. It must have no clients, because PgBouncer would tell them that it was removed. */
+  async dropPools(database: string): Promise<void> {
     const name = pg.escapeIdentifier(database);
     const killed = await this.#query(`KILL ${name}`).catch(ignoring(/already|bad arguments/));
     if (killed !== undefined) await this.#query(`RESUME ${name}`);
-    return killed !== undefined;
+  }
+
+  /** Lasts until the next reload. The console is exempt. */
+  async refuseClients(): Promise<void> {
+    await this.#query("SET max_client_conn = 0");
   }
 
   /** Disconnects the clients that have waited this long for a server. After an error, `resume` restores the setting. */
@@ -147,9 +146,9 @@ export class AdminConsole {
   }
 
   /** True if PgBouncer has loaded this target. */
-  async isPointedAt({ host, port }: { readonly host: string; readonly port: number }): Promise<boolean> {
+  async isPointedAt({ hosts, port }: { readonly hosts: readonly string[]; readonly port: number }): Promise<boolean> {
     const { rows } = await this.#query("SHOW DATABASES");
-    return rows.some((row) => row.host === host && Number(row.port) === port);
+    return rows.some((row) => hosts.includes(row.host) && Number(row.port) === port);
   }
 
   async pausedDatabases(): Promise<string[]> {
@@ -162,9 +161,11 @@ export class AdminConsole {
     this.close();
   }
 
+  /** RECONNECT has PgBouncer read the server's parameters again, such as server_version, which it reports to new clients. */
   async resume(): Promise<void> {
     this.#poolSize = null;
     try {
+      await this.#query("RECONNECT");
       await this.#query("RELOAD");
     } finally {
       await this.#query("RESUME").catch(ignoring(/not paused/));

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import * as v from "valibot";
 import { CliError } from "../../../cli/errors.js";
 import { tcpTimeouts } from "../../../cli/routing/timeouts.js";
+import { readFileIfThere } from "../../../storage/durable-file.js";
 import type { RoleSecret } from "../agent/commands.js";
 import type { ServerAddress } from "../state/route.js";
 
@@ -15,6 +16,7 @@ export function poolerPaths(directory: string) {
     version: join(directory, "version.ini"),
     users: join(directory, "userlist.txt"),
     follower: join(directory, "follow.json"),
+    addresses: join(directory, "addresses.json"),
     cert: join(directory, "pooler.crt"),
     key: join(directory, "pooler.key"),
     serverCa: join(directory, "server-ca.crt"),
@@ -118,6 +120,12 @@ tcp_user_timeout = ${tcp.userTimeoutMs ?? 0}
 /** As in PgBouncer, the last line for a setting applies. */
 export function iniSetting(ini: string, name: string): string | undefined {
   return [...ini.matchAll(new RegExp(`^ *${name} *=(.*)`, "gm"))].at(-1)?.[1]?.trim();
+}
+
+/** The text of pgbouncer.ini, followed by that of local.ini. */
+export function readIni(directory: string): string {
+  const { config, local } = poolerPaths(directory);
+  return `${readFileIfThere(config)}\n${readFileIfThere(local)}`;
 }
 
 /** True for a pgbouncer.ini that 0.3.0 wrote, or one that was written while the pooler could not use a lookup role. */

@@ -7,9 +7,25 @@ import type { Terminal } from "../../../cli/output/terminal.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
 import { Queue } from "../../../storage/queue.js";
 import { isOwnAuthority, parseCertificates } from "../../../transport/pki.js";
-import { type CheckAnswer, type CheckRequest, type PoolerReport, type Route, RouteTable } from "../state/route.js";
+import {
+  type CheckAnswer,
+  type CheckRequest,
+  type PoolerReport,
+  type Route,
+  RouteTable,
+  type ServerAddress,
+} from "../state/route.js";
 import { Checker } from "./checker.js";
-import { copiesSecrets, type FollowerSettings, parseFollowerSettings, poolerName, poolerPaths } from "./files.js";
+import {
+  copiesSecrets,
+  type FollowerSettings,
+  iniSetting,
+  parseFollowerSettings,
+  poolerName,
+  poolerPaths,
+  readIni,
+} from "./files.js";
+import { NodeAddresses } from "./node-addresses.js";
 import { Pooler } from "./pooler.js";
 import { ProxyFollower } from "./proxy.js";
 import { ReplacedPrograms } from "./replaced.js";
@@ -37,9 +53,11 @@ export function runFollow(directory: string, terminal: Terminal): Promise<never>
 }
 
 class Follower {
+  readonly #directory: string;
   readonly #file: string;
   readonly #usesLookup: boolean;
   readonly #log: (text: string) => void;
+  readonly #nodes: NodeAddresses;
   readonly #pooler: Pooler;
   readonly #proxy: ProxyFollower;
   readonly #programs: ReplacedPrograms;
@@ -54,14 +72,18 @@ class Follower {
   #savedCa: string | undefined;
   #check: { readonly id: number; readonly answer: Promise<CheckAnswer> } | null = null;
   #isRevoked = false;
+  #verifiesNames = true;
   readonly #passes = new Queue();
   #next: Promise<PoolerReport["state"]> | null = null;
 
   constructor(directory: string, settings: FollowerSettings, log: (text: string) => void) {
+    this.#directory = directory;
     this.#file = poolerPaths(directory).follower;
     this.#usesLookup = !copiesSecrets(readFileIfThere(poolerPaths(directory).config) ?? "");
     this.#settings = settings;
     this.#log = log;
+    const { addresses } = poolerPaths(directory);
+    this.#nodes = new NodeAddresses(addresses, (error) => this.#logOnce(`could not update "${addresses}"`, error));
     this.#pooler = new Pooler(directory, settings.port, log);
     const isRevoked = () => this.#isRevoked;
     const isContainer = settings.isReplaceable === true;
@@ -70,6 +92,7 @@ class Follower {
       pooledPort: settings.port,
       isContainer,
       table: this.#routes,
+      nodes: this.#nodes,
       isRevoked,
       log,
     });
@@ -96,7 +119,7 @@ class Follower {
       this.#trackMembers();
       const route = this.#routes.best(performance.now());
       if (route?.status !== "open" || route.primary === null) continue;
-      this.#checker.noteRoles(this.#pooler.pools, route.primary);
+      this.#checker.noteRoles(this.#pooler.pools, this.#dialed(route.primary));
       if (this.#programs.shouldRestartFollower(performance.now())) {
         this.#log("restarting, because pg_replica was replaced");
         await this.#passes.run(async () => process.exit());
@@ -111,11 +134,20 @@ class Follower {
       this.#logOnce(`could not update "${this.#file}"`, error);
     }
     try {
+      this.#verifiesNames = iniSetting(readIni(this.#directory), "server_tls_sslmode") === "verify-full";
       this.#proxy.readFiles();
     } catch (error) {
       this.#logOnce("could not read the settings", error);
     }
-    for (const agent of this.#settings.agents) if (!this.#polled.has(agent)) void this.#poll(agent);
+    for (const agent of this.#settings.agents) {
+      this.#nodes.refresh(new URL(agent).hostname.replace(/^\[|\]$/g, ""));
+      if (!this.#polled.has(agent)) void this.#poll(agent);
+    }
+  }
+
+  /** PgBouncer forgets an address when DNS fails, so it gets a host name only if it must find that name in a certificate. */
+  #dialed(server: ServerAddress): ServerAddress {
+    return this.#verifiesNames ? server : { ...server, host: this.#nodes.ipOf(server.host) };
   }
 
   /** Saves the members and the CA, so that the follower still finds a cluster in which they have all been replaced. */
@@ -134,7 +166,7 @@ class Follower {
   }
 
   async #poll(agent: string): Promise<void> {
-    const subject = `could not poll ${agent}`;
+    const subject = pollSubject(agent);
     let report = this.#report;
     this.#polled.add(agent);
     while (this.#settings.agents.includes(agent)) {
@@ -146,6 +178,7 @@ class Follower {
         if (route.fromHolder) this.#isRevoked = false;
         this.#problems.delete(subject);
         this.#routes.heard(agent, route, performance.now());
+        for (const server of route.servers ?? [route.primary]) if (server) this.#nodes.refresh(server.host);
         this.#proxy.heard(route);
         const state = await (route.status === "drain" ? this.#drain() : this.#converge());
         const checked = route.check && (await this.#answer(route.check));
@@ -170,13 +203,17 @@ class Follower {
   }
 
   async #runCheck(request: CheckRequest): Promise<CheckAnswer> {
-    const { id, problems } = await this.#checker.check(request);
+    const nodes = request.nodes.map((node) => ({ ...node, server: node.server && this.#dialed(node.server) }));
+    const { id, problems } = await this.#checker.check({ ...request, nodes });
     return { id, problems: [...problems, ...this.#proxy.problems(), ...this.#programs.problems()] };
   }
 
-  /** The directory may have been generated again, with a new key. The sessions of the old key end in any case. */
   #noteRevoked(): void {
+    // A lost node's address may have passed to the primary of another cluster. A revocation reaches a majority of this one.
+    const { agents } = this.#settings;
+    if (2 * agents.filter((agent) => this.#problems.has(pollSubject(agent))).length < agents.length) return;
     this.#isRevoked = true;
+    // The directory may have been generated again, with a new key. The sessions of the old key end in any case.
     this.#settings = parseFollowerSettings(readFileIfThere(this.#file)) ?? this.#settings;
     void this.#converge();
   }
@@ -202,7 +239,7 @@ class Follower {
       try {
         if (this.#isRevoked) return await this.#pooler.close().then(() => "down" as const);
         const goal = { ...this.#routes.goal(performance.now()), ...this.#proxy.pooledAccess };
-        const state = await this.#pooler.converge(goal);
+        const state = await this.#pooler.converge(goal, goal.primary && this.#dialed(goal.primary));
         this.#problems.delete(subject);
         return state;
       } catch (error) {
@@ -218,6 +255,10 @@ class Follower {
     if (this.#problems.get(subject) !== problem) this.#log(`${subject}: ${problem}`);
     this.#problems.set(subject, problem);
   }
+}
+
+function pollSubject(agent: string): string {
+  return `could not poll ${agent}`;
 }
 
 /**

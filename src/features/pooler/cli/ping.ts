@@ -4,6 +4,7 @@
  */
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
+import { lookup } from "../../../transport/lookup.js";
 import type { ServerAddress } from "../state/route.js";
 
 export type PingResult = "accepting" | "down" | "silent";
@@ -19,7 +20,7 @@ const errorsOfDownServer = ["ECONNREFUSED", "ECONNRESET", "EHOSTUNREACH", "ENOTF
 export function ping({ host, port }: Server): Promise<PingResult> {
   const startup = Buffer.from("\0\0\0\0\0\x03\0\0user\0pgreplica_ping\0\0");
   startup.writeInt32BE(startup.length);
-  const socket = connect({ host, port, timeout: timeoutMs }, () => socket.write(startup));
+  const socket = connect({ host, port, lookup, timeout: timeoutMs }, () => socket.write(startup));
   return new Promise<PingResult>((resolve) => {
     socket.on("data", (data) => resolve(data.includes("\0C57P03\0") ? "down" : "accepting"));
     socket.on("end", () => resolve("down"));

@@ -28,13 +28,13 @@ export class Pooler {
   #state: "unknown" | "serving" | "pausing" | "paused" = "unknown";
   #pausedAtMs = 0;
   #target: string | null;
-  /** The node that `#target` names; null until an agent has named one. */
-  #primary: ServerAddress | null = null;
+  /** The node that `#target` names, with its host name and its address; null until an agent has named one. */
+  #primary: (ServerAddress & { readonly hosts: readonly string[] }) | null = null;
   /** True until the connections to a replaced primary are closed. */
   #mustLetGo = false;
-  /** True until PgBouncer has forgotten the parameters that it reports to new clients, such as server_version. */
-  #mustForget = false;
-  /** True until PgBouncer has read a changed certificate or changed access rules. */
+  /** PgBouncer reports the parameters of a pool's first login to all later clients, and a fenced server sets in_hot_standby. */
+  #mayRememberFence = false;
+  /** True until PgBouncer has read its changed files, and has forgotten the server's parameters. */
   #mustReload = false;
   /** Null at first, because the rules may have changed while no follower was running. */
   #revocations: number | null = null;
@@ -59,10 +59,13 @@ export class Pooler {
     return this.#waitingClients.pools;
   }
 
-  /** Must be called at least once a second while paused, or the watchdog resumes PgBouncer. Calls must not overlap. */
-  async converge(goal: PoolerGoal): Promise<PoolerReport["state"]> {
+  /**
+   * Must be called at least once a second while paused, or the watchdog resumes PgBouncer. Calls must not overlap.
+   * @param dialed the goal's primary, with the host that PgBouncer is to connect to
+   */
+  async converge(goal: PoolerGoal, dialed: ServerAddress | null): Promise<PoolerReport["state"]> {
     try {
-      return await this.#converge(goal);
+      return await this.#converge(goal, dialed);
     } catch (error) {
       this.#console.close();
       throw error;
@@ -75,6 +78,8 @@ export class Pooler {
     this.#watchdog.disarm();
     try {
       await this.#console.connect();
+      // Without a database, PgBouncer would tell its clients that their passwords are wrong.
+      await this.#console.refuseClients();
       if (!wasOpen && (await this.#console.pools()).length === 0) return;
       await this.#console.shutDown();
       this.#log("stopped PgBouncer, because the pooler key was revoked");
@@ -83,22 +88,18 @@ export class Pooler {
     }
   }
 
-  async #converge(goal: PoolerGoal): Promise<PoolerReport["state"]> {
+  async #converge(goal: PoolerGoal, dialed: ServerAddress | null): Promise<PoolerReport["state"]> {
     const { primary, isHolderAlive, isPlanned } = goal;
     if (!goal.paused && this.#writeRules(goal)) this.#mustReload = true;
     // PostgreSQL applies its rules only to new connections, and the pools would go on lending the old ones to new clients.
     if (goal.revocations !== undefined && goal.revocations !== this.#revocations) {
       this.#revocations = goal.revocations;
-      this.#mustForget = true;
       this.#mustReload = true;
     }
     if (this.#renewals.poll()) this.#mustReload = true;
-    if (isPlanned) this.#mustForget = true;
+    if (!goal.isConfirmed) this.#mayRememberFence = true;
     // The file comes first, so that a PgBouncer that is down starts with the right target.
-    const hasMoved = primary !== null && this.#writeTarget(primaryIni(primary));
-    // A primary that has only changed its address is still working on its transactions.
-    if (hasMoved && primary.name !== this.#primary?.name) this.#mustLetGo = true;
-    this.#primary = primary ?? this.#primary;
+    const hasMoved = primary !== null && dialed !== null && this.#pointAt(primary, dialed);
     const isDown = await this.#isTargetDown(goal, hasMoved);
     const paused = goal.paused || isDown;
     if (!this.#console.isConnected || (this.#state !== "serving" && !this.#watchdog.isArmed)) this.#state = "unknown";
@@ -108,6 +109,8 @@ export class Pooler {
     }
     if (this.#state === "serving" && !paused && !hasMoved && !this.#mustReload) {
       await this.#waitingClients.check(performance.now());
+      const isQuiet = this.pools.every((pool) => Number(pool.sv_login) === 0);
+      if (this.#mayRememberFence && goal.isConfirmed && isQuiet) this.#mustReload = true;
       return "serving";
     }
     await this.#console.connect();
@@ -128,6 +131,7 @@ export class Pooler {
       this.#pausedAtMs = performance.now();
       await this.#console.pause();
       this.#state = "paused";
+      if (isDown || primary === null) await this.#waitingClients.readPools();
       if (paused) this.#log(isDown ? "paused, because the server does not accept connections" : "paused");
     }
     if (paused) return (await this.#console.isDrained()) ? "drained" : "serving";
@@ -139,11 +143,22 @@ export class Pooler {
         this.#log(`closed ${count} busy ${count === 1 ? "connection" : "connections"} to the former primary`);
     }
     this.#mustLetGo = false;
-    if (this.#mustForget) await this.#console.reconnect();
-    this.#mustForget = false;
     await this.#console.resume();
     this.#mustReload = false;
+    this.#mayRememberFence = !goal.isConfirmed;
     return this.#noteServing(primary);
+  }
+
+  /** Returns true if the target has moved. A host name that gives way to its own address only takes a reload. */
+  #pointAt(primary: ServerAddress, dialed: ServerAddress): boolean {
+    const before = parsePrimaryIni(this.#target);
+    const hosts = [primary.host, dialed.host];
+    if (this.#writeTarget(primaryIni(dialed))) this.#mustReload = true;
+    const hasMoved = before?.port !== primary.port || !hosts.includes(before.host);
+    // A primary that has only changed its address is still working on its transactions.
+    if (hasMoved && primary.name !== this.#primary?.name) this.#mustLetGo = true;
+    this.#primary = { ...primary, hosts };
+    return hasMoved;
   }
 
   /** A silent server may be merely slow, and a pause would abort the logins that wait for it. */

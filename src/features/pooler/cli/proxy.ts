@@ -7,10 +7,10 @@ import { readFileIfThere } from "../../../storage/durable-file.js";
 import { Queue } from "../../../storage/queue.js";
 import { StaleStandbys } from "../state/keeping-up.js";
 import type { PoolerGoal, PoolerProblem, PoolerReport, Route, RouteTable } from "../state/route.js";
-import { iniSetting, poolerPaths } from "./files.js";
+import { iniSetting, poolerPaths, readIni } from "./files.js";
 import { Haproxy, type HaproxyGoal } from "./haproxy.js";
 import { closedRouting } from "./haproxy-files.js";
-import { NodeAddresses } from "./node-addresses.js";
+import type { NodeAddresses } from "./node-addresses.js";
 import { isLocalProxy, ProxyRoutes } from "./proxy-routes.js";
 import { type ProxySettings, readProxySettings } from "./proxy-settings.js";
 import { pgbouncerPid } from "./replaced.js";
@@ -21,15 +21,15 @@ export interface ProxyOptions {
   readonly pooledPort: number;
   readonly isContainer: boolean;
   readonly table: RouteTable;
+  readonly nodes: NodeAddresses;
   readonly isRevoked: () => boolean;
   readonly log: (text: string) => void;
 }
 
 export class ProxyFollower {
   readonly #options: ProxyOptions;
-  readonly #nodes = new NodeAddresses();
-  readonly #routes = new ProxyRoutes(this.#nodes);
   readonly #stale = new StaleStandbys();
+  readonly #routes: ProxyRoutes;
   readonly #own: OwnAddresses;
   readonly #haproxy: Haproxy;
   readonly #passes = new Queue();
@@ -42,6 +42,7 @@ export class ProxyFollower {
   constructor(options: ProxyOptions) {
     const { directory, pooledPort, log } = options;
     this.#options = options;
+    this.#routes = new ProxyRoutes(options.nodes);
     this.#own = new OwnAddresses(directory, pooledPort);
     this.#haproxy = new Haproxy(directory, log);
     this.#settings = readProxySettings(directory);
@@ -69,7 +70,6 @@ export class ProxyFollower {
   heard(route: Route): void {
     this.#routes.heard(route);
     this.#routes.follow(this.#options.table.best(performance.now()));
-    if (route.primary !== null) this.#nodes.of(route.primary);
   }
 
   /** Notices what a repeated `proxy setup` has changed. @throws CliError */
@@ -77,7 +77,7 @@ export class ProxyFollower {
     const { directory, table } = this.#options;
     this.#settings = readProxySettings(directory) ?? this.#settings;
     const primary = table.best(performance.now())?.primary;
-    const source = primary && this.#nodes.of(primary)?.source;
+    const source = primary && this.#options.nodes.of(primary)?.source;
     this.#own.readFiles();
     if (source) this.#addresses = this.#own.read(this.#settings, source);
   }
@@ -119,7 +119,7 @@ export class ProxyFollower {
     const servers = route?.fromHolder && route.status === "open" ? (route.servers ?? []) : [];
     const lagging = table.nodes(now).flatMap(({ name, lagging: clients }) => {
       const server = servers.find((one) => one.name === name);
-      return server && clients ? { name, clients, source: this.#nodes.of(server)?.source } : [];
+      return server && clients ? { name, clients, source: this.#options.nodes.of(server)?.source } : [];
     });
     return this.#stale.choose(lagging, table.readable(now).length > 0, now);
   }
@@ -138,8 +138,7 @@ class OwnAddresses {
   }
 
   readFiles(): void {
-    const { config, local } = poolerPaths(this.#directory);
-    this.#ini = `${readFileIfThere(config)}\n${readFileIfThere(local)}`;
+    this.#ini = readIni(this.#directory);
   }
 
   /** True if PgBouncer listens on loopback only. */

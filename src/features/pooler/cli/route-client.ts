@@ -3,6 +3,8 @@ import http from "node:http";
 import https from "node:https";
 import { text } from "node:stream/consumers";
 import * as v from "valibot";
+import { describeError } from "../../../cli/errors.js";
+import { lookup } from "../../../transport/lookup.js";
 import { type PoolerReport, type Route, routeExpiryMs } from "../state/route.js";
 import type { FollowerSettings } from "./files.js";
 
@@ -59,7 +61,7 @@ export async function pollRoute(agent: string, { key, ca }: FollowerSettings, re
     (agent.startsWith("https:") ? https : http)
       .request(
         `${agent}/pooler`,
-        { method: "POST", headers, ca, signal, ...(report.isTrial && { agent: false }) },
+        { method: "POST", headers, ca, signal, lookup, ...(report.isTrial && { agent: false }) },
         resolve,
       )
       .on("error", (error) => reject(signal.aborted ? new Error("the agent does not answer") : error))
@@ -68,9 +70,19 @@ export async function pollRoute(agent: string, { key, ca }: FollowerSettings, re
   const body = await text(response);
   const route = v.safeParse(routeSchema, body);
   if (route.success) return route.output;
-  if (response.statusCode === 401) {
-    const message = "the pooler key is not registered; run pg_replica pgbouncer again";
-    throw v.safeParse(revocationSchema, body).success ? new RevokedKeyError(message) : new Error(message);
-  }
+  if (v.safeParse(revocationSchema, body).success)
+    throw new RevokedKeyError(
+      "the pooler key is not registered; set this proxy up again, with a new token if it has one",
+    );
+  if (response.statusCode === 401) throw new Error("the pooler key is not registered on this node");
   throw new Error(`unexpected answer with HTTP status ${response.statusCode}`);
+}
+
+/** Returns every agent's reason instead if none accepts the key. */
+export function findRoute(follower: FollowerSettings): Promise<Route | string> {
+  const report = { name: "new", revision: "", state: "down", isTrial: true } as const;
+  return Promise.any(follower.agents.map((agent) => pollRoute(agent, follower, report))).catch(
+    ({ errors }: AggregateError) =>
+      follower.agents.map((agent, at) => `could not poll ${agent}: ${describeError(errors[at])}`).join("\n"),
+  );
 }

@@ -1,10 +1,12 @@
 /**
  * Disconnects clients that wait for a server login which keeps failing, as for a database that does not exist. PgBouncer would
  * let them wait until query_wait_timeout, which is off because it also ends clients that are queued behind long queries.
+ *
+ * After a failed login, PgBouncer also rejects the pool's next client, however much later it comes. So such pools are dropped.
  */
 import { type AdminConsole, maintenanceMs, type Pool, serverCount } from "./console.js";
 
-type Console = Pick<AdminConsole, "pools" | "pausedDatabases" | "disconnect" | "expireWaiting">;
+type Console = Pick<AdminConsole, "pools" | "pausedDatabases" | "dropPools" | "expireWaiting">;
 
 const checkEveryMs = 250;
 const timeoutMs = 2000;
@@ -15,7 +17,9 @@ export class WaitingClients {
   readonly #console: Console;
   readonly #log: (text: string) => void;
   #failingSinceMs = new Map<string, number>();
-  #pools: readonly Pool[] = [];
+  /** The pools whose last server login may have failed. */
+  #failed = new Set<string>();
+  #pools: readonly Pool[] | null = null;
   #checkedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(console: Console, log: (text: string) => void) {
@@ -30,51 +34,58 @@ export class WaitingClients {
 
   /** As of the last check. */
   get pools(): readonly Pool[] {
-    return this.#pools;
+    return this.#pools ?? [];
+  }
+
+  /** Call when the server may have failed, because the clients that wait for it now may have left by the next check. */
+  async readPools(): Promise<void> {
+    const known = this.#pools?.map(keyOf);
+    this.#pools = await this.#console.pools();
+    // A new pool logs in at once. Later versions than 1.18 disconnect its clients as soon as the server refuses.
+    const mayHaveFailed = (pool: Pool) =>
+      hasNoServer(pool) || this.#failed.has(keyOf(pool)) || known?.includes(keyOf(pool)) === false;
+    this.#failed = new Set(this.#pools.filter((pool) => serverCount(pool) === 0 && mayHaveFailed(pool)).map(keyOf));
   }
 
   async check(nowMs: number): Promise<void> {
     if (nowMs - this.#checkedAtMs < checkEveryMs) return;
     this.#checkedAtMs = nowMs;
-    this.#pools = await this.#console.pools();
+    const paused = this.#failed.size > 0 ? await this.#console.pausedDatabases() : null;
+    await this.readPools();
     const before = this.#failingSinceMs;
     this.#failingSinceMs = new Map();
     // A login that is still running may be merely slow. One that has failed leaves a gap before the next.
     const isBetweenLogins = (pool: Pool) => Number(pool.sv_login) === 0;
-    for (const pool of this.#pools.filter(hasNoServer)) {
+    for (const pool of this.pools.filter(hasNoServer)) {
       const sinceMs = before.get(keyOf(pool)) ?? (isBetweenLogins(pool) ? nowMs : undefined);
       if (sinceMs !== undefined) this.#failingSinceMs.set(keyOf(pool), sinceMs);
     }
-    for (const pool of this.#pools.filter(isBetweenLogins)) {
+    if (paused === null) return;
+    for (const pool of this.pools.filter((one) => isBetweenLogins(one) && !paused.includes(one.database))) {
+      // Both actions outdate the figures.
+      if (this.#failed.has(keyOf(pool)) && this.pools.every((one) => one.database !== pool.database || isEmpty(one)))
+        return this.#console.dropPools(pool.database);
       const waitedMs = nowMs - (this.#failingSinceMs.get(keyOf(pool)) ?? nowMs);
-      if (waitedMs < timeoutMs || !(await this.#end(pool, this.#pools, waitedMs))) continue;
-      this.#failingSinceMs.delete(keyOf(pool));
-      // The figures are outdated now.
-      return;
+      if (waitedMs >= timeoutMs && (await this.#expire(pool, waitedMs))) return;
     }
   }
 
-  /**
-   * Version 1.18 can disconnect only all clients of a database, or all that have waited for some time. The second spares the
-   * idle ones, which can work again as soon as one client has logged in with a password that was set anew.
-   */
-  async #end({ database, user }: Pool, pools: readonly Pool[], waitedMs: number): Promise<boolean> {
-    if ((await this.#console.pausedDatabases()).includes(database)) return false;
-    const working = pools.filter((pool) => !this.#failingSinceMs.has(keyOf(pool)));
-    const isHere = (pool: Pool) => pool.database === database;
-    const hasIdle = pools.some((pool) => isHere(pool) && Number(pool.cl_active) > 0);
-    const isShared = working.some((pool) => isHere(pool) && Number(pool.cl_active) + Number(pool.cl_waiting) > 0);
-    const canExpire = working.every((pool) => longestWaitMs(pool) + 2 * maintenanceMs < waitedMs);
-    if (canExpire && (hasIdle || isShared)) await this.#console.expireWaiting(waitedMs);
-    else if (!isShared) {
-      if (!(await this.#console.disconnect(database))) return false;
-    } else if (waitedMs >= sharedTimeoutMs) await this.#console.expireWaiting(sharedTimeoutMs);
-    else return false;
+  /** The timeout applies to all pools, so it must be longer than any wait in one that works. Idle clients stay. */
+  async #expire(pool: Pool, waitedMs: number): Promise<boolean> {
+    const working = this.pools.filter((one) => !this.#failingSinceMs.has(keyOf(one)));
+    const sparesOthers = working.every((one) => longestWaitMs(one) + 2 * maintenanceMs < waitedMs);
+    if (!sparesOthers && waitedMs < sharedTimeoutMs) return false;
+    await this.#console.expireWaiting(Math.min(waitedMs, sharedTimeoutMs));
+    this.#failingSinceMs.delete(keyOf(pool));
     this.#log(
-      `disconnected the waiting clients, because role ${JSON.stringify(user)} cannot log in to database ${JSON.stringify(database)}; PgBouncer's log gives the reason`,
+      `disconnected the waiting clients, because role ${JSON.stringify(pool.user)} cannot log in to database ${JSON.stringify(pool.database)}; PgBouncer's log gives the reason`,
     );
     return true;
   }
+}
+
+function isEmpty(pool: Pool): boolean {
+  return Number(pool.cl_active) + Number(pool.cl_waiting) + Number(pool.sv_login) + serverCount(pool) === 0;
 }
 
 function keyOf({ database, user }: Pool): string {

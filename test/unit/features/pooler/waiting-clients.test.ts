@@ -8,14 +8,14 @@ const failing: Pool = {
   ...{ sv_active: 0, sv_idle: 0, sv_used: 0, sv_tested: 0, sv_login: 0, maxwait: 0, maxwait_us: 0 },
 };
 
-/** The first thing that the follower does to PgBouncer, and after how many seconds. */
-async function firstAction(pools: Pool[], paused: string[] = []): Promise<string | undefined> {
+/** The first thing that the follower does to PgBouncer, and after how many seconds. @param earlier the pools at second 0 */
+async function firstAction(pools: Pool[], paused: string[] = [], earlier = pools): Promise<string | undefined> {
   const actions: string[] = [];
   let second = 0;
   const console = {
-    pools: async () => pools,
+    pools: async () => (second === 0 ? earlier : pools),
     pausedDatabases: async () => paused,
-    disconnect: async (database: string) => actions.push(`disconnect ${database} at ${second}`) > 0,
+    dropPools: async (database: string) => void actions.push(`drop ${database}`),
     expireWaiting: async () => void actions.push(`expire at ${second}`),
   };
   const waitingClients = new WaitingClients(console, () => {});
@@ -32,14 +32,14 @@ const queued = (maxwait: number, change: Partial<Pool> = {}) => ({
 });
 
 test("clients whose server login keeps failing get an error, and idle clients stay", async () => {
-  assert.equal(await firstAction([failing]), "disconnect d at 2");
+  assert.equal(await firstAction([failing]), "expire at 2");
   assert.equal(await firstAction([{ ...failing, cl_active: 1 }]), "expire at 2");
   assert.equal(await firstAction([failing, { ...failing, user: "v", cl_active: 1, cl_waiting: 0 }]), "expire at 2");
 });
 
 test("a failing login does not disconnect the clients that wait in a working pool", async () => {
   assert.equal(await firstAction([failing, queued(5)]), "expire at 6");
-  assert.equal(await firstAction([{ ...failing, cl_active: 1 }, queued(900, { database: "e" })]), "disconnect d at 2");
+  assert.equal(await firstAction([{ ...failing, cl_active: 1 }, queued(900, { database: "e" })]), "expire at 120");
   for (const other of [queued(900), { ...failing, user: "v", sv_login: 1 }])
     assert.equal(await firstAction([failing, other]), "expire at 120");
 });
@@ -48,4 +48,14 @@ test("clients keep waiting for a slow login, a full pool or a paused database", 
   assert.equal(await firstAction([{ ...failing, sv_login: 1 }]), undefined);
   assert.equal(await firstAction([{ ...failing, sv_active: 20 }]), undefined);
   assert.equal(await firstAction([failing], ["d"]), undefined);
+});
+
+test("a pool whose login has failed is dropped once its database is unused, and no other pool is", async () => {
+  const empty = { ...failing, cl_waiting: 0 };
+  for (const earlier of [[failing], []]) assert.equal(await firstAction([empty], [], earlier), "drop d");
+  assert.equal(await firstAction([empty], ["d"], [failing]), undefined);
+  for (const earlier of [[empty], [{ ...failing, sv_active: 1 }]])
+    assert.equal(await firstAction([empty], [], earlier), undefined);
+  for (const use of [{ cl_active: 1 }, { sv_idle: 1 }, { sv_login: 1 }])
+    assert.equal(await firstAction([empty, { ...empty, user: "v", ...use }], [], [failing]), undefined);
 });
