@@ -22,6 +22,19 @@ restored in another one do not lead to the original's pods.
 {{ if dig "enabled" true (.Values.proxyService | default dict) }}{{ include "pg-replica.fullname" . }}-proxy{{ end }}
 {{- end }}
 
+{{/*
+Takes a Service's values. A cancel request is a new connection, which must reach the pod that has the query. Some cloud load
+balancers refuse a Service with an affinity. The timeout, which counts from a client's last new connection, is the longest allowed.
+*/}}
+{{- define "pg-replica.serviceType" -}}
+{{- $type := .type | default "ClusterIP" -}}
+type: {{ $type }}
+{{- if eq "ClientIP" (.sessionAffinity | default (eq $type "LoadBalancer" | ternary "None" "ClientIP")) }}
+sessionAffinity: ClientIP
+sessionAffinityConfig: { clientIP: { timeoutSeconds: 86400 } }
+{{- end }}
+{{- end }}
+
 {{- define "pg-replica.shellWord" -}}
 {{ replace "'" "'\\''" . | squote }}
 {{- end }}

@@ -6,7 +6,7 @@ metadata:
   {{- include "pg-replica.metadata" (list . "pooler" "-proxy") | nindent 2 }}
   annotations: {{- (.Values.proxyService).annotations | default dict | toYaml | nindent 4 }}
 spec:
-  type: {{ (.Values.proxyService).type | default "ClusterIP" }}
+  {{- include "pg-replica.serviceType" (.Values.proxyService | default dict) | nindent 2 }}
   selector: {{- include "pg-replica.selector" (list . "pooler") | nindent 4 }}
   ports:
     - { name: primary, port: 5000, targetPort: primary }
@@ -20,7 +20,7 @@ metadata:
   {{- include "pg-replica.metadata" (list . "pooler" "") | nindent 2 }}
   annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
 spec:
-  type: {{ .Values.service.type }}
+  {{- include "pg-replica.serviceType" .Values.service | nindent 2 }}
   selector: {{- include "pg-replica.selector" (list . "pooler") | nindent 4 }}
   ports:
     - { name: postgresql, port: 5432, targetPort: postgresql }
@@ -31,7 +31,7 @@ metadata:
   {{- include "pg-replica.metadata" (list . "postgres" "-read") | nindent 2 }}
   annotations: {{- toYaml .Values.readService.annotations | nindent 4 }}
 spec:
-  type: {{ .Values.readService.type }}
+  {{- include "pg-replica.serviceType" .Values.readService | nindent 2 }}
   selector: {{- include "pg-replica.selector" (list . "postgres") | nindent 4 }}
   ports:
     - { name: postgresql, port: 5432, targetPort: postgresql }

@@ -27,6 +27,7 @@ interface Manifest {
   readonly spec: PodSpec & {
     template?: { spec: PodSpec };
     type?: string;
+    sessionAffinity?: string;
     ports?: Array<{ name: string; port: number }>;
   };
 }
@@ -153,13 +154,25 @@ test("the three addresses leave the released Services and the keys of the immuta
   assert.deepEqual(uris, { primary: uri(5000), pooled: uri(6432), read: uri(5001) });
 });
 
-test("the notes offer the primary address first, and report the pool's limits and idle pods", () => {
+test("a client stays on one pod of a Service, so that its cancel requests arrive, unless a load balancer could refuse that", () => {
+  const affinities = (all: Manifest[]) => ofKind(all, "Service").map(({ spec }) => spec.sessionAffinity);
+  assert.deepEqual(affinities(plain), ["ClientIP", "ClientIP", "ClientIP", undefined]);
+  const values = {
+    proxyService: { type: "LoadBalancer", sessionAffinity: "ClientIP" },
+    service: { type: "LoadBalancer" },
+    readService: { sessionAffinity: "None" },
+  };
+  assert.deepEqual(affinities(render(values)), ["ClientIP", undefined, undefined, undefined]);
+});
+
+test("the notes offer the primary address first, and report a lost machine's effect, the pool's limits and idle pods", () => {
   const [, notes = ""] = helm(["install", "db", "--namespace=shop", "--dry-run=client"], { idlePods: [0] }).split(
     "NOTES:\n",
   );
   const primary = "db-pg-replica-proxy.shop.svc.cluster.local:5000";
   assert(notes.startsWith(`primary  ${primary}`), notes);
   assert(notes.includes(pooledLimits(null, primary).join("\n")), notes);
+  assert.match(notes, /machine of such a pod is lost, its connected clients get no error.*sidecar/s);
   assert.match(notes, /WARNING: these pods run no server .*: 0\./);
 });
 
