@@ -24,6 +24,11 @@ export class Kubernetes {
     return this.#run(["helm", "-n", this.namespace, ...args]);
   }
 
+  /** Runs commands of the manual, in the default namespace. */
+  shell(script: string): Promise<string> {
+    return this.#run(["bash", "-e", "-o", "pipefail", "-c", script]);
+  }
+
   async create(resource: string, object: object): Promise<void> {
     const path = `/api/v1/namespaces/${this.namespace}/${resource}`;
     await this.#run(["kubectl", "create", "--raw", path, "-f", "-"], JSON.stringify(object));

@@ -4,6 +4,7 @@ import { waitFor } from "../../test/harness/wait.js";
 import { checkAddresses } from "./addresses.js";
 import { copyNamespace, rebuildFromRepository, setUpBackups } from "./copies.js";
 import { fullName, podName, type Release, releaseName, timeoutMs } from "./release.js";
+import { checkSidecars } from "./sidecar.js";
 import { changeValues, updateWithPodDown } from "./updates.js";
 
 export interface Scenario {
@@ -66,6 +67,10 @@ export const scenarios: Readonly<Record<string, Scenario>> = {
       await killPod(release, release.primary);
       await recovered();
     },
+  },
+  sidecar: {
+    isPlanned: false,
+    run: (release, recovered) => checkSidecars(release, () => killPod(release, release.primary).then(recovered)),
   },
   "deleted-volume": {
     isPlanned: false,

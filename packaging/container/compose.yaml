@@ -1,4 +1,4 @@
-# Three nodes and their proxies on one machine, to try the image. Real clusters have their nodes on different machines.
+# Three nodes, and an application with its proxy, on one machine, to try the image. Real clusters have their nodes on different machines.
 #   export POSTGRES_PASSWORD=... PG_REPLICA_JOIN_SECRET=$(openssl rand -hex 32)
 #   docker compose -f packaging/container/compose.yaml up --build
 # Keep both values, for example in a file named .env beside this one.
@@ -44,6 +44,31 @@ services:
     hostname: c
     ports: ["127.0.0.1:5434:5432", "127.0.0.1:8010:8008"]
     volumes: [{ type: volume, source: c, target: /var/lib/postgresql/data }, "backups:/var/lib/pgbackrest"]
+  # Replace this psql with your application. To try it: docker compose run --rm app
+  app:
+    <<: *common
+    profiles: [app]
+    restart: "no"
+    network_mode: service:app-network
+    depends_on: { app-proxy: { condition: service_healthy } }
+    environment:
+      DATABASE_URL: postgresql://postgres@127.0.0.1:5000/postgres?sslmode=require
+      PGPASSWORD: ${POSTGRES_PASSWORD:?}
+    entrypoint: [sh, -c, 'exec psql "$$DATABASE_URL" "$$@"', psql]
+    command: [--no-psqlrc]
+    healthcheck: { disable: true }
+  # It listens on the application's 127.0.0.1. Where the nodes run elsewhere, give it only PG_REPLICA_PROXY_TOKEN.
+  app-proxy:
+    <<: *common
+    network_mode: service:app-network
+    command: [proxy]
+    environment: *cluster
+  # A container that restarts gets a new network, so the application and its proxy share that of a third. Publish ports here.
+  app-network:
+    <<: *common
+    command: [sleep, infinity]
+    healthcheck: { disable: true }
+  # For clients outside the containers. If this proxy's machine is lost, its connected clients hang without an error.
   # Port 5000 leads to the primary, and 5001 to the standbys, or else the primary.
   # Port 6432 is a transaction pool: no SET, LISTEN, advisory locks, temporary tables or, on Debian 12, prepared statements.
   # For those, and for migrations, pg_dump and pg_restore, use port 5000.

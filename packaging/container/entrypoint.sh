@@ -1,5 +1,5 @@
 #!/bin/sh
-# Creates the node if the volume has none, and then runs it; or runs a pooler. docs/reference/containers.md lists the variables.
+# Creates the node if the volume has none, and then runs it; or runs the proxies. docs/reference/containers.md lists the variables.
 set -eu
 
 die() {
@@ -9,7 +9,8 @@ die() {
 
 # Root reads these files, because the server's user may have no access to them.
 read_file_variables() {
-  for name in POSTGRES_PASSWORD POSTGRES_USER POSTGRES_DB POSTGRES_INITDB_ARGS PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN; do
+  [ ! -f "${PG_REPLICA_JOIN_SECRET_FILE:-}" ] || export PG_REPLICA_JOIN_SOURCE="$(realpath -ms -- "$PG_REPLICA_JOIN_SECRET_FILE")"
+  for name in POSTGRES_PASSWORD POSTGRES_USER POSTGRES_DB POSTGRES_INITDB_ARGS PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN PG_REPLICA_PROXY_TOKEN; do
     file=$(printenv "${name}_FILE") || continue
     [ -n "$file" ] || continue
     [ -z "$(printenv "$name")" ] || die "$name and ${name}_FILE are both set; use only one"
@@ -71,7 +72,13 @@ run_witness() {
   exec pg_replica witness "$@"
 }
 
-forget_secrets() { unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN; }
+# The agent reads the file again, so that a changed join secret needs no restart.
+link_join_secret() {
+  rm -f "$PGDATA.credentials/join.source"
+  [ -z "${PG_REPLICA_JOIN_SOURCE:-}" ] || ln -s "$PG_REPLICA_JOIN_SOURCE" "$PGDATA.credentials/join.source"
+}
+
+forget_secrets() { unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_SOURCE PG_REPLICA_JOIN_TOKEN PG_REPLICA_PROXY_TOKEN; }
 
 # An empty directory may be a lost volume, so the peers decide whether this node joins or creates the cluster.
 create_node_from_own_files() {
@@ -114,6 +121,7 @@ case $1 in
     for argument; do
       case $argument in -\? | --help | -V | --version | --describe-config) exec "$@" ;; esac
     done ;;
+  proxy) shift; set -- pooler --proxies --client-rules --bind=127.0.0.1 "$@" ;;
   pooler | witness) ;;
   *) exec "$@" ;;
 esac
@@ -132,7 +140,7 @@ make_private
 [ "$command" != pg_replica ] || exec pg_replica "$@"
 [ "$command" != witness ] || run_witness "$@"
 
-if [ -n "$own_files" ]; then use_own_files "$@"; else prepare_volume "$@"; fi
+if [ -n "$own_files" ]; then use_own_files "$@"; else prepare_volume "$@"; link_join_secret; fi
 forget_secrets
 # The subshell leaves this process to tini, so that supervise has only children of its own.
 [ ! -e "$PGDATA.restored" ] || (pg_replica container-restored "$PGDATA" &)

@@ -2,7 +2,8 @@
 # The container's health check: succeeds on the primary, a streaming or delayed standby, a running witness and a listening pooler.
 # It starts no Node.js, because it runs often.
 pooler=(/var/run/postgresql/pooler/.s.PGSQL.*[0-9])
-[ ! -S "${pooler[0]}" ] || exit 0
+# Beside an application, the HTTP port may be the application's.
+[ ! -d /var/run/postgresql/pooler ] || exec test -S "${pooler[0]}"
 route=readiness
 [ ! -d "${PGDATA%/}.witness" ] || route=liveness
 port=${PG_REPLICA_HTTP_PORT:-8008}

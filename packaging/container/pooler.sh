@@ -11,14 +11,14 @@ fi
 
 # Registering the pooler takes a member's credentials, which PgBouncer must not be able to read.
 rm -rf "$directory" "$credentials"
-mkdir -m 700 "$credentials"
+mkdir -m 700 "$directory" "$credentials"
 trap 'exit 0' TERM INT
 pg_replica pgbouncer container --directory "$directory" "$@" &
 wait $!
 rm -r "$credentials"
-unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN
+unset POSTGRES_PASSWORD PG_REPLICA_JOIN_SECRET PG_REPLICA_JOIN_TOKEN PG_REPLICA_PROXY_TOKEN
 # Its help ends with success too.
-[ -e "$directory" ] || exit 0
+[ -e "$directory/pgbouncer.ini" ] || exit 0
 
 # SIGINT lets the running transactions finish. Before PgBouncer 1.23, the follower's RESUME cancels it, so it is repeated.
 # Later versions would exit at once on a second one.

@@ -16,21 +16,30 @@ export class Compose {
   readonly variables: Record<string, string> = { POSTGRES_PASSWORD: password, PG_REPLICA_JOIN_SECRET: joinSecret };
   readonly nodes: readonly [Handle, Handle, Handle];
   readonly pooler: Handle;
+  readonly sidecar: Handle;
   readonly #override: string;
 
   constructor(private readonly engine: Engine) {
     const service = (name: string) => new Handle(engine, `container-${name}-1`, name);
     this.nodes = [service("a"), service("b"), service("c")];
     this.pooler = service("pooler");
+    this.sidecar = service("app-proxy");
     this.#override = join(engine.directory, "override.yaml");
-    const services = [...this.nodes, this.pooler].map(({ name }) => {
-      trackLog(this.#logFile(name));
-      const logging = { driver: "k8s-file", options: { path: this.#logFile(name) } };
-      return [
-        name,
-        { image: imageName, cgroup_parent: engine.cgroup, logging, ...(name !== "pooler" && { command: longLease }) },
-      ];
-    });
+    const services = [...this.nodes, this.pooler, this.sidecar, service("app-network"), service("app")].map(
+      ({ name }) => {
+        trackLog(this.#logFile(name));
+        const logging = { driver: "k8s-file", options: { path: this.#logFile(name) } };
+        return [
+          name,
+          {
+            image: imageName,
+            cgroup_parent: engine.cgroup,
+            logging,
+            ...(this.nodes.some((node) => node.name === name) && { command: longLease }),
+          },
+        ];
+      },
+    );
     writeFileSync(this.#override, JSON.stringify({ services: Object.fromEntries(services) }));
   }
 
@@ -51,6 +60,20 @@ export class Compose {
     const uri = `postgresql://postgres:${password}@127.0.0.1:${port}/postgres?connect_timeout=60`;
     const attempt = async () => ({ rows: await this.engine.run([`${bindir}/psql`, "-wXAtq", uri, "-c", statement]) });
     return (await waitFor(`the pooler to run "${statement}"`, attempt, timeoutMs, pollMs)).rows;
+  }
+
+  /** Runs a statement in the service "app". Podman checks health only under systemd, so Compose must not wait for that. */
+  async queryAsApplication(statement: string): Promise<string> {
+    await waitFor("the sidecar to be healthy", () => this.sidecar.checkHealth(), timeoutMs, pollMs);
+    return this.run("run", "--rm", "--no-deps", "--no-TTY", "--pull=never", "app", "-wXAtq", "-c", statement);
+  }
+
+  /** Stops the process that resolves the containers' names, and returns a function that lets it continue. */
+  async freezeDns(): Promise<() => Promise<unknown>> {
+    const pid = await this.engine.run(["cat", "/run/containers/networks/aardvark-dns/aardvark.pid"]);
+    const signal = (name: string) => this.engine.run(["sh", "-c", `kill -${name} ${Number(pid)}`]);
+    await signal("STOP");
+    return () => signal("CONT");
   }
 
   async destroy(): Promise<void> {

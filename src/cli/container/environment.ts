@@ -1,6 +1,7 @@
 /** Reads a container's environment. The entry point has already resolved the _FILE variables. */
 import { hostname } from "node:os";
 import { dirname, isAbsolute, resolve } from "node:path";
+import { minJoinSecretBytes } from "../../agent/process/provisioning/join-secret.js";
 import { databaseDefaults } from "../../postgres/bootstrap/init.js";
 import { parseBoolean } from "../../postgres/config/start-settings.js";
 import { parseJoinToken, type TokenContents } from "../../transport/join-token.js";
@@ -42,8 +43,6 @@ export interface NewDatabase {
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-const minSecretBytes = 16;
-
 /** An empty variable counts as unset, as Compose passes on one that has no value. */
 function readerOf(environment: Environment) {
   return <T>(name: string, fallback: string, parse: (text: string) => T): T => {
@@ -67,7 +66,11 @@ export interface Visitor {
 export function readVisitor(environment: Environment): Visitor {
   const read = readerOf(environment);
   if (!environment.PG_REPLICA_PEERS)
-    throw new CliError("bad-peers", "PG_REPLICA_PEERS is not set", 'List the nodes, as in "a,b,c".');
+    throw new CliError(
+      "bad-peers",
+      "PG_REPLICA_PEERS is not set",
+      'List the nodes, as in "a,b,c", or set PG_REPLICA_PROXY_TOKEN.',
+    );
   const raftPort = read("PG_REPLICA_RAFT_PORT", "7400", wholeNumber(1, 65535));
   return {
     peers: read("PG_REPLICA_PEERS", "", (text) => peerList(text, raftPort)),
@@ -155,11 +158,11 @@ function requireSelf(peers: readonly Peer[], nodeId: string, raftPort: number): 
 }
 
 function joinSecret(secret: string, isNeeded: boolean): string | null {
-  if (Buffer.byteLength(secret) >= minSecretBytes) return secret;
+  if (Buffer.byteLength(secret) >= minJoinSecretBytes) return secret;
   if (secret === "" && !isNeeded) return null;
   throw new CliError(
     "bad-secret",
-    `PG_REPLICA_JOIN_SECRET is ${secret === "" ? "not set" : `shorter than ${minSecretBytes} bytes`}`,
+    `PG_REPLICA_JOIN_SECRET is ${secret === "" ? "not set" : `shorter than ${minJoinSecretBytes} bytes`}`,
     'Give all containers the same value, such as the output of "openssl rand -hex 32".',
   );
 }

@@ -1,11 +1,13 @@
 // The image's conventions, on one cluster.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { chmodSync, readFileSync } from "node:fs";
 import { after, before, it } from "node:test";
 import { createMarks, joinSecret, psql, sql, waitForHealthy, writeFiles, writeMark } from "../../containers/cluster.js";
 import { type Container, longLease, Project, restricted } from "../../containers/container.js";
 import type { Engine } from "../../containers/engine.js";
+import { imageName } from "../../containers/image.js";
+import { readSidecarExample } from "../../containers/sidecar.js";
 import { bindir } from "../../harness/installation.js";
 
 const password = `it's "$secret"`;
@@ -95,6 +97,43 @@ export function testFirstStart(engine: () => Engine): void {
     await login("manual");
     await apply('"$POSTGRES_PASSWORD"');
     await login('"$POSTGRES_PASSWORD"');
+  });
+
+  it("the sidecar of the Kubernetes page needs only a proxy token, and the server sees the pod's address", async (t) => {
+    const { proxy, application } = readSidecarExample(imageName);
+    assert.equal(proxy.restartPolicy, "Always");
+    const secrets = [proxy, application].flatMap(({ env }) =>
+      env.flatMap(({ valueFrom }) => valueFrom?.secretKeyRef.name ?? []),
+    );
+    assert.deepEqual(secrets, ["db-proxy", "db-pg-replica-app"]);
+    await sql(a, "CREATE DATABASE app OWNER app");
+    const token = await a.exec("pg_replica proxy token 2>/dev/null");
+    const pod = project.add("pod", {
+      command: proxy.args,
+      environment: Object.fromEntries(proxy.env.map(({ name }) => [name, token])),
+      flags: [`--user=${proxy.securityContext.runAsUser}`, "--cap-drop=all", "--security-opt=no-new-privileges"],
+    });
+    t.after(() => pod.stop("SIGKILL"));
+    await pod.start();
+    await pod.waitForOutput(proxy.startupProbe.exec.command.join(" "), /^$/);
+    const url = application.env.find(({ name }) => name === "DATABASE_URL")?.value ?? "";
+    for (const uri of [url, url.replace(":5000", ":6432")]) {
+      const query = `PGPASSWORD=$(cat <<'END'\n${password}\nEND\n) psql -wXAt '${uri}' -c 'SELECT inet_client_addr()'`;
+      assert.equal(await pod.exec(query), `${project.subnet}.${pod.address}`);
+    }
+    assert.equal(await pod.stop(), 0);
+  });
+
+  it("a pooler starts with a join secret that has changed in the files of running nodes", async (t) => {
+    const writeSecret = (join: string) => chmodSync(`${writeFiles(project, "secrets", { join })}/join`, 0o444);
+    const changed = "another secret from a secret store";
+    writeSecret(changed);
+    t.after(() => writeSecret(joinSecret));
+    const environment = { PG_REPLICA_PEERS: "a,b,c", PG_REPLICA_JOIN_SECRET: changed };
+    const pooler = project.add("pooler", { command: ["pooler", "--user=app"], environment });
+    t.after(() => pooler.stop("SIGKILL"));
+    await pooler.start();
+    await pooler.waitForOutput("pg_replica-health", /^$/);
   });
 
   it("the nodes use TLS and certificates", async () => {

@@ -20,7 +20,7 @@ describe("the container image", withEngine, () => {
     });
     after(() => compose?.destroy());
 
-    it("the pooler's ports lead to the primary, before and after a failover", async () => {
+    it("the pooler's ports and the application's sidecar lead to the primary, also after a failover without DNS", async (t) => {
       const { nodes, pooler } = compose;
       await compose.query("CREATE TABLE IF NOT EXISTS marks AS SELECT 1 AS id");
       await waitForHealthy(nodes);
@@ -30,12 +30,28 @@ describe("the container image", withEngine, () => {
 
       const primary = await compose.query("SHOW pg_replica.node_id");
       assert.equal(await compose.query("SHOW pg_replica.node_id", 5000), primary);
+      assert.equal(await compose.queryAsApplication("SHOW pg_replica.node_id"), primary);
+      t.after(await compose.freezeDns());
+      // Its successor has only the saved addresses.
+      await pooler.exec("kill $(grep -las 'pgbouncer.follo[w]' /proc/[0-9]*/cmdline | cut -d/ -f3)");
       await compose.run("stop", "--timeout=0", primary);
       const writer = await compose.query("UPDATE marks SET id = 2 RETURNING current_setting('pg_replica.node_id')");
       assert.match(writer, /^[abc]$/);
       assert.notEqual(writer, primary);
       assert.equal(await compose.query("SHOW pg_replica.node_id", 5000), writer);
       assert.equal(await compose.query("SELECT count(*) FROM marks", 5001), "1");
+      assert.equal(await compose.queryAsApplication("SHOW pg_replica.node_id"), writer);
+    });
+
+    it("the sidecar listens only on the application's 127.0.0.1, and keeps that network when it restarts", async () => {
+      const network = "readlink /proc/self/ns/net";
+      const before = await compose.sidecar.exec(network);
+      await compose.run("restart", "--no-deps", "app-proxy");
+      assert.equal(await compose.queryAsApplication(`\\! ${network}`), before);
+      assert.equal(await compose.sidecar.exec(network), before);
+      assert.equal(await compose.queryAsApplication("SELECT count(*) FROM marks"), "1");
+      for (const port of [5000, 5001, 6432])
+        await assert.rejects(compose.pooler.exec(`bash -c '</dev/tcp/app-network/${port}'`), /refused/);
     });
 
     it("the pooler keeps no credentials of a member, and needs no new key after a restart", async () => {

@@ -15,6 +15,9 @@ import { readIssuer } from "./enroll.js";
 import { credentialsDirectory } from "./files.js";
 
 const file = `${credentialsDirectory}/join.secret`;
+/** The entry point's link to PG_REPLICA_JOIN_SECRET_FILE, which Kubernetes updates without restarting the container. */
+const sourceFile = `${credentialsDirectory}/join.source`;
+export const minJoinSecretBytes = 16;
 const tokenLifetimeSeconds = 120;
 const renewalHint = "Restart the containers one at a time with a new PG_REPLICA_JOIN_SECRET.";
 
@@ -25,6 +28,15 @@ async function readRecord() {
   const text = await readText(file).catch((error: unknown) => (isMissing(error) ? "" : Promise.reject(error)));
   const { success, output } = v.safeParse(recordSchema, text);
   return success ? output : null;
+}
+
+/** A changed file has the effect of a restart with it. The server's user may be unable to read the file. */
+async function currentRecord() {
+  const record = await readRecord();
+  const given = (await readText(sourceFile).catch(() => "")).trim();
+  if (record === null || given === record.secret || Buffer.byteLength(given) < minJoinSecretBytes) return record;
+  await installJoinSecret(given, "given");
+  return readRecord();
 }
 
 /**
@@ -47,7 +59,7 @@ export async function invite(
   args: Readonly<Record<string, unknown>>,
   session: Buffer,
 ): Promise<Invitation> {
-  const record = await readRecord();
+  const record = await currentRecord();
   if (record === null || !knowsJoinSecret(args, record.secret, session)) {
     const hint = "Give all containers the same PG_REPLICA_JOIN_SECRET.";
     throw new CommandError("join-token-unknown", "the join secret is not known to this node", hint);
@@ -68,7 +80,7 @@ export async function invite(
 const revoked = "the join secret was revoked by a change of the cluster's secret or CA";
 
 export async function checkJoinSecret(): Promise<Finding[]> {
-  const record = await readRecord();
+  const record = await currentRecord();
   if (record === null || !predatesCredentials(record.seal, await readIssuer())) return [];
   const problem = `${revoked}, so this node does not admit a container that has lost its volume`;
   return [warning("credentials", "PG_REPLICA_JOIN_SECRET", problem, renewalHint)];

@@ -48,6 +48,7 @@ const reconnectMs = 1000;
 const absenceMs = 10_000;
 /** After this long, a pooler is taken to have been retired. */
 const forgetMs = 3_600_000;
+const checkedReplicas = 4;
 
 interface Seen {
   readonly atMs: number;
@@ -145,7 +146,7 @@ export class Poolers {
   /** On the primary, renews the findings about new connections of the poolers. */
   async check(): Promise<void> {
     const { gossip, clock, selfId, state, leaseMs } = this.#options;
-    const able = this.connected().filter((name) => this.#seen.get(name)?.canCheck);
+    const able = this.#poolersToCheck();
     if (able.length === 0 || !this.#isAuthoritative) return;
     const nodes = state()
       .members.toSorted((a, b) => Number(b.id === selfId) - Number(a.id === selfId))
@@ -159,6 +160,18 @@ export class Poolers {
     const finished = this.#check.run(able, nodes);
     this.#wake();
     await finished;
+  }
+
+  /** Containers with one key are alike, and the logins of all an application's replicas could use up max_connections. */
+  #poolersToCheck(): string[] {
+    const counts = new Map<unknown, number>();
+    return this.connected().filter((name) => {
+      const { canCheck, isReplaceable, digest } = this.#seen.get(name) ?? {};
+      if (!canCheck || !isReplaceable) return canCheck;
+      const count = (counts.get(digest) ?? 0) + 1;
+      counts.set(digest, count);
+      return count <= checkedReplicas;
+    });
   }
 
   /** A pooler that is not connected would stay with this primary. */

@@ -1,6 +1,7 @@
 /**
  * The hidden command `pgbouncer container`: writes the directory of a pooler that has no volume. Its key and its lookup role's
- * password follow from the join secret and the roles, so all such containers share them, and only the first registers them.
+ * password come from a proxy token. Without one, they follow from the join secret and the roles, so all such containers share
+ * them, and only the first registers them.
  */
 import { createHmac } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,18 +13,18 @@ import type { Terminal } from "../../../cli/output/terminal.js";
 import { redeemToken } from "../../../cli/setup/credentials.js";
 import { credentialFlags } from "../../../cli/setup/node-flags.js";
 import { bracketed } from "../../../control/api/view.js";
-import { scramVerifier } from "../../../postgres/client/scram.js";
 import { replaceFileDurably } from "../../../storage/durable-file.js";
 import { requestInvitation } from "../../../transport/invitation.js";
 import { poolerKeyDigest } from "../http/routes.js";
 import { poolerRoleName } from "../state/keys.js";
 import type { Route, ServerAddress } from "../state/route.js";
-import { logIn } from "./credentials.js";
+import { logIn, register } from "./credentials.js";
 import { type FollowerSettings, poolerPaths, userList } from "./files.js";
 import { type GenerateOptions, readInputs, writeDirectory } from "./generate.js";
 import { writeProxySettings } from "./haproxy-files.js";
 import { defaultProxySettings, type ProxySettings } from "./proxy-settings.js";
-import { pollRoute } from "./route-client.js";
+import { type ProxyToken, parseProxyToken } from "./proxy-token.js";
+import { findRoute } from "./route-client.js";
 
 export interface ContainerOptions extends Omit<GenerateOptions, "user"> {
   readonly user?: readonly string[];
@@ -40,25 +41,73 @@ interface Identity {
   readonly password: string;
 }
 
+interface Access extends Pick<ProxyToken, "key" | "password" | "agents" | "ca"> {
+  /** Returns the primary, or null if the key has only just been registered. @throws Error with the reason to wait */
+  findServer(follower: FollowerSettings): Promise<ServerAddress | null>;
+}
+
 const retryMs = 1000;
 /** The pooler key cannot read the cluster's own, and only keepalives depend on it. */
 export const assumedLeaseMs = 3000;
 
 export async function runContainerPooler(options: ContainerOptions, terminal: Terminal): Promise<void> {
-  const visitor = readVisitor(process.env);
-  const identity = deriveIdentity(visitor.joinSecret, options.user ?? [process.env.POSTGRES_USER || "postgres"]);
-  const { key, role, password } = identity;
   const proxy = proxySettingsOf(options);
-  const inputs = readInputs(options, assumedLeaseMs);
+  const given = readInputs(options, assumedLeaseMs);
   const local = localIni(options);
-  const scheme = inputs.ca === undefined ? "http" : "https";
-  const agents = visitor.peers.map(({ host }) => `${scheme}://${bracketed(host)}:${visitor.httpPort}`);
-  const follower = { port: options.port, key, agents, ca: inputs.ca };
-  const primary = await waitForAdmission(visitor, identity, follower, terminal);
+  const token = process.env.PG_REPLICA_PROXY_TOKEN;
+  const { key, password, agents, ca, findServer } = token
+    ? fromToken(token, options)
+    : fromJoinSecret(options, given.ca);
+  const inputs = { ...given, ca: given.ca ?? ca };
+  const primary = await waitForCluster(() => findServer({ port: options.port, key, agents, ca: inputs.ca }), terminal);
+  const role = poolerRoleName(poolerKeyDigest(key));
   const credentials = { key, lookupRole: role, userList: userList([{ name: role, secret: password }]) };
   writeDirectory(inputs, credentials, { primary, agents, isReplaceable: true });
   replaceFileDurably(poolerPaths(options.directory).local, local);
   if (proxy !== null) writeProxySettings(options.directory, proxy);
+}
+
+/** @throws CliError */
+function fromToken(text: string, { user }: ContainerOptions): Access {
+  if (user)
+    throw new CliError(
+      "bad-usage",
+      "the token decides which roles are pooled",
+      'Give --user to "pg_replica proxy token".',
+    );
+  return {
+    ...parseProxyToken(text),
+    async findServer(follower) {
+      const route = await findRoute(follower);
+      if (typeof route === "string") throw new Error(route);
+      return primaryOf(route);
+    },
+  };
+}
+
+/** @throws CliError */
+function fromJoinSecret({ user }: ContainerOptions, ca: string | undefined): Access {
+  const visitor = readVisitor(process.env);
+  const identity = deriveIdentity(visitor.joinSecret, user ?? [process.env.POSTGRES_USER || "postgres"]);
+  const scheme = ca === undefined ? "http" : "https";
+  let member: AgentClient | undefined;
+  let isRegistered = false;
+  return {
+    ...identity,
+    agents: visitor.peers.map(({ host }) => `${scheme}://${bracketed(host)}:${visitor.httpPort}`),
+    async findServer(follower) {
+      const found = await findPrimary(follower, identity);
+      if (typeof found !== "string") return found;
+      if (isRegistered) throw new Error(found);
+      member ??= await enroll(visitor);
+      await register(member, identity).catch((error: unknown) => {
+        if (error instanceof CliError && error.code === "no-answer") member = undefined;
+        throw error;
+      });
+      isRegistered = true;
+      return null;
+    },
+  };
 }
 
 /** @throws CliError */
@@ -78,7 +127,7 @@ export function deriveIdentity(joinSecret: string, roles: readonly string[]): Id
   return { users, key, role: poolerRoleName(poolerKeyDigest(key)), password: derive("pooler password") };
 }
 
-/** A container may return with another address, so names are not cached for long. @throws CliError */
+/** A container may return with another address, so with --server-ca, names are not cached for long. @throws CliError */
 export function localIni({ set = [], serverCa }: Pick<ContainerOptions, "set" | "serverCa">): string {
   const wrong = set.find((line) => !/^\w+ *=\P{Cc}*$/u.test(line));
   if (wrong !== undefined)
@@ -87,20 +136,13 @@ export function localIni({ set = [], serverCa }: Pick<ContainerOptions, "set" | 
   return ["dns_max_ttl = 1", "dns_nxdomain_ttl = 1", ...tls, ...set, ""].join("\n");
 }
 
-/** Waits without a limit for the cluster and the roles. @returns the primary */
-async function waitForAdmission(visitor: Visitor, identity: Identity, follower: FollowerSettings, terminal: Terminal) {
-  let member: AgentClient | undefined;
-  let isRegistered = false;
+/** Waits without a limit for the cluster and the roles. */
+async function waitForCluster(findServer: () => Promise<ServerAddress | null>, terminal: Terminal) {
   for (let logged = ""; ; await sleep(retryMs)) {
     try {
-      const found = await findPrimary(follower, identity);
-      if (typeof found !== "string") return found;
-      if (isRegistered) throw new Error(found);
-      member ??= await enroll(visitor);
-      await register(member, identity);
-      isRegistered = true;
+      const primary = await findServer();
+      if (primary !== null) return primary;
     } catch (error) {
-      if (error instanceof CliError && error.code === "no-answer") member = undefined;
       const text = `waiting for the cluster: ${describeError(error)}`;
       if (text !== logged) terminal.note(text);
       logged = text;
@@ -108,23 +150,20 @@ async function waitForAdmission(visitor: Visitor, identity: Identity, follower: 
   }
 }
 
-/** Returns the reason instead if no agent accepts the key. */
-export function findRoute(follower: FollowerSettings): Promise<Route | string> {
-  const report = { name: "new", revision: "", state: "down", isTrial: true } as const;
-  return Promise.any(follower.agents.map((agent) => pollRoute(agent, follower, report))).catch(
-    ({ errors }: AggregateError) => `could not poll ${follower.agents[0]}: ${describeError(errors[0])}`,
-  );
+function primaryOf({ primary }: Route): ServerAddress {
+  if (primary === null) throw new Error("it has no primary");
+  return primary;
 }
 
 /** Returns the reason instead if the key or the lookup role may be missing. */
 async function findPrimary(follower: FollowerSettings, { role, password }: Identity): Promise<ServerAddress | string> {
   const route = await findRoute(follower);
   if (typeof route === "string") return route;
-  if (route.primary === null) throw new Error("it has no primary");
-  const refusal = await logIn(route.primary, { user: role, password, dbname: "postgres", sslmode: "require" });
+  const primary = primaryOf(route);
+  const refusal = await logIn(primary, { user: role, password, dbname: "postgres", sslmode: "require" });
   if (refusal?.reason === "unreachable") throw refusal;
   // The role need not have access to this database.
-  return refusal?.reason === "wrong-password" || refusal?.reason === "role" ? describeError(refusal) : route.primary;
+  return refusal?.reason === "wrong-password" || refusal?.reason === "role" ? describeError(refusal) : primary;
 }
 
 /** Obtains the credentials of a witness, which the container deletes before it starts PgBouncer. */
@@ -143,10 +182,4 @@ async function enroll({ peers, joinSecret }: Visitor): Promise<AgentClient> {
     return findAgent({ host, ...credentialFlags });
   }
   throw new Error(refusal);
-}
-
-export async function register(member: AgentClient, { key, users, password }: Omit<Identity, "role">): Promise<void> {
-  const args = { digest: poolerKeyDigest(key), users, verifier: scramVerifier(password), isNew: true };
-  const { hasManagedRules } = await member.call("admitPooler", args);
-  if (hasManagedRules) await member.call("configChange", { patch: {} });
 }

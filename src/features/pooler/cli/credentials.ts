@@ -99,6 +99,16 @@ export async function obtainCredentials(agent: AgentClient, request: CredentialR
   return { key, lookupRole: role, userList: userList([{ name: role, secret: password }]), warnings };
 }
 
+/** Registers a new key, for poolers on other hosts. */
+export async function register(
+  member: AgentClient,
+  { key, users, password }: { readonly key: string; readonly users: string[]; readonly password: string },
+): Promise<void> {
+  const args = { digest: poolerKeyDigest(key), users, verifier: scramVerifier(password), isNew: true };
+  const { hasManagedRules } = await member.call("admitPooler", args);
+  if (hasManagedRules) await member.call("configChange", { patch: {} });
+}
+
 /** Returns why the cluster configuration could not be given the rules for the lookup role, or null. */
 function generateRules(agent: AgentClient): Promise<string | null> {
   return agent.call("configChange", { patch: {} }).then(

@@ -10,7 +10,7 @@ import { becomeServerUser, cleanEnvironment } from "../../../cli/setup/host.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
 import { poolerKeyDigest } from "../http/routes.js";
 import { poolerKeyId, poolerRoleName } from "../state/keys.js";
-import { assumedLeaseMs, findRoute } from "./container.js";
+import { assumedLeaseMs } from "./container.js";
 import { obtainCredentials } from "./credentials.js";
 import { lookupPassword, parseFollowerSettings, poolerPaths, userList } from "./files.js";
 import { createDirectory, type GenerateOptions, readCluster, readInputs, writeDirectory } from "./generate.js";
@@ -19,6 +19,7 @@ import { type PendingChanges, readPendingChanges, savePendingChanges, withRestar
 import { proxyServices, writeUnits } from "./proxy-services.js";
 import { type ProxySettings, readProxySettings } from "./proxy-settings.js";
 import type { ProxyToken } from "./proxy-token.js";
+import { findRoute } from "./route-client.js";
 
 export type CertificateFiles = Pick<GenerateOptions, "cert" | "key" | "serverCa" | "cacert">;
 

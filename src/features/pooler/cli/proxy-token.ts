@@ -7,8 +7,7 @@ import type { Terminal } from "../../../cli/output/terminal.js";
 import { nodesUseTls } from "../../../cli/routing/uri.js";
 import { poolerKeyDigest } from "../http/routes.js";
 import { poolerKeyId } from "../state/keys.js";
-import { register } from "./container.js";
-import { servedRoles } from "./credentials.js";
+import { register, servedRoles } from "./credentials.js";
 import { readCertificate, readCluster } from "./generate.js";
 import { loginSchema } from "./proxy-settings.js";
 

@@ -295,6 +295,17 @@ test("a check asks each pooler about the running nodes, and turns its answer int
   );
 });
 
+test("a check asks only four of the containers that share a key", async () => {
+  const { clock, poolers, ask } = agent();
+  const reports = [..."abcdefg"].map((name) => ({ name, canCheck: true, isReplaceable: name !== "g" }));
+  for (const report of reports) await ask(report);
+  const checked = poolers.check();
+  const asked = [];
+  for (const report of reports) if ((await ask(report)).check) asked.push(report.name);
+  await clock.finish(checked);
+  assert.deepEqual(asked, [..."abcdg"]);
+});
+
 test("a follower that is too old or does not answer is reported as not checked, and blocks nothing", async () => {
   const { clock, poolers, ask } = agent();
   const poll = async () => {
