@@ -147,7 +147,8 @@ export class Agent implements Owner {
     }
     const rejoinGivenUp = note?.ending === "given-up" ? note.token : "";
     const hasCopyFailed = note?.hasCopyFailed === true;
-    return { identity, nodeState, bootId: await store.bootId(), rejoinGivenUp, hasCopyFailed };
+    const isSourceDamaged = note?.isSourceDamaged === true;
+    return { identity, nodeState, bootId: await store.bootId(), rejoinGivenUp, hasCopyFailed, isSourceDamaged };
   }
 
   lineDisabled(line: DisabledLine): void {

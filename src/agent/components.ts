@@ -88,6 +88,7 @@ export interface PersistedState {
   readonly bootId: string;
   readonly rejoinGivenUp: string;
   readonly hasCopyFailed: boolean;
+  readonly isSourceDamaged: boolean;
 }
 
 /** The agent process that owns the components. */
@@ -177,7 +178,7 @@ export class Components {
   constructor(agent: Owner, env: Environment, past: PersistedState) {
     const { log, config, changed } = agent;
     const { clock, store, postmaster, link, access, dataDirectory, randomUuid } = env;
-    const { identity, nodeState, bootId, rejoinGivenUp, hasCopyFailed } = past;
+    const { identity, nodeState, bootId, rejoinGivenUp, hasCopyFailed, isSourceDamaged } = past;
     const { state, leaseMs, submit, announce, isServerUp, unfit } = this;
     const { now } = clock;
     const selfId = identity.meta.raftId;
@@ -330,6 +331,7 @@ export class Components {
       shutdown,
       rejoinGivenUp,
       hasCopyFailed,
+      isSourceDamaged,
       poolers: features,
       stalls: () => this.attached?.stalls,
     });
@@ -448,9 +450,9 @@ export class Components {
   #createReadiness(): ReadinessMonitor {
     const { selfId, log, clock, config, driver, network, transport, peerStatus, serverStatus } = this;
     const { retention, features, reachability, storageWatch, attached, volumes, updates } = this;
-    const { tracker } = this.reconciler;
+    const { tracker, copyGuard } = this.reconciler;
     const reporters = { tracker, retention, features, reachability, storageWatch, attached, volumes, updates };
-    const sources = { selfId, config, driver, network, peerStatus, serverStatus, ...reporters };
+    const sources = { selfId, config, driver, network, peerStatus, serverStatus, copyGuard, ...reporters };
     const inputs = readinessInputs(sources, (id) => transport.roundTripMs(id));
     return new ReadinessMonitor({ ...inputs, probes: this.#env.probes, now: clock.now, log });
   }

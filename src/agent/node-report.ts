@@ -148,6 +148,7 @@ export class NodeReport {
       replacedPrograms: node.updates.replaced,
       rejoining: node.serverStatus.rejoining,
       rejoinGivenUp: node.reconciler.wasRejoinGivenUp,
+      wantsCopy: node.reconciler.copyGuard.wantsCopy,
       rejoinPercent: node.agent.rejoinPercent,
       waitingFor: node.leader.waitingFor,
       switchover: node.reconciler.switchover.progress,

@@ -35,6 +35,7 @@ export function readinessInputs(
     peerStatus,
     serverStatus,
     tracker,
+    copyGuard,
     retention,
     features,
     reachability,
@@ -50,6 +51,7 @@ export function readinessInputs(
     peerStatus: GossipTable;
     serverStatus: ServerStatus;
     tracker: Reporter;
+    copyGuard: Reporter;
     retention: Reporter;
     features: Reporter;
     reachability: Pick<Reachability, "findings" | "servers" | "isClosed">;
@@ -70,6 +72,7 @@ export function readinessInputs(
       ...reachability.findings,
       ...storageWatch.findings,
       ...tracker.findings,
+      ...copyGuard.findings,
       ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs, network.isAuthenticated()),
       ...checkLagLimit({ state: driver.state, selfId, gossip: peerStatus.gossip }, lagLimits(config(), driver.state)),
       ...checkLapses(serverStatus.observation?.lapses),

@@ -59,6 +59,7 @@ interface StepsOptions {
   readonly shutdown: Shutdown;
   readonly rejoinGivenUp: string;
   readonly hasCopyFailed: boolean;
+  readonly isSourceDamaged: boolean;
   readonly stalls: () => StallMonitor | undefined;
 }
 
@@ -117,6 +118,7 @@ export function createReconciler(
       network,
       rejoinGivenUp,
       hasCopyFailed,
+      isSourceDamaged: options.isSourceDamaged,
       volumes,
       record,
       watch,

@@ -63,6 +63,7 @@ export interface ViewSources {
   readonly replacedPrograms?: readonly string[];
   readonly rejoining: boolean;
   readonly rejoinGivenUp?: boolean;
+  readonly wantsCopy?: boolean;
   /** Null if unknown. */
   readonly rejoinPercent: number | null;
   /** What the leader is waiting for. Empty if there is nothing, and on followers. */
@@ -118,6 +119,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     ...(modeOf(sources.config).hasServer && { serverVersion: versionText(sources.config.server.versionNum) }),
     pendingSettings: (observation?.pendingSettings ?? []).slice(0, maxPendingSettings),
     mustRestart: (observation?.lowerThanPrimary ?? []).length > 0,
+    ...(sources.wantsCopy && { wantsCopy: true }),
     ...(sources.stopping ? { stopping: true } : {}),
     ...(sources.restartWaitMs ? { restartWaitMs: sources.restartWaitMs } : {}),
     ...(sources.scheduledRestart ? { scheduledRestart: sources.scheduledRestart } : {}),

@@ -7,11 +7,16 @@ export interface RejoinIntent {
   readonly source: { readonly node: string; readonly dsn: string };
   /** Other members to try if the cluster has failed over and `source` is no longer the primary. */
   readonly candidates?: ReadonlyArray<{ readonly node: string; readonly dsn: string }>;
-  readonly method: "rewind" | "rebuild";
+  /** A restart has `unpromotedOn`. Before 0.7.0 it was written as a rewind with that field, which has the same effect. */
+  readonly method: "restart" | "rewind" | "rebuild";
   /** True if the source's markers are another cluster's. A standby can then be the source of a full copy. */
   readonly inStandbyCluster?: boolean;
   /** Identifies the run of the source whose WAL was compared. No other may replace intact data. */
   readonly sourceStartedAt?: string;
+  /** True if an operator has agreed to replace this node's data. Only then are pages with bad checksums copied. */
+  readonly isRequested?: boolean;
+  /** True if the other standbys may be re-cloned at this moment, so that a rewind must not simply turn into a copy. */
+  readonly copyNeedsTurn?: boolean;
   /** The argument of `reinit --source`. */
   readonly cloneSource?: string;
   /** The other data nodes in this node's site, which a full copy prefers. */

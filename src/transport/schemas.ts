@@ -120,6 +120,7 @@ const coreGossip = {
   replacedPrograms: v.exactOptional(v.array(text)),
   serverVersion: v.exactOptional(text),
   mustRestart: v.exactOptional(v.boolean()),
+  wantsCopy: v.exactOptional(v.literal(true)),
   applied: integer,
   lease: v.nullable(v.object({ token, remainingMs: millis })),
   endOf: v.exactOptional(v.nullable(token)),

@@ -268,7 +268,7 @@ export class AgentHost extends Server<HostCluster> {
       this.files?.forgetAfter(branchAt(this.branch, this.written));
       this.#finishRejoin("unchanged");
     } else if (source !== undefined) {
-      if (isIntact) cluster.marks[rejoin.method === "rewind" ? "rewindStarted" : "rebuildStarted"]++;
+      if (isIntact) cluster.marks[rejoin.method === "rebuild" ? "rebuildStarted" : "rewindStarted"]++;
       rejoin.phase = "destroyed";
       this.#truncate(rejoin.method === "rebuild" ? 0 : Math.min(this.written, commonEnd(this.branch, source.branch)));
       this.#copy(source);

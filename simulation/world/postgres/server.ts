@@ -30,7 +30,7 @@ export interface SharedLease {
 
 export interface Rejoin {
   readonly token: Token | null;
-  method: "rewind" | "rebuild";
+  method: "restart" | "rewind" | "rebuild";
   /** The data is intact while the rejoin is only due. */
   phase: "due" | "destroyed";
 }

@@ -35,6 +35,7 @@ import { consumersOf, type Shutdown } from "../server/shutdown.js";
 import type { ServerStatus } from "../server/status.js";
 import type { SyncStandbys } from "../server/sync-standbys.js";
 import type { VolumeMonitor } from "../server/volumes.js";
+import type { CopyGuard } from "./copy-guard.js";
 import type { Upstream } from "./follow.js";
 import type { Pledger } from "./pledge.js";
 import type { Promoter } from "./promote.js";
@@ -480,6 +481,10 @@ export class Reconciler {
   /** True during a pass. */
   get isActing(): boolean {
     return this.#running;
+  }
+
+  get copyGuard(): Pick<CopyGuard, "findings" | "wantsCopy"> {
+    return this.#rejoiner.copyGuard;
   }
 
   get isRebuildAsked(): boolean {

@@ -15,21 +15,19 @@ import type { RejoinNote } from "../../postgres/prepare/index.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { isFullDisk } from "../../storage/index.js";
 import type { NodeState } from "../../storage/types.js";
-import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "../server/node-record.js";
-import type { Shutdown } from "../server/shutdown.js";
+import type { CopyTerms, Shutdown } from "../server/shutdown.js";
 import type { VolumeMonitor } from "../server/volumes.js";
+import { CopyGuard, type CopyGuardOptions } from "./copy-guard.js";
 import { keepLostWal } from "./diverged-wal.js";
 
-export interface RejoinerOptions extends NodeContext {
+export interface RejoinerOptions extends CopyGuardOptions {
   readonly server: Pick<LocalServer, "countCommits" | "divergedWal" | "unflushedToken">;
   readonly network: Pick<Network, "whyNoPrimary" | "whyNotCopyable">;
-  /** The token of the rejoin that `prepare` abandoned before this start, or "". */
-  readonly rejoinGivenUp: string;
-  /** True if that rejoin got as far as a full copy. */
+  /** True if the rejoin that `prepare` abandoned got as far as a full copy. */
   readonly hasCopyFailed?: boolean;
   readonly volumes?: Pick<VolumeMonitor, "whyNoRejoin">;
   readonly record: NodeRecord;
@@ -68,6 +66,7 @@ export class Rejoiner {
   rebuildSource: string | undefined;
   /** True while a rejoin is being written to disk. It is then too late for a `reinit` to replace it. */
   isStarting = false;
+  readonly copyGuard: CopyGuard;
   readonly #options: RejoinerOptions;
   readonly #problems: Problems;
   readonly #startedAtMs: number;
@@ -75,6 +74,7 @@ export class Rejoiner {
 
   constructor(options: RejoinerOptions) {
     this.#options = options;
+    this.copyGuard = new CopyGuard(options);
     this.#problems = new Problems(options.log, options.clock.now);
     this.#startedAtMs = options.clock.now();
   }
@@ -84,12 +84,19 @@ export class Rejoiner {
     const { rejoinGivenUp, hasCopyFailed, log, clock, network, state, record, watch, unlessUrgent } = this.#options;
     const isRetry = rejoinGivenUp === formatToken(action.token) && !this.rebuildAsked;
     const uptimeMs = clock.now() - this.#startedAtMs;
+    const source = action.primary.name;
+    // An operator has also agreed to the loss of data from before a restore or upgrade.
+    const isRequested = this.rebuildAsked || action.hold !== undefined;
+    // A restart discards nothing, unless `prepare` finds the data damaged and turns to a copy.
+    const isGuarded = !isRequested && (action.method !== "restart" || (isRetry && hasCopyFailed === true));
+    if (isGuarded && !this.copyGuard.trusts(action.token, source)) return;
     if (isRetry && uptimeMs < retryRejoinMs) {
       log.debug("the last rejoin found no source; waiting before the next attempt");
       return;
     }
     const obstacle = this.rebuildAsked ? null : this.#options.volumes?.whyNoRejoin();
     if (obstacle) {
+      this.copyGuard.withdraw();
       const text = `cannot rejoin from node "${action.primary.name}": ${obstacle}`;
       const isEarly = uptimeMs < Math.max(firstReportsMs, state().leaseMs);
       return isEarly ? log.debug(text) : this.#problems.warn(text);
@@ -99,27 +106,40 @@ export class Rejoiner {
     // After a failed copy, keep serving readers until its cause is gone.
     const needsCopy = action.method === "rebuild" || (hasCopyFailed === true && uptimeMs < retryRewindMs);
     if (isRetry && needsCopy && !(await this.#canCopyAgain(action.primary))) return;
+    const awaitsTurn = () => isGuarded && needsCopy && !this.copyGuard.takeTurn(source);
+    if (awaitsTurn()) return this.#options.postponePoll(checkSourceAgainMs);
     const unfinished = record.rejoinUnder(watch.last?.markerToken ?? null);
     // Count while the lost WAL still exists, but yield to a failover that needs this node's position.
     await unlessUrgent(this.reportLoss(action.loss ?? null, action.token));
     if (!tokensEqual(state().current, action.token)) return;
     // A reinit has arrived meanwhile, and the next pass decides on a copy.
-    if (this.rebuildAsked && action.method === "rewind" && state().phase.kind === "steady") return;
+    if (this.rebuildAsked && action.method !== "rebuild" && state().phase.kind === "steady") return;
+    // Another standby may have begun its copy during the count.
+    if (awaitsTurn()) return;
+    const terms = {
+      ...(isRequested && { isRequested }),
+      ...(this.rebuildAsked && this.rebuildSource !== undefined && { cloneSource: this.rebuildSource }),
+      ...(!isRequested && !needsCopy && !this.copyGuard.isTurnFree(source) && { copyNeedsTurn: true }),
+    };
     this.isStarting = true;
     try {
-      await this.#start(action, unfinished);
+      await this.#start(action, unfinished, terms);
     } finally {
       this.isStarting = false;
     }
   }
 
-  async #start(action: Extract<NodeAction, { type: "rejoin" }>, unfinished: Token | null): Promise<void> {
+  async #start(
+    action: Extract<NodeAction, { type: "rejoin" }>,
+    unfinished: Token | null,
+    terms: CopyTerms,
+  ): Promise<void> {
     const { record, shutdown } = this.#options;
     // A rejoin can discard WAL that this node has confirmed, so no election may count its position until it has the new
     // primary's marker. Save that fact first, so that it survives a crash.
     await record.saveRejoin(action.token);
     try {
-      await shutdown.rejoin(action, unfinished, this.rebuildAsked ? this.rebuildSource : undefined);
+      await shutdown.rejoin(action, unfinished, terms);
     } catch (error) {
       // The disk was too full to request the rejoin, so the data is untouched. Undo the record (0.0 means none),
       // because this node may be the only candidate in the next failover.
@@ -173,6 +193,7 @@ export class Rejoiner {
       const text = `cannot rejoin from node "${name}" yet: ${why}`;
       this.#problems.warn(text, text.replace(/\d+ MB/g, ""));
       postponePoll(checkSourceAgainMs);
+      this.copyGuard.withdraw();
     }
     return why === null;
   }

@@ -239,7 +239,7 @@ export class Tracker {
     if (plan.kind === "follow") return this.#attach(access, action, plan.source, stage.end);
     if (plan.kind === "lead") return this.#takeOver(action, plan.why);
     this.#hasDiverged =
-      plan.kind === "rejoin" ? plan.action.unpromotedOn === undefined : (plan.hasDiverged ?? this.#hasDiverged);
+      plan.kind === "rejoin" ? plan.action.method !== "restart" : (plan.hasDiverged ?? this.#hasDiverged);
     if (plan.kind === "rejoin") {
       this.#announce(plan.action.text);
       // The proof may be gone by the time that the other nodes need it.

@@ -31,6 +31,8 @@ export interface ShutdownOptions extends NodeContext {
   readonly postmaster: Pick<Postmaster, "stop" | "waitForShutdownCheckpoint" | "endBackends" | "shutdownProgress">;
 }
 
+export type CopyTerms = Pick<RejoinIntent, "cloneSource" | "isRequested" | "copyNeedsTurn">;
+
 /** By then the leader may have stopped waiting for the switchover. */
 const checkpointTimeoutMs = 10_000;
 /** PostgreSQL's shutdown waits for every consumer to get all WAL, however far behind it is, while clients are locked out. */
@@ -101,7 +103,7 @@ export class Shutdown {
   async rejoin(
     action: Extract<NodeAction, { type: "rejoin" }>,
     unfinished: Token | null,
-    cloneSource?: string,
+    terms: CopyTerms = {},
   ): Promise<void> {
     const { selfId, store, gossip } = this.#options;
     const state = this.#options.state();
@@ -121,7 +123,7 @@ export class Shutdown {
       ...(action.sourceStartedAt && { sourceStartedAt: action.sourceStartedAt }),
       method: action.method,
       ...(nearby.length === 0 ? {} : { nearby }),
-      ...(cloneSource === undefined ? {} : { cloneSource }),
+      ...terms,
       node: this.#options.selfName,
       clusterId: state.clusterId,
       why: action.text,

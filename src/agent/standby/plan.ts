@@ -169,7 +169,7 @@ function planOf(
     token,
     primary: { name, dsn },
     otherSources: otherSources.filter((other) => other.dsn !== dsn),
-    method: verdict.kind === "rebuild" ? "rebuild" : "rewind",
+    method: verdict.kind,
     timeline: history.timeline,
     ...(state.standby && parting && startedAt && { sourceStartedAt: startedAt }),
     ...(parting?.shared && { sharedTimeline: parting.shared.timeline }),

@@ -82,6 +82,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "Each pooler can make new connections, locks no client out, and uses no copies of the passwords.",
   ],
   priority: ["operating/nodes.md#tags", "No untagged node outranks a tagged one."],
+  reclone: ["operating/rejoin.md#a-node-keeps-its-data", "No automatic rewind or re-clone is being held back."],
   repair: [
     "reference/server-configuration.md#invalid-configuration",
     "No repair has left an include disabled or a secret in a readable file.",

@@ -229,11 +229,12 @@ export type NodeAction =
       readonly primary: Pick<Member, "name" | "dsn"> & Partial<Member>;
       /** Present in a standby cluster: the servers to try, besides the members, if `primary` fails. */
       readonly otherSources?: ReadonlyArray<Pick<Member, "name" | "dsn">>;
-      readonly method: "rewind" | "rebuild";
+      /** A restart only removes the history files of abandoned timelines. */
+      readonly method: "restart" | "rewind" | "rebuild";
       readonly timeline: number;
       /**
-       * The highest timeline known here. It is set if the only reason to rewind is a promotion that may not have
-       * happened.
+       * The highest timeline known here. It is set for a restart, and if the only reason to rewind is a promotion that
+       * may not have happened.
        */
       readonly unpromotedOn?: number;
       /** The newest timeline that is known to be in the history of both this node and the primary. */

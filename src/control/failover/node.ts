@@ -278,7 +278,7 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
       const cause = `this server cannot stream from ${primary.name}`;
       const rejoin = { type: "rejoin", token, primary, timeline } as const;
       return input.streamRemedy === "restart"
-        ? { ...rejoin, method: "rewind", unpromotedOn: server.timeline, text: `${cause}; restarting it` }
+        ? { ...rejoin, method: "restart", unpromotedOn: server.timeline, text: `${cause}; restarting it` }
         : { ...rejoin, method: "rebuild", text: `${cause} even after a restart; rebuilding from it` };
     }
     if (server.upstreamLacksWal !== true) return preparedList(input, token) ?? none("");
@@ -361,10 +361,9 @@ function isStuckAtSwitchPoint(server: NodeInput["server"]): boolean {
   return receiverWaitsForMs >= startTimeoutMs;
 }
 
-/** With `unpromotedOn`, `prepare` skips the rewind of a server that never left recovery, so this is only a restart. */
 function restartAtSwitchPoint(token: Token, primary: Member, timeline: number, unpromotedOn: number): NodeAction {
   const text = `this server has not switched to timeline ${timeline} of ${primary.name}: restarting it`;
-  return { type: "rejoin", token, primary, method: "rewind", timeline, unpromotedOn, text };
+  return { type: "rejoin", token, primary, method: "restart", timeline, unpromotedOn, text };
 }
 
 /**

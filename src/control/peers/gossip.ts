@@ -100,6 +100,8 @@ export interface Gossip {
   readonly serverVersion?: string;
   /** True if replay is paused until a restart, because the primary has a higher max_connections or similar limit. */
   readonly mustRestart?: boolean;
+  /** Present while this standby awaits its turn for an automatic re-clone. Absent before 0.7.0. */
+  readonly wantsCopy?: true;
   /** True once the server, or a witness, has been told to stop, and while a vote-only agent awaits its turn to exit. */
   readonly stopping?: boolean;
   /** From a primary that is restarting in place: how much longer the leader should wait for it. */

@@ -7,7 +7,7 @@ import type { ServerState } from "../peers/gossip.js";
 /**
  * Long enough to learn that another standby has stopped or also needs a restart. Standbys gossip five times per lease.
  */
-const turnMs = (leaseMs: Millis) => Math.max(3000, leaseMs / 2);
+export const turnMs = (leaseMs: Millis) => Math.max(3000, leaseMs / 2);
 const up: readonly ServerState[] = ["running", "streaming", "catching up", "in recovery"];
 
 /**

@@ -39,6 +39,7 @@ export type CheckName =
   | "operation"
   | "pooler"
   | "priority"
+  | "reclone"
   | "repair"
   | "replay"
   | "resources"

@@ -179,6 +179,8 @@ async function baseBackup(options: CloneOptions, staging: string, lock: ToolLock
     onProgress: options.onProgress,
     sourceDsn: options.sourceDsn,
     target: staging,
+    // An operator is adding a node, and no data is replaced.
+    acceptsDamage: true,
     warn: (message) => options.log?.(`warning: ${message}`),
     maxRateKb: options.maxRateKb,
   });

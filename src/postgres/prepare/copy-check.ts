@@ -7,7 +7,7 @@ import { errorCode } from "../../storage/errors.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { withParameters } from "../client/conninfo.js";
 import { cloneLabel } from "../formats/wal-chain.js";
-import { runTool, ToolError, type ToolOptions, toolConnection } from "../server/tools.js";
+import { DamagedPagesError, runTool, ToolError, type ToolOptions, toolConnection } from "../server/tools.js";
 import { findExtraFiles } from "./source-files.js";
 
 const sqlOptions = { application_name: "pg_replica prepare", query_timeout: 5000 };
@@ -54,18 +54,22 @@ async function findUnreadable(client: pg.Client): Promise<string[]> {
   return (await findExtraFiles(client, true)).unreadable;
 }
 
-/** Takes a complete base backup and discards it. From PostgreSQL 15 on, the data does not leave the source. */
+/**
+ * Takes a complete base backup and discards it. From PostgreSQL 15 on, the data does not leave the source.
+ * @param acceptsDamage see `BaseBackup.acceptsDamage`
+ */
 export async function runTrialBackup(
   tool: ToolOptions,
   sourceDsn: string,
   major: number,
   maxRateKb: number,
+  acceptsDamage = false,
 ): Promise<void> {
   const common = [`LABEL '${cloneLabel}'`, ...(maxRateKb > 0 ? [`MAX_RATE ${maxRateKb}`] : [])];
   const options =
     major >= 15
-      ? `(${["TARGET 'blackhole'", "CHECKPOINT 'fast'", "WAIT false", "VERIFY_CHECKSUMS false", ...common].join(", ")})`
-      : ["FAST", "NOWAIT", "NOVERIFY_CHECKSUMS", ...common].join(" ");
+      ? `(${["TARGET 'blackhole'", "CHECKPOINT 'fast'", "WAIT false", `VERIFY_CHECKSUMS ${!acceptsDamage}`, ...common].join(", ")})`
+      : ["FAST", "NOWAIT", ...(acceptsDamage ? ["NOVERIFY_CHECKSUMS"] : []), ...common].join(" ");
   // pg_basebackup cannot discard its output before version 15, and waits for the WAL archive when it does.
   const conninfo = withParameters(sourceDsn, { replication: "true", dbname: "replication" });
   const { dsn, environment } = toolConnection(conninfo, "pg_replica clone");
@@ -84,6 +88,7 @@ export async function runTrialBackup(
   const remoteProgress = () => backupProgressOn(sourceDsn);
   const lines = await runTool({ ...tool, tool: "psql", args, environment, remoteProgress });
   const error = lines.find((line) => /: {2}(?!0[01])[0-9A-Z]{5}: /.test(line));
+  if (error?.includes(":  XX001: ")) throw new DamagedPagesError(lines);
   if (error !== undefined) throw new ToolError("TOOL_FAILED", "psql", `the trial backup failed: ${error}`, lines);
 }
 

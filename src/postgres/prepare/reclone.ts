@@ -1,7 +1,8 @@
 /**
  * Replaces the node's data with a full copy. Usable data is deleted only after a base backup of the source
  * has succeeded: the copy itself if it fits beside the old data, and otherwise a trial backup that is discarded. A copy
- * that would not fit even in place of the old data is not begun.
+ * that would not fit even in place of the old data is not begun. Unless an operator has asked for the copy, a bad checksum
+ * fails either backup (I51).
  */
 
 import { existsSync } from "node:fs";
@@ -20,7 +21,7 @@ import { errorCode } from "../../storage/errors.js";
 import { deleteEntries, makeDirectory, moveIn, ownEntries } from "../directory/entries.js";
 import { type Layout, surveyLayout } from "../directory/layout.js";
 import { removeDataIn } from "../directory/strays.js";
-import { runBaseBackup, ToolError } from "../server/tools.js";
+import { DamagedPagesError, runBaseBackup, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../start-orders.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { runTrialBackup, whyNotCopyable } from "./copy-check.js";
@@ -81,6 +82,7 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     if (isRefused && rejoin.isIntact()) notePostponed(rejoin.stateDir, intent.token, "copy-failed");
     throw error;
   });
+  await requireTurn(rejoin, intent, source, reason);
   rejoin.options.log("warning", `full copy: ${reason.replace(/\s*\n\s*/g, " ")}`);
   await keepDivergedWal(rejoin, intent, source);
   const layout = await planLayout(rejoin, source);
@@ -91,7 +93,7 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
   );
   let used: Method;
   try {
-    used = await copyFromFirst(rejoin, methods, layout);
+    used = await copyFromFirst(rejoin, intent, methods, layout);
   } catch (error) {
     if (error instanceof PrepareError || errorCode(error) === "TOOL_NOT_FOUND") throw error;
     rejoin.removeScratch();
@@ -100,8 +102,14 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     if (next.node !== source.node || next.timeline !== source.timeline) {
       return reclone(rejoin, intent, `${source.node} is not the primary any more: ${describeError(error)}`);
     }
-    if (!rejoin.isIntact()) throw error;
+    const isDamaged = error instanceof DamagedPagesError;
+    if (!rejoin.isIntact()) {
+      if (!isDamaged) throw error;
+      const message = `cannot copy ${source.node}: switch over to a sound standby, or repair these pages, because ${error.message}`;
+      throw new PrepareError("PREPARE_REBUILD_FAILED", message, { cause: error });
+    }
     notePostponed(rejoin.stateDir, intent.token, "copy-failed");
+    if (isDamaged) notePostponed(rejoin.stateDir, intent.token, "source-damaged");
     const from = describeCloneSource(intent.cloneSource, cloneRepository(rejoin.pgdata) !== null);
     const what = intent.cloneSource === undefined ? source.node : `from ${from}`;
     const message = `could not copy ${what}, so this node keeps its data: ${describeError(error)}`;
@@ -117,6 +125,14 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
   rejoin.moveIn();
   const why = reason === rejoin.why ? reason : `${rejoin.why}; full copy: ${reason}`;
   return { action: "rebuilt", why, sourceNode: used.name };
+}
+
+/** Standbys do not take turns to rewind. If no other standby is back yet, the agent must request this copy in its turn. */
+async function requireTurn(rejoin: Rejoin, intent: RejoinIntent, source: Source, reason: string): Promise<void> {
+  if (!intent.copyNeedsTurn || !rejoin.isIntact() || (await findStandbys(rejoin, intent, source)).length > 0) return;
+  notePostponed(rejoin.stateDir, intent.token, "copy-failed");
+  const message = `this node needs a full copy, and must take turns with the other standbys: ${reason}`;
+  throw new PrepareError("PREPARE_SOURCE_NOT_READY", message);
 }
 
 function copiesOnlyPrimary(request: CloneRequest): boolean {
@@ -142,17 +158,22 @@ function methodOf(
   }
   const server = choice.kind === "standby" ? choice.standby : primary;
   const run = async () => {
-    await takeBackup(rejoin, server, layout);
+    await takeBackup(rejoin, intent, server, layout);
     if (server !== primary) await completeStandbyBackup(rejoin, intent, primary);
   };
   return { name: server.node, server, isInPlace: false, run };
 }
 
 /** Returns the method that succeeded. @throws the error of the last one */
-async function copyFromFirst(rejoin: Rejoin, [method, ...others]: readonly Method[], layout: Layout): Promise<Method> {
+async function copyFromFirst(
+  rejoin: Rejoin,
+  intent: RejoinIntent,
+  [method, ...others]: readonly Method[],
+  layout: Layout,
+): Promise<Method> {
   if (method === undefined) throw new Error("that source is not available");
   try {
-    await copy(rejoin, method, layout);
+    await copy(rejoin, intent, method, layout);
     return method;
   } catch (error) {
     if (others[0] === undefined) throw error;
@@ -161,7 +182,7 @@ async function copyFromFirst(rejoin: Rejoin, [method, ...others]: readonly Metho
       `could not copy from ${method.name}, trying ${others[0].name}: ${describeError(error)}`,
     );
     rejoin.removeScratch();
-    return copyFromFirst(rejoin, others, layout);
+    return copyFromFirst(rejoin, intent, others, layout);
   }
 }
 
@@ -176,7 +197,7 @@ async function planLayout(rejoin: Rejoin, source: Source): Promise<Layout> {
 }
 
 /** On success the copy is complete and the old data is gone. */
-async function copy(rejoin: Rejoin, method: Method, layout: Layout): Promise<void> {
+async function copy(rejoin: Rejoin, intent: RejoinIntent, method: Method, layout: Layout): Promise<void> {
   const source = method.server;
   if (!method.isResumable) rejoin.removeResumable();
   const room = await measureRoom(rejoin, method, layout);
@@ -186,7 +207,13 @@ async function copy(rejoin: Rejoin, method: Method, layout: Layout): Promise<voi
   if (rejoin.isRecoverable()) {
     const cause = method.isInPlace ? "the tablespace directories must be empty" : "not enough space for two copies";
     rejoin.info(`${cause}: taking a trial backup of ${source.node} before deleting the old data`);
-    await runTrialBackup(rejoin.tool, source.dsn, rejoin.newMajor ?? layout.major, rejoin.options.maxRateKb ?? 0);
+    await runTrialBackup(
+      rejoin.tool,
+      source.dsn,
+      rejoin.newMajor ?? layout.major,
+      rejoin.options.maxRateKb ?? 0,
+      intent.isRequested,
+    );
   }
   deleteOldData(rejoin, layout);
   await method.run();
@@ -242,7 +269,7 @@ function deleteOldData(rejoin: Rejoin, layout: Layout): void {
   rejoin.step("deleted");
 }
 
-async function takeBackup(rejoin: Rejoin, source: Source, layout: Layout): Promise<void> {
+async function takeBackup(rejoin: Rejoin, intent: RejoinIntent, source: Source, layout: Layout): Promise<void> {
   rejoin.info(`copying everything from ${source.node}`);
   makeDirectory(rejoin.stagingNew);
   await runBaseBackup({
@@ -252,6 +279,7 @@ async function takeBackup(rejoin: Rejoin, source: Source, layout: Layout): Promi
     walDirectory: layout.walDirectory === null ? undefined : incoming(rejoin.pgdata, layout.walDirectory),
     tablespaces: spaceMapping(rejoin.pgdata, source.tablespaces, layout.tablespaces),
     maxRateKb: rejoin.options.maxRateKb ?? 0,
+    acceptsDamage: intent.isRequested === true,
     warn: (message) => rejoin.options.log("warning", message),
     onProgress: rejoin.progress("rebuild"),
   });

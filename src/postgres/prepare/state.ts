@@ -23,11 +23,13 @@ const intentSchema = v.object({
   token: v.string(),
   source: nodeSchema,
   candidates: v.exactOptional(v.array(nodeSchema)),
-  method: v.picklist(["rewind", "rebuild"]),
+  method: v.picklist(["restart", "rewind", "rebuild"]),
   inStandbyCluster: v.exactOptional(v.boolean()),
   sourceStartedAt: v.exactOptional(v.string()),
   why: v.string(),
   nearby: v.exactOptional(v.array(v.string())),
+  isRequested: v.exactOptional(v.boolean()),
+  copyNeedsTurn: v.exactOptional(v.boolean()),
   cloneSource: v.exactOptional(v.string()),
   node: v.exactOptional(v.string()),
   clusterId: v.exactOptional(v.string()),
@@ -116,7 +118,7 @@ export function removeRewindRecord(stateDir: string): void {
 }
 
 /** A reason for giving up that the next rejoin under the same token has to know about. */
-export type Postponement = "unclean" | "superseded" | "copy-failed";
+export type Postponement = "unclean" | "superseded" | "copy-failed" | "source-damaged";
 
 function readPostponed(stateDir: string, token: string): string[] {
   const [under, ...reasons] = (readFileIfThere(join(stateDir, postponedFile)) ?? "").trim().split(" ");
@@ -128,7 +130,9 @@ export function wasPostponed(stateDir: string, token: string, reason: Postponeme
 }
 
 export function notePostponed(stateDir: string, token: string, reason: Postponement): void {
-  const words = new Set([token, ...readPostponed(stateDir, token), reason]);
+  // The source may have been repaired since an earlier attempt.
+  const earlier = readPostponed(stateDir, token).filter((word) => word !== "source-damaged");
+  const words = new Set([token, ...earlier, reason]);
   replaceFileDurably(join(stateDir, postponedFile), `${[...words].join(" ")}\n`);
 }
 
@@ -140,6 +144,8 @@ export interface RejoinNote {
   readonly unfinished: string | null;
   /** Set if a full copy has failed under this token, including one that replaced a rewind. */
   readonly hasCopyFailed?: true;
+  /** Set if that copy failed on a bad checksum. */
+  readonly isSourceDamaged?: true;
 }
 
 /**
@@ -151,7 +157,13 @@ export function readRejoinNote(stateDir: string): RejoinNote | null {
     const found = readStateFile(join(stateDir, noteFile(ending)), noteSchema, "PREPARE_BAD_INTENT");
     if (found === null) continue;
     const { token, unfinished = null } = found;
-    return { ending, token, unfinished, ...(wasPostponed(stateDir, token, "copy-failed") && { hasCopyFailed: true }) };
+    return {
+      ending,
+      token,
+      unfinished,
+      ...(wasPostponed(stateDir, token, "copy-failed") && { hasCopyFailed: true }),
+      ...(wasPostponed(stateDir, token, "source-damaged") && { isSourceDamaged: true }),
+    };
   }
   return null;
 }

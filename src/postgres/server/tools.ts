@@ -214,12 +214,26 @@ export interface BaseBackup extends ToolOptions {
   readonly tablespaces?: ReadonlyMap<string, string>;
   /** Kilobytes per second, from 32 to 1048576, or 0 for no limit. */
   readonly maxRateKb?: number | undefined;
+  /** Set only for a copy that an operator has asked for. Pages with bad checksums are then reported and copied unchanged. */
+  readonly acceptsDamage?: boolean;
   readonly warn: (message: string) => void;
 }
 
+/** A base backup has found pages with bad checksums on its source. */
+export class DamagedPagesError extends Error {
+  override readonly name = "DamagedPagesError";
+  constructor(toolOutput: readonly string[]) {
+    super(`the source has damaged pages: ${damagedPages(toolOutput)}`);
+  }
+}
+
+/** The server's warnings name each file, in the server's language. */
+const damagedPages = (toolOutput: readonly string[]) =>
+  toolOutput.filter((line) => /(base|global|pg_tblspc)\/\d/.test(line)).join("; ");
+
 /**
- * Runs pg_basebackup, including the required WAL, and syncs the result. Damaged pages are reported and copied
- * unchanged: the source keeps running with them, and without a copy no node could take over.
+ * Runs pg_basebackup, including the required WAL, and syncs the result.
+ * @throws ToolError, DamagedPagesError
  */
 export async function runBaseBackup(options: BaseBackup): Promise<void> {
   try {
@@ -227,9 +241,9 @@ export async function runBaseBackup(options: BaseBackup): Promise<void> {
   } catch (error) {
     const toolOutput = error instanceof ToolError ? error.lastLines : [];
     if (!toolOutput.some((line) => line.includes("checksum error occurred"))) throw error;
-    const found = toolOutput.filter((line) => line.includes("checksum verification failed")).join("; ");
+    if (options.acceptsDamage !== true) throw new DamagedPagesError(toolOutput);
     options.warn(
-      `the source has damaged pages; retrying the copy with those pages included. Repair them on the source: ${found}`,
+      `the source has damaged pages; retrying the copy with those pages included. Repair them on the source: ${damagedPages(toolOutput)}`,
     );
     // The failed run leaves its copy behind, without the WAL.
     const { target, walDirectory = target } = options;

@@ -7,10 +7,11 @@ import { after, before, describe, it } from "node:test";
 import { parseLsn } from "../../../src/control/values/lsn.js";
 import { readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { forkOf, segmentName, startOfBackupLabel } from "../../../src/postgres/formats/wal-chain.js";
+import { runTrialBackup } from "../../../src/postgres/prepare/copy-check.js";
 import { whyNoRoom } from "../../../src/postgres/prepare/reclone-room.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { isMountPoint } from "../../../src/postgres/volumes/mounts.js";
-import { own, temporaryDirectory } from "../../harness/installation.js";
+import { bindir, major, own, temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { branchOff, caughtUp, diverge, makeStandby, RejoinServer, type Run, startsAndStreams } from "./servers.js";
 import { fillDisk, mountOver, type SmallDisk, smallDisk } from "./small-disk.js";
@@ -230,6 +231,39 @@ describe("prepare", () => {
     const refused = await old.prepare();
     assert.match(refused.text, /PREPARE_MOUNT_POINT a volume is mounted on .*pg_xact/);
     assert.deepEqual(refused.steps, []);
+  });
+
+  it("keeps its data instead of copying a page with a bad checksum, unless an operator has asked", async () => {
+    const source = await present();
+    const node = await RejoinServer.create("e", directory, { checksums: true });
+    await source.query("CREATE TABLE orders AS SELECT generate_series(1, 100) n");
+    await source.query("VACUUM (FREEZE, ANALYZE) orders");
+    await makeStandby(node, source);
+    await node.stop();
+    try {
+      const path = String(await source.value("SELECT pg_relation_filepath('orders')"));
+      await source.query("CHECKPOINT");
+      const page = readFileSync(join(source.pgdata, path));
+      page.write("damaged", 5000);
+      writeFileSync(join(source.pgdata, path), page);
+      const hasDamage = () => readFileSync(join(node.pgdata, path)).includes("damaged");
+
+      await node.ask(source, { method: "rebuild" });
+      assert.match((await node.prepare()).text, new RegExp(`keeps its data: the source has damaged pages: .*${path}`));
+      assert.deepEqual([hasDamage(), readRejoinNote(node.stateDir)?.isSourceDamaged], [false, true]);
+      await assert.rejects(runTrialBackup({ bindir }, source.dsn, major, 0), { name: "DamagedPagesError" });
+      await runTrialBackup({ bindir }, source.dsn, major, 0, true);
+
+      await node.ask(source, { method: "rebuild", copyNeedsTurn: true });
+      assert.match((await node.prepare()).text, /postponing the rejoin: .* must take turns/);
+
+      await node.ask(source, { method: "rebuild", isRequested: true });
+      assert.deepEqual([(await node.prepare()).action, hasDamage()], ["rebuilt", true]);
+    } finally {
+      await source.query("DROP TABLE orders");
+      await source.query("CHECKPOINT");
+      await node.destroy();
+    }
   });
 
   it("deletes nothing for a copy that cannot fit, and reports pg_basebackup's error if the disk fills anyway", async () => {

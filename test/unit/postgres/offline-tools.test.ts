@@ -191,7 +191,7 @@ describe("running a tool", () => {
     for (const none of [undefined, 0]) assert.doesNotMatch(await reported(none), /max-rate/);
   });
 
-  it("copies damaged pages as they are, and says which", async () => {
+  it("copies damaged pages as they are if asked to, and says which", async () => {
     const [target, space] = [join(directory, "damaged-copy"), join(directory, "space")];
     // Like the real one it insists on an empty directory, and leaves what it has of a copy with damaged pages.
     const script = `mkdir -p ${target}/pg_tblspc ${space} && touch ${target}/PG_VERSION ${space}/PG_15
@@ -204,7 +204,8 @@ exit 1`;
     // Syncs the copy on some file systems.
     tool("initdb", "exit 0");
     const warnings: string[] = [];
-    await runBaseBackup({ bindir: directory, sourceDsn: "host=a", target, warn: (text) => warnings.push(text) });
+    const backup = { bindir: directory, sourceDsn: "host=a", target, warn: (text: string) => void warnings.push(text) };
+    await runBaseBackup({ ...backup, acceptsDamage: true });
     assert.equal(warnings.length, 1);
     assert.match(warnings[0] ?? "", /damaged pages.*Repair them on the source: .*"\.\/base\/5\/24576", block 2/);
   });

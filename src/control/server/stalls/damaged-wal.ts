@@ -14,6 +14,11 @@ const minTimeoutMs = 2500;
 /** A record can be damaged in two segments, and a cascaded standby's upstream may have to repair its own copy first. */
 export const refetchLimit = 3;
 
+/** True if the node with these findings cannot replay the WAL that it has received. */
+export function hasDamagedWal(findings: readonly Finding[] | undefined): boolean {
+  return findings?.some(({ check, blocks }) => check === "replay" && blocks.includes("reads")) === true;
+}
+
 export class DamageWatch {
   readonly #timer = new StallTimer();
   /** The damage at which replay stands, and how often it has been found. */

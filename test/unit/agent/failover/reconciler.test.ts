@@ -901,7 +901,7 @@ test("a standby whose receiver is stuck at the switch point is restarted", async
   await check(4000);
   await check(7001);
   await waitForAgent("the node to stop its server", () => node.stops.length > 0);
-  assert.deepEqual([node.intents[0]?.method, node.intents[0]?.unpromotedOn], ["rewind", 1]);
+  assert.deepEqual([node.intents[0]?.method, node.intents[0]?.unpromotedOn], ["restart", 1]);
 });
 
 test("a standby that stays past its primary's switch point is stopped to be rewound", async (t) => {

@@ -30,7 +30,7 @@ class FormerPrimary extends ScriptedNode {
   isUrgent = false;
   postponedMs = 0;
 
-  constructor({ wasGivenUp = false, hasCopyFailed = false, gossip = new Map() } = {}) {
+  constructor({ wasGivenUp = false, hasCopyFailed = false, isSourceDamaged = false, gossip = new Map() } = {}) {
     const cluster = steadyCluster();
     super(cluster, 1);
     this.token = cluster.failover(2, cluster.first, 3, "0/200");
@@ -53,6 +53,8 @@ class FormerPrimary extends ScriptedNode {
       ...this.context,
       rejoinGivenUp: wasGivenUp ? formatToken(this.token) : "",
       hasCopyFailed,
+      isSourceDamaged,
+      gossip,
       volumes: { whyNoRejoin: () => this.whyNoRejoin },
       network: { whyNoPrimary: async () => this.whyNoPrimary, whyNotCopyable: async () => this.whyNotCopyable },
       server: {
@@ -101,7 +103,7 @@ test("a standby that lacks a volume is not offered as the source of a copy", asy
   ]) {
     const readiness = { findings: findings as Finding[], hbaRevision: 0 };
     const node = new FormerPrimary({ gossip: new Map(heard({ 3: { readiness } })) });
-    await node.rejoin({ method: "rebuild" });
+    for (node.clock.nowMs of [0, 3000]) await node.rejoin({ method: "rebuild" });
     assert.deepEqual(
       node.intent?.candidates?.map((one) => one.node),
       expected,
@@ -155,6 +157,29 @@ test("a reinit that arrives while a rewind is being prepared replaces the rewind
   assert.deepEqual([node.steps, node.rejoiner.rebuildAsked], [[], true]);
   await node.rejoin({ method: "rebuild" });
   assert.equal(node.intent?.method, "rebuild");
+});
+
+test("after a copy has failed on a checksum, only a reinit copies that primary", async () => {
+  const node = new FormerPrimary({ wasGivenUp: true, hasCopyFailed: true, isSourceDamaged: true });
+  node.clock.nowMs = 3_600_000;
+  for (const method of ["restart", "rewind", "rebuild"] as const) await node.rejoin({ method });
+  assert.deepEqual(node.steps, []);
+  assert.match(node.rejoiner.copyGuard.findings[0]?.problem ?? "", /instead of copying b, .* bad checksums/);
+  node.rejoiner.rebuildAsked = true;
+  await node.rejoin({ method: "rebuild" });
+  assert.equal(node.intent?.isRequested, true);
+});
+
+test("a re-clone waits while the only other standby rejoins, and a rewind may not turn into one", async () => {
+  const gossip = new Map(heard({ 3: { state: "rejoining" } }));
+  const node = new FormerPrimary({ gossip });
+  for (node.clock.nowMs of [0, 3000]) await node.rejoin({ method: "rebuild" });
+  const { copyGuard } = node.rejoiner;
+  assert.deepEqual([node.steps, copyGuard.wantsCopy, copyGuard.findings[0]?.level], [[], true, "warning"]);
+  node.clock.nowMs = 10_000;
+  assert.deepEqual([copyGuard.wantsCopy, copyGuard.findings], [false, []], "the copy is no longer asked for");
+  await node.rejoin();
+  assert.deepEqual([node.intent?.copyNeedsTurn, node.intent?.isRequested], [true, undefined]);
 });
 
 test("the source of a canceled reinit is not used for a later rejoin", async () => {

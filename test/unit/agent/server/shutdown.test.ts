@@ -63,7 +63,7 @@ function replacedPrimary(site = "east") {
     postmaster: { stop: () => {}, waitForShutdownCheckpoint: async () => "0/300", endBackends: () => 0 },
   });
   const rejoin = async (change: Partial<Parameters<Shutdown["rejoin"]>[0]> = {}, cloneSource?: string) => {
-    await shutdown.rejoin({ ...action, ...change }, null, cloneSource);
+    await shutdown.rejoin({ ...action, ...change }, null, cloneSource === undefined ? {} : { cloneSource });
     return JSON.parse(written) as RejoinIntent;
   };
   return { shutdown, rejoin, token };

@@ -309,7 +309,7 @@ test("a former primary or its standby that rejects connections is checked once i
   assert.equal(rejoins(decision({ pointedAt: first }, { rejoining: true })), "rebuild");
   is(decision({ pointedAt: second }, { rejoining: true }), "follow");
   const atFork = { followingToken: second, timeline: 2 };
-  assert.equal(rejoins(decision({ pointedAt: second }, atFork)), "rewind", "it is told to go over, and does not");
+  assert.equal(rejoins(decision({ pointedAt: second }, atFork)), "restart", "it is told to go over, and does not");
   is(decision({ pointedAt: second }, { ...atFork, timeline: 3 }), "none");
   const unknown = { inRecovery: null, markerToken: null, replayLsn: null };
   assert.equal(
@@ -381,7 +381,7 @@ test("a standby that is stuck at the timeline switch point is restarted", () => 
     return decideNode(nodeInput(cluster.state, { pointedAt: token, server }));
   };
   const action = decision();
-  assert.deepEqual([rejoins(action), "unpromotedOn" in action && action.unpromotedOn], ["rewind", 2]);
+  assert.deepEqual([rejoins(action), "unpromotedOn" in action && action.unpromotedOn], ["restart", 2]);
   is(decision({ receiverWaitsForMs: 2999 }), "none");
   is(decision({ timeline: null }), "none");
 });

@@ -1,0 +1,116 @@
+/**
+ * Keeps an automatic rewind or re-clone from destroying the last good copy of the data (I51). An operator's `reinit` is
+ * subject to none of these rules.
+ */
+import type { Millis, NodeId } from "../../raft/types.js";
+import type { Gossip } from "../peers/gossip.js";
+import type { HeardGossip } from "../peers/heard.js";
+import type { ControlState } from "../state/control-state.js";
+import { blockerOf, type Finding, warning } from "../values/findings.js";
+import { compareLsn } from "../values/lsn.js";
+import { tokensEqual } from "../values/token.js";
+import { turnMs } from "./restart-turn.js";
+import { hasDamagedWal } from "./stalls/damaged-wal.js";
+
+export interface CopyInput {
+  readonly state: ControlState;
+  readonly gossip: HeardGossip;
+  readonly now: Millis;
+  readonly selfId: NodeId;
+  readonly selfName: string;
+  /** The name of the server that would be copied. */
+  readonly source: string;
+}
+
+export type Suspicion =
+  /** This node's last copy of the source failed on a checksum. */
+  | { readonly cause: "pages" }
+  /** The source sends this node damaged WAL. With "shared-wal", another standby has received damaged WAL too. */
+  | { readonly cause: "wal" | "shared-wal" }
+  /** Another node has found one of the above. */
+  | { readonly cause: "reported"; readonly by: string };
+
+/**
+ * Returns the reason to doubt the source's storage, or null.
+ * @param before the previous result under the same primary
+ */
+export function suspectSource(input: CopyInput, before: Suspicion | null): Suspicion | null {
+  if (before?.cause === "pages") return before;
+  const others = otherStandbys(input);
+  const own = input.gossip.get(input.selfId)?.gossip;
+  // Without the current marker, the damaged WAL may have come from an earlier primary.
+  if (own?.replayLsn && tokensEqual(own.token, input.state.current) && hasDamagedWal(own.readiness?.findings)) {
+    const { replayLsn } = own;
+    const isPast = (other: Gossip) => other.replayLsn !== null && compareLsn(other.replayLsn, replayLsn) > 0;
+    const isShared = others.some((other) => other.replayLsn === replayLsn && hasDamagedWal(other.readiness?.findings));
+    // A standby that an operator re-clones is past the damage too, but its data is then the source's.
+    if (isShared || before?.cause === "shared-wal") return { cause: "shared-wal" };
+    if (!others.some((other) => isSound(input, other) && isPast(other))) return { cause: "wal" };
+  }
+  const accuses = ({ check, level, subject }: Finding) =>
+    check === "reclone" && level === "error" && subject === input.source;
+  const reporter = others.find((other) => other.readiness?.findings.some(accuses));
+  return reporter === undefined ? null : { cause: "reported", by: reporter.name };
+}
+
+/** Only first-hand evidence is an error. Two nodes would otherwise keep confirming each other's suspicion. */
+export function suspicionFinding(
+  suspicion: Suspicion,
+  { source, selfName }: Pick<CopyInput, "source" | "selfName">,
+): Finding {
+  const keeps = (why: string, fix: string) =>
+    warning("reclone", source, `it keeps its data instead of copying ${source}, ${why}`, fix);
+  const reinit = `save what you need from this node and run "pg_replica reinit ${selfName}"`;
+  switch (suspicion.cause) {
+    case "pages": {
+      const fix = `This node's log names the pages. Switch over to a sound standby, or repair the pages and restart this node. To copy them as they are, ${reinit}.`;
+      return { ...keeps("which has pages with bad checksums", fix), level: "error" };
+    }
+    case "wal":
+    case "shared-wal": {
+      const fix = `Check the storage of ${source} and of this node, which may have the last good copy of the data. Then ${reinit}.`;
+      return { ...keeps("whose WAL arrives damaged", fix), level: "error" };
+    }
+    case "reported":
+      return keeps(
+        `in which ${suspicion.by} has found damage`,
+        `Resolve the finding of ${suspicion.by}, or ${reinit}.`,
+      );
+  }
+}
+
+/**
+ * True if another standby keeps its data during this node's copy, or if no other standby is running. Standbys that all need
+ * a copy announce that in their gossip, and the one with the highest ID goes last.
+ * @param announcedForMs how long this node has gossiped `wantsCopy`
+ */
+export function isTurnToCopy(input: CopyInput, announcedForMs: Millis): boolean {
+  const others = otherStandbys(input);
+  if (others.length === 0 || others.some((other) => isSound(input, other))) return true;
+  if (announcedForMs < turnMs(input.state.leaseMs)) return false;
+  return others.some(({ id, state, wantsCopy }) => state !== "rejoining" && !(wantsCopy && id < input.selfId));
+}
+
+export function turnFinding(selfName: string): Finding {
+  const problem = "it needs a re-clone, and keeps its data until another standby has finished its own rejoin";
+  const fix = `Wait, or see the other standbys' logs. To start now, run "pg_replica reinit ${selfName}".`;
+  return warning("reclone", selfName, problem, fix);
+}
+
+/** The latest gossip of the data nodes that are up, apart from this node and the source. */
+function otherStandbys({ state, gossip, now, selfId, source }: CopyInput): Gossip[] {
+  return state.members.flatMap(({ id, kind, name }) => {
+    const heard = gossip.get(id);
+    const isOther = kind === "data" && id !== selfId && name !== source;
+    // A node's agent is replaced when its rejoin begins, and is silent meanwhile.
+    return isOther && heard !== undefined && now - heard.receivedAtMs <= 2 * turnMs(state.leaseMs)
+      ? [heard.gossip]
+      : [];
+  });
+}
+
+function isSound({ state }: CopyInput, other: Gossip): boolean {
+  const hasMarker = state.standby !== undefined || tokensEqual(other.token, state.current);
+  const isBlocked = blockerOf(other.readiness?.findings, "promotion") !== undefined;
+  return other.state === "streaming" && hasMarker && !other.wantsCopy && !isBlocked;
+}

@@ -1,0 +1,64 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import {
+  type CopyInput,
+  isTurnToCopy,
+  type Suspicion,
+  suspectSource,
+  suspicionFinding,
+} from "../../../../src/control/server/last-copy.js";
+import { type Finding, warning } from "../../../../src/control/values/findings.js";
+import { gossip, steadyCluster } from "../fixtures.js";
+
+const { state, first } = steadyCluster();
+
+/** Node a is the primary. Returns the input of b (2) or c (3), which last heard the other `agoMs` ago. */
+function inputOf(selfId: 2 | 3, own: Partial<Gossip>, other: Partial<Gossip>, agoMs = 0): CopyInput {
+  const entry = (id: number, change: Partial<Gossip>, receivedAtMs: number) =>
+    [id, { gossip: gossip(id, { token: first, ...change }), receivedAtMs }] as const;
+  const heard = new Map([entry(1, { role: "primary" }, 0), entry(selfId, own, 0), entry(5 - selfId, other, -agoMs)]);
+  return { state, gossip: heard, now: 0, selfId, selfName: "n", source: "a" };
+}
+
+const reporting = (finding: Finding) => ({ readiness: { findings: [finding], hbaRevision: 0 } });
+const damage = { ...warning("replay", "WAL replay", "", ""), blocks: ["promotion", "reads"] };
+const damaged = { state: "in recovery", ...reporting(damage) } as const;
+const past = { replayLsn: "0/900" };
+const causeOf = (input: CopyInput, before: Suspicion | null = null) => suspectSource(input, before)?.cause ?? null;
+
+test("damaged WAL puts the primary under suspicion unless another standby has replayed that record", () => {
+  assert.equal(causeOf(inputOf(2, damaged, past)), null);
+  assert.equal(causeOf(inputOf(2, damaged, {})), "wal");
+  assert.equal(causeOf(inputOf(2, damaged, past, 60_000)), "wal");
+  assert.equal(causeOf(inputOf(2, damaged, damaged)), "shared-wal");
+  assert.equal(causeOf(inputOf(2, { ...damaged, token: null }, {})), null, "the WAL is an earlier primary's");
+});
+
+test("the reinit of one standby does not release another that was stuck at the same record", () => {
+  assert.equal(causeOf(inputOf(2, damaged, past), { cause: "shared-wal" }), "shared-wal");
+  assert.equal(causeOf(inputOf(2, damaged, past), { cause: "wal" }), null);
+  assert.equal(causeOf(inputOf(2, {}, past), { cause: "shared-wal" }), null, "its replay has advanced");
+});
+
+test("only another standby's own evidence against the same source counts", () => {
+  const hearing = (suspicion: Suspicion, source: string) =>
+    causeOf(inputOf(2, {}, reporting(suspicionFinding(suspicion, { source, selfName: "c" }))));
+  assert.equal(hearing({ cause: "pages" }, "a"), "reported");
+  assert.equal(hearing({ cause: "pages" }, "d"), null);
+  assert.equal(hearing({ cause: "reported", by: "b" }, "a"), null);
+});
+
+test("a re-clone begins at once beside a sound standby, or if no other is running", () => {
+  assert.ok(isTurnToCopy(inputOf(3, {}, {}), 0));
+  assert.ok(isTurnToCopy(inputOf(3, {}, { state: "rejoining" }, 60_000), 0));
+});
+
+test("of two standbys that need a re-clone, one begins and the other waits until it has finished", () => {
+  const turns = (other: Partial<Gossip>, announcedForMs: number) =>
+    ([2, 3] as const).map((id) => isTurnToCopy(inputOf(id, {}, other), announcedForMs));
+  assert.deepEqual(turns({ state: "in recovery" }, 2999), [false, false]);
+  assert.deepEqual(turns({ state: "in recovery" }, 3000), [true, true]);
+  assert.deepEqual(turns({ wantsCopy: true }, 3000), [true, false]);
+  assert.deepEqual(turns({ state: "rejoining" }, 3_600_000), [false, false]);
+});
