@@ -51,6 +51,7 @@ import {
   restartWithOutdatedSet,
   standbyOutsideSet,
 } from "./quorum.js";
+import { damagedWalOnPrimary, reclonesTakeTurns } from "./reclones.js";
 import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
 import { novoteTakenBack, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { joinDuringRotation, machineLostDuringRotation, passwordTakenBack, repeatedCancellations } from "./rotation.js";
@@ -159,6 +160,8 @@ export const scenarios: readonly Scenario[] = [
   crashBeforeReload,
   interruptedReinit,
   reinitDuringClaim,
+  reclonesTakeTurns,
+  damagedWalOnPrimary,
   turnsAfterReinit,
   turnOfLostNode,
   ...turnsAfterGeneration,

@@ -24,7 +24,6 @@ import type { SlotKeeper } from "./server/slots.js";
 import { SmartStop } from "./server/smart-stop.js";
 import { StallMonitor } from "./server/stall-monitor.js";
 import type { ServerStatus } from "./server/status.js";
-import { StreamRepair } from "./server/stream-repair.js";
 import { SuccessorKeeper } from "./server/successors.js";
 import type { VolumeMonitor } from "./server/volumes.js";
 
@@ -43,6 +42,8 @@ interface AttachedServerOptions {
   readonly slots: SlotKeeper;
   readonly retention: Retention;
   readonly upstream: Upstream;
+  readonly rejoinGivenUp: string;
+  readonly onStall: () => void;
   readonly configuration: () => ConfigContext["configuration"];
 }
 
@@ -57,6 +58,7 @@ export function attachedServer(
   const { log, clock, config } = context;
   const { loop, network, transport, driver, readBarrier, peerStatus } = options;
   const { serverStatus, isServerUp, lease, volumes, health, slots, retention, upstream } = options;
+  const { rejoinGivenUp, onStall } = options;
   const configuration = options.configuration();
   const parts = {
     applier: new ConfigApplier({ ...context, configuration, network, readBarrier, isServerUp }),
@@ -75,9 +77,18 @@ export function attachedServer(
     successors: new SuccessorKeeper({ ...context, link, driver, peerStatus, slots, readBarrier, serverStatus }),
     archivePermit: new ArchivePermit(withServer(env, { ...context, lease })),
     stalls: new StallMonitor(
-      withServer(env, { ...context, store, loop, isServerUp, serverStatus, upstream, retention }),
+      withServer(env, {
+        ...context,
+        store,
+        loop,
+        isServerUp,
+        serverStatus,
+        upstream,
+        retention,
+        rejoinGivenUp,
+        onStall,
+      }),
     ),
-    streamRepair: new StreamRepair(withServer(env, { ...context, upstream })),
     lastingHang: new LastingHang({ health, loop, config }),
     terminateLostClients: lostClientsJob(() => env.server, log),
     smartStop: new SmartStop({

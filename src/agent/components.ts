@@ -288,8 +288,9 @@ export class Components {
     const { storageWatch, retention, upstream } = this;
     const local = { serverStatus, lease, volumes, health, slots, retention, upstream };
     const configuration = () => this.configuration;
+    const onStall = () => this.reconciler.kick();
     this.attached = agent.hasServer
-      ? attachedServer(env, context, { ...cluster, ...local, loop, isServerUp, configuration })
+      ? attachedServer(env, context, { ...cluster, ...local, loop, isServerUp, configuration, rejoinGivenUp, onStall })
       : null;
 
     // 3. The optional features, which a switchover asks to drain their clients

@@ -204,7 +204,7 @@ export class Jobs {
     onServer(2000, disk.pruneDivergedWal);
     onServer(1000, () => disk.staging.poll(), disk.staging);
     onServer(3000, () => attached.stalls.tick());
-    onServer(250, () => attached.streamRepair.tick());
+    onServer(250, () => attached.stalls.interruptions.tick());
   }
 
   /** Skips `job` without a running server. Unreadable server files must not stop the agent, which a failover needs. */

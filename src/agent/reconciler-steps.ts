@@ -1,5 +1,6 @@
 /** Builds the reconciler with the steps that only it performs: pledging, promoting, switching over and rejoining. */
 
+import type { RepairCause } from "../control/failover/decisions.js";
 import type { CommandBody } from "../control/state/entries.js";
 import type { Transport } from "../transport/types.js";
 import type { RaftDriver } from "./consensus/raft-driver.js";
@@ -125,6 +126,7 @@ export function createReconciler(
       shutdown,
       propose,
       unlessUrgent: <T>(work: Promise<T>) => reconciler.unlessUrgent(work),
+      noteRepair: async (cause: RepairCause) => stalls()?.refusals.noteRepair(cause),
       postponePoll: (ms: number) => reconciler.postponePoll(ms),
     }),
   );

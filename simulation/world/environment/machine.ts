@@ -90,7 +90,7 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
     endBackends: () => 0,
     readControlFile: async () => ({ redoLsn: toLsn(host.replayed), walSegmentBytes: 1 << 24 }),
     walFreeBytes: async () => host.retained.freeBytes,
-    oldestWalLsn: async () => toLsn(0),
+    oldestWalLsn: async () => toLsn(host.lostWal?.how === "removed" ? host.lostWal.upTo : 0),
     ...modelWalReader(process),
     probeWalWrite() {
       world.work?.count("syncs");

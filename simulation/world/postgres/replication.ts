@@ -23,6 +23,7 @@ export interface Peer {
   later(afterMs: number, name: string, run: () => void): void;
 
   // ---- sending
+  readonly lostWal: LostWal | null;
   readonly slots: ReadonlySet<string>;
   readonly downstreams: Map<NodeId, Session>;
   readonly waiters: readonly number[];
@@ -45,6 +46,12 @@ export interface Peer {
   receive(branch: Branch, upTo: number, then: () => void): void;
   receiverEnded(): void;
   reconnect(afterMs: number): void;
+}
+
+/** WAL that a server cannot send. Only scenarios lose any. */
+export interface LostWal {
+  readonly upTo: number;
+  readonly how: "removed" | "damaged";
 }
 
 /** The servers that can stream from each other, and the links between them. */
@@ -91,7 +98,7 @@ export function admittingUpstream(cluster: ReplicationNetwork, standby: Peer): P
 /** Returns false if the standby cannot stream yet. */
 export function connect(cluster: ReplicationNetwork, standby: Peer): boolean {
   const upstream = admittingUpstream(cluster, standby);
-  if (upstream === null) return false;
+  if (upstream === null || standby.written < (upstream.lostWal?.upTo ?? 0)) return false;
   // History files come over before the start is refused.
   const timeline = branchAt(standby.branch, standby.written).timeline;
   const accepted = acceptsStart(upstream.branch, upstream.flushed, timeline, standby.written);

@@ -128,6 +128,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   confirmed = 0;
   /** Since when the receiver has been waiting at the end of a timeline. */
   receiverWaitsSinceMs: number | null = null;
+  lostWal: Peer["lostWal"] = null;
   /** Since when the server has been rejecting connections in recovery; null if it accepts them. */
   rejectingSinceMs: number | null = null;
   /** When the server was last repointed or received WAL. */

@@ -31,11 +31,6 @@ export interface UpstreamOptions extends NodeContext {
   readonly watch: ServerMonitor;
 }
 
-/** How long a standby may fail to stream before missing WAL on the primary is assumed to be the cause. */
-const timeoutMs = 5000;
-/** The same timeout while a restore_command runs. Even a slow archive transfers less data than a re-clone. */
-const archiveTimeoutMs = 60_000;
-
 /** The replication settings that this agent gave the server. */
 interface Target {
   readonly token: Token;
@@ -156,27 +151,11 @@ export class Upstream {
     return Boolean(this.#watch.last?.primaryConninfo) && this.#record.pointedAt === null;
   }
 
-  /** True if the primary has removed the WAL that this standby needs and no archive supplies it, so waiting is pointless. */
-  lacksWal(): boolean {
-    if (!this.#isStuckWithoutWal()) {
-      this.#lacksWalSinceMs = null;
-      return false;
-    }
-    this.#lacksWalSinceMs ??= this.#options.clock.now();
-    return (
-      this.#options.clock.now() - this.#lacksWalSinceMs > timeoutMs && this.#watch.standsStillForMs > this.#timeoutMs()
-    );
-  }
-
-  /**
-   * How long replay may stand still before the WAL counts as missing. There is no limit if replay has WAL to apply, and
-   * is only held up by a reader, a pause, a delay or one long record.
-   */
-  #timeoutMs(): number {
-    const seen = this.#watch.last;
-    // PostgreSQL tries streaming, and then sleeps, only after the archive has returned nothing.
-    if (seen?.replayDone || seen?.receiver) return timeoutMs;
-    return seen?.waitsForArchive ? archiveTimeoutMs : Number.POSITIVE_INFINITY;
+  /** `NodeInput.server.walRemovedForMs`, counted from the first call that finds the WAL removed. */
+  walRemovedForMs(): Millis {
+    const nowMs = this.#options.clock.now();
+    this.#lacksWalSinceMs = this.#isStuckWithoutWal() ? (this.#lacksWalSinceMs ?? nowMs) : null;
+    return nowMs - (this.#lacksWalSinceMs ?? nowMs);
   }
 
   /**

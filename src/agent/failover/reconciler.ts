@@ -14,6 +14,7 @@
 import { describeError } from "../../control/errors.js";
 import type { NodeAction, NodeInput } from "../../control/failover/decisions.js";
 import { decideNode, isUrgent } from "../../control/failover/node.js";
+import { judgeStandby } from "../../control/failover/repair.js";
 import { isOutdated } from "../../control/generation/rules.js";
 import type { PromotionWait } from "../../control/peers/gossip.js";
 import { isTurnToRestart } from "../../control/server/restart-turn.js";
@@ -32,6 +33,7 @@ import type { LeaseKeeper } from "../server/lease.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "../server/node-record.js";
 import { consumersOf, type Shutdown } from "../server/shutdown.js";
+import type { StallMonitor } from "../server/stall-monitor.js";
 import type { ServerStatus } from "../server/status.js";
 import type { SyncStandbys } from "../server/sync-standbys.js";
 import type { VolumeMonitor } from "../server/volumes.js";
@@ -55,7 +57,7 @@ export interface ReconcilerOptions extends NodeContext {
   readonly quorumStatus: Pick<QuorumStatus, "ledForMs">;
   readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable" | "whyRebuild">;
   /** Returns undefined without a server. */
-  readonly stalls: () => Pick<NodeInput, "whyRebuild" | "streamRemedy"> | undefined;
+  readonly stalls: () => Pick<StallMonitor, "sample" | "endReceiver" | "refetch"> | undefined;
   /** The token of the rejoin that `prepare` abandoned before this start, or "". */
   readonly rejoinGivenUp: string;
 
@@ -82,8 +84,6 @@ export interface ReconcilerOptions extends NodeContext {
  * `maximum_lag_on_failover`.
  */
 const settledPollEvery = 2;
-/** Timeout for a restore_command, which may hang forever if the archive was on the failed host. */
-const archiveTimeoutMs = 5000;
 
 type ActionOf<K extends NodeAction["type"]> = Extract<NodeAction, { type: K }>;
 
@@ -186,7 +186,7 @@ export class Reconciler {
     }
     if (this.#urgent() === null) await this.#pollUnlessUrgent();
     if (this.#watch.last?.reachable) await this.#promoter.noteTimeline();
-    this.#restartIfReplayIsHeld();
+    this.#repairInPlace();
     const action = this.#decide();
     this.#action = action.type;
     this.#skipPollsUntilMs = 0;
@@ -302,15 +302,21 @@ export class Reconciler {
   }
 
   #decide(): NodeAction {
-    const { lease, record, stalls, selfId, driver, readBarrier, quorumStatus } = this.#options;
+    return decideNode(this.#sample());
+  }
+
+  #sample(): NodeInput {
+    const { lease, record, stalls, selfId, driver, readBarrier, quorumStatus, gossip } = this.#options;
+    const now = this.#options.clock.now();
     const state = this.#options.state();
     const seen = this.#watch.last;
-    return decideNode({
+    return {
       rebuildAsked: this.#rejoiner.rebuildAsked,
       whyIncomplete: this.#options.volumes?.whyNotPromotable() ?? null,
-      whyRebuild: this.#options.volumes?.whyRebuild() ?? stalls()?.whyRebuild ?? null,
-      streamRemedy: stalls()?.streamRemedy ?? null,
-      now: this.#options.clock.now(),
+      whyRebuild: this.#options.volumes?.whyRebuild() ?? null,
+      isTurnToRestart: isTurnToRestart({ selfId, gossip, state, now }, this.#watch.lowerThanPrimaryForMs),
+      stalls: stalls()?.sample,
+      now,
       selfId,
       state,
       removedAt: driver.status().removedAt,
@@ -332,7 +338,12 @@ export class Reconciler {
         receiverWaitsForMs: this.#watch.receiverWaitsForMs,
         isAtAbandonedSwitch: seen?.isAtAbandonedSwitch ?? false,
         standsStillForMs: this.#watch.standsStillForMs,
-        upstreamLacksWal: this.#upstream.lacksWal(),
+        walRemovedForMs: this.#upstream.walRemovedForMs(),
+        heldByArchiveForMs: this.#watch.heldByArchiveForMs,
+        waitsForArchive: seen?.waitsForArchive ?? false,
+        hasUpstream: Boolean(seen?.primaryConninfo),
+        hasReceiver: Boolean(seen?.receiver),
+        lowerThanPrimary: seen?.lowerThanPrimary ?? [],
         replayDone: seen?.replayDone ?? false,
         hasHandedWal: seen?.hasHandedWal ?? false,
         rejoining: record.rejoinUnder(seen?.markerToken ?? null) !== null,
@@ -341,7 +352,7 @@ export class Reconciler {
       sync: this.#syncList.known(state, seen),
       offered: this.walTaker.offered,
       pledgedFor: this.pledger.pledgedFor,
-    });
+    };
   }
 
   // When to poll the server, and when not to wait for it
@@ -429,24 +440,15 @@ export class Reconciler {
       this.#shutdown.restart(consumersOf(this.#options.state(), this.#status.observation));
   }
 
-  /** Restarts a standby whose replay is held up by something that only a restart ends. */
-  #restartIfReplayIsHeld(): void {
-    const { selfId, gossip, log, state, clock, watch } = this.#options;
-    // The restart helps because the server starts with restore_command disabled.
-    if (watch.heldByArchiveForMs >= archiveTimeoutMs && !this.#status.leaving) {
-      log.warning("restore_command is hanging and blocks replay; restarting this server without it");
-      this.restartServer();
-    }
-    // Replay is paused while a setting is lower than the primary's, so readers see stale data and a failover would have
-    // to wait for the backlog.
-    const waitedMs = watch.lowerThanPrimaryForMs;
-    const input = { selfId, gossip, state: state(), now: clock.now() };
-    if (waitedMs === 0 || this.#status.leaving || !isTurnToRestart(input, waitedMs)) return;
-    const names = watch.last?.lowerThanPrimary.join(", ");
-    log.warning(
-      `PostgreSQL has paused replay because the primary has a higher ${names}; restarting this server with the primary's settings`,
-    );
-    this.restartServer();
+  /** Applies the remedies of `judgeStandby` that do not need `prepare`. `decideNode` turns the others into a rejoin. */
+  #repairInPlace(): void {
+    const { stalls, log } = this.#options;
+    const repair = this.#status.leaving ? null : judgeStandby(this.#sample());
+    if (repair?.remedy === "reconnect") stalls()?.endReceiver(repair.pid);
+    else if (repair?.remedy === "refetch") stalls()?.refetch();
+    else if (repair?.remedy === "restart" && repair.unpromotedOn === undefined) this.restartServer();
+    else return;
+    if (repair.text !== "") log.warning(repair.text);
   }
 
   /** Handles `reinit`. The next pass starts the re-clone, or cancels it if this node has no primary to copy. */

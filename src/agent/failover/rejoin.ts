@@ -4,7 +4,7 @@
  */
 
 import { describeError } from "../../control/errors.js";
-import type { NodeAction } from "../../control/failover/decisions.js";
+import type { NodeAction, RepairCause } from "../../control/failover/decisions.js";
 import type { LossClaim } from "../../control/failover/lineage/loss.js";
 import type { CommandBody } from "../../control/state/entries.js";
 import type { Member } from "../../control/state/member.js";
@@ -37,6 +37,8 @@ export interface RejoinerOptions extends CopyGuardOptions {
   readonly propose: (command: CommandBody) => Promise<void>;
   /** Waits for `work`, or returns undefined as soon as the reconciler has an urgent action. */
   readonly unlessUrgent: <T>(work: Promise<T>) => Promise<T | undefined>;
+  /** Records a repair that is about to begin. */
+  readonly noteRepair?: (cause: RepairCause) => Promise<void>;
   readonly postponePoll: (ms: number) => void;
 }
 
@@ -111,6 +113,7 @@ export class Rejoiner {
     const unfinished = record.rejoinUnder(watch.last?.markerToken ?? null);
     // Count while the lost WAL still exists, but yield to a failover that needs this node's position.
     await unlessUrgent(this.reportLoss(action.loss ?? null, action.token));
+    if (action.cause !== undefined) await unlessUrgent(Promise.resolve(this.#options.noteRepair?.(action.cause)));
     if (!tokensEqual(state().current, action.token)) return;
     // A reinit has arrived meanwhile, and the next pass decides on a copy.
     if (this.rebuildAsked && action.method !== "rebuild" && state().phase.kind === "steady") return;

@@ -82,7 +82,6 @@ export class ServerMonitor {
     return this.#elapsedMs(this.#receiverWaitsSinceMs);
   }
 
-  /** How long a restore_command that was already running when the archive was disabled has made no progress. */
   get heldByArchiveForMs(): number {
     return this.#elapsedMs(this.#heldByArchiveSinceMs);
   }

@@ -1,17 +1,19 @@
-/** Checks that receiving, replay, archiving and the slot copies advance. Repairs a stalled WAL receiver and damaged WAL. */
+/** Checks that receiving, replay, archiving and the slot copies advance. `judgeStandby` decides on a repair from `sample`. */
 
 import { primaryPosition } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
-import type { StreamRemedy } from "../../control/failover/decisions.js";
+import type { Stalls } from "../../control/failover/decisions.js";
+import { refetchLimit } from "../../control/failover/repair.js";
 import { describeDamagedWal } from "../../control/retention/archive-gaps.js";
 import { ArchivingWatch } from "../../control/server/stalls/archiving.js";
 import { DamageWatch } from "../../control/server/stalls/damaged-wal.js";
 import { ReceivingWatch } from "../../control/server/stalls/receiving.js";
 import { ReplayWatch, replayFinding } from "../../control/server/stalls/replay.js";
 import { SlotCopiesWatch } from "../../control/server/stalls/slot-copies.js";
-import { offeredPosition, type StandbySample } from "../../control/server/stalls/standby-sample.js";
+import { offeredPosition } from "../../control/server/stalls/standby-sample.js";
 import { memberById } from "../../control/state/queries.js";
 import { describeFinding, type Finding } from "../../control/values/findings.js";
+import type { Lsn } from "../../control/values/lsn.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import type { StallProbes } from "../../postgres/observe/stall-probes-types.js";
@@ -19,11 +21,15 @@ import type { SlotAccess } from "../../postgres/retention/slot-access-types.js";
 import type { NodeContext } from "../context.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import { warnAndRecord } from "./history-notes.js";
-import { StandbyRepair, type StandbyRepairOptions } from "./standby-repair.js";
+import { InterruptionMonitor } from "./interruption-monitor.js";
+import { RefusalMonitor, type RefusalMonitorOptions } from "./refusal-monitor.js";
 
 export interface StallMonitorOptions
   extends Pick<NodeContext, "selfId" | "selfName" | "state" | "gossip" | "clock" | "log" | "submit"> {
-  readonly store: StandbyRepairOptions["store"];
+  readonly store: RefusalMonitorOptions["store"];
+  readonly rejoinGivenUp: string;
+  /** Asks the reconciler for a pass. */
+  readonly onStall: () => void;
   readonly loop: { readonly activeMs: number };
   readonly server: { readonly stallProbes?: StallProbes; readonly slotAccess?: Pick<SlotAccess, "list"> };
   readonly isServerUp: () => boolean;
@@ -37,15 +43,18 @@ export interface StallMonitorOptions
 type Activity = "receiving" | "replay" | "archiving" | "slot synchronization";
 
 export class StallMonitor {
+  readonly interruptions: InterruptionMonitor;
+  readonly refusals: RefusalMonitor;
   readonly #options: StallMonitorOptions;
   readonly #receiving = new ReceivingWatch();
   readonly #replay = new ReplayWatch();
   readonly #damage = new DamageWatch();
   readonly #archiving = new ArchivingWatch();
   readonly #slots = new SlotCopiesWatch();
-  readonly #repair: StandbyRepair;
-  /** The reason for a re-clone, once the history has a notice of it. */
-  #announcedDamage: string | null = null;
+  #silentReceiver: Stalls["silentReceiver"] = null;
+  /** `damagedUpTo` is null if the WAL merely ends inside a record. */
+  #parked: { readonly lsn: Lsn; readonly damagedUpTo: Lsn | null } | null = null;
+  #refetching: Promise<void> | undefined;
   readonly #findings = new Map<Activity, Finding>();
   /** They run independently, because the fault that stalls one activity may also block its probe. */
   readonly #checks: ReadonlyArray<() => void>;
@@ -59,10 +68,12 @@ export class StallMonitor {
       () => this.#checkSlots(),
     ];
     this.#options = options;
-    this.#repair = new StandbyRepair({
+    this.interruptions = new InterruptionMonitor(options);
+    this.refusals = new RefusalMonitor({
       store: options.store,
+      rejoinGivenUp: options.rejoinGivenUp,
       couldStream: async () => (await probes?.couldStream()) ?? false,
-      announce: (what) => warnAndRecord(options, what),
+      recordNotice: (what) => warnAndRecord(options, what),
     });
     this.#checks = (checks ?? []).map((check) => singleFlight(() => check().catch(failed)));
   }
@@ -72,13 +83,33 @@ export class StallMonitor {
     return this.#options.isServerUp() ? [...this.#findings.values()] : [];
   }
 
-  /** `NodeInput.whyRebuild`. */
-  get whyRebuild(): string | null {
-    return this.#announcedDamage === this.#damage.whyRebuild ? this.#announcedDamage : null;
+  /** `NodeInput.stalls`. */
+  get sample(): Stalls | undefined {
+    if (!this.#options.isServerUp()) return undefined;
+    return {
+      interruptedPid: this.interruptions.stuckPid,
+      silentReceiver: this.#silentReceiver,
+      parkedAt: this.#parked?.lsn ?? null,
+      damage: this.#damage.damage,
+      ...this.refusals.sample,
+    };
   }
 
-  get streamRemedy(): StreamRemedy | null {
-    return this.#repair.remedy;
+  /** The remedy "reconnect". */
+  endReceiver(pid: number): void {
+    if (pid === this.interruptions.stuckPid) this.interruptions.stuckPid = null;
+    else this.#receiving.noteEnded(pid, this.#options.loop.activeMs);
+    this.#silentReceiver = null;
+    this.#options.server.stallProbes?.endReceiver(pid);
+  }
+
+  /** The remedy "refetch". It runs in the background, because a pledge must not wait for it. */
+  refetch(): void {
+    const damagedUpTo = this.#parked?.damagedUpTo ?? null;
+    this.#parked = null;
+    this.#refetching = this.#refetch(damagedUpTo).catch((error: unknown) =>
+      this.#options.log.debug(`could not have the WAL fetched again: ${describeError(error)}`),
+    );
   }
 
   /** Call this every few seconds. */
@@ -90,14 +121,17 @@ export class StallMonitor {
     return this.#options.serverStatus.observation?.inRecovery === true;
   }
 
-  /** A failover or switchover needs the workers, and controls the WAL receiver itself. */
+  /** A failover or switchover needs the workers. */
   get #isSteady(): boolean {
     const { phase, handover } = this.#options.state();
     return phase.kind === "steady" && handover === null;
   }
 
   async #checkStandby(probes: StallProbes): Promise<void> {
-    const { selfId, state, gossip, clock, loop, serverStatus, upstream, log } = this.#options;
+    const { selfId, state, gossip, clock, loop, serverStatus, upstream, onStall } = this.#options;
+    this.#silentReceiver = null;
+    this.#parked = null;
+    await this.#refetching;
     const sample = this.#isStandby ? await probes.standby() : null;
     if (sample === null) {
       this.#report("receiving", null);
@@ -106,14 +140,15 @@ export class StallMonitor {
     }
     const offered = offeredPosition({ state: state(), gossip, now: clock.now() }, selfId, upstream.name);
     this.#report("receiving", this.#receiving.observe(sample, offered, loop.activeMs));
-    const pid = this.#isSteady ? this.#receiving.receiverToEnd(sample, loop.activeMs) : null;
-    if (pid !== null) {
-      log.warning(`terminating the stalled WAL receiver (PID ${pid}), so that the server reconnects`);
-      probes.endReceiver(pid);
+    this.#silentReceiver = this.#receiving.silentReceiver(sample);
+    if (this.#damage.isStuck(sample, loop.activeMs)) {
+      const { replayLsn: lsn } = sample;
+      this.#parked = { lsn, damagedUpTo: await probes.damage.damagedUpTo() };
+      if (this.#parked.damagedUpTo !== null) this.#damage.damage ??= { lsn, refetches: 0, isInHistory: false };
     }
-    if (this.#damage.isStuck(sample, loop.activeMs)) await this.#refetch(probes, sample);
+    if (this.#silentReceiver !== null || this.#parked !== null) onStall();
     // In a standby cluster, a re-clone needs the operator's consent.
-    await this.#repair.check(sample, offered !== null && state().standby === undefined, loop.activeMs);
+    await this.refusals.check(sample, offered !== null && state().standby === undefined, loop.activeMs);
     const stall = this.#replay.observe(sample, offered, loop.activeMs);
     if (stall === null || this.#damage.finding !== null) return this.#report("replay", this.#damage.finding);
     const conflict = await probes.recoveryConflict().catch(() => "unknown" as const);
@@ -122,26 +157,15 @@ export class StallMonitor {
     this.#report("replay", replayFinding(stall, conflict, serverStatus.observation?.lowerThanPrimary ?? []));
   }
 
-  /** This also runs during a failover, because the new primary may be waiting for this standby. */
-  async #refetch({ damage }: StallProbes, { replayLsn, hasUpstream }: StandbySample): Promise<void> {
-    const { log } = this.#options;
-    const upTo = await damage.damagedUpTo();
-    let isRefetched = false;
-    try {
-      if (hasUpstream) await damage.refetch(upTo);
-      isRefetched = hasUpstream;
-    } catch (error) {
-      log.debug(`could not have the WAL fetched again: ${describeError(error)}`);
-    }
-    if (upTo === null) return;
-    this.#damage.noteDamage(replayLsn, isRefetched);
-    if (isRefetched) log.warning(`the WAL after ${replayLsn} is damaged; fetching it again`);
-    const { whyRebuild } = this.#damage;
-    if (whyRebuild === null || whyRebuild === this.#announcedDamage) return;
-    // The re-clone skips the damaged record, after which nothing else would show that no restore can pass it.
-    const outcome = await warnAndRecord(this.#options, describeDamagedWal(replayLsn));
-    // Try again at the next check, unless a member's release is too old to accept notices.
-    if (outcome.ok || outcome.code === "old-member") this.#announcedDamage = whyRebuild;
+  async #refetch(damagedUpTo: Lsn | null): Promise<void> {
+    await this.#options.server.stallProbes?.damage.refetch(damagedUpTo);
+    if (damagedUpTo === null || this.#damage.damage === null) return;
+    const damage = { ...this.#damage.damage, refetches: this.#damage.damage.refetches + 1 };
+    this.#damage.damage = damage;
+    if (damage.refetches <= refetchLimit || damage.isInHistory) return;
+    const outcome = await warnAndRecord(this.#options, describeDamagedWal(damage.lsn));
+    // Try again after the next attempt, unless a member's release is too old to accept notices.
+    this.#damage.damage = { ...damage, isInHistory: outcome.ok || outcome.code === "old-member" };
   }
 
   async #checkArchiving(probes: StallProbes): Promise<void> {

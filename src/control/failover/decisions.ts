@@ -97,8 +97,10 @@ export interface NodeInput {
   readonly whyIncomplete?: string | null;
   /** The damage to this standby's data that a new copy would repair. */
   readonly whyRebuild?: string | null;
-  /** Set while this standby cannot stream from an upstream that admits it. */
-  readonly streamRemedy?: StreamRemedy | null;
+  /** True if this standby's replay is paused for a setting, and the other nodes can spare it for a restart. */
+  readonly isTurnToRestart?: boolean;
+  /** Absent while the server is not up. */
+  readonly stalls?: Stalls | undefined;
   readonly server: {
     /**
      * If this is false and `replayDone` is true, the server rejects connections but is known to have replayed all its
@@ -122,8 +124,15 @@ export interface NodeInput {
     readonly isAtAbandonedSwitch?: boolean;
     /** How long replay has made no progress. */
     readonly standsStillForMs?: Millis;
-    /** True if streaming and replay have stalled and the primary no longer has the WAL that this server needs next. */
-    readonly upstreamLacksWal?: boolean;
+    /** How long the server has not streamed while the primary no longer has the WAL that it needs next. */
+    readonly walRemovedForMs?: Millis;
+    /** How long a restore_command that was already running when the archive was disabled has made no progress. */
+    readonly heldByArchiveForMs?: Millis;
+    readonly waitsForArchive?: boolean;
+    readonly hasUpstream?: boolean;
+    readonly hasReceiver?: boolean;
+    /** The settings for which PostgreSQL has paused replay. */
+    readonly lowerThanPrimary?: readonly string[];
     /** Replay of everything local is done (the startup process waits for more WAL). */
     readonly replayDone: boolean;
     /** The server may not have read all WAL that it was handed, whatever `replayDone` says. A pledge settles that. */
@@ -243,6 +252,8 @@ export type NodeAction =
       readonly sourceStartedAt?: string;
       /** The hold that this rejoin ends, if the node's data is of an earlier generation. */
       readonly hold?: string;
+      /** Present if the rejoin is a repair of a standby that already follows this primary. */
+      readonly cause?: RepairCause;
       readonly loss?: LossClaim | null;
       readonly text: string;
     }
@@ -270,4 +281,33 @@ export type NodeAction =
   /** With `isBehind`, the committed state is outdated, so even the server's upstream must be left alone. */
   | { readonly type: "none"; readonly text: string; readonly isBehind?: true };
 
-export type StreamRemedy = "restart" | "rebuild";
+/** The rules of `judgeStandby`. */
+export type RepairCause =
+  | "interrupted-stream"
+  | "silent-receiver"
+  | "unreadable-wal"
+  | "hanging-archive"
+  | "lower-settings"
+  | "switch-point"
+  | "refused"
+  | "past-switch-point"
+  | "stale-volume"
+  | "damaged-wal"
+  | "refused-again"
+  | "removed-wal";
+
+/** What the agent has measured of a standby's receiving and replay, with the watches in `../server/stalls`. */
+export interface Stalls {
+  /** A receiver whose connection has not recovered from a network outage. */
+  readonly interruptedPid: number | null;
+  /** A receiver that gets nothing while replay waits for it. `reconnections` counts those since WAL last arrived. */
+  readonly silentReceiver: { readonly pid: number; readonly forMs: Millis; readonly reconnections: number } | null;
+  /** The position at which replay has looked for more WAL in vain, although more has arrived. */
+  readonly parkedAt: Lsn | null;
+  /** The damaged record at which replay stands. */
+  readonly damage: { readonly lsn: Lsn; readonly refetches: number; readonly isInHistory: boolean } | null;
+  /** True if receivers keep exiting although the upstream admits them. */
+  readonly isRefused: boolean;
+  /** What an earlier agent has tried against that, since the standby last streamed. */
+  readonly lastRemedy: "restart" | "rebuild" | null;
+}

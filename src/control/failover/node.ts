@@ -24,8 +24,9 @@ import type { Token } from "../values/token.js";
 import { compareTokens, formatToken, tokensEqual } from "../values/token.js";
 import type { NodeAction, NodeInput } from "./decisions.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
-import { type Branch, judgeLineage, overshot, sharedTimeline, sharesPromotion } from "./lineage/lineage.js";
+import { type Branch, judgeLineage, sharedTimeline, sharesPromotion } from "./lineage/lineage.js";
 import { claimLoss } from "./lineage/loss.js";
+import { judgeStandby, stuckMs } from "./repair.js";
 import { takingWal } from "./wal-handover.js";
 
 export function decideNode(input: NodeInput): NodeAction {
@@ -254,10 +255,8 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
     const text = `an operator asked for a new copy of ${primary.name}`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
   }
-  if (input.whyRebuild && state.phase.kind === "steady" && input.caughtUp) {
-    const text = `${input.whyRebuild}; rebuilding from ${primary.name}`;
-    return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
-  }
+  const repair = repairing(input, token, primary, timeline);
+  if (repair !== null) return repair;
   const { pointedAt, promotedUnder } = input;
   if (state.origin && !sharesPromotion(state, token, { marker: server.markerToken, pointedAt, promotedUnder })) {
     return tracking(input, token, primary);
@@ -265,27 +264,17 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
   if (!server.reachable || server.inRecovery === null) {
     return latePledge(input) ?? whileRejectingConnections(input, token, primary, timeline);
   }
-  if (tokensEqual(server.followingToken, token)) {
-    if (server.timeline !== null && isStuckAtSwitchPoint(server)) {
-      return restartAtSwitchPoint(token, primary, timeline, server.timeline);
-    }
-    const passed = (server.standsStillForMs ?? 0) < startTimeoutMs ? null : overshot(state, token, server);
-    if (passed !== null) {
-      const text = `${passed}; rewinding from ${primary.name}`;
-      return { type: "rejoin", token, primary, method: "rewind", timeline, text };
-    }
-    if (input.streamRemedy && server.timeline !== null) {
-      const cause = `this server cannot stream from ${primary.name}`;
-      const rejoin = { type: "rejoin", token, primary, timeline } as const;
-      return input.streamRemedy === "restart"
-        ? { ...rejoin, method: "restart", unpromotedOn: server.timeline, text: `${cause}; restarting it` }
-        : { ...rejoin, method: "rebuild", text: `${cause} even after a restart; rebuilding from it` };
-    }
-    if (server.upstreamLacksWal !== true) return preparedList(input, token) ?? none("");
-    const text = `${primary.name} no longer has the WAL that comes after ${server.replayLsn ?? "this node's position"}; rebuilding from it`;
-    return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
-  }
+  if (tokensEqual(server.followingToken, token)) return preparedList(input, token) ?? none("");
   return latePledge(input) ?? joinPrimary(input, token, primary, timeline);
+}
+
+/** The remedies that need `prepare`. The reconciler applies the lighter ones beside any action. */
+function repairing(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction | null {
+  const repair = judgeStandby(input);
+  if (repair === null || repair.remedy === "reconnect" || repair.remedy === "refetch") return null;
+  const { remedy: method, ...details } = repair;
+  const rejoin = { type: "rejoin", token, primary, method, timeline, ...details } as const;
+  return method !== "restart" || "unpromotedOn" in details ? rejoin : null;
 }
 
 /**
@@ -307,7 +296,7 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
     return pledging(input, token, `replaying handed WAL before following ${primary.name}`);
   if (!isResuming && (!server.replayDone || server.replayLsn === null)) {
     // Paused, delayed or blocked replay would keep the node from following the new primary.
-    if ((server.standsStillForMs ?? 0) >= startTimeoutMs && !isSpare(input)) {
+    if ((server.standsStillForMs ?? 0) >= stuckMs && !isSpare(input)) {
       return pledging(input, token, `replaying all local WAL before following ${primary.name}`);
     }
     return none("waiting until all local WAL is replayed before following the new primary");
@@ -345,27 +334,6 @@ function mayNeedNoRewind(
   return judgeLineage(state, token, { ...branch, promotedUnder: null }).kind === "follow";
 }
 
-/** After this long, a starting server or a WAL receiver at the end of a timeline is considered stuck. */
-const startTimeoutMs = 3000;
-/** Longer than it takes to find that the primary lacks WAL, which a restart would not cure. */
-const refusedTimeoutMs = 10_000;
-
-/**
- * True if the standby is stuck at a switch point. PostgreSQL targets the newest timeline that it has seen, and keeps
- * that target until a restart even if the timeline has been abandoned.
- */
-function isStuckAtSwitchPoint(server: NodeInput["server"]): boolean {
-  const { receiverWaitsForMs = 0, standsStillForMs = 0 } = server;
-  // The primary refuses a request for that timeline, so the receiver exits instead of waiting.
-  if (server.isAtAbandonedSwitch && !server.upstreamLacksWal && standsStillForMs >= refusedTimeoutMs) return true;
-  return receiverWaitsForMs >= startTimeoutMs;
-}
-
-function restartAtSwitchPoint(token: Token, primary: Member, timeline: number, unpromotedOn: number): NodeAction {
-  const text = `this server has not switched to timeline ${timeline} of ${primary.name}: restarting it`;
-  return { type: "rejoin", token, primary, method: "restart", timeline, unpromotedOn, text };
-}
-
 /**
  * Handles a standby that rejects connections until it receives more WAL, as after a checkpoint with overflowed
  * subtransactions. If it already followed this primary, it resumes. Otherwise it is judged by its position, or by
@@ -374,14 +342,9 @@ function restartAtSwitchPoint(token: Token, primary: Member, timeline: number, u
 function whileRejectingConnections(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
   const { server, caughtUp, pointedAt } = input;
   const silent = none("the local server does not answer");
-  if (!caughtUp) return silent;
-  if (tokensEqual(server.followingToken, token)) {
-    // The server has an upstream but receives nothing, so it is presumably stuck at a switch point.
-    const isAtFork = server.inRecovery === true && server.timeline !== null && server.timeline !== timeline;
-    return isAtFork ? restartAtSwitchPoint(token, primary, timeline, server.timeline) : silent;
-  }
+  if (!caughtUp || tokensEqual(server.followingToken, token)) return silent;
   if (tokensEqual(pointedAt, token)) {
-    if ((server.rejectingForMs ?? 0) < startTimeoutMs) return silent;
+    if ((server.rejectingForMs ?? 0) < stuckMs) return silent;
     const text = `the local server does not accept connections yet and may be waiting for WAL: following ${primary.name} under token ${formatToken(token)} again`;
     return { type: "follow", token, primary, text };
   }

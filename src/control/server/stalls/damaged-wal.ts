@@ -1,18 +1,16 @@
 /**
- * Detects a standby whose replay cannot get past WAL that it has received, and decides how to repair it.
+ * Detects a standby whose replay cannot get past WAL that it has received.
  *
  * PostgreSQL starts a WAL receiver to get an invalid record again. But it remembers having received that position, so it
  * reads the same bytes at once, and ends the receiver before that has replaced them. This repeats until a restart.
  */
 import type { Millis } from "../../../raft/types.js";
+import type { Stalls } from "../../failover/decisions.js";
 import type { Finding } from "../../values/findings.js";
-import type { Lsn } from "../../values/lsn.js";
 import { localWalEnd, type StandbySample } from "./standby-sample.js";
 import { StallTimer } from "./timer.js";
 
 const minTimeoutMs = 2500;
-/** A record can be damaged in two segments, and a cascaded standby's upstream may have to repair its own copy first. */
-export const refetchLimit = 3;
 
 /** True if the node with these findings cannot replay the WAL that it has received. */
 export function hasDamagedWal(findings: readonly Finding[] | undefined): boolean {
@@ -21,8 +19,8 @@ export function hasDamagedWal(findings: readonly Finding[] | undefined): boolean
 
 export class DamageWatch {
   readonly #timer = new StallTimer();
-  /** The damage at which replay stands, and how often it has been found. */
-  #damage: { readonly lsn: Lsn; readonly count: number } | null = null;
+  /** Forgotten when replay advances. */
+  damage: Stalls["damage"] = null;
 
   /**
    * Returns true if the startup process has looked for more WAL in vain, although more has arrived. Either that is damaged,
@@ -30,7 +28,7 @@ export class DamageWatch {
    */
   isStuck(sample: StandbySample, nowMs: Millis): boolean {
     const { replayLsn, waitEvent, retryIntervalMs, startup } = sample;
-    if (this.#damage?.lsn !== replayLsn) this.#damage = null;
+    if (this.damage?.lsn !== replayLsn) this.damage = null;
     const end = localWalEnd(sample);
     const stalledMs = this.#timer.observe(end === replayLsn ? null : `${replayLsn} ${end}`, nowMs);
     const isParked = waitEvent === "RecoveryRetrieveRetryInterval" && startup?.state !== "stopped";
@@ -39,27 +37,16 @@ export class DamageWatch {
     return true;
   }
 
-  /** @param isRefetched true if the server has forgotten that WAL, so that it is stuck again only after receiving it again */
-  noteDamage(lsn: Lsn, isRefetched: boolean): void {
-    this.#damage = { lsn, count: (this.#damage?.count ?? 0) + Number(isRefetched) };
-  }
-
   /** Lasts until replay advances. */
   get finding(): Finding | null {
-    if (this.#damage === null) return null;
+    if (this.damage === null) return null;
     return {
       check: "replay",
       level: "error",
       subject: "WAL replay",
       blocks: ["promotion", "reads"],
-      problem: `its WAL is damaged after ${this.#damage.lsn}, and replay cannot continue`,
+      problem: `its WAL is damaged after ${this.damage.lsn}, and replay cannot continue`,
       fix: 'Check the WAL volumes of this node and its upstream. If the agent does not repair it within a minute, restart this node or run "pg_replica reinit".',
     };
-  }
-
-  /** Set if the upstream's WAL is damaged too, or this disk damages it again. A new copy starts after that record. */
-  get whyRebuild(): string | null {
-    if (this.#damage === null || this.#damage.count <= refetchLimit) return null;
-    return `the WAL after ${this.#damage.lsn} is still damaged after it was fetched ${refetchLimit} more times`;
   }
 }

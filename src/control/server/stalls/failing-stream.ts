@@ -40,7 +40,7 @@ export class FailingStreamWatch {
     this.#passedTests = couldStream ? this.#passedTests + 1 : 0;
   }
 
-  get needsRepair(): boolean {
+  get isRefused(): boolean {
     return this.#passedTests >= testsNeeded;
   }
 }

@@ -1,5 +1,6 @@
-/** Detects a standby that receives nothing although its upstream has more WAL, and decides when to reconnect it. */
+/** Detects a standby that receives nothing although its upstream has more WAL. */
 import type { Millis } from "../../../raft/types.js";
+import type { Stalls } from "../../failover/decisions.js";
 import { type Finding, warning } from "../../values/findings.js";
 import type { Lsn } from "../../values/lsn.js";
 import { compareLsn } from "../../values/lsn.js";
@@ -49,17 +50,17 @@ export class ReceivingWatch {
   }
 
   /**
-   * Call this after `observe`. Returns the PID of a receiver that the caller must now end.
-   *
-   * PostgreSQL starts the next receiver only when replay needs WAL, so the receiver of a paused, delayed or blocked standby is
-   * left alone. The wait doubles with each attempt, so that even the slowest connection gets enough time.
+   * Call this after `observe`. PostgreSQL starts the next receiver only when replay needs WAL, so the receiver of a paused,
+   * delayed or blocked standby does not count.
    */
-  receiverToEnd(sample: StandbySample, nowMs: Millis): number | null {
-    const isDue = this.#stalledMs >= stallLimitMs * 2 ** this.#reconnections;
-    if (!isDue || sample.receiver === null || !waitsForWal(sample)) return null;
+  silentReceiver(sample: StandbySample): Stalls["silentReceiver"] {
+    if (this.#stalledMs === 0 || sample.receiver === null || !waitsForWal(sample)) return null;
+    return { pid: sample.receiver.pid, forMs: this.#stalledMs, reconnections: this.#reconnections };
+  }
+
+  noteEnded(pid: number, nowMs: Millis): void {
     this.#reconnections += 1;
-    this.#ended ??= { pid: sample.receiver.pid, atMs: nowMs };
-    return sample.receiver.pid;
+    this.#ended ??= { pid, atMs: nowMs };
   }
 }
 

@@ -10,6 +10,7 @@ import { unreachable } from "../../../../src/postgres/observe/observe.js";
 import type { FollowTarget } from "../../../../src/postgres/replication/follow.js";
 import { receiverConninfo } from "../../../../src/postgres/replication/follow.js";
 import { type Cluster, steadyCluster } from "../../control/fixtures.js";
+import { repairOf } from "../../control/server/stalls/samples.js";
 import { current, standbyCluster } from "../../control/standby/builders.js";
 import { failWith, ScriptedNode, systemError } from "./scripted-node.js";
 
@@ -200,6 +201,14 @@ test("the archive is enabled for WAL that a new primary has removed before that 
   assert.equal((await node.keep({ ...streaming, readsArchive: true }))[0]?.archive, false);
 });
 
+function lacksWal({ upstream, watch }: Standby): boolean {
+  const { replayDone = false, receiver = null, waitsForArchive = false } = watch.last ?? {};
+  const times = { walRemovedForMs: upstream.walRemovedForMs(), standsStillForMs: watch.standsStillForMs };
+  return (
+    repairOf({}, { ...times, replayDone, waitsForArchive, hasReceiver: receiver !== null })?.cause === "removed-wal"
+  );
+}
+
 const never = Number.POSITIVE_INFINITY;
 const starting = { status: "starting", latestEndLsn: null };
 
@@ -218,7 +227,7 @@ for (const [name, change, afterSeconds] of [
     await node.observe(change);
     for (const seconds of [0, 5, 6, 60, 61, 3600]) {
       node.clock.nowMs = seconds * 1000;
-      assert.equal(node.upstream.lacksWal(), seconds > afterSeconds, `after ${seconds} s`);
+      assert.equal(lacksWal(node), seconds > afterSeconds, `after ${seconds} s`);
     }
   });
 }
@@ -226,14 +235,14 @@ for (const [name, change, afterSeconds] of [
 test("a standby that has long been idle still gets 5 s to resume streaming", async () => {
   const node = await following();
   node.oldestLsn = "0/900";
-  assert.equal(node.upstream.lacksWal(), false);
+  assert.equal(lacksWal(node), false);
   await node.observe(streaming);
   await node.clock.advance(60_000);
-  assert.equal(node.upstream.lacksWal(), false);
+  assert.equal(lacksWal(node), false);
   await node.observe({ receiver: null, replayDone: true });
-  assert.equal(node.upstream.lacksWal(), false);
+  assert.equal(lacksWal(node), false);
   await node.clock.advance(5001);
-  assert.equal(node.upstream.lacksWal(), true);
+  assert.equal(lacksWal(node), true);
 });
 
 test("a repeated change of upstream still depends on the receive position", async () => {

@@ -5,7 +5,7 @@ import { ReceivingWatch } from "../../../../../src/control/server/stalls/receivi
 import { offeredPosition, type StandbySample } from "../../../../../src/control/server/stalls/standby-sample.js";
 import type { ControlState } from "../../../../../src/control/state/control-state.js";
 import { gossip, steadyCluster } from "../../fixtures.js";
-import { everySecond, firstAt, lsnAt, receiver, standby } from "./samples.js";
+import { everySecond, firstAt, lsnAt, receiver, repairOf, standby } from "./samples.js";
 
 /** `sampleAt` is also told how many receivers have been ended. */
 function run(
@@ -18,7 +18,11 @@ function run(
   const findings = everySecond(untilS, (nowMs) => {
     const sample = sampleAt(nowMs, endedAt.length);
     const finding = watch.observe(sample, offered, nowMs);
-    if (watch.receiverToEnd(sample, nowMs) !== null) endedAt.push(nowMs / 1000);
+    const repair = repairOf({ silentReceiver: watch.silentReceiver(sample) });
+    if (repair?.remedy === "reconnect") {
+      watch.noteEnded(repair.pid, nowMs);
+      endedAt.push(nowMs / 1000);
+    }
     return finding;
   });
   return { findings, endedAt };

@@ -1,4 +1,7 @@
+import type { NodeInput, Stalls } from "../../../../../src/control/failover/decisions.js";
+import { judgeStandby, type Repair } from "../../../../../src/control/failover/repair.js";
 import type { StandbySample } from "../../../../../src/control/server/stalls/standby-sample.js";
+import { nodeInput, steadyCluster } from "../../fixtures.js";
 
 export const receiver = { pid: 70, status: "streaming", latestEndLsn: "0/200", isStopped: false };
 export const startup = { state: "other", cpuTicks: 5 } as const;
@@ -17,6 +20,26 @@ export function standby(change: Partial<StandbySample> = {}): StandbySample {
     receiver,
     ...change,
   };
+}
+
+const steady = steadyCluster().state;
+const noStalls: Stalls = {
+  interruptedPid: null,
+  silentReceiver: null,
+  parkedAt: null,
+  damage: null,
+  isRefused: false,
+  lastRemedy: null,
+};
+
+/** The verdict on a standby at 0/200 that follows the primary. */
+export function repairOf(
+  stalls: Partial<Stalls> | undefined,
+  server: Partial<NodeInput["server"]> = {},
+  state = steady,
+): Repair | null {
+  const following = { followingToken: state.current, timeline: 2, replayLsn: "0/200", hasUpstream: true };
+  return judgeStandby(nodeInput(state, { stalls: { ...noStalls, ...stalls }, server: { ...following, ...server } }));
 }
 
 /** Calls `observe` every second from 0 to `untilS`. Returns the results, indexed by the second. */

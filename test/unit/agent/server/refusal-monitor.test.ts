@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { StandbyRepair } from "../../../../src/agent/server/standby-repair.js";
+import { RefusalMonitor } from "../../../../src/agent/server/refusal-monitor.js";
 import type { StandbySample } from "../../../../src/control/server/stalls/standby-sample.js";
-import { lsnAt, receiver, standby } from "../../control/server/stalls/samples.js";
+import { lsnAt, receiver, repairOf, standby } from "../../control/server/stalls/samples.js";
 
 const refused = standby({ receiver: null, waitEvent: "RecoveryRetrieveRetryInterval" });
 
@@ -12,28 +12,31 @@ class Node {
   isUpstreamRunning = true;
   #file: string | null = null;
   #nowMs = 0;
-  #repair = this.#start();
+  #monitor = this.#start();
 
-  #start(): StandbyRepair {
+  #start(rejoinGivenUp = ""): RefusalMonitor {
     const writeFile = async (_: string, text: string) => {
       this.#file = text;
     };
-    return new StandbyRepair({
+    return new RefusalMonitor({
       store: { readFile: async () => this.#file, writeFile },
       couldStream: async () => this.couldStream,
-      announce: async (what) => void this.notices.push(what),
+      rejoinGivenUp,
+      recordNotice: async (what) => void this.notices.push(what),
     });
   }
 
-  restart(): this {
-    this.#repair = this.#start();
+  restart(rejoinGivenUp = ""): this {
+    this.#monitor = this.#start(rejoinGivenUp);
     return this;
   }
 
   async run(seconds: number, sample: (nowMs: number) => StandbySample = () => refused) {
     for (let second = 0; second < seconds; second++, this.#nowMs += 1000)
-      await this.#repair.check(sample(this.#nowMs), this.isUpstreamRunning, this.#nowMs);
-    return this.#repair.remedy;
+      await this.#monitor.check(sample(this.#nowMs), this.isUpstreamRunning, this.#nowMs);
+    const repair = repairOf(this.#monitor.sample);
+    await this.#monitor.noteRepair(repair?.cause);
+    return repair?.remedy ?? null;
   }
 }
 
@@ -45,6 +48,13 @@ test("a standby that cannot stream is restarted once and re-cloned once, until i
   assert.equal(node.notices.length, 2);
   await node.run(2, () => standby());
   assert.equal(await node.run(45), "restart");
+});
+
+test("a re-clone that was given up is tried again, also after a further restart", async () => {
+  const node = new Node();
+  assert.deepEqual([await node.run(45), await node.restart().run(45)], ["restart", "rebuild"]);
+  await node.restart("2.5").run(1);
+  assert.equal(await node.restart().run(45), "rebuild");
 });
 
 test("time during which the upstream is down or refuses the login does not count toward a repair", async () => {

@@ -1,4 +1,4 @@
-/** Watches a standby's replication connection after its upstream's agent has fallen silent, and replaces it if it stays stuck. */
+/** Watches a standby's replication connection after its upstream's agent has fallen silent, to see whether it stays stuck. */
 import { describeError } from "../../control/errors.js";
 import { InterruptionWatch } from "../../control/server/stalls/interrupted-stream.js";
 import { offeredPosition, upstreamId } from "../../control/server/stalls/standby-sample.js";
@@ -7,17 +7,23 @@ import type { NodeContext } from "../context.js";
 import { sleep } from "../runtime/clock.js";
 import { singleFlight } from "../runtime/single-flight.js";
 
-export interface StreamRepairOptions extends Pick<NodeContext, "selfId" | "state" | "gossip" | "clock" | "log"> {
-  readonly server: { readonly stallProbes?: Pick<StallProbes, "standby" | "receiverSocket" | "endReceiver"> };
+export interface InterruptionMonitorOptions extends Pick<NodeContext, "selfId" | "state" | "gossip" | "clock" | "log"> {
+  readonly server: { readonly stallProbes?: Pick<StallProbes, "standby" | "receiverSocket"> };
   readonly upstream: { readonly name: string | undefined };
+  /** Asks the reconciler for a pass. */
+  readonly onStall: () => void;
 }
 
 const pollMs = 150;
 /** By then, the receiver's own timeout has ended a dead connection. */
 const watchMs = 10_000;
+/** How long the reconciler may act on a stuck receiver's PID, which another process could take over. */
+const validMs = 2000;
 
-export class StreamRepair {
-  readonly #options: StreamRepairOptions;
+export class InterruptionMonitor {
+  /** `Stalls.interruptedPid`. */
+  stuckPid: number | null = null;
+  readonly #options: InterruptionMonitorOptions;
   readonly #startWatch = singleFlight(() =>
     this.#watch().catch((error) =>
       this.#options.log.debug(`could not check the WAL receiver: ${describeError(error)}`),
@@ -26,7 +32,7 @@ export class StreamRepair {
   #previousHeardMs = Number.POSITIVE_INFINITY;
   #watchUntilMs = 0;
 
-  constructor(options: StreamRepairOptions) {
+  constructor(options: InterruptionMonitorOptions) {
     this.#options = options;
   }
 
@@ -61,7 +67,7 @@ export class StreamRepair {
   }
 
   async #watch(): Promise<void> {
-    const { selfId, state, gossip, clock, log, upstream, server } = this.#options;
+    const { selfId, state, gossip, clock, upstream, server, onStall } = this.#options;
     const probes = server.stallProbes;
     const watch = new InterruptionWatch();
     while (probes !== undefined && this.#isSteady && clock.now() < this.#watchUntilMs) {
@@ -76,8 +82,10 @@ export class StreamRepair {
       const offered = isHeard ? offeredPosition({ state: state(), gossip, now }, selfId, upstream.name) : null;
       const verdict = watch.observe(sample, socket, offered);
       if (verdict === "replace") {
-        log.warning(`streaming has not resumed after a network outage; restarting the WAL receiver (PID ${pid})`);
-        probes.endReceiver(pid);
+        this.stuckPid = pid;
+        onStall();
+        await sleep(clock, validMs);
+        this.stuckPid = null;
       }
       if (verdict !== "undecided") return;
       await sleep(clock, pollMs);
