@@ -109,7 +109,7 @@ export class Upstream {
     const token = this.token;
     if (token === null || !tokensEqual(state.current, token)) return;
     // Normally nothing is changed until the new primary is open. The exception is a standby that needs the archive: the
-    // primary may be waiting for it in order to open, and `lacksWal` would meanwhile cause a needless re-clone.
+    // primary may be waiting for it in order to open, and `judgeStandby` would meanwhile order a needless re-clone.
     const needsArchive = this.#isStuckWithoutWal() || this.#target?.archive === true;
     if (state.phase.kind !== "steady" && !(state.phase.kind === "granted" && needsArchive)) return;
     const source = this.#cascade.choose(this.#target?.dsn) ?? memberById(state, promotionOf(state, token)?.holder ?? 0);
@@ -180,7 +180,7 @@ export class Upstream {
   #forksTo(token: Token): readonly Fork[] {
     const timeline = this.#watch.last?.timeline ?? null;
     // The switch points serve to send recovery back from an incomplete record (`endAbandonedRecord`). If the primary
-    // has removed the WAL there, the server would request it forever. Pass none then, and `lacksWal` detects the gap.
+    // has removed the WAL there, the server would request it forever. Pass none then, and `judgeStandby` detects the gap.
     return timeline === null || this.#isNextWalRemoved() ? [] : forksTo(this.#options.state(), token, timeline);
   }
 

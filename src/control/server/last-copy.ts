@@ -63,7 +63,7 @@ export function suspicionFinding(
   const reinit = `save what you need from this node and run "pg_replica reinit ${selfName}"`;
   switch (suspicion.cause) {
     case "pages": {
-      const fix = `This node's log names the pages. Switch over to a sound standby, or repair the pages and restart this node. To copy them as they are, ${reinit}.`;
+      const fix = `This node's log names the pages. Switch over to a sound standby and reinit ${source}, or repair the pages and restart this node. To copy them as they are, ${reinit}.`;
       return { ...keeps("which has pages with bad checksums", fix), level: "error" };
     }
     case "wal":
