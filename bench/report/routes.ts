@@ -22,8 +22,8 @@ ${table(routeTable(kept.result))}
       : `\n- Patroni ${patroni.replace(/^patroni /, "")} has the \`haproxy.cfg\` that comes with it. HAProxy runs on the application's host, so it is never lost.`
   }
 
-A lost machine sends nothing more, so an application that hangs goes on waiting until TCP gives up, which takes about 15 minutes on Linux. A crash
-is a killed postmaster.
+A crash is a killed postmaster. A lost machine sends nothing more, so an application that hangs waits until TCP gives up. On Linux, that takes about
+15 minutes if the machine had not received the last statement, and otherwise depends on the keepalive settings.
 
 Throughput is relative to a direct connection to the same primary. The workload is \`pgbench -S -M prepared\` with 4 clients, which is the worst case for a
 proxy. Here the proxy also takes its CPU time from the server.

@@ -11,8 +11,8 @@ import { Application } from "./application.js";
 import { type Event, longestPauseMs, type Outcome } from "./result.js";
 import type { System } from "./systems.js";
 
-/** Longer than Patroni's failover with its default settings. */
-export const limitMs = 45_000;
+/** Longer than Patroni's failover, and than the keepalives and the connection timeout of a printed URI together. */
+export const limitMs = 60_000;
 /** The application must write for this long before an event, and before a round ends. */
 const smoothMs = 1500;
 /** An application that a lost machine has not affected yet is watched until leases and health checks have run out. */
@@ -85,8 +85,9 @@ async function cause(system: System, event: Event, primary: SubjectNode): Promis
 async function loseMachine(system: System, host: string): Promise<Repair> {
   const { network } = system;
   const node = nodeNamed(system, host);
-  freezeAll(() => network.processes(host));
+  // This comes first, because the kernel would still acknowledge the statements that a frozen server receives.
   const plugIn = await network.unplug(host);
+  freezeAll(() => network.processes(host));
   for (const pid of network.processes(host)) signal(pid, "SIGKILL");
   await node.killHost();
   return async () => {
