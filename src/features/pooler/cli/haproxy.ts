@@ -42,7 +42,8 @@ export class Haproxy {
   #verdicts: Partial<Record<Listener, string>> = {};
   #lastPass = Promise.resolve();
   #targets = "";
-  #closeAtMs = Number.POSITIVE_INFINITY;
+  /** When each listener's obsolete sessions end. Only a further change of its own targets postpones that. */
+  readonly #closing = new Map<Listener, { readonly targets: string; readonly atMs: number }>();
   #reloadAfterMs = 0;
 
   constructor(directory: string, log: (text: string) => void) {
@@ -55,7 +56,7 @@ export class Haproxy {
   /** Must be called at least once a second during a hold, or the watchdog ends that. Calls must not overlap. */
   async converge(goal: HaproxyGoal): Promise<void> {
     const wanted = JSON.stringify(goal);
-    const verifyAtMs = Math.min(this.#applied.atMs + verifyMs, this.#closeAtMs);
+    const verifyAtMs = Math.min(this.#applied.atMs + verifyMs, ...[...this.#closing.values()].map(({ atMs }) => atMs));
     if (wanted !== this.#applied.goal || performance.now() >= verifyAtMs) this.#lastPass = this.#pass(goal, wanted);
     // A failure stands until a later pass succeeds.
     await this.#lastPass;
@@ -73,7 +74,7 @@ export class Haproxy {
       if (!isApplied && (hasServers || routing.servers.length === 0)) await this.#apply(goal, worker.pid);
       if (held.length === 0) this.#watchdog.disarm();
       this.#applied = { pid: worker.pid, goal: wanted, atMs: performance.now() };
-      if (performance.now() >= this.#closeAtMs) await this.#closeObsoleteSessions(goal);
+      await this.#closeObsoleteSessions(goal);
     } finally {
       // This comes last, so that a full or slow disk does not keep clients from a new primary.
       saveRouting(this.#directory, settings, routing);
@@ -94,13 +95,11 @@ export class Haproxy {
       const text = JSON.stringify(verdicts);
       if (verdicts !== null && text !== this.#verdicts[listener]) await this.#console.setVerdicts(listener, verdicts);
       this.#verdicts[listener] = text;
-      await this.#console.setTargets(
-        listener,
-        routing.servers,
-        held.includes(listener) ? [] : routing.targets[listener],
-      );
+      const targets = held.includes(listener) ? [] : routing.targets[listener];
+      await this.#console.setTargets(listener, routing.servers, targets);
+      if (this.#closing.get(listener)?.targets !== targets.join())
+        this.#closing.set(listener, { targets: targets.join(), atMs: performance.now() + closeDelayMs });
     }
-    this.#closeAtMs = performance.now() + closeDelayMs;
     const describe = (one: Listener) =>
       held.includes(one) ? "new sessions wait" : routing.targets[one].join(", ") || "closed";
     const targets = listeners.map((one) => `${one} address: ${describe(one)}`).join("; ");
@@ -109,12 +108,21 @@ export class Haproxy {
   }
 
   async #closeObsoleteSessions({ routing, stale = [] }: HaproxyGoal): Promise<void> {
-    const hadPrimary = await this.#console.closeSessions("primary", routing.targets.primary);
+    await this.#closeIfDue("primary", routing.targets.primary);
     const kept = routing.servers.map(({ name }) => name).filter((name) => !stale.includes(name));
-    const hadRead = await this.#console.closeSessions("read", kept);
+    if (!(await this.#closeIfDue("read", kept))) return;
     for (const name of stale) this.#log(`ended the read sessions on node ${name}, because it has fallen behind`);
+  }
+
+  /** Returns false if the time has not come. */
+  async #closeIfDue(listener: Listener, kept: readonly string[]): Promise<boolean> {
+    const closing = this.#closing.get(listener);
+    if (closing === undefined || performance.now() < closing.atMs) return false;
+    const hadSessions = await this.#console.closeSessions(listener, kept);
     // HAProxy does not confirm that a session has ended, so look again.
-    this.#closeAtMs = hadPrimary || hadRead ? performance.now() + verifyMs : Number.POSITIVE_INFINITY;
+    if (hadSessions) this.#closing.set(listener, { ...closing, atMs: performance.now() + verifyMs });
+    else this.#closing.delete(listener);
+    return true;
   }
 
   async #reload(pid: number, reason: string): Promise<void> {
