@@ -14,7 +14,7 @@ import { account } from "../harness/installation.js";
 import { trackLog } from "../harness/logs.js";
 import { waitFor } from "../harness/wait.js";
 import { standing } from "../support/checks.js";
-import { pgReplica } from "../support/commands.js";
+import { collect } from "../support/commands.js";
 
 type Part = "pgbouncer" | "follower" | "haproxy";
 
@@ -68,7 +68,11 @@ export class TestPooler {
   }
 
   static async #generate(pooler: TestPooler, ...command: string[]): Promise<TestPooler> {
-    const generated = await pgReplica(pooler.cluster, (await standing(pooler.cluster)).primary, ...command);
+    const { cluster } = pooler;
+    const { socketPath } = cluster.node((await standing(cluster)).primary);
+    // The command runs beside the node, but the units name the program of the proxies' host.
+    const { enter: _, ...installation } = pooler.host;
+    const generated = await collect(cluster.spawn([...command, "--socket", socketPath], "pipe", installation));
     assert.equal(generated.code, 0, generated.err);
     appendFileSync(poolerPaths(pooler.directory).local, "log_connections = 0\nlog_disconnections = 0\n");
     await pooler.ensureRunning().catch(async (error: unknown) => {

@@ -5,7 +5,7 @@ import { randomBytes } from "node:crypto";
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after } from "node:test";
-import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoHost } from "../../../src/cli/demo/demo-cluster.js";
 import { rpcRequest } from "../../../src/transport/index.js";
 import { own, temporaryDirectory } from "../../harness/installation.js";
 import { type Scenarios, useCluster } from "../../harness/scenario.js";
@@ -43,6 +43,9 @@ const secret = randomBytes(32).toString("hex");
 /** One load spans all tests, so the last one verifies every row acknowledged during the upgrade. */
 let load: Load;
 after(() => load?.stop());
+
+/** A host whose programs are replaced just before the last node's restart. */
+export const lastUpgradedHost = (): DemoHost => ({ address: "127.0.0.1", bindir: installation("a").bindir });
 
 /** Declares the tests. Call it once in a file. */
 export function testUpgradeFrom(previous: Release): Scenarios {
