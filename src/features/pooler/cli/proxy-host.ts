@@ -72,8 +72,8 @@ function requirePrograms(): void {
     const hint = `Run "apt-get install ${missing.join(" ")}", or the same with dnf.`;
     throw new CliError("not-installed", `the proxies need ${missing.join(" and ")}`, hint);
   }
-  const old = /version (1\.\d+|2\.[0-3])\./.exec(queryProgram(findProgram("haproxy"), "-v") ?? "")?.[1];
-  if (old !== undefined) throw new CliError("not-installed", `HAProxy ${old} is too old`, "Install 2.4 or later.");
+  const old = /version (1\.\d+|2\.[0-5])\./.exec(queryProgram(findProgram("haproxy"), "-v") ?? "")?.[1];
+  if (old !== undefined) throw new CliError("not-installed", `HAProxy ${old} is too old`, "Install 2.6 or later.");
 }
 
 async function requireFree(host: string, port: number, option: string): Promise<void> {
