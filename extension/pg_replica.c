@@ -25,6 +25,7 @@
 #include "storage/fd.h"
 #include "storage/ipc.h"
 #include "utils/guc.h"
+#include "utils/guc_tables.h"
 
 #include "base/settings.h"
 #include "config/config_files.h"
@@ -431,6 +432,14 @@ prefer_syncfs(void)
 #endif
 }
 
+/* A reload that finds a setting removed from the configuration returns to its boot value, and not to a dynamic default. */
+static void
+set_integer_default(const char *name, int value)
+{
+	TYPED_SETTING(int, pg_replica_find_setting(name))->boot_val = value;
+	SetConfigOption(name, psprintf("%d", value), PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
+}
+
 /*
  * A client whose host is lost closes nothing, and Linux's defaults leave its session and its locks for over two hours. These
  * end the session after 45 s, and outlast a network outage of 25 s. The configuration overrides them.
@@ -438,9 +447,9 @@ prefer_syncfs(void)
 static void
 prefer_short_keepalives(void)
 {
-	SetConfigOption("tcp_keepalives_idle", "15", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
-	SetConfigOption("tcp_keepalives_interval", "5", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
-	SetConfigOption("tcp_keepalives_count", "6", PGC_POSTMASTER, PGC_S_DYNAMIC_DEFAULT);
+	set_integer_default("tcp_keepalives_idle", 15);
+	set_integer_default("tcp_keepalives_interval", 5);
+	set_integer_default("tcp_keepalives_count", 6);
 }
 
 /*

@@ -91,6 +91,17 @@ inLab("partitions between running nodes", () => {
     const limit = `SELECT current_setting('tcp_keepalives_idle')::int
       + current_setting('tcp_keepalives_interval')::int * current_setting('tcp_keepalives_count')::int AS seconds`;
     assert.deepEqual(await ask(cluster, primary, limit), [{ seconds: 45 }]);
+    for (const [change, seconds] of [
+      ["SET tcp_keepalives_idle = 100", 130],
+      ["RESET tcp_keepalives_idle", 45],
+    ] as const) {
+      await ask(cluster, primary, `ALTER SYSTEM ${change}`);
+      await ask(cluster, primary, "SELECT pg_reload_conf()");
+      await waitFor(
+        `a limit of ${seconds} s`,
+        async () => (await ask(cluster, primary, limit))[0]?.seconds === seconds,
+      );
+    }
     await configure(cluster, [primary], { tcp_keepalives_idle: "1", tcp_keepalives_interval: "1" });
     await waitFor("the shorter limit", async () => (await ask(cluster, primary, limit))[0]?.seconds === 7);
 
