@@ -97,6 +97,7 @@ export function isForApplications(rule: RouteRule): boolean {
 
 /** The logins for which `rule` may be the first of `rules` that matches. */
 export function decidedBy(rule: RouteRule, rules: readonly Applicable[], logins = loginsOf(rule)): Login[] {
+  if (logins.length === 0) return [];
   const earlier = certainBefore(rule, rules);
   return logins.filter((login) => !earlier.some((other) => covers(other, login)));
 }

@@ -33,12 +33,14 @@ export function loginsOf(rule: Scope): Login[] {
 
 /** The cases of `login` that the rule may match. */
 export function narrow(login: Login, rule: Scope): Login[] {
-  const candidates = (entries: readonly string[], known: readonly string[]) => {
-    const name = known.find(isName);
-    return entries.filter((entry) => name === undefined || entry === name || !isName(entry));
-  };
-  return candidates(databaseEntries(rule, login), login.databases).flatMap((database) =>
-    candidates(rule.users, login.users).flatMap((user) => {
+  const [ownDatabase, ownUser] = [login.databases.find(isName), login.users.find(isName)];
+  const { entries, patterns } = usersOf(rule);
+  const ofUsers = ownUser === undefined ? rule.users : [...(entries.has(ownUser) ? [ownUser] : []), ...patterns];
+  const ofDatabases = databaseEntries(rule, login).filter(
+    (entry) => ownDatabase === undefined || entry === ownDatabase || !isName(entry),
+  );
+  return ofDatabases.flatMap((database) =>
+    ofUsers.flatMap((user) => {
       const databases = [...login.databases, database];
       const users = [...login.users, user];
       const names = [...databases, ...users].filter(isName);
@@ -55,13 +57,30 @@ export function narrow(login: Login, rule: Scope): Login[] {
 export function covers(rule: Scope, login: Login): boolean {
   return (
     databaseEntries(rule, login).some((entry) => login.isReplication || login.databases.includes(entry)) &&
-    login.users.some((entry) => rule.users.includes(entry))
+    login.users.some((entry) => usersOf(rule).entries.has(entry))
   );
 }
 
 /** False for an entry that stands for several names. */
 export function isName(entry: string): boolean {
   return !/^([+/]|(all|same(user|role|group))$)/.test(entry);
+}
+
+interface UserIndex {
+  readonly entries: ReadonlySet<string>;
+  readonly patterns: readonly string[];
+}
+
+const userIndexes = new WeakMap<readonly string[], UserIndex>();
+
+/** A resolved group can have thousands of members, and searching it for each of them would hold up the renewal of the lease. */
+function usersOf({ users }: Scope): UserIndex {
+  let index = userIndexes.get(users);
+  if (index === undefined) {
+    index = { entries: new Set(users), patterns: users.filter((entry) => !isName(entry)) };
+    userIndexes.set(users, index);
+  }
+  return index;
 }
 
 function databaseEntries({ type, databases }: Scope, { transport, isReplication }: Login): string[] {

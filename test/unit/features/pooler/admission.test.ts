@@ -251,6 +251,21 @@ test("a member whose name looks like a keyword is not taken for one", () => {
   assert.deepEqual(resolveRules([rule], { ...facts, users: mapOf({ "+staff": ["all"] }) })[0]?.users, rule.users);
 });
 
+test("the work of a prediction grows only linearly with the members of a group", () => {
+  const members = Array.from({ length: 2000 }, (_, at) => `tenant${at}`);
+  let reads = 0;
+  const users = new Proxy(members, {
+    get(target, key) {
+      reads++;
+      return Reflect.get(target, key);
+    },
+  });
+  const lines = ["host all +tenants 10.1.0.0/24", "host all +tenants 10.0.0.0/24"];
+  const rules = parseRules(lines).map((rule) => ({ ...rule, users }));
+  assert.deepEqual(newLockouts(rules, rules, onNode), []);
+  assert(reads < 300 * members.length, `${reads} reads`);
+});
+
 const fields = [
   "host host hostssl hostnossl",
   "all all a a,b replication sameuser samerole /^[ab]",
