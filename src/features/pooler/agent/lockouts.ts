@@ -4,6 +4,7 @@ import type { NodeContext } from "../../../agent/context.js";
 import { sleep } from "../../../agent/runtime/clock.js";
 import type { HbaRule } from "../../../control/config/hba.js";
 import { type Finding, skipped, warning } from "../../../control/values/findings.js";
+import { Queue } from "../../../storage/queue.js";
 import type { RouteSources } from "../process/route-sources.js";
 import { describeLockouts, type KnownProxy, type Lockout, newLockouts, standingLockouts } from "../state/lockouts.js";
 
@@ -20,7 +21,8 @@ export class Lockouts {
   #findings: readonly Finding[] = [];
   #dueMs = 0;
   #revision = "";
-  #lastCheck = Promise.resolve();
+  readonly #checks = new Queue();
+  #next: Promise<void> | null = null;
 
   constructor(options: LockoutsOptions) {
     this.#options = options;
@@ -36,15 +38,16 @@ export class Lockouts {
     this.#revision = revision;
   }
 
-  /** Covers a file that was edited but not reloaded yet. Never rejects. */
+  /** Resolves after a check that starts after this call, and so covers a file that was edited but not reloaded. Never rejects. */
   check(): Promise<void> {
     const { clock, proxies, isServerUp } = this.#options;
     this.#dueMs = clock.now() + everyMs;
-    this.#lastCheck = this.#lastCheck.then(async () => {
+    this.#next ??= this.#checks.run(async () => {
+      this.#next = null;
       const isNeeded = proxies().length > 0 && isServerUp();
       this.#findings = isNeeded ? await this.#read().catch((error: unknown) => [skipped("pooler", error)]) : [];
     });
-    return this.#lastCheck;
+    return this.#next;
   }
 
   /** Warnings for a change of the cluster configuration. */
