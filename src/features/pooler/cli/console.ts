@@ -116,6 +116,12 @@ export class AdminConsole {
     if (killed !== undefined) await this.#query(`RESUME ${name}`);
   }
 
+  /** True while a client is authenticating. It already refers to its pool, but is not counted there. */
+  async hasClientLogins(): Promise<boolean> {
+    const { rows } = await this.#query("SHOW LISTS");
+    return rows.some(({ list, items }) => list === "login_clients" && Number(items) > 0);
+  }
+
   /** Lasts until the next reload. The console is exempt. */
   async refuseClients(): Promise<void> {
     await this.#query("SET max_client_conn = 0");

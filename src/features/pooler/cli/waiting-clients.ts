@@ -6,7 +6,7 @@
  */
 import { type AdminConsole, maintenanceMs, type Pool, serverCount } from "./console.js";
 
-type Console = Pick<AdminConsole, "pools" | "pausedDatabases" | "dropPools" | "expireWaiting">;
+type Console = Pick<AdminConsole, "pools" | "pausedDatabases" | "hasClientLogins" | "dropPools" | "expireWaiting">;
 
 const checkEveryMs = 250;
 const timeoutMs = 2000;
@@ -51,6 +51,8 @@ export class WaitingClients {
     if (nowMs - this.#checkedAtMs < checkEveryMs) return;
     this.#checkedAtMs = nowMs;
     const paused = this.#failed.size > 0 ? await this.#console.pausedDatabases() : null;
+    // KILL would free the pool of a client that is logging in. One that finishes after this question appears in the pools.
+    const mayDrop = paused !== null && !(await this.#console.hasClientLogins());
     await this.readPools();
     const before = this.#failingSinceMs;
     this.#failingSinceMs = new Map();
@@ -63,8 +65,8 @@ export class WaitingClients {
     if (paused === null) return;
     for (const pool of this.pools.filter((one) => isBetweenLogins(one) && !paused.includes(one.database))) {
       // Both actions outdate the figures.
-      if (this.#failed.has(keyOf(pool)) && this.pools.every((one) => one.database !== pool.database || isEmpty(one)))
-        return this.#console.dropPools(pool.database);
+      const isUnused = () => this.pools.every((one) => one.database !== pool.database || isEmpty(one));
+      if (mayDrop && this.#failed.has(keyOf(pool)) && isUnused()) return this.#console.dropPools(pool.database);
       const waitedMs = nowMs - (this.#failingSinceMs.get(keyOf(pool)) ?? nowMs);
       if (waitedMs >= timeoutMs && (await this.#expire(pool, waitedMs))) return;
     }

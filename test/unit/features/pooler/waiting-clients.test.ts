@@ -9,12 +9,18 @@ const failing: Pool = {
 };
 
 /** The first thing that the follower does to PgBouncer, and after how many seconds. @param earlier the pools at second 0 */
-async function firstAction(pools: Pool[], paused: string[] = [], earlier = pools): Promise<string | undefined> {
+async function firstAction(
+  pools: Pool[],
+  paused: string[] = [],
+  earlier = pools,
+  hasClientLogins = false,
+): Promise<string | undefined> {
   const actions: string[] = [];
   let second = 0;
   const console = {
     pools: async () => (second === 0 ? earlier : pools),
     pausedDatabases: async () => paused,
+    hasClientLogins: async () => hasClientLogins,
     dropPools: async (database: string) => void actions.push(`drop ${database}`),
     expireWaiting: async () => void actions.push(`expire at ${second}`),
   };
@@ -58,4 +64,9 @@ test("a pool whose login has failed is dropped once its database is unused, and 
     assert.equal(await firstAction([empty], [], earlier), undefined);
   for (const use of [{ cl_active: 1 }, { sv_idle: 1 }, { sv_login: 1 }])
     assert.equal(await firstAction([empty, { ...empty, user: "v", ...use }], [], [failing]), undefined);
+});
+
+test("the new pool of a client that is slow to log in is not dropped", async () => {
+  assert.equal(await firstAction([{ ...failing, cl_waiting: 0 }], [], [], true), undefined);
+  assert.equal(await firstAction([failing], [], [failing], true), "expire at 2");
 });
