@@ -3,7 +3,7 @@
 import type { NodeContext } from "../../../agent/context.js";
 import type { NodeView } from "../../../control/view/node-view.js";
 import type { RouteSources } from "../process/route-sources.js";
-import { noteReplay, type ReplayProgress, type StandbyClients } from "../state/keeping-up.js";
+import { noteReplay, type ReplayProgress, readLagLimitMs, type StandbyClients } from "../state/keeping-up.js";
 import type { RouteNode, RouteRule } from "../state/route.js";
 
 export interface OwnNodeOptions extends Pick<NodeContext, "clock"> {
@@ -16,12 +16,14 @@ export interface OwnNodeOptions extends Pick<NodeContext, "clock"> {
 
 const refreshMs = 250;
 const behind: ReplayProgress = { keepsUp: false, goal: null };
+const unknownClients: StandbyClients = { busy: [], others: [] };
 
 export class OwnNode {
   readonly #options: OwnNodeOptions;
   #progress = behind;
   #isReadable = false;
   #lagging: StandbyClients | undefined;
+  #silentSinceMs: number | null = null;
   #rules: readonly RouteRule[] | undefined;
   #isReading = false;
   #dueMs = 0;
@@ -45,16 +47,31 @@ export class OwnNode {
     const { clock, isServerUp } = this.#options;
     if (clock.now() < this.#dueMs) return;
     this.#dueMs = clock.now() + refreshMs;
-    const isLagging = this.#noteProgress();
-    if (!isLagging || !isServerUp()) this.#setLagging(undefined);
+    const view = this.#options.view();
+    const isLagging = this.#noteProgress(view);
+    if (this.#isHung(view)) this.#setLagging(unknownClients);
+    else if (!isLagging || !isServerUp()) this.#setLagging(undefined);
     if (this.#isReading || !isServerUp()) return;
     this.#isReading = true;
     const rules = await this.#readRules().catch(() => null);
-    if (isLagging) this.#setLagging(await this.#options.sources.clients().catch(() => undefined));
+    if (isLagging) this.#setLagging(await this.#readClients());
     this.#isReading = false;
     if (rules === null || JSON.stringify(rules) === JSON.stringify(this.#rules)) return;
     this.#rules = rules;
     this.#revision++;
+  }
+
+  /** Returns undefined if there are none, as on most delayed standbys. */
+  async #readClients(): Promise<StandbyClients | undefined> {
+    const clients = await this.#options.sources.clients().catch(() => unknownClients);
+    return clients.busy.length + clients.others.length > 0 ? clients : undefined;
+  }
+
+  /** The kernel of a hung server still accepts HAProxy's checks, so its sessions would wait without a limit. */
+  #isHung({ self }: NodeView): boolean {
+    const nowMs = this.#options.clock.now();
+    this.#silentSinceMs = self.state === "unreachable" ? (this.#silentSinceMs ?? nowMs) : null;
+    return this.#silentSinceMs !== null && nowMs - this.#silentSinceMs >= readLagLimitMs;
   }
 
   async #readRules(): Promise<RouteRule[] | null> {
@@ -64,9 +81,8 @@ export class OwnNode {
   }
 
   /** Returns true if the node is known to lag. A standby that merely takes no new sessions, as in maintenance, does not. */
-  #noteProgress(): boolean {
+  #noteProgress(view: NodeView): boolean {
     const { clock, sources } = this.#options;
-    const view = this.#options.view();
     const { role, replayLsn, lagBytes, replayDelayMs } = view.self;
     const isStandby = role === "standby" && replayLsn !== null;
     // A node that is cut off cannot know how far behind it is.

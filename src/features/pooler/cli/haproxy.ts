@@ -111,7 +111,8 @@ export class Haproxy {
     await this.#closeIfDue("primary", routing.targets.primary);
     const kept = routing.servers.map(({ name }) => name).filter((name) => !stale.includes(name));
     if (!(await this.#closeIfDue("read", kept))) return;
-    for (const name of stale) this.#log(`ended the read sessions on node ${name}, because it has fallen behind`);
+    for (const name of stale)
+      this.#log(`ended the read sessions on node ${name}, because it has fallen behind or hangs`);
   }
 
   /** Returns false if the time has not come. */

@@ -75,7 +75,7 @@ export interface RouteNode {
   readonly name: string;
   /** True for a standby that keeps up with the primary. */
   readonly isReadable: boolean;
-  /** Set while it is a standby that has fallen behind or is cut off. Absent before 0.7.0. */
+  /** Set while it is a standby that has fallen behind or is cut off and has clients, or while its server hangs. Absent before 0.7.0. */
   readonly lagging?: StandbyClients | undefined;
   /** Its rules for TCP connections, in their order. Absent until it has read them. */
   readonly rules?: readonly RouteRule[] | undefined;
