@@ -49,6 +49,8 @@ const absenceMs = 10_000;
 /** After this long, a pooler is taken to have been retired. */
 const forgetMs = 3_600_000;
 const checkedReplicas = 4;
+/** Each one's poll occupies one of a node's 256 HTTP connections, which health checks and metrics need too. */
+const mostPoolers = 200;
 
 interface Seen {
   readonly atMs: number;
@@ -140,7 +142,8 @@ export class Poolers {
       const outdated = usesLookup ? (canCheck ? [] : [cannotCheck(name)]) : [hasCopies(name, canCheck)];
       return [...outdated, ...(canCheck ? this.#check.findingsOf(name) : [])];
     });
-    return [...ofConnected, ...this.#missing()];
+    const count = this.connected().length;
+    return [...ofConnected, ...this.#missing(), ...(count > mostPoolers ? [tooMany(count)] : [])];
   }
 
   /** On the primary, renews the findings about new connections of the poolers. */
@@ -344,6 +347,11 @@ function hasCopies(name: string, isCurrentRelease = false): Finding {
     `pooler ${name} uses copies of the passwords, and ignores changes to the roles`,
     `${isCurrentRelease ? "Stop" : "Upgrade pg_replica on its host, stop"} the pooler, run pg_replica pgbouncer again, and start it.`,
   );
+}
+
+function tooMany(count: number): Finding {
+  const problem = `${count} proxies follow the cluster, and its nodes can serve little more than ${mostPoolers}`;
+  return warning("pooler", "proxies", problem, "Let several applications on one host share a proxy.");
 }
 
 function cannotCheck(name: string): Finding {

@@ -366,6 +366,15 @@ test("the fix for a silent pooler names its key, unless another pooler uses that
   assert.match(poolers.findings[0]?.fix ?? "", /other poolers still use its key/);
 });
 
+test("the primary warns before the proxies use up its HTTP connections", async () => {
+  const { poolers, ask } = agent();
+  const subjects = () => poolers.findings.map(({ subject }) => subject);
+  for (let count = 1; count <= 200; count++) await ask({ name: `host${count}`, canCheck: true });
+  assert.deepEqual(subjects(), []);
+  await ask({ name: "one-more", canCheck: true });
+  assert.deepEqual(subjects(), ["proxies"]);
+});
+
 test("the fix for copies of the passwords advises an upgrade only for an older follower", async () => {
   const { poolers, ask } = agent();
   await ask({ name: "current", usesLookup: false, canCheck: true });
