@@ -144,7 +144,9 @@ withMachines("the tutorial", () => {
     assert.equal(await app.run(psql(5000, "SELECT inet_client_addr()")), app.address);
     await app.waitForCommand(psql(6432, "SELECT pg_is_in_recovery()"), /^f$/);
     await app.waitForCommand(psql(5001, "SELECT pg_is_in_recovery()"), /^t$/);
-    assert.equal(uriIn(await on("db1").run("pg_replica uri --address primary --user app --dbname app")), url);
+    const printUri = "pg_replica uri --address primary --user app --dbname app";
+    await on("db1").waitForCommand(printUri);
+    assert.equal(uriIn(await on("db1").run(printUri)), url);
     const pids = await app.run("cat /run/pg_replica-*.pid");
     assert.equal(uriIn(await app.run("pg_replica proxy setup")), url);
     assert.equal(await app.run("cat /run/pg_replica-*.pid"), pids);
