@@ -22,6 +22,7 @@ import type { PledgeResult } from "../../postgres/replication/pledge.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { AppMessageOf } from "../../transport/types.js";
 import type { NodeContext } from "../context.js";
+import { warnAndRecord } from "../server/history-notes.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "../server/node-record.js";
 import type { VolumeMonitor } from "../server/volumes.js";
@@ -42,6 +43,7 @@ export class Pledger {
   #report: { readonly token: Token; readonly report: Report } | null = null;
   /** The token for which this standby pledged without replaying its delayed WAL, so that its position is not final. */
   #keptDelayFor: Token | null = null;
+  #lostDelayFor: Token | null = null;
 
   constructor(options: PledgerOptions) {
     this.#options = options;
@@ -74,6 +76,10 @@ export class Pledger {
     // The member record may not show a new delay yet.
     const keepsDelay = action.keepsDelay || (this.#isDelayed() && !confirmsCommits(state(), selfId));
     const isKept = keepsDelay && (watch.last?.replayDelayMs ?? 0) > 0;
+    if (!keepsDelay && this.#isDelayed() && !tokensEqual(this.#lostDelayFor, token)) {
+      this.#lostDelayFor = token;
+      void warnAndRecord(this.#options, "loses its delay, because the failover needs it to replay all of its WAL");
+    }
     const recorded = record.savePledge(token, watch.last?.markerToken);
     // The error is rethrown in the finally block, even if the server fails first.
     recorded.catch(() => undefined);

@@ -17,6 +17,7 @@ import { isFullDisk } from "../../storage/index.js";
 import type { NodeState } from "../../storage/types.js";
 import type { Network } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
+import { warnAndRecord } from "../server/history-notes.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "../server/node-record.js";
 import type { CopyTerms, Shutdown } from "../server/shutdown.js";
@@ -72,6 +73,7 @@ export class Rejoiner {
   readonly #options: RejoinerOptions;
   readonly #problems: Problems;
   readonly #startedAtMs: number;
+  #lostDelayUnder: Token | null = null;
   #checkCopyAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: RejoinerOptions) {
@@ -114,6 +116,7 @@ export class Rejoiner {
     // Count while the lost WAL still exists, but yield to a failover that needs this node's position.
     await unlessUrgent(this.reportLoss(action.loss ?? null, action.token));
     if (action.cause !== undefined) await unlessUrgent(Promise.resolve(this.#options.noteRepair?.(action.cause)));
+    if (action.method !== "restart" && !isRetry) await unlessUrgent(this.#reportLostDelay(action.token, source));
     if (!tokensEqual(state().current, action.token)) return;
     // A reinit has arrived meanwhile, and the next pass decides on a copy.
     if (this.rebuildAsked && action.method !== "rebuild" && state().phase.kind === "steady") return;
@@ -130,6 +133,15 @@ export class Rejoiner {
     } finally {
       this.isStarting = false;
     }
+  }
+
+  async #reportLostDelay(token: Token, source: string): Promise<void> {
+    if (!this.#options.watch.last?.replayDelayMs || tokensEqual(this.#lostDelayUnder, token)) return;
+    this.#lostDelayUnder = token;
+    await warnAndRecord(
+      this.#options,
+      `loses its delay, because its rejoin brings it to the present state of ${source}`,
+    );
   }
 
   async #start(

@@ -24,7 +24,7 @@ import type { Token } from "../values/token.js";
 import { compareTokens, formatToken, tokensEqual } from "../values/token.js";
 import type { NodeAction, NodeInput } from "./decisions.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
-import { type Branch, judgeLineage, sharedTimeline, sharesPromotion } from "./lineage/lineage.js";
+import { type Branch, judgeLineage, overshot, sharedTimeline, sharesPromotion } from "./lineage/lineage.js";
 import { claimLoss } from "./lineage/loss.js";
 import { judgeStandby, stuckMs } from "./repair.js";
 import { takingWal } from "./wal-handover.js";
@@ -294,13 +294,11 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
   // Unread WAL past the switch point would be replayed once the server follows, and corrupt it.
   if (server.hasHandedWal === true)
     return pledging(input, token, `replaying handed WAL before following ${primary.name}`);
-  if (!isResuming && (!server.replayDone || server.replayLsn === null)) {
-    // Paused, delayed or blocked replay would keep the node from following the new primary.
-    if ((server.standsStillForMs ?? 0) >= stuckMs && !isSpare(input)) {
-      return pledging(input, token, `replaying all local WAL before following ${primary.name}`);
-    }
-    return none("waiting until all local WAL is replayed before following the new primary");
-  }
+  const isReplayed = isResuming || (server.replayDone && server.replayLsn !== null);
+  const isHeld = !isReplayed && (server.standsStillForMs ?? 0) >= stuckMs;
+  // Paused, delayed or blocked replay would keep the node from following the new primary.
+  if (isHeld && !isSpare(input))
+    return pledging(input, token, `replaying all local WAL before following ${primary.name}`);
   const branch = {
     marker: server.markerToken,
     pointedAt,
@@ -310,6 +308,10 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
   };
   const loss = claimLoss(state, token, input.selfId, branch);
   const verdict = judgeLineage(state, token, branch);
+  // A rewind brings a delayed standby to the primary's present. If it needs one anyway, waiting would lose all of its delay.
+  const needsRewind = isHeld && loss === null && verdict.kind === "rewind" && overshot(state, token, branch) !== null;
+  if (!isReplayed && !needsRewind)
+    return none("waiting until all local WAL is replayed before following the new primary");
   if (verdict.kind === "follow") {
     const text = `following ${primary.name} under token ${formatToken(token)}`;
     return { type: "follow", token, primary, loss, text };

@@ -80,6 +80,22 @@ class FormerPrimary extends ScriptedNode {
   }
 }
 
+test("a delayed standby records that a rewind costs it its delay, and that a restart does not", async () => {
+  for (const [method, expected] of [
+    ["rewind", ["Node a loses its delay, because its rejoin brings it to the present state of b."]],
+    ["restart", []],
+  ] as const) {
+    const node = new FormerPrimary();
+    node.seen = { ...node.seen, replayDelayMs: 60_000 };
+    await node.watch.poll();
+    await node.rejoin({ method });
+    assert.deepEqual(
+      node.submitted.map((command) => command.type === "notice" && command.text),
+      expected,
+    );
+  }
+});
+
 test("a server keeps running while its source is not a primary, and the source is asked again later", async () => {
   const node = new FormerPrimary();
   node.whyNoPrimary = "it is in recovery";

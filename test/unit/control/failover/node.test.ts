@@ -95,6 +95,28 @@ test("steady: stalled replay delays following only on a node that nothing depend
   is(held(3000, null), "none");
 });
 
+test("steady: a delayed standby that has passed the switch point is rewound without waiting for its delay", () => {
+  const cluster = steadyCluster();
+  cluster.failover(3, cluster.first, 3, "0/200");
+  tagNofailover(cluster);
+  const delayedAt = (replayLsn: string) =>
+    decideNode(
+      nodeInput(cluster.state, {
+        pointedAt: cluster.first,
+        server: {
+          followingToken: null,
+          markerToken: cluster.first,
+          timeline: 2,
+          replayLsn,
+          replayDone: false,
+          standsStillForMs: 3000,
+        },
+      }),
+    );
+  is(delayedAt("0/200"), "none");
+  assert.equal(rejoins(delayedAt("0/280")), "rewind");
+});
+
 test("recruit and promoted: a server that is not in recovery is stopped", () => {
   const cluster = steadyCluster();
   const old = { selfId: 1, promotedUnder: cluster.first, server: { inRecovery: false } };
