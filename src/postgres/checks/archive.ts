@@ -37,11 +37,22 @@ export async function checkArchive(installation: Installation): Promise<Finding[
   return [warning("archive", name, problem, fix)];
 }
 
-/** pgBackRest with no options that only apply to archiving. It reads the same repository without a restore_command. */
-const pgbackrestPush = /(?:^|[;&{] *)((?:\/\S+\/)?pgbackrest(?: +--(?:config|stanza)=\S+)*) +archive-push /;
+/** Of the ways to handle its failure, only that of managed backups is known to pass it on. */
+const pgbackrestPush =
+  /^[\s{]*((?:\/\S+\/)?pgbackrest(?: +--(?:config|stanza)=\S+)*) +archive-push +(["']?)%p\2 *(?:$|&&|\|\| case )/;
 const historyLimitMs = 10_000;
 /** Ends the search if a command returns a file for every name. */
 const mostTimelines = 1000;
+
+/**
+ * Returns pgBackRest with its options if it is the archiver, and reads the same repository when it is run without the rest of
+ * archive_command. Otherwise it could fail while archiving works, and a new primary would wait for its answer for ever.
+ */
+export function archivingProgram(settings: ReadonlyMap<string, string>): string | undefined {
+  if (parseBoolean(settings.get("archive_mode") ?? "off") === false || settings.get("archive_library"))
+    return undefined;
+  return pgbackrestPush.exec(settings.get("archive_command") ?? "")?.[1];
+}
 
 /** See `AskArchive`. */
 export async function findArchivedTimelines({
@@ -53,7 +64,7 @@ export async function findArchivedTimelines({
 }): Promise<ArchiveAnswer | null> {
   const { pgdata } = installation;
   const { values } = await readStartSettings(installation);
-  const program = pgbackrestPush.exec(values.get("archive_command") ?? "")?.[1];
+  const program = archivingProgram(values);
   // Only status 1 means that the file is missing.
   const command = program
     ? `${program} archive-get "%f" "%p" || exit $(($? == 1 ? 1 : 255))`

@@ -3,6 +3,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { archiveCommand } from "../../../../src/features/backups/state/shell-commands.js";
+import { archivingProgram } from "../../../../src/postgres/checks/archive.js";
 import {
   type ArchiveAnswer,
   ArchivedTimelines,
@@ -47,4 +49,26 @@ test("neither a failing restore_command nor a standby that archives first holds 
   const { archive } = await server(t, failing, failing, { found: [3], standbysArchive: true });
   assert.equal(await archive.obstacleTo([3], 3), null);
   assert.equal(await archive.obstacleTo([3], 3), null);
+});
+
+test("pgBackRest is asked only if archiving cannot work while the question fails", () => {
+  const programOf = (command: string, others: Record<string, string> = {}) =>
+    archivingProgram(new Map(Object.entries({ archive_mode: "on", archive_command: command, ...others })));
+  const plain = "pgbackrest --stanza=main archive-push %p";
+  assert.equal(programOf(plain), "pgbackrest --stanza=main");
+  assert.equal(programOf(`/usr/bin/${plain} && cp %p /second/%f`), "/usr/bin/pgbackrest --stanza=main");
+  assert.equal(
+    programOf(archiveCommand("main")),
+    'pgbackrest --config="$PWD/pg_replica/pgbackrest.conf" --stanza=main',
+  );
+  for (const command of [
+    "pgbackrest archive-push --stanza=main %p",
+    `${plain} --config=/etc/other.conf`,
+    `. /etc/keys && ${plain}`,
+    `pgbackrest --stanza=main --no-online stanza-create; ${plain}`,
+    `${plain} || true`,
+  ])
+    assert.equal(programOf(command), undefined, command);
+  assert.equal(programOf(plain, { archive_mode: "off" }), undefined);
+  assert.equal(programOf(plain, { archive_library: "basic_archive" }), undefined);
 });
