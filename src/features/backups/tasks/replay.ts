@@ -57,10 +57,11 @@ const mostRequests = 8;
 
 const targetNotReached = /recovery ended before configured recovery target/;
 
+/** The position is read last. One from before the wait could be earlier than the end of replay, and would look like damage. */
 const stateSql = `
-SELECT pg_last_wal_replay_lsn()::text AS lsn, pg_last_xact_replay_timestamp()::text AS "lastCommitAt",
-       EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup'
-                  AND wait_event IN ('RecoveryPause', 'RecoveryRetrieveRetryInterval')) AS "isWaiting"`;
+SELECT EXISTS (SELECT FROM pg_stat_activity WHERE backend_type = 'startup'
+                  AND wait_event IN ('RecoveryPause', 'RecoveryRetrieveRetryInterval')) AS "isWaiting",
+       pg_last_wal_replay_lsn()::text AS lsn, pg_last_xact_replay_timestamp()::text AS "lastCommitAt"`;
 
 export class Replay {
   /** The original locations of the tablespaces that replay has created, by OID. */
