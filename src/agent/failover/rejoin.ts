@@ -93,7 +93,9 @@ export class Rejoiner {
     const isRequested = this.rebuildAsked || action.hold !== undefined;
     // A restart discards nothing, unless `prepare` finds the data damaged and turns to a copy.
     const isGuarded = !isRequested && (action.method !== "restart" || (isRetry && hasCopyFailed === true));
-    if (isGuarded && !this.copyGuard.trusts(action.token, source)) return;
+    // In quorum mode, a new primary may need this standby before it opens, and until then no command could release the node.
+    const isAwaited = action.method === "rewind" && state().phase.kind !== "steady";
+    if (isGuarded && !isAwaited && !this.copyGuard.trusts(action.token, source)) return;
     if (isRetry && uptimeMs < retryRejoinMs) {
       log.debug("the last rejoin found no source; waiting before the next attempt");
       return;

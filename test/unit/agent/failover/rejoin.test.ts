@@ -186,6 +186,16 @@ test("after a copy has failed on a checksum, only a reinit copies that primary",
   assert.equal(node.intent?.isRequested, true);
 });
 
+test("a suspected primary that has not opened yet is a source for a rewind, but not for a re-clone", async () => {
+  const node = new FormerPrimary({ wasGivenUp: true, isSourceDamaged: true });
+  node.cluster.state = { ...node.cluster.state, phase: { kind: "granted", holder: 2 } };
+  node.clock.nowMs = 3_600_000;
+  await node.rejoin({ method: "rebuild" });
+  assert.deepEqual(node.steps, []);
+  await node.rejoin({ method: "rewind" });
+  assert.deepEqual(node.steps, stopping);
+});
+
 test("a re-clone waits while the only other standby rejoins, and a rewind may not turn into one", async () => {
   const gossip = new Map(heard({ 3: { state: "rejoining" } }));
   const node = new FormerPrimary({ gossip });
