@@ -15,9 +15,14 @@ const systemNames: Readonly<Record<SystemName, string>> = {
   patroni: "Patroni",
 };
 
-/** The last two are the primary address and the pooled address of the local proxy. */
-const routes = ["direct", "proxy", "pooled"] as const;
+const routes = ["proxy", "pooled", "direct"] as const;
 export type Route = (typeof routes)[number];
+
+const routeNames: Readonly<Record<Route, string>> = {
+  proxy: "local proxy",
+  pooled: "its pooled address",
+  direct: "direct",
+};
 
 export interface Write {
   /** When the first attempt began. */
@@ -87,11 +92,13 @@ export function summaryTable(all: readonly Round[]): string[][] {
     if (rounds.length === 0) return [];
     const clean = rounds.filter((round) => round.routes.every(({ errors }) => errors === 0));
     const lost = `${sum(rounds, "lost")} of ${sum(rounds, "acknowledged")}`;
+    const resumed = routes.map((route) => times(seenOn(rounds, route)));
     return [
-      [systemNames[system], `${clean.length} of ${rounds.length}`, `${sum(rounds, "failovers")}`, lost, times(rounds)],
+      [systemNames[system], `${clean.length} of ${rounds.length}`, `${sum(rounds, "failovers")}`, lost, ...resumed],
     ];
   });
-  return [["", "rounds without a client error", "failovers", "commits lost", "writes resume: median, worst"], ...lines];
+  const resume = routes.map((route) => `writes resume: ${routeNames[route]}`);
+  return [["", "rounds without a client error", "failovers", "commits lost", ...resume], ...lines];
 }
 
 /** A cell mentions errors, failovers and lost commits only if there were any. */
@@ -122,14 +129,18 @@ function faultTable(
 }
 
 function disruptions(rounds: readonly Round[]): string[] {
-  const seenOn = (route: Route) => rounds.flatMap((round) => round.routes).filter((seen) => seen.route === route);
   return [
-    ...routes.flatMap((route) => counted(sum(seenOn(route), "errors"), `${route} error`)),
+    ...routes.flatMap((route) => counted(sum(seenOn(rounds, route), "errors"), `${route} error`)),
     ...counted(sum(rounds, "failovers"), "failover"),
   ];
 }
 
-function times(rounds: readonly Round[]): string {
+function seenOn(rounds: readonly Round[], route: Route): Outcome["routes"] {
+  return rounds.flatMap((round) => round.routes).filter((seen) => seen.route === route);
+}
+
+function times(rounds: ReadonlyArray<{ readonly ms: number }>): string {
+  if (rounds.length === 0) return "";
   const values = rounds.map(({ ms }) => ms);
   return `${seconds(percentile(values, 50))}, ${seconds(Math.max(...values))}`;
 }

@@ -14,7 +14,6 @@ import { delayCaveat, describeRun, type Kept, table } from "./parts.js";
 import { barPlot } from "./plot.js";
 
 const routeNames = {
-  pgbouncer: "the PgBouncer that `pg_replica pgbouncer` generates",
   proxy: "the primary address of a proxy on its own host",
   pooled: "the pooled address of a proxy on its own host",
   direct: "no proxy",

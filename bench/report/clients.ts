@@ -20,7 +20,7 @@ export function clientsSection(kept: Kept<ClientsResult>): string {
   const streams = result.streams
     ? `Over ${result.streams.failovers} failovers in quorum mode, a subscriber missed ${result.streams.subscriber.missed} and \`pg_recvlogical\` ${result.streams.recvlogical.missed} of ${result.streams.acknowledged} acknowledged rows.\n\n`
     : "";
-  return `## What clients see
+  return `## Switchovers and change streams
 
 Plain pgbench through PgBouncer, with 16 clients at 200 transactions per second and \`fsync\` on:
 

@@ -8,12 +8,13 @@ export function hiccupsSection(kept: Kept<HiccupsResult>): string {
 
 The disturbances last up to 5 s: paused nodes, network outages, packet loss, forgotten connections, and a stalled or killed agent.
 Three nodes have their default settings and a light load, with a write transaction open throughout. The clients have no timeouts. Those of
-pg_replica connect directly, through HAProxy and through PgBouncer.${patroni === null ? "" : ` Those of Patroni ${patroni.replace(/^patroni /, "")}, which replicates asynchronously, connect directly.`}
+pg_replica connect directly, and through the primary and pooled addresses of a proxy on their own host.
+${patroni === null ? "" : `Those of Patroni ${patroni.replace(/^patroni /, "")}, which replicates asynchronously, connect directly.`}
 
 ${table(summaryTable(rounds))}
 
-Times count from the end of the disturbance until the last client writes again. Forgotten connections never work again, so their time counts from 5 s
-after the fault. \`bench/results/hiccups.json\` has every round.
+A cell of times has the median and the worst round. They count from the end of the disturbance until the route's last client writes again.
+Forgotten connections never work again, so their time counts from 5 s after the fault. \`bench/results/hiccups.json\` has every round.
 
 When the primary really fails, the time counts from the fault to the new primary's first commit:
 

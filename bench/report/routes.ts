@@ -9,7 +9,8 @@ export function routesSection(kept: Kept<RoutesResult>): string {
 
 A connected libpq application commits every 10 ms, sets no timeout of its own, and reconnects 50 ms after an error. Each route leads to
 three asynchronous nodes with default settings. A cell has the errors in one round, including failed attempts to connect, and then the
-longest pause between two commits: the median and the worst of ${count} rounds.
+longest pause between two commits: the median and the worst of ${count} rounds. All clusters run at the same time on one machine, so a pause
+includes time that the other clusters take from the processors. [Failover under load](#failover-under-load) measures one cluster at a time.
 
 ${table(routeTable(kept.result))}
 
