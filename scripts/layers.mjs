@@ -34,6 +34,7 @@ const asCore = (path) =>
 /** feature -> the other features that it may import. */
 const featureNeeds = {
   backups: [],
+  compare: [],
   pooler: [],
   rotation: ["pooler"],
   upgrade: ["backups", "pooler"],

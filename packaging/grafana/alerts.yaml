@@ -137,6 +137,13 @@ groups:
         annotations:
           summary: "A readiness check of {{ or $labels.member $labels.cluster }} cannot run ({{ $labels.check }})"
           description: "Run pg_replica doctor for the cause and the fix."
+      - alert: PgReplicaDataDiffers
+        expr: pg_replica_data_differences > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The data of {{ $labels.node }} differs from another node's, or is unreadable"
+          description: "Run pg_replica doctor for the tables, and pg_replica compare to see which nodes agree."
       - alert: PgReplicaNotRecoverable
         expr: max by (cluster) (pg_replica_backup_recoverable) == 0
         for: 1h

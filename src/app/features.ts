@@ -7,6 +7,7 @@ import { stateFeatures } from "../control/features.js";
 import { featureSections } from "../control/state/config.js";
 import { featureOperations } from "../control/state/operations/kinds.js";
 import { backups } from "../features/backups/index.js";
+import { compare } from "../features/compare/index.js";
 import type { Feature } from "../features/feature.js";
 import { pooler } from "../features/pooler/index.js";
 import { restore } from "../features/restore/index.js";
@@ -16,7 +17,7 @@ import { httpFeatures } from "../http/features.js";
 import { gossipFields } from "../transport/fields.js";
 
 /** In the order of their commands in `--help`, and of their findings. */
-export const features: readonly Feature[] = [backups, restore, upgrade, rotation, pooler];
+export const features: readonly Feature[] = [backups, restore, compare, upgrade, rotation, pooler];
 
 /** Every program calls this first. */
 export function joinFeatures(): void {

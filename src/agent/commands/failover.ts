@@ -91,10 +91,10 @@ async function changePrimary(context: CommandContext, args: v.InferOutput<typeof
   if (isHealthy && !allowDataLoss) {
     requireCandidate(state, state.lastGranted?.holder ?? null, target);
     // An explicit failover may be an emergency even though the primary still holds its lease.
-    if (args.planned !== false) await requireSafeSwitchover(context, target, args.force === true);
+    const chosen = args.planned === false ? target : await requireSafeSwitchover(context, target, args.force === true);
     const warning = args.planned === false || args.warned === true ? null : await findUnloggedWarning(context);
-    await startSwitchover(context, current, target, args);
-    return `switchover from ${holder?.name ?? "?"} to ${targetName(state, target)} started${warning === null ? "" : `; ${warning}`}`;
+    await startSwitchover(context, current, chosen, args);
+    return `switchover from ${holder?.name ?? "?"} to ${targetName(state, chosen)} started${warning === null ? "" : `; ${warning}`}`;
   }
   accepted(
     context,

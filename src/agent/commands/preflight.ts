@@ -4,8 +4,8 @@
  */
 import * as v from "valibot";
 import type { Member } from "../../control/state/member.js";
-import { isElectable, memberById } from "../../control/state/queries.js";
-import { blockerOf, describeFinding, type Finding, skipped } from "../../control/values/findings.js";
+import { byPreference, isElectable, memberById } from "../../control/state/queries.js";
+import { blockerOf, describeFinding, differenceOf, type Finding, skipped } from "../../control/values/findings.js";
 import type { MemberView } from "../../control/view/node-view.js";
 import type { NodeId } from "../../raft/types.js";
 import { parseFindings } from "../../transport/schemas.js";
@@ -76,16 +76,17 @@ export async function requireRestartable(context: CommandContext, member: Member
 /**
  * @param target null if the election may choose any standby, in which case all of them must pass
  * @param isForced true if the operator accepts a candidate with another collation version, or one that a pooler cannot use
+ * @returns `target`, or the node to name instead of null, so that the election cannot choose one whose data differs
  * @throws CommandError if the primary could not come back as a standby, or its successor could not accept writes
  */
 export async function requireSafeSwitchover(
   context: CommandContext,
   target: NodeId | null,
   isForced: boolean,
-): Promise<void> {
+): Promise<NodeId | null> {
   const state = context.state();
   const primary = memberById(state, primaryId(state) ?? 0);
-  if (primary === undefined) return;
+  if (primary === undefined) return target;
   requireCandidate(state, primary.id, target);
   const candidates = state.members.filter(
     (member) => member !== primary && isElectable(member) && (target === null || member.id === target),
@@ -107,7 +108,13 @@ export async function requireSafeSwitchover(
   // until some candidate has replayed its checkpoint.
   const isDown = (member: Member) =>
     findings.get(member)?.some((finding) => finding.check === "node" && finding !== tooOld);
-  for (const candidate of candidates.filter((member) => !isDown(member))) {
+  const running = candidates.filter((member) => !isDown(member));
+  const differs = (member: Member) => differenceOf(findings.get(member)) !== undefined;
+  const isInSet = ({ id }: Member) => Number(syncIds.includes(id));
+  const [instead] = running
+    .filter((member) => running.some(differs) && !differs(member))
+    .sort((a, b) => isInSet(b) - isInSet(a) || byPreference(state, a, b));
+  for (const candidate of instead === undefined ? running : [instead]) {
     const login = (member: Member) => blockerOf(findings.get(member), "replication", candidate.id);
     refuseIf(candidate, blockerOf(findings.get(candidate), "promotion"), alternative);
     refuseIf(candidate, blockerOf(findings.get(candidate), "switchover"), alternative);
@@ -120,6 +127,7 @@ export async function requireSafeSwitchover(
     );
     if (able.length < acks) for (const member of syncSet) refuseIf(member, login(member), alternative);
   }
+  return instead?.id ?? target;
 }
 
 /** The primary reports on the poolers. */

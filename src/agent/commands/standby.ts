@@ -22,6 +22,7 @@ import type { CommandBody } from "../../control/state/entries.js";
 import type { Member } from "../../control/state/member.js";
 import { currentHolder, memberById, nodeName, promotionOf } from "../../control/state/queries.js";
 import type { Upstream } from "../../control/state/standby.js";
+import { describeFinding, differenceOf } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { lsnDifference } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
@@ -372,7 +373,7 @@ async function chooseCandidate(
 export async function moveStandbyLeader(
   { gossip }: StandbyNode,
   context: CommandContext,
-  args: Pick<PromoteArgs, "target" | "from" | "dry_run">,
+  args: Pick<PromoteArgs, "target" | "from" | "dry_run"> & { readonly planned?: boolean | undefined },
 ): Promise<string> {
   const state = context.state();
   const { leader } = requireStandby(state);
@@ -388,11 +389,18 @@ export async function moveStandbyLeader(
   }
   requireCandidate(state, leader, target);
   const input = { state, gossip, now: context.clock.now() };
-  const best = target === null ? mostAdvanced(input, leader) : memberById(state, target);
+  const differenceOn = (id: number) => differenceOf(gossip.get(id)?.gossip.readiness?.findings);
+  const agreeing = { ...input, gossip: new Map([...gossip].filter(([id]) => differenceOn(id) === undefined)) };
+  const best =
+    target === null ? (mostAdvanced(agreeing, leader) ?? mostAdvanced(input, leader)) : memberById(state, target);
   if (best === undefined || walEndOf(input, best.id) === null) {
     const message =
       target === null ? "no other node is running" : `the server of node "${nodeName(state, target)}" is not running`;
     throw new CommandError("no-candidate", message, "See pg_replica list.");
+  }
+  const difference = args.planned === false ? undefined : differenceOn(best.id);
+  if (difference !== undefined) {
+    throw new CommandError("not-ready", `node "${best.name}" ${describeFinding(difference)}`, difference.fix);
   }
   const text = `Node ${best.name} is the standby leader at an operator's request.`;
   await submit(context, args, { type: "standbyLeader", from: requireToken(state, {}), node: best.id, text });

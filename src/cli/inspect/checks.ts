@@ -22,6 +22,10 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   ],
   clock: ["reference/failure-modes.md#clocks", "The nodes' clocks agree."],
   collation: ["operating/upgrades.md#operating-system-upgrades", "The node has the primary's collation versions."],
+  compare: [
+    "operating/compare.md#if-nodes-differ",
+    "No comparison has found the node's data to be different or unreadable.",
+  ],
   config: ["operating/parameters.md", "The node runs with the cluster configuration."],
   configuration: [
     "reference/server-configuration.md#invalid-configuration",

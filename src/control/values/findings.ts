@@ -12,6 +12,7 @@ export type CheckName =
   | "clients"
   | "clock"
   | "collation"
+  | "compare"
   | "config"
   | "configuration"
   | "copy"
@@ -119,6 +120,11 @@ export function blockerOf(
   return findings?.find(({ blocks, peer }) => blocks.includes(operation) && (peer === undefined || peer === primary));
 }
 
+/** Returns the finding that `pg_replica compare` has left on a node whose data may be wrong. */
+export function differenceOf(findings: readonly Finding[] | undefined): Finding | undefined {
+  return findings?.find(({ check }) => check === "compare");
+}
+
 const severities = { error: 0, warning: 1, unknown: 2 };
 
 export function bySeverity(a: Pick<Finding, "level">, b: Pick<Finding, "level">): number {
@@ -128,6 +134,7 @@ export function bySeverity(a: Pick<Finding, "level">, b: Pick<Finding, "level">)
 /** Completes a sentence that begins with the node's name. */
 export function describeFinding({ check, blocks, problem }: Finding): string {
   if (check === "pooler") return `reports that ${problem}`;
+  if (check === "compare") return `should not be the primary: ${problem}`;
   if (blocks.includes("voting")) return `cannot take part in a failover: ${problem}`;
   if (blocks.includes("promotion")) return `cannot be promoted: ${problem}`;
   if (blocks.includes("restart")) return `would fail to restart: ${problem}`;

@@ -8,6 +8,7 @@ import { lstat, readdir, rm, rmdir, unlink } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import * as v from "valibot";
 import type { Lsn } from "../../control/values/lsn.js";
+import { differencesFile } from "../../storage/differences.js";
 import { fsyncDirectory, isMissing, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { fixedEntry, isThere, makeDirectory, moveInto, moveOut, ownEntries, type Step } from "../directory/entries.js";
 import { type Layout, layoutSchema, surveyLayout } from "../directory/layout.js";
@@ -71,6 +72,9 @@ export async function swapData({ pgdata, stateDir, endLsn }: SwapOptions, step: 
   if (swap.phase === "move-out") {
     enter("move-out");
     dropRejoin(stateDir);
+    // An upgrade keeps the node's rows, and a restore replaces them.
+    const isUpgrade = (dataMajor(stagingDirectory(pgdata)) ?? 0) > layout.major;
+    if (!isUpgrade) removeFileDurably(differencesFile(stateDir));
     for (const name of ["staging", "staging.new"])
       await rm(join(stagingPlace(pgdata), name), { recursive: true, force: true });
     retire(pgdata, layout, names, step);

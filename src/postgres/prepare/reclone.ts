@@ -5,7 +5,7 @@
  * fails either backup (I51).
  */
 
-import { existsSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
@@ -17,6 +17,7 @@ import {
   considersStandbys,
   describeCloneSource,
 } from "../../control/server/clone-source.js";
+import { differencesFile } from "../../storage/differences.js";
 import { errorCode } from "../../storage/errors.js";
 import { deleteEntries, makeDirectory, moveIn, ownEntries } from "../directory/entries.js";
 import { type Layout, surveyLayout } from "../directory/layout.js";
@@ -262,6 +263,7 @@ function deleteOldData(rejoin: Rejoin, layout: Layout): void {
   if (rejoin.phase.phase !== "rebuild") rejoin.enter("rebuild");
   deleteEntries(rejoin.pgdata);
   deleteEntries(rejoin.staging);
+  rmSync(differencesFile(rejoin.stateDir), { force: true });
   // Only directories that hold stray files are left.
   moveIn(rejoin.staging, rejoin.pgdata, ownEntries, () => {});
   if (layout.walDirectory !== null && existsSync(layout.walDirectory)) removeDataIn(layout.walDirectory);

@@ -72,6 +72,8 @@ const allowed: Readonly<Record<CommandName, readonly Who[]>> = {
   archiveNow: operators,
 
   runTask: admins,
+  readForComparison: admins,
+  recordDifferences: admins,
   checkUpgrade: admins,
   upgradeParcel: admins,
   probeRepository: admins,
@@ -222,6 +224,8 @@ test("a command for another node is forwarded with its input unparsed", async ()
     "unscheduleRestart",
     "runTask",
     "checkUpgrade",
+    "readForComparison",
+    "recordDifferences",
     "planRestore",
     "archiveWal",
     "ownRoles",

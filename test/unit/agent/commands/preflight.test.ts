@@ -244,3 +244,19 @@ describe("a switchover to a named node", () => {
     }
   });
 });
+
+describe("a node whose data differs", () => {
+  const differs: Finding = { ...blocking("promotion"), check: "compare" };
+
+  test("is passed over by a switchover without a candidate", async () => {
+    const { context, submitted } = agent({ findings: { b: [differs] } });
+    await runCommand(context, "failover", { planned: true, warned: true });
+    assert.deepEqual(
+      submitted.map((command) => command.type === "handover" && command.target),
+      [3],
+    );
+  });
+
+  testCases({ target: "b" }, [["as the candidate", { findings: { b: [differs] } }, /"b" should not be the primary/]]);
+  testCases({}, [["as the only standby that is up", { findings: { b: [differs] }, dead: [3] }, /"b" should not be/]]);
+});

@@ -12,6 +12,7 @@ import {
 import type { SwapOptions } from "../../../../src/postgres/generation/swap.js";
 import { currentLayout, removeRemains, swapData } from "../../../../src/postgres/generation/swap.js";
 import { journalPath, writeJournal } from "../../../../src/postgres/prepare/journal.js";
+import { differencesFile } from "../../../../src/storage/differences.js";
 
 const root = mkdtempSync(join(tmpdir(), "swap-"));
 after(() => rmSync(root, { recursive: true }));
@@ -87,6 +88,20 @@ test("a finished swap leaves the same file as in release 0.4.0", async () => {
   begin(node);
   await swapData(node);
   assert.deepEqual(JSON.parse(readFileSync(swapFile(node.pgdata), "utf8")), { phase: "done", layout });
+});
+
+test("a restore clears the record of differences, and an upgrade keeps it", async () => {
+  for (const [major, isKept] of [
+    [15, false],
+    [16, true],
+  ] as const) {
+    const node = stagedNode();
+    write(join(stagingDirectory(node.pgdata), "PG_VERSION"), `${major}\n`);
+    write(differencesFile(node.stateDir), "");
+    begin(node);
+    await swapData(node);
+    assert.equal(existsSync(differencesFile(node.stateDir)), isKept);
+  }
 });
 
 test("a journal that has outlasted the staged data swaps nothing", async () => {

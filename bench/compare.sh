@@ -1,0 +1,10 @@
+#!/usr/bin/env bash
+# Measures pg_replica compare on an idle database, against hashing every row once on each node. Uses TLS.
+#   bench/compare.sh [--megabytes N] [--runs N] [--keep]
+# Exit code 0: all targets were met; 1: one was missed; 2: it could not be measured.
+set -euo pipefail
+source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
+
+# The last line of standard output is the result.
+prepare_everything >&2
+exec env PG_CONFIG="$PG_CONFIG" node build/bench/compare/main.js "$@"

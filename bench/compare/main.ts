@@ -1,0 +1,95 @@
+/** Takes turns between `pg_replica compare` and one query that hashes every row, which all nodes run at the same time. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { replicationUser, SecureCluster } from "../../test/harness/secure-cluster.js";
+import { waitFor } from "../../test/harness/wait.js";
+import { ask } from "../../test/support/checks.js";
+import { collect } from "../../test/support/commands.js";
+import { inDirectory, note, runBenchmark, unlessStopped, wholeNumber } from "../lib/run.js";
+import { percentile, round } from "../lib/statistics.js";
+
+const targets = { ratio: 2, peakMb: 100 };
+const deadlineMs = 3_600_000;
+const unlimited = { query_timeout: deadlineMs, statement_timeout: deadlineMs };
+/** The rows are those of pgbench_accounts. */
+const rowsPerMegabyte = 7808;
+const megabytesPerCommit = 100;
+
+/** The comparison uses one process on each node, so the query does too. */
+const hashSql = `
+SET max_parallel_workers_per_gather = 0; SELECT count(*), sum(hashtextextended((t.*)::text, 0)) FROM ONLY accounts t`;
+
+async function fill(cluster: DemoCluster, megabytes: number): Promise<void> {
+  await ask(cluster, "a", "CREATE TABLE accounts (aid bigint, bid int, abalance int, filler char(80))");
+  for (let done = 0; done < megabytes; done += megabytesPerCommit) {
+    const [first, last] = [done, Math.min(megabytes, done + megabytesPerCommit)].map((at) => at * rowsPerMegabyte);
+    const rows = `SELECT i, i / 100000, 0, '' FROM generate_series(${first}::bigint + 1, ${last}) i`;
+    await ask(cluster, "a", `INSERT INTO accounts ${rows}`, unlimited);
+  }
+  await ask(cluster, "a", "VACUUM (FREEZE, ANALYZE) accounts", unlimited);
+  const [end] = await ask<{ lsn: string }>(cluster, "a", "SELECT pg_current_wal_flush_lsn() AS lsn");
+  const level = `SELECT pid FROM pg_stat_replication WHERE replay_lsn >= '${end?.lsn}'`;
+  await waitFor("replay", async () => (await ask(cluster, "a", level)).length === 2, deadlineMs, 200);
+  for (const { name } of cluster.nodes) await ask(cluster, name, "CHECKPOINT", unlimited);
+}
+
+/** Returns 0 for a process that has exited. */
+function peakMbOf(pid: number | null | undefined): number {
+  try {
+    return Number(/VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1] ?? 0) / 1024;
+  } catch {
+    return 0;
+  }
+}
+
+async function timed(work: () => Promise<unknown>): Promise<number> {
+  const startMs = performance.now();
+  await work();
+  return Math.round(performance.now() - startMs);
+}
+
+async function measure(cluster: DemoCluster, megabytes: number, runs: number): Promise<number> {
+  await cluster.start();
+  await fill(cluster, megabytes);
+  let commandMb = 0;
+  const compare = async () => {
+    const child = cluster.spawn(["compare", "--socket", cluster.node("a").socketPath], "pipe");
+    const watch = setInterval(() => {
+      commandMb = Math.max(commandMb, peakMbOf(child.pid));
+    }, 20);
+    const { code, out, err } = await collect(child).finally(() => clearInterval(watch));
+    if (code !== 0) throw new Error(`compare exited with status ${code}: ${out} ${err}`);
+  };
+  const hashMs: number[] = [];
+  const compareMs: number[] = [];
+  for (let run = 0; run < runs; run++) {
+    hashMs.push(
+      await timed(() => Promise.all(cluster.nodes.map(({ name }) => ask(cluster, name, hashSql, unlimited)))),
+    );
+    compareMs.push(await timed(compare));
+    note(`hashed in ${hashMs.at(-1)} ms, compared in ${compareMs.at(-1)} ms`);
+  }
+  const ratio = round(percentile(compareMs, 50) / percentile(hashMs, 50), 2);
+  const agentsMb = cluster.nodes.map((node) => round(peakMbOf(node.agentPid()), 1));
+  console.log(JSON.stringify({ megabytes, hashMs, compareMs, ratio, commandMb: round(commandMb, 1), agentsMb }));
+  return ratio <= targets.ratio && Math.max(commandMb, ...agentsMb) < targets.peakMb ? 0 : 1;
+}
+
+runBenchmark("compare", async () => {
+  const { values } = parseArgs({
+    options: {
+      megabytes: { type: "string", default: "10240" },
+      runs: { type: "string", default: "3" },
+      keep: { type: "boolean", default: false },
+    },
+  });
+  const megabytes = wholeNumber("--megabytes", values.megabytes);
+  const runs = wholeNumber("--runs", values.runs);
+  return inDirectory(values.keep, async (directory) => {
+    const options = { directory: join(directory, "c"), failoverTimeoutMs: 10_000, replicationUser };
+    const cluster = await createDemoCluster(options, SecureCluster);
+    return unlessStopped(measure(cluster, megabytes, runs)).finally(() => cluster.stop("immediate"));
+  });
+});

@@ -1,0 +1,124 @@
+/** The nodes of one comparison. Repeats the requests that a node cannot serve yet, and gives up a node that stays away. */
+
+import { describeError } from "../../../control/errors.js";
+import type { Answer, Order, Reply, Request } from "../state/reads.js";
+
+/** Ends the comparison. What it has found until then is still true. */
+export class Interruption extends Error {}
+
+export interface NodesOptions {
+  /** In a standby cluster, this is the standby leader. */
+  readonly primary: string;
+  readonly standbys: readonly string[];
+  /** How long to wait for a node, a lock or a table that keeps changing. */
+  readonly patienceMs: number;
+  /** 0 for no limit. */
+  readonly bytesPerSecond: number;
+  readonly send: (node: string, request: Request, order: Order | undefined) => Promise<Reply>;
+  readonly onGivenUp: (node: string, why: string) => void;
+  readonly now: () => number;
+  readonly sleep: (ms: number) => Promise<unknown>;
+}
+
+const firstPauseMs = 20;
+const longestPauseMs = 1000;
+/** Even with little patience, a difference gets enough rounds to be confirmed. */
+const leastAttempts = 5;
+
+export class Nodes {
+  readonly primary: string;
+  readonly bytesPerSecond: number;
+  /** Those that have not been given up. */
+  standbys: readonly string[];
+  readonly #options: NodesOptions;
+  #epoch: string | undefined;
+  #nextReadMs = 0;
+
+  constructor(options: NodesOptions) {
+    this.#options = options;
+    this.primary = options.primary;
+    this.standbys = options.standbys;
+    this.bytesPerSecond = options.bytesPerSecond;
+  }
+
+  /** Returns a function that pauses before another attempt. It resolves with false when there should be no more. */
+  retries(least = leastAttempts): () => Promise<boolean> {
+    const { now, sleep, patienceMs } = this.#options;
+    const deadlineMs = now() + patienceMs;
+    let attempts = 0;
+    return async () => {
+      attempts += 1;
+      if (attempts >= least && now() >= deadlineMs) return false;
+      await sleep(Math.min(firstPauseMs * 2 ** (attempts - 1), longestPauseMs));
+      return true;
+    };
+  }
+
+  /** Waits until the rate limit allows each node to read this much. */
+  async pace(bytes: number): Promise<void> {
+    const { now, sleep } = this.#options;
+    if (this.bytesPerSecond === 0) return;
+    if (this.#nextReadMs > now()) await sleep(this.#nextReadMs - now());
+    this.#nextReadMs = now() + (1000 * bytes) / this.bytesPerSecond;
+  }
+
+  /** @throws Interruption */
+  async askPrimary(request: Request, order?: Order): Promise<Answer> {
+    const answer = await this.#askFully(this.primary, request, order);
+    if (typeof answer === "string") throw new Interruption(`node "${this.primary}" could not be read: ${answer}`);
+    return answer;
+  }
+
+  /** The result lacks the standbys that have been given up. @throws Interruption */
+  async askStandbys(request: Request, order?: Order, among = this.standbys): Promise<Map<string, Answer>> {
+    const asked = this.standbys.filter((node) => among.includes(node));
+    const answers = await Promise.all(asked.map((node) => this.#askFully(node, request, order)));
+    const answered = new Map<string, Answer>();
+    for (const [index, node] of asked.entries()) {
+      const answer = answers[index] as Answer | string;
+      if (typeof answer !== "string") answered.set(node, answer);
+      else this.#giveUp(node, answer);
+    }
+    if (this.standbys.length === 0) throw new Interruption("no standby is left to compare");
+    return answered;
+  }
+
+  #giveUp(node: string, why: string): void {
+    this.standbys = this.standbys.filter((other) => other !== node);
+    this.#options.onGivenUp(node, why);
+  }
+
+  /** The transactions are those from before the first read, and the position is the one after the last. */
+  async #askFully(node: string, request: Request, order: Order | undefined): Promise<Answer | string> {
+    let answer = await this.#ask(node, request, order);
+    while (typeof answer !== "string" && "tables" in request && answer.outcomes.length < request.tables.length) {
+      const rest = await this.#ask(node, { ...request, tables: request.tables.slice(answer.outcomes.length) }, order);
+      if (typeof rest === "string") return rest;
+      answer = { ...answer, position: rest.position, outcomes: [...answer.outcomes, ...rest.outcomes] };
+    }
+    return answer;
+  }
+
+  /** Resolves with the reason if the node does not answer in time. */
+  async #ask(node: string, request: Request, order: Order | undefined): Promise<Answer | string> {
+    const mayRetry = this.retries(2);
+    for (;;) {
+      const reply = await this.#options.send(node, request, order).catch(unableBecause);
+      if (reply.kind === "answer") return this.#checked(node, reply);
+      if (reply.isLasting || !(await mayRetry())) return reply.why;
+    }
+  }
+
+  /** Reads under different primaries cannot be compared, because a failover may discard commits. */
+  #checked(node: string, answer: Answer): Answer {
+    if (node === this.primary) this.#epoch ??= answer.epoch;
+    const hasChanged = node === this.primary ? answer.epoch !== this.#epoch : answer.isPrimary;
+    if (hasChanged) throw new Interruption("the primary has changed");
+    return answer;
+  }
+}
+
+function unableBecause(error: unknown): Reply {
+  const isOld = (error as { code?: unknown } | null)?.code === "unknown-command";
+  return { kind: "unable", why: isOld ? "its agent is older than 0.7.0" : describeError(error), isLasting: isOld };
+}

@@ -1,0 +1,83 @@
+/** Repeats a request on the primary and the standbys, in the order that `suspicion.ts` relies on, until each part is decided. */
+
+import { compareLsn } from "../../../control/values/lsn.js";
+import type { Answer, Outcome, Position, Request } from "../state/reads.js";
+import type { Nodes } from "./nodes.js";
+import { hasSameValues, Suspicion, type Undecided, type Verdict } from "./suspicion.js";
+
+export interface Question<Part> {
+  readonly parts: readonly Part[];
+  /** The request has one outcome for each of these parts. */
+  requestFor(parts: readonly Part[]): Request;
+  standbysOf(part: Part): readonly string[];
+  bytesOf(part: Part): number;
+  /** Asks only whether the parts exist and can be read. */
+  readonly ignoresRows?: boolean;
+  /** Is called once for each part and standby, unless the standby is given up. */
+  onVerdict(part: Part, standby: string, verdict: Verdict | Undecided): void;
+}
+
+interface Open<Part> {
+  readonly part: Part;
+  readonly suspicions: Map<string, { readonly suspicion: Suspicion; last: Undecided }>;
+  before: Outcome;
+}
+
+/** @throws Interruption */
+export async function decide<Part>(nodes: Nodes, question: Question<Part>): Promise<void> {
+  const outcomeOf = ({ outcomes }: Answer, index: number): Outcome => {
+    const outcome = outcomes[index] as Outcome;
+    return question.ignoresRows && outcome.kind === "read" ? { ...outcome, values: [] } : outcome;
+  };
+  const askPrimary = async (parts: readonly Part[], after?: Position) => {
+    await nodes.pace(parts.reduce((sum, part) => sum + question.bytesOf(part), 0));
+    return nodes.askPrimary(question.requestFor(parts), { after });
+  };
+  const mayRetry = nodes.retries();
+  let primary = await askPrimary(question.parts);
+  let open = question.parts.map((part, index): Open<Part> => {
+    const last = { kind: "undecided", why: "" } as const;
+    const suspicions = question.standbysOf(part).map((node) => [node, { suspicion: new Suspicion(), last }] as const);
+    return { part, suspicions: new Map(suspicions), before: outcomeOf(primary, index) };
+  });
+  do {
+    const parts = open.map(({ part }) => part);
+    const order = { after: primary.position ?? undefined, running: primary.transactions };
+    const asked = open.flatMap(({ suspicions }) => [...suspicions.keys()]);
+    const answers = await nodes.askStandbys(question.requestFor(parts), order, asked);
+    const isEqual = [...answers.values()].every((answer) =>
+      open.every(({ before }, index) => hasSameValues(before, outcomeOf(answer, index))),
+    );
+    // A standby leader can replay later than the nodes that stream from it.
+    if (!isEqual) primary = await askPrimary(parts, furthest([...answers.values()]));
+    for (const [index, one] of open.entries()) {
+      const after = isEqual ? one.before : outcomeOf(primary, index);
+      for (const [node, state] of one.suspicions) {
+        const answer = answers.get(node);
+        const verdict =
+          answer &&
+          state.suspicion.judge({
+            before: one.before,
+            standby: outcomeOf(answer, index),
+            after,
+            hasHiddenCommit: answer.transactions.some((id) => primary.transactions.includes(id)),
+          });
+        if (verdict?.kind === "undecided") {
+          state.last = verdict;
+          continue;
+        }
+        one.suspicions.delete(node);
+        if (verdict !== undefined) question.onVerdict(one.part, node, verdict);
+      }
+      one.before = after;
+    }
+    open = open.filter(({ suspicions }) => suspicions.size > 0);
+  } while (open.length > 0 && (await mayRetry()));
+  for (const { part, suspicions } of open) {
+    for (const [node, { last }] of suspicions) question.onVerdict(part, node, last);
+  }
+}
+
+function furthest(answers: readonly Answer[]): Position | undefined {
+  return answers.flatMap(({ position }) => position ?? []).sort((a, b) => compareLsn(b.lsn, a.lsn))[0];
+}

@@ -1,0 +1,241 @@
+/**
+ * Compares the tables of one database. All nodes first hash the same ranges of pages at the same time, which settles whatever
+ * nobody is writing. The ranges that do not match are hashed page by page, and the pages that still do not match row by row.
+ */
+
+import {
+  type Answer,
+  addressesPerPage,
+  type Database,
+  type Outcome,
+  type Range,
+  type Relation,
+} from "../state/reads.js";
+import type { Nodes } from "./nodes.js";
+import { decide } from "./rounds.js";
+import type { Tally } from "./tally.js";
+
+/** What one statement reads, and with that how long it keeps its snapshot and its lock. */
+const statementBytes = 16 * 1024 * 1024;
+const requestBytes = 4 * statementBytes;
+const tablesPerRequest = 200;
+const pagesPerDigest = 16;
+/** These two limit the size of requests and answers. */
+const digestsPerRequest = 2048;
+const rowPagesPerRequest = 64;
+const leastPageBytes = 8192;
+/** Into how many parts a read is divided after it has timed out. */
+const divisor = 8;
+
+export class Table {
+  readonly bytesPerPage: number;
+  /** The first page that has not been begun. */
+  nextPage = 0;
+  /** The size of the largest copy when it was first read. Even an empty table is read, because its file may be missing. */
+  pages: number;
+  pagesPerRead: number;
+  readonly #measuredOn = new Set<string>();
+
+  constructor(
+    readonly relation: Relation,
+    readonly tally: Tally,
+  ) {
+    this.pages = Math.max(1, relation.pages);
+    this.bytesPerPage = Math.max(leastPageBytes, relation.bytes / this.pages);
+    this.pagesPerRead = Math.ceil(statementBytes / this.bytesPerPage);
+  }
+
+  measured(node: string, pages: number): void {
+    if (!this.#measuredOn.has(node)) this.pages = Math.max(this.pages, pages);
+    this.#measuredOn.add(node);
+  }
+}
+
+/** What one statement reads. */
+interface Piece {
+  readonly table: Table;
+  readonly ranges: readonly Range[];
+}
+
+export interface ScanEvents {
+  onProgress(bytes: number): void;
+  onFinished(table: Table): Promise<void>;
+}
+
+export class TableScan {
+  constructor(
+    readonly nodes: Nodes,
+    readonly database: Database,
+  ) {}
+
+  /** @throws Interruption */
+  async run(tables: readonly Table[], events: ScanEvents): Promise<void> {
+    const waiting = [...tables].reverse();
+    while (waiting.length > 0) {
+      const { begun, pieces } = this.#nextBatch(waiting);
+      await this.#compare(pieces);
+      events.onProgress(total(pieces, bytesOf));
+      for (const table of begun.reverse()) {
+        if (table.nextPage < table.pages && this.#standbysOf(table).length > 0) waiting.push(table);
+        else await events.onFinished(table);
+      }
+    }
+  }
+
+  #nextBatch(waiting: Table[]): { begun: Table[]; pieces: Piece[] } {
+    const begun: Table[] = [];
+    const pieces: Piece[] = [];
+    let room = Math.min(requestBytes, this.nodes.bytesPerSecond || requestBytes);
+    while (room > 0 && waiting.length > 0 && begun.length < tablesPerRequest) {
+      const table = waiting.pop() as Table;
+      begun.push(table);
+      while (room > 0 && table.nextPage < table.pages) {
+        const pages = Math.min(table.pagesPerRead, table.pages - table.nextPage, Math.ceil(room / table.bytesPerPage));
+        const range = [table.nextPage * addressesPerPage, (table.nextPage + pages) * addressesPerPage] as const;
+        pieces.push({ table, ranges: sliced(range, pagesPerDigest * addressesPerPage) });
+        table.nextPage += pages;
+        room -= pages * table.bytesPerPage;
+      }
+    }
+    return { begun, pieces };
+  }
+
+  async #compare(pieces: readonly Piece[]): Promise<void> {
+    const byPage = (await this.#mismatches(pieces, false)).map(({ table, ranges }) => ({
+      table,
+      ranges: ranges.flatMap((range) => sliced(range, addressesPerPage)),
+    }));
+    for (const batch of batches(byPage, digestsPerRequest)) {
+      const pages = await this.#mismatches(batch, true);
+      for (const part of batches(pages, rowPagesPerRequest)) await this.#decide(part, "rows");
+    }
+  }
+
+  /**
+   * Returns the ranges whose digests differ, which on a busy table proves nothing.
+   * @param awaitsReplay makes the standbys read after the primary, so that their lag causes no mismatch
+   */
+  async #mismatches(pieces: readonly Piece[], awaitsReplay: boolean): Promise<Piece[]> {
+    const mismatches: Piece[] = [];
+    const mayRetry = this.nodes.retries();
+    let open = this.#wanted(pieces);
+    while (open.length > 0) {
+      const answers = await this.#readDigests(open, awaitsReplay);
+      const divided: Piece[] = [];
+      const failed: Array<{ piece: Piece; outcomes: Map<string, Outcome> }> = [];
+      for (const [index, piece] of open.entries()) {
+        const readers = [this.nodes.primary, ...this.#standbysOf(piece.table)];
+        const outcomes = new Map(readers.map((node) => [node, answers.get(node)?.outcomes[index] as Outcome]));
+        const all = [...outcomes.values()];
+        for (const [node, outcome] of outcomes) if (outcome.kind === "read") piece.table.measured(node, outcome.pages);
+        const values = all.flatMap((outcome) => (outcome.kind === "read" ? [outcome.values] : []));
+        if (values.length === all.length) {
+          const ranges = piece.ranges.filter((_, at) => values.some((own) => own[at] !== values[0]?.[at]));
+          if (ranges.length > 0) mismatches.push({ table: piece.table, ranges });
+        } else if (all.some(({ kind }) => kind === "slow") && total(piece.ranges, lengthOf) > 1) {
+          divided.push(...divide(piece));
+        } else {
+          failed.push({ piece, outcomes });
+        }
+      }
+      const unread = failed.map(({ piece }) => piece);
+      await this.#decide(unread, "digests");
+      if (this.#wanted(unread).length > 0 && !(await mayRetry())) {
+        for (const { piece, outcomes } of failed) this.#abandon(piece.table, outcomes);
+      }
+      open = this.#wanted([...divided, ...unread]);
+    }
+    return mismatches;
+  }
+
+  async #readDigests(pieces: readonly Piece[], awaitsReplay: boolean): Promise<Map<string, Answer>> {
+    const { nodes } = this;
+    const request = this.#request("digests", pieces);
+    const among = pieces.flatMap(({ table }) => this.#standbysOf(table));
+    await nodes.pace(total(pieces, bytesOf));
+    const first = nodes.askPrimary(request, awaitsReplay ? {} : undefined);
+    const order = awaitsReplay ? { after: (await first).position ?? undefined } : undefined;
+    const [primary, standbys] = await Promise.all([first, nodes.askStandbys(request, order, among)]);
+    return standbys.set(nodes.primary, primary);
+  }
+
+  /** With digests, this decides only whether the pieces exist and can be read. */
+  async #decide(pieces: readonly Piece[], kind: "digests" | "rows"): Promise<void> {
+    const parts = this.#wanted(pieces);
+    if (parts.length === 0) return;
+    await decide(this.nodes, {
+      parts,
+      requestFor: (open) => this.#request(kind, open),
+      standbysOf: ({ table }) => this.#standbysOf(table),
+      bytesOf,
+      ignoresRows: kind === "digests",
+      onVerdict: ({ table }, node, verdict) => table.tally.note(node, verdict),
+    });
+  }
+
+  /** Gives up the table on the standbys that have failed to read it, or on all of them if the primary has. */
+  #abandon(table: Table, outcomes: ReadonlyMap<string, Outcome>): void {
+    for (const node of this.#standbysOf(table)) {
+      const failure = [outcomes.get(node), outcomes.get(this.nodes.primary)].find((one) => one?.kind !== "read");
+      if (failure === undefined) continue;
+      table.tally.note(node, { kind: "undecided", why: "message" in failure ? failure.message : "it kept changing" });
+    }
+  }
+
+  #request(kind: "digests" | "rows", pieces: readonly Piece[]) {
+    const tables = pieces.map(({ table, ranges }) => ({ oid: table.relation.oid, ranges }));
+    return { kind, database: this.database, tables };
+  }
+
+  #standbysOf({ tally }: Table): string[] {
+    return this.nodes.standbys.filter((node) => tally.wants(node));
+  }
+
+  #wanted(pieces: readonly Piece[]): Piece[] {
+    return pieces.filter(({ table }) => this.#standbysOf(table).length > 0);
+  }
+}
+
+function total<T>(items: readonly T[], amountOf: (item: T) => number): number {
+  return items.reduce((sum, item) => sum + amountOf(item), 0);
+}
+
+function lengthOf([from, to]: Range): number {
+  return to - from;
+}
+
+function bytesOf({ table, ranges }: Piece): number {
+  return (total(ranges, lengthOf) / addressesPerPage) * table.bytesPerPage;
+}
+
+function sliced([from, to]: Range, length: number): Range[] {
+  const starts = Array.from({ length: Math.ceil((to - from) / length) }, (_, index) => from + index * length);
+  return starts.map((start) => [start, Math.min(start + length, to)]);
+}
+
+/** Divides a piece that took too long, below a page if its rows are very large. The table's later pieces are as small. */
+function divide({ table, ranges }: Piece): Piece[] {
+  const length = Math.ceil(total(ranges, lengthOf) / divisor);
+  table.pagesPerRead = Math.min(table.pagesPerRead, Math.ceil(length / addressesPerPage));
+  const slices = ranges.flatMap((range) => sliced(range, length));
+  return batches([{ table, ranges: slices }], Math.ceil(slices.length / divisor)).flat();
+}
+
+/** Groups the pieces so that no group has more than `limit` ranges. */
+function batches(pieces: readonly Piece[], limit: number): Piece[][] {
+  const groups: Piece[][] = [];
+  let room = 0;
+  for (const { table, ranges } of pieces) {
+    for (let at = 0; at < ranges.length; ) {
+      if (room === 0) {
+        groups.push([]);
+        room = limit;
+      }
+      const taken = ranges.slice(at, at + room);
+      groups.at(-1)?.push({ table, ranges: taken });
+      at += taken.length;
+      room -= taken.length;
+    }
+  }
+  return groups;
+}
