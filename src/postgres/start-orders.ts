@@ -21,6 +21,8 @@ export interface RejoinIntent {
   readonly cloneSource?: string;
   /** The other data nodes in this node's site, which a full copy prefers. */
   readonly nearby?: readonly string[];
+  /** The standbys with a recorded difference, which are copied only if `cloneSource` names them. */
+  readonly suspects?: readonly string[];
   /** This field and the next are passed to the clone command. Version 0.1.0 wrote neither. */
   readonly node?: string;
   readonly clusterId?: string;

@@ -11,6 +11,7 @@ import type { ControlState } from "../../control/state/control-state.js";
 import { inSameSite } from "../../control/state/policy.js";
 import type { Report } from "../../control/state/promotion.js";
 import type { Lsn } from "../../control/types.js";
+import { differenceOf } from "../../control/values/findings.js";
 import type { Token } from "../../control/values/token.js";
 import { formatToken } from "../../control/values/token.js";
 import type { ServerObservation } from "../../postgres/observation.js";
@@ -114,6 +115,9 @@ export class Shutdown {
     const nearby = [...state.members.filter(({ id }) => id === primary.id), ...others]
       .filter((one) => inSameSite(one, this.#options.config()))
       .map(({ name }) => name);
+    const suspects = others
+      .filter(({ id }) => differenceOf(gossip.get(id)?.gossip.readiness?.findings))
+      .map(({ name }) => name);
     const intent: RejoinIntent = {
       format: 1,
       token: formatToken(action.token),
@@ -123,6 +127,7 @@ export class Shutdown {
       ...(action.sourceStartedAt && { sourceStartedAt: action.sourceStartedAt }),
       method: action.method,
       ...(nearby.length === 0 ? {} : { nearby }),
+      ...(suspects.length === 0 ? {} : { suspects }),
       ...terms,
       node: this.#options.selfName,
       clusterId: state.clusterId,

@@ -25,6 +25,8 @@ export interface CloneRequest {
   readonly primary: string;
   /** The other data nodes in this node's site. */
   readonly nearby?: readonly string[] | undefined;
+  /** The standbys with a recorded difference. */
+  readonly suspects?: readonly string[] | undefined;
 }
 
 export type CloneSource<T> =
@@ -63,6 +65,7 @@ export function chooseCloneSources<T extends CloneStandby>(
   if (hasCommand && (isAutomatic || requested === "command")) sources.push({ kind: "command" });
   if (wantsRepository) sources.push({ kind: "repository" });
   const [standby] = standbys
+    .filter(({ node }) => requested === node || !request.suspects?.includes(node))
     .filter((one) => (isAutomatic ? isPreferred(one) : requested === "standby" || requested === one.node))
     .sort((a, b) => Number(isNear(b)) - Number(isNear(a)) || compareLsn(b.replayLsn, a.replayLsn));
   if (standby !== undefined && considersStandbys(request)) sources.push({ kind: "standby", standby });

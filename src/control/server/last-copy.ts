@@ -6,7 +6,7 @@ import type { Millis, NodeId } from "../../raft/types.js";
 import type { Gossip } from "../peers/gossip.js";
 import type { HeardGossip } from "../peers/heard.js";
 import type { ControlState } from "../state/control-state.js";
-import { blockerOf, type Finding, warning } from "../values/findings.js";
+import { blockerOf, differenceOf, type Finding, warning } from "../values/findings.js";
 import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import { turnMs } from "./restart-turn.js";
@@ -28,7 +28,9 @@ export type Suspicion =
   /** The source sends this node damaged WAL. With "shared-wal", another standby has received damaged WAL too. */
   | { readonly cause: "wal" | "shared-wal" }
   /** Another node has found one of the above. */
-  | { readonly cause: "reported"; readonly by: string };
+  | { readonly cause: "reported"; readonly by: string }
+  /** `pg_replica compare` has recorded a difference on the source. */
+  | { readonly cause: "difference" };
 
 /**
  * Returns the reason to doubt the source's storage, or null.
@@ -47,6 +49,8 @@ export function suspectSource(input: CopyInput, before: Suspicion | null): Suspi
     if (isShared || before?.cause === "shared-wal") return { cause: "shared-wal" };
     if (!others.some((other) => isSound(input, other) && isPast(other))) return { cause: "wal" };
   }
+  const source = input.state.members.findLast(({ name }) => name === input.source);
+  if (source && differenceOf(input.gossip.get(source.id)?.gossip.readiness?.findings)) return { cause: "difference" };
   const accuses = ({ check, level, subject }: Finding) =>
     check === "reclone" && level === "error" && subject === input.source;
   const reporter = others.find((other) => other.readiness?.findings.some(accuses));
@@ -71,6 +75,8 @@ export function suspicionFinding(
       const fix = `Check the storage of ${source} and of this node, which may have the last good copy of the data. Then ${reinit}.`;
       return { ...keeps("whose WAL arrives damaged", fix), level: "error" };
     }
+    case "difference":
+      return keeps("in which a comparison has found a difference", `Resolve the finding of ${source}, or ${reinit}.`);
     case "reported":
       return keeps(
         `in which ${suspicion.by} has found damage`,

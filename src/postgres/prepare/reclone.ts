@@ -65,6 +65,7 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
   const preferences = {
     requested: intent.cloneSource,
     nearby: intent.nearby,
+    suspects: intent.suspects,
     hasCommand: command !== "",
     prefersStandby: cloneFrom === "standby",
     repository: cloneRepository(rejoin.pgdata) && {

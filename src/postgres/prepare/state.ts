@@ -28,6 +28,7 @@ const intentSchema = v.object({
   sourceStartedAt: v.exactOptional(v.string()),
   why: v.string(),
   nearby: v.exactOptional(v.array(v.string())),
+  suspects: v.exactOptional(v.array(v.string())),
   isRequested: v.exactOptional(v.boolean()),
   copyNeedsTurn: v.exactOptional(v.boolean()),
   cloneSource: v.exactOptional(v.string()),

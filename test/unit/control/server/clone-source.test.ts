@@ -30,6 +30,8 @@ for (const [request, expected] of [
   [{ requested: "b", isRetry: true }, "b primary"],
   [{ prefersStandby: true, nearby: ["a"] }, "primary"],
   [{ prefersStandby: true, nearby: ["b"] }, "b primary"],
+  [{ prefersStandby: true, suspects: ["c"] }, "b primary"],
+  [{ requested: "c", suspects: ["c"] }, "c"],
   [{ requested: "gone" }, ""],
   [{ requested: "gone", isRetry: true }, "primary"],
 ] satisfies Array<[Partial<CloneRequest>, string]>) {

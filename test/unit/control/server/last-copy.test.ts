@@ -49,6 +49,14 @@ test("only another standby's own evidence against the same source counts", () =>
   assert.equal(hearing({ cause: "reported", by: "b" }, "a"), null);
 });
 
+test("a recorded difference puts the source under suspicion until it is cleared", () => {
+  const differs = reporting(warning("compare", "n", "", ""));
+  const input = inputOf(2, differs, differs);
+  assert.equal(causeOf(input, { cause: "difference" }), null);
+  const primary = { gossip: gossip(1, { role: "primary", ...differs }), receivedAtMs: 0 };
+  assert.equal(causeOf({ ...input, gossip: new Map([...input.gossip, [1, primary]]) }), "difference");
+});
+
 test("a re-clone begins at once beside a sound standby, or if no other is running", () => {
   assert.ok(isTurnToCopy(inputOf(3, {}, {}), 0));
   assert.ok(isTurnToCopy(inputOf(3, {}, { state: "rejoining" }, 60_000), 0));
