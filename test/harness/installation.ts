@@ -1,7 +1,7 @@
 // The PostgreSQL installation under test, and the user who runs its servers.
 import { execFile, execFileSync } from "node:child_process";
 import { chownSync, mkdtempSync } from "node:fs";
-import { tmpdir, userInfo } from "node:os";
+import { homedir, tmpdir, userInfo } from "node:os";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { serverAccount } from "../../src/cli/demo/demo-cluster.js";
@@ -21,6 +21,13 @@ export const major = Number(/\d+/.exec(pgConfig("--version"))?.[0]);
 /** Spawn options for the servers' user. Null unless the tests run as root, which PostgreSQL refuses. */
 export const account = serverAccount();
 export const osUser = account === null ? userInfo().username : "postgres";
+
+/** Downloads and builds that outlast a checkout, as in scripts/lib.sh. */
+export const testCache =
+  process.env.PG_REPLICA_TEST_CACHE ||
+  (account === null
+    ? join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "pg_replica", "tests")
+    : "/var/cache/pg_replica-tests");
 
 /** Gives a file to the servers' user. */
 export function own(path: string): void {

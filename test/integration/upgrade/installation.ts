@@ -5,7 +5,7 @@ import { cp, mkdir, mkdtemp, readdir, rename, rm, symlink } from "node:fs/promis
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { bindir, pgConfig, pgConfigPath } from "../../harness/installation.js";
+import { bindir, pgConfig, pgConfigPath, testCache } from "../../harness/installation.js";
 
 const run = promisify(execFile);
 const repository = fileURLToPath(new URL("../../../../", import.meta.url));
@@ -16,7 +16,7 @@ export const currentBuild = "/";
 
 /** Builds a commit of this repository, unless it is cached. @returns the root directory (DESTDIR) of its files */
 export async function buildRelease(commit: string): Promise<string> {
-  const cache = join(repository, "build", "releases");
+  const cache = join(testCache, "releases");
   const root = join(cache, `${commit}${pkglibdir.replaceAll("/", "-")}`);
   if (existsSync(root)) return root;
   await mkdir(cache, { recursive: true });
