@@ -204,6 +204,8 @@ withMachines("the tutorial", () => {
 
   test("a node can also get proxies for other hosts, and whatever names them warns of its loss", async () => {
     const db2 = on("db2");
+    // A former primary restarts after the switchover, and its ports are free meanwhile.
+    await db2.waitForCommand("pg_replica switchover --candidate db2 --dry-run");
     assert.match(await db2.run("pg_replica proxy setup --read-port 8008", { status: 2 }), /port 8008 is in use/);
     for (const command of ["setup --proxies --yes", "proxy setup", "uri --address primary", "list"]) {
       const output = await db2.run(`pg_replica ${command}`);
