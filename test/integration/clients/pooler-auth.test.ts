@@ -97,9 +97,9 @@ scenario("a new database works, and a client of a missing one gets an error unti
   assert(await getsIn(pooler.config, "app", "one", "fresh"));
   const idle = await session(pooler.config);
   await assert.rejects(session({ ...pooler.config, database: 'mis"sing' }), /query_wait_timeout|does not exist/);
-  await waitFor("the follower to drop the pool", () => /RESUME 'mis"sing'/.test(pooler.log), 30_000);
   await sql('CREATE DATABASE "mis""sing" TEMPLATE template0');
-  assert(await getsIn(pooler.config, "app", "one", 'mis"sing'));
+  // PgBouncer rejects a pool's clients until its next login has succeeded.
+  await waitFor("a login", () => getsIn(pooler.config, "app", "one", 'mis"sing').catch(() => false), 30_000);
   await idle.query("SELECT");
   await idle.end();
 });

@@ -109,19 +109,6 @@ export class AdminConsole {
     return busy;
   }
 
-  /** Drops the pools of a database. It must have no clients, because PgBouncer would tell them that it was removed. */
-  async dropPools(database: string): Promise<void> {
-    const name = pg.escapeIdentifier(database);
-    const killed = await this.#query(`KILL ${name}`).catch(ignoring(/already|bad arguments/));
-    if (killed !== undefined) await this.#query(`RESUME ${name}`);
-  }
-
-  /** True while a client is authenticating. It already refers to its pool, but is not counted there. */
-  async hasClientLogins(): Promise<boolean> {
-    const { rows } = await this.#query("SHOW LISTS");
-    return rows.some(({ list, items }) => list === "login_clients" && Number(items) > 0);
-  }
-
   /** Lasts until the next reload. The console is exempt. */
   async refuseClients(): Promise<void> {
     await this.#query("SET max_client_conn = 0");

@@ -131,7 +131,6 @@ export class Pooler {
       this.#pausedAtMs = performance.now();
       await this.#console.pause();
       this.#state = "paused";
-      if (isDown || primary === null) await this.#waitingClients.readPools();
       if (paused) this.#log(isDown ? "paused, because the server does not accept connections" : "paused");
     }
     if (paused) return (await this.#console.isDrained()) ? "drained" : "serving";

@@ -8,20 +8,13 @@ const failing: Pool = {
   ...{ sv_active: 0, sv_idle: 0, sv_used: 0, sv_tested: 0, sv_login: 0, maxwait: 0, maxwait_us: 0 },
 };
 
-/** The first thing that the follower does to PgBouncer, and after how many seconds. @param earlier the pools at second 0 */
-async function firstAction(
-  pools: Pool[],
-  paused: string[] = [],
-  earlier = pools,
-  hasClientLogins = false,
-): Promise<string | undefined> {
+/** The first thing that the follower does to PgBouncer, and after how many seconds. */
+async function firstAction(pools: Pool[], paused: string[] = []): Promise<string | undefined> {
   const actions: string[] = [];
   let second = 0;
   const console = {
-    pools: async () => (second === 0 ? earlier : pools),
+    pools: async () => pools,
     pausedDatabases: async () => paused,
-    hasClientLogins: async () => hasClientLogins,
-    dropPools: async (database: string) => void actions.push(`drop ${database}`),
     expireWaiting: async () => void actions.push(`expire at ${second}`),
   };
   const waitingClients = new WaitingClients(console, () => {});
@@ -54,19 +47,4 @@ test("clients keep waiting for a slow login, a full pool or a paused database", 
   assert.equal(await firstAction([{ ...failing, sv_login: 1 }]), undefined);
   assert.equal(await firstAction([{ ...failing, sv_active: 20 }]), undefined);
   assert.equal(await firstAction([failing], ["d"]), undefined);
-});
-
-test("a pool whose login has failed is dropped once its database is unused, and no other pool is", async () => {
-  const empty = { ...failing, cl_waiting: 0 };
-  for (const earlier of [[failing], []]) assert.equal(await firstAction([empty], [], earlier), "drop d");
-  assert.equal(await firstAction([empty], ["d"], [failing]), undefined);
-  for (const earlier of [[empty], [{ ...failing, sv_active: 1 }]])
-    assert.equal(await firstAction([empty], [], earlier), undefined);
-  for (const use of [{ cl_active: 1 }, { sv_idle: 1 }, { sv_login: 1 }])
-    assert.equal(await firstAction([empty, { ...empty, user: "v", ...use }], [], [failing]), undefined);
-});
-
-test("the new pool of a client that is slow to log in is not dropped", async () => {
-  assert.equal(await firstAction([{ ...failing, cl_waiting: 0 }], [], [], true), undefined);
-  assert.equal(await firstAction([failing], [], [failing], true), "expire at 2");
 });
