@@ -122,7 +122,7 @@ async function standbysOf(cluster: DemoCluster): Promise<{ primary: string; stan
 scenario("the page shows poolers, slots and archiving as they appear", async (cluster) => {
   const { primary, standby } = await standbysOf(cluster);
   await onPage(cluster, standby, async (page) => {
-    await sees(page, "#poolers", "pg_replica pgbouncer");
+    await sees(page, "#poolers", "pg_replica proxy setup");
     assert.equal(await page.locator("#slots").isVisible(), false);
     await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')");
     await ask(cluster, primary, "SELECT pg_create_physical_replication_slot('barman', true)");

@@ -181,8 +181,8 @@ test("the Dockerfile pins its base, and runs scripts that exist", () => {
 test("the Compose file gives each node a valid environment and its own volume, and one may create the cluster", () => {
   const { services } = parse(readFileSync("packaging/container/compose.yaml", "utf8"), { merge: true });
   const manual = readFileSync("docs/reference/containers.md", "utf8");
-  const { pooler: _, ...members } = services;
-  const nodes = Object.entries<ComposeService>(members).map(([name, { environment, hostname, volumes, build }]) => {
+  const members = Object.entries<ComposeService>(services).filter(([name]) => !/^(pooler|app(-.+)?)$/.test(name));
+  const nodes = members.map(([name, { environment, hostname, volumes, build }]) => {
     assert.equal(hostname, name);
     assert.deepEqual(volumes, [
       { type: "volume", source: name, target: "/var/lib/postgresql/data" },
