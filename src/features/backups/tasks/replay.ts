@@ -4,7 +4,7 @@ import { readdirSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../../control/errors.js";
-import { formatLsn, type Lsn, lsnDifference, parseLsn } from "../../../control/values/lsn.js";
+import { formatLsn, type Lsn, lsnDifference, normalizeLsns, parseLsn } from "../../../control/values/lsn.js";
 import { oneRow, withConnection } from "../../../postgres/client/connection.js";
 import { withOwnLibrary } from "../../../postgres/config/settings.js";
 import { Deadline } from "../../../postgres/deadline.js";
@@ -188,7 +188,8 @@ export class Replay {
         await server.chooseDatabase();
         return await withConnection(server.dsn(), { query_timeout: 60_000 }, async (client) => {
           for (;;) {
-            const { isWaiting, ...reached } = await oneRow<Position & { isWaiting: boolean }>(client, stateSql);
+            const row = await oneRow<Position & { isWaiting: boolean }>(client, stateSql);
+            const { isWaiting, ...reached } = normalizeLsns(row);
             if (isWaiting) return server.chooseDatabase().then(() => reached);
             await pause(reached.lsn);
           }
