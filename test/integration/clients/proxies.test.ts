@@ -107,6 +107,8 @@ scenario("a lock-out on a proxy for other hosts is predicted, and a proxy on loo
     const { primary } = await standing(cluster);
     const standby = names(cluster).find((name) => name !== primary) ?? assert.fail();
     const hba = join(cluster.node(standby).pgdata, "pg_hba.conf");
+    // An agent learns the rules in force by reading the file after a reload. Doctor makes each do so before the edit.
+    assert.doesNotMatch((await pgReplica(cluster, primary, "doctor")).out, /refuse clients from 127.0.0.8\/31/);
     const rules = readFileSync(hba, "utf8");
     writeFileSync(hba, `host all app samehost trust\nhost all app 127.0.0.1/32 trust\n${rules}`);
     await waitForFinding(cluster, /after the next reload, the primary and read addresses of proxy .*127.0.0.8\/31/s);
