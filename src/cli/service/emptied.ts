@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { splitAddress } from "../../control/api/view.js";
 import { describeError } from "../../control/errors.js";
 import { judgeReclone, type RecloneVerdict } from "../../control/server/reclone-source.js";
+import { differenceOf } from "../../control/values/findings.js";
 import { formatToken } from "../../control/values/token.js";
 import { serversIn } from "../../postgres/os/processes.js";
 import { emptiedReason, lostByRefill } from "../../postgres/prepare/consent.js";
@@ -117,6 +118,7 @@ function intentOf({ name, clusterId }: Node, { view, source, token, systemIdenti
   );
   const site = view.members.findLast((member) => member.name === name)?.tags.site;
   const nearby = [source, ...others].filter(({ tags }) => site !== undefined && tags.site === site);
+  const suspects = others.filter(({ findings }) => differenceOf(findings) !== undefined).map((member) => member.name);
   return {
     format: 1,
     token: formatToken(token),
@@ -125,6 +127,7 @@ function intentOf({ name, clusterId }: Node, { view, source, token, systemIdenti
     ...(view.standbyCluster && { inStandbyCluster: true }),
     method: "rebuild",
     ...(nearby.length === 0 ? {} : { nearby: nearby.map((member) => member.name) }),
+    ...(suspects.length === 0 ? {} : { suspects }),
     node: name,
     clusterId,
     why: emptiedReason,

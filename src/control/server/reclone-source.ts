@@ -1,5 +1,6 @@
 /** Decides from another member's view whether a node whose data directory was emptied may copy the cluster. */
 
+import { differenceOf } from "../values/findings.js";
 import type { Token } from "../values/token.js";
 import type { MemberView, NodeView } from "../view/node-view.js";
 import { leadingMember } from "../view/progress.js";
@@ -33,6 +34,12 @@ export function judgeReclone(
   // The copy would replace this node's tablespaces, which may be the last to have that data.
   if (lacksVolume(source.findings)) {
     return wait(describeIncompleteSource(source.name));
+  }
+  // The copy would have the primary's wrong rows without the record of them, and would then outvote a correct standby.
+  const isCorrectStandby = ({ name, role, findings }: MemberView) =>
+    role === "standby" && name !== node.name && differenceOf(findings) === undefined;
+  if (differenceOf(source.findings) !== undefined && view.members.some(isCorrectStandby)) {
+    return wait(`"pg_replica compare" found that the primary "${source.name}" differs; switch over to a standby`);
   }
   return { kind: "copy", view, source, token: view.token, systemIdentifier };
 }

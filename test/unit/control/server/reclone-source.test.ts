@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { judgeReclone } from "../../../../src/control/server/reclone-source.js";
 import { lossFinding } from "../../../../src/control/server/volumes/findings.js";
+import { warning } from "../../../../src/control/values/findings.js";
 import type { NodeView } from "../../../../src/control/view/node-view.js";
 import { primaryView } from "../../http/fake-view.js";
 
@@ -28,4 +29,14 @@ test("an emptied node does not copy a primary that lacks a tablespace, even if e
   });
   assert.equal(kind(lacking(true)), "wait");
   assert.equal(kind(lacking(false)), "wait");
+});
+
+test("an emptied node does not copy a primary with a recorded difference while a standby has none", () => {
+  const findings = [warning("compare", "", "a table differs", "")];
+  const differing = (...names: string[]) => ({
+    members: view.members.map((member) => (names.includes(member.name) ? { ...member, findings } : member)),
+  });
+  assert.equal(kind(differing("a")), "wait");
+  assert.equal(kind(differing("a", "c")), "copy");
+  assert.equal(kind(differing("c")), "copy");
 });
