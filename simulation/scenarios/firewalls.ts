@@ -1,3 +1,4 @@
+import { quorumPolicy } from "../../src/control/failover/quorum/sync-set.js";
 import { tokensEqual } from "../../src/control/values/token.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Rule } from "../engine/firewall.js";
@@ -32,6 +33,50 @@ export const strandedPrimary: Scenario = {
     await expectNoFailover(script);
   },
 };
+
+export const longOutageOfPrimary: Scenario = {
+  name: "long-outage-of-primary",
+  text: "In quorum mode, an outage that is shorter than a long failover delay does not end in a failover.",
+  knobs: { quorum: true, failoverDelayMs: 60_000 },
+  async run(script) {
+    await expectNoFailoverAfterOutage(script, [await fullSet(script)]);
+  },
+};
+
+export const longOutageOfStandbys: Scenario = {
+  name: "long-outage-of-standbys",
+  text: "In quorum mode, standbys that return from a long outage do not take the role from the primary.",
+  nodes: 5,
+  knobs: { quorum: true, witnesses: 2 },
+  async run(script) {
+    await fullSet(script);
+    const [primary, ...standbys] = await script.trio();
+    script.agent(primary.id).command("configChange", { patch: { quorum: { strict: true } } });
+    await script.until("the strict rule", () => quorumPolicy(script.state)?.strict);
+    await expectNoFailoverAfterOutage(
+      script,
+      standbys.map(({ id }) => id),
+    );
+  },
+};
+
+/** The agents of these nodes reconnect a few seconds before their servers do. */
+async function expectNoFailoverAfterOutage(script: Script, ids: readonly NodeId[]): Promise<void> {
+  const { world, cluster, hosts } = script;
+  await script.sleep(script.leaseMs);
+  script.cutAgents(...ids);
+  for (const from of hosts)
+    for (const to of hosts)
+      if (ids.includes(from.id) !== ids.includes(to.id)) world.firewall.block("postgres", from.id, to.id);
+  const token = script.state.current;
+  await script.sleep(cluster.random.between(30_000, 40_000));
+  script.reconnect();
+  await script.sleep(cluster.random.between(1000, 4000));
+  world.firewall.clear();
+  await script.sleep(5 * script.leaseMs);
+  await script.acknowledged();
+  script.expect(tokensEqual(script.state.current, token), "the primary to stay");
+}
 
 export const noStreamingAnywhere: Scenario = {
   name: "no-streaming-anywhere",

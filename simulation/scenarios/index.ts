@@ -8,6 +8,8 @@ import { shortDrains } from "./drains.js";
 import { exitBeforePromotion } from "./exit-notice.js";
 import {
   doctorUnheard,
+  longOutageOfPrimary,
+  longOutageOfStandbys,
   noStreamingAnywhere,
   stalledLeader,
   standbysApart,
@@ -97,6 +99,8 @@ export const scenarios: readonly Scenario[] = [
   ...walHandovers,
   undialedLeader,
   strandedPrimary,
+  longOutageOfPrimary,
+  longOutageOfStandbys,
   noStreamingAnywhere,
   electionDuringStall,
   electionDuringSharedStall,

@@ -1,5 +1,6 @@
 /** Bugs that show only while a fault lasts. */
 import {
+  longOutageOfPrimary,
   noStreamingAnywhere,
   standbysApart,
   strandedLeader,
@@ -17,6 +18,16 @@ export const liveness: readonly Mutant[] = [
       "The primary stays although no standby can connect to it, and another node could commit.",
       "src/control/failover/leader.js",
       { "input.state.paused ? undefined : replacementOfStranded(input)": "undefined" },
+    ),
+  ),
+  exposedBy(
+    longOutageOfPrimary,
+    bug(
+      "returning-primary-counts-as-stranded",
+      "2",
+      "What the standbys reported during the primary's outage is held against it when it returns.",
+      "src/control/failover/stranded.js",
+      { "isJustBack(holder) || cutOff.every(isJustBack)": "false" },
     ),
   ),
   exposedBy(

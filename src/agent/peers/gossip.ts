@@ -1,7 +1,7 @@
 /** The latest status that each member has gossiped, and when it arrived. */
 
 import type { Gossip, Reached } from "../../control/peers/gossip.js";
-import { furthest, type Heard, type HeardGossip, hear } from "../../control/peers/heard.js";
+import { furthest, type Heard, type HeardGossip, hear, unbrokenSince } from "../../control/peers/heard.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { NodeId } from "../../raft/types.js";
 
@@ -41,7 +41,8 @@ export class GossipTable {
     const heard = hear(this.#withCollations(id, gossip), id, this.#heard, this.#now());
     // Only the peers remember the position that this node reported before its agent restarted.
     const reached = id === this.#selfId ? furthest(heard.reached, this.#ownReached) : heard.reached;
-    this.#heard.set(id, { ...heard, reached });
+    const unbrokenSinceMs = unbrokenSince(this.#heard.get(id), heard, this.#leaseMs());
+    this.#heard.set(id, { ...heard, reached, unbrokenSinceMs });
   }
 
   /** A node whose server is down reports no collations, but an election compares its candidates with the last primary's. */

@@ -2,7 +2,7 @@
  * Finds a successor for a healthy primary whose commits wait because too few standbys can connect to it. The primary
  * moves only on evidence that the successor could commit, so it stays where it is if no node would do better.
  */
-import type { NodeId } from "../../raft/types.js";
+import type { Millis, NodeId } from "../../raft/types.js";
 import { neededPositions, wantedList } from "../durability/rules.js";
 import type { Gossip } from "../peers/gossip.js";
 import type { Member } from "../state/member.js";
@@ -14,6 +14,9 @@ import type { LeaderInput } from "./decisions.js";
 import { handicapOf, ownHandicapOf } from "./handicap.js";
 import { electors, heardWithin, isActive, onlyVotes } from "./positions.js";
 import { quorumPolicy, strongestSet } from "./quorum/sync-set.js";
+
+/** A standby needs up to this long to test the primary's port again, and then a part of a lease to report the result. */
+const retestMs: Millis = 10_000;
 
 export function replacementOfStranded(input: LeaderInput): Member | undefined {
   const { state, gossip } = input;
@@ -31,6 +34,10 @@ export function replacementOfStranded(input: LeaderInput): Member | undefined {
   const cutOff = members.filter((id) => reaches(id, holder) === false);
   // An unresponsive or restarting primary has rules of its own.
   if (cutOff.length === 0 || !reportedBy(holder)?.lease || reportedBy(holder)?.unresponsive === true) return undefined;
+  // After an outage of either node, the standby's report describes the outage and not the port.
+  const isJustBack = (id: NodeId) =>
+    input.now - (gossip.get(id)?.unbrokenSinceMs ?? Number.NEGATIVE_INFINITY) < retestMs + state.leaseMs;
+  if (isJustBack(holder) || cutOff.every(isJustBack)) return undefined;
   const isStreaming = (id: NodeId) => reportedBy(id)?.state === "streaming" && reaches(id, holder) === null;
   if (members.filter(isStreaming).length >= acks) return undefined;
 

@@ -13,6 +13,8 @@ export interface Heard {
   /** By the receiver's clock. */
   readonly receivedAtMs: Millis;
   readonly gossip: Gossip;
+  /** See `unbrokenSince`. */
+  readonly unbrokenSinceMs?: Millis;
   /** The last write position that the member reported as the primary under `token`. */
   readonly written?: { readonly token: Token; readonly lsn: Lsn } | undefined;
   /** Of the member's last time as the primary, if its release reports commits. */
@@ -63,6 +65,13 @@ export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs:
     rejoiningAtMs,
     lastPromotionWait,
   };
+}
+
+/** Since when a member's gossip has arrived without a gap, and the member has neither begun nor ceased to serve as the primary. */
+export function unbrokenSince(before: Heard | undefined, { gossip, receivedAtMs }: Heard, leaseMs: Millis): Millis {
+  const serves = ({ lease, unresponsive }: Gossip) => lease !== null && unresponsive !== true;
+  if (before === undefined || receivedAtMs - before.receivedAtMs > leaseMs) return receivedAtMs;
+  return serves(before.gossip) === serves(gossip) ? (before.unbrokenSinceMs ?? before.receivedAtMs) : receivedAtMs;
 }
 
 /** The last position of the newest primary that has reported one. */
