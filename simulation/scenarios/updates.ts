@@ -1,5 +1,6 @@
 /** Restarts after package updates. */
 import { activeOperation } from "../../src/control/operations/progress.js";
+import { tokensEqual } from "../../src/control/values/token.js";
 import { installUpdate } from "../faults/cluster/updates.js";
 import type { AgentHost } from "../world/agent/host.js";
 import type { Scenario, Script } from "./script.js";
@@ -28,9 +29,29 @@ const primaryFirst: Scenario = {
   },
 };
 
+const memberDown = (quorum: boolean): Scenario => ({
+  name: `update-with-member-down-${quorum ? "quorum" : "async"}`,
+  text: "While a member is down, an updated primary restarts in place, and an updated standby waits for that member.",
+  knobs: { ...knobs, quorum },
+  async run(script) {
+    const [primary, standby, lost] = await script.trio();
+    const token = script.state.current;
+    await script.sleep(script.leaseMs);
+    script.crashMachine(lost.id, Number.POSITIVE_INFINITY);
+    for (const host of [primary, standby]) installUpdate(script.cluster, host);
+    await expectWait(script, primary, /when its turn comes/);
+    await script.until("the primary's restart", () => !isPending(primary) && primary.mayWrite(), 40_000);
+    await script.acknowledged();
+    await expectWait(script, standby, /is unreachable/);
+    script.expect(tokensEqual(script.state.current, token), "the primary to keep its token");
+    script.switchOn(lost.id);
+    await expectRestarts(script, "restart restart");
+  },
+});
+
 const waits: Scenario = {
   name: "update-waits",
-  text: "An updated server does not restart during its installation or a pause, with the setting off, or while a node is down.",
+  text: "An updated standby does not restart during its installation or a pause, with the setting off, or while a node is down.",
   knobs,
   async run(script) {
     const [primary, standby, other] = await script.trio();
@@ -83,6 +104,8 @@ export const updates: readonly Scenario[] = [
   allAtOnce(2, "restart switchover"),
   allAtOnce(3, "restart restart switchover"),
   primaryFirst,
+  memberDown(false),
+  memberDown(true),
   waits,
   failedStart,
   canceled,

@@ -1,6 +1,6 @@
 /** A step of an operation has its effect at most once, and not while the server of an earlier step is down (I48). */
 
-import { updateUser } from "../../../src/control/server/updates.js";
+import { isAutomatic, updateUser } from "../../../src/control/server/updates.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import type { Command } from "../../../src/control/state/entries.js";
 import type { StepId } from "../../../src/control/state/operations/record.js";
@@ -59,7 +59,7 @@ export class OperationChecks {
       const { step, process, life } = restart;
       const isStopping = process.host.life === life && process.host.phase === "stopping";
       if (isStopping) {
-        this.#requireNoneDown(step, process.host);
+        if (!restartsUpdatedPrimary(process)) this.#requireNoneDown(step, process.host);
         this.#down = restart;
       }
       if (isStopping || !process.hasPostmaster || !isUnderWay(process.state, step)) this.#accepted.delete(restart);
@@ -98,6 +98,12 @@ export class OperationChecks {
     if (truth.members.some((other) => other.name === member.name && other.id > id)) return false;
     return host.life === life || !["recovery", "promoting", "primary"].includes(host.phase);
   }
+}
+
+/** The exception of I48. */
+function restartsUpdatedPrimary({ state, host }: AgentProcess): boolean {
+  const newest = state.operations?.at(-1);
+  return newest?.plan.kind === "rollingRestart" && isAutomatic(newest) && newest.plan.primary === host.config.nodeId;
 }
 
 function isUnderWay({ operations }: ControlState, { operation, index }: StepId): boolean {

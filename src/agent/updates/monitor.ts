@@ -20,7 +20,7 @@ import { withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import { codeOf, type StepContext } from "../steps/step.js";
-import { successorsAfterUpdate, whyWait, yieldsToStandbys } from "./turn.js";
+import { isOwnPrimary, membersDown, successorsAfterUpdate, whyWait, yieldsToStandbys } from "./turn.js";
 
 export interface UpdateMonitorOptions extends Pick<NodeContext, "clock" | "log" | "config"> {
   readonly findUpdate: Environment["findUpdate"];
@@ -33,10 +33,12 @@ export interface UpdateMonitorOptions extends Pick<NodeContext, "clock" | "log" 
 const settleMs = 5000;
 /** A standby that has not begun its restart in this time is not going to, and the primary's clients may be failing. */
 const yieldMs = 45_000;
+/** Lets a member that is only restarting return, so that the primary can switch over. */
+const absenceMs = 30_000;
 const retryMs = 30_000;
 const checkTimeoutMs = 2000;
 const restartTimeoutMs = 300_000;
-const manualRestart = 'Run "pg_replica restart --rolling --pending".';
+const rollingRestart = 'Run "pg_replica restart --rolling --pending".';
 
 export class UpdateMonitor {
   readonly #options: UpdateMonitorOptions;
@@ -45,9 +47,11 @@ export class UpdateMonitor {
   #probing: Promise<void> | null = null;
   /** Since when nothing has stood in the way of the restart. */
   #clearSinceMs: number | null = null;
+  /** The names of the members that have been down for all of that time. */
+  #down = "";
   #retryAtMs = 0;
   #attempts = 0;
-  #outlook = manualRestart;
+  #outlook = rollingRestart;
 
   constructor(options: UpdateMonitorOptions) {
     this.#options = options;
@@ -110,16 +114,23 @@ export class UpdateMonitor {
 
   #isDue(): boolean {
     const update = this.#current;
-    const hold = update === null ? manualRestart : this.#whyHeld(update);
+    const hold = update === null ? rollingRestart : this.#whyHeld(update);
     if (hold !== null) {
       this.#outlook = hold;
       this.#clearSinceMs = null;
       return false;
     }
     const nowMs = this.#options.clock.now();
+    const view = this.#options.view();
+    const down = membersDown(view)
+      .map(({ name }) => name)
+      .join();
+    if (down !== this.#down) this.#clearSinceMs = null;
+    this.#down = down;
     if (this.#clearSinceMs === null) this.#outlook = "Wait: the node restarts by itself when its turn comes.";
     this.#clearSinceMs ??= nowMs;
-    const waitMs = yieldsToStandbys(this.#options.view()) ? yieldMs : settleMs;
+    // No standby restarts while a member is down, so there is none to yield to.
+    const waitMs = down !== "" ? absenceMs : yieldsToStandbys(view) ? yieldMs : settleMs;
     return nowMs >= Math.max(this.#clearSinceMs + waitMs, this.#retryAtMs);
   }
 
@@ -128,19 +139,19 @@ export class UpdateMonitor {
     // A library before 0.6.0 lacks the setting, so nobody could turn the restart off.
     const { restartAfterUpdate = "off", nodeId } = this.#options.config();
     const isEnabled = restartAfterUpdate === "auto" ? update.isRestartSuppressed : restartAfterUpdate === "on";
-    // No package of an extension restarts the server, and a new release of pg_replica has upgrade notes to read first.
-    if (!isEnabled || !update.programs.includes("PostgreSQL")) return manualRestart;
     const view = this.#options.view();
+    // No package of an extension restarts the server, and a new release of pg_replica has upgrade notes to read first.
+    if (!isEnabled || !update.programs.includes("PostgreSQL")) return manualRestart(view);
     const stop = whyLeftToOperator(view, nodeId, update, this.#attempts);
-    if (stop !== null) return `The automatic restart was given up, because ${stop}. ${manualRestart}`;
+    if (stop !== null) return `The automatic restart was given up, because ${stop}. ${manualRestart(view)}`;
     const wait = update.obstacle ?? whyWait(view);
     return wait === null ? null : `The node will restart by itself, but not while ${wait}.`;
   }
 
   async #restart(): Promise<void> {
     const { clock, call } = this.#options;
+    const view = this.#options.view();
     try {
-      const view = this.#options.view();
       const order = await this.#chooseOrder(view);
       // Like Debian's, a restart ends the transactions that remain. Forcing a switchover would also overrule its hook.
       const drain = { timeoutMs: null, force: order.switchover === null };
@@ -152,7 +163,7 @@ export class UpdateMonitor {
     } catch (error) {
       if (codeOf(error) === "in-progress") return;
       this.#problems.warn(`could not start the restart after an update: ${describeError(error)}`);
-      this.#outlook = `The automatic restart was refused: ${describeError(error)}. ${manualRestart}`;
+      this.#outlook = `The automatic restart was refused: ${describeError(error)}. ${manualRestart(view)}`;
     }
     this.#retryAtMs = clock.now() + retryMs;
   }
@@ -161,10 +172,11 @@ export class UpdateMonitor {
   async #chooseOrder(view: NodeView): Promise<RestartOrder> {
     const { call } = this.#options;
     const node = view.self.name;
-    const isPrimary = view.standbyCluster === undefined && view.primary === node;
+    const isPrimary = isOwnPrimary(view);
     // A switchover would empty the unlogged tables, which Debian's restart keeps. One that has failed is not repeated.
-    const maySwitchOver =
-      isPrimary && this.#attempts === 0 && (await call("unloggedBytes", {}).catch(() => null)) === 0;
+    // With a member down, the successor could need the vote or the confirmations of the server that is restarting.
+    const isFirstChoice = isPrimary && this.#attempts === 0 && membersDown(view).length === 0;
+    const maySwitchOver = isFirstChoice && (await call("unloggedBytes", {}).catch(() => null)) === 0;
     for (const to of maySwitchOver ? successorsAfterUpdate(view) : []) {
       const isSafe = await call("preflight", { target: to }).then(
         () => true,
@@ -175,4 +187,11 @@ export class UpdateMonitor {
     await call("previewRestart", { node, inPlace: isPrimary });
     return { restarts: [node], switchover: null };
   }
+}
+
+/** A rolling restart is refused while a server is down. */
+function manualRestart(view: NodeView): string {
+  if (membersDown(view).length === 0) return rollingRestart;
+  const command = `pg_replica restart ${view.self.name}${isOwnPrimary(view) ? " --in-place" : ""}`;
+  return `Run "${command}". While a member is down, this can interrupt writes.`;
 }

@@ -5,7 +5,10 @@ import { leadingMember } from "../../control/view/progress.js";
 import { rankSuccessors } from "../operations/rolling-restart/plan.js";
 import { isFollowing, serversInService } from "../operations/rolling-restart/servers.js";
 
-/** Returns why no server should be stopped now, or null. Witnesses count, because the majority may need their votes. */
+/**
+ * Returns why this server should not be stopped now, or null. The primary does not wait for a member that is down, because
+ * its clients may be failing and the member may be away for days.
+ */
 export function whyWait(view: NodeView): string | null {
   if (view.paused) return "the cluster is paused";
   const active = activeOperation(view);
@@ -15,10 +18,19 @@ export function whyWait(view: NodeView): string | null {
     return "the cluster has no stable primary";
   const inService = view.members.filter(({ maintenance }) => maintenance === undefined);
   if (!inService.some(({ id }) => id === view.self.id)) return "it is in maintenance";
+  const [down] = membersDown(view);
+  return down === undefined || isOwnPrimary(view) ? null : `node "${down.name}" is ${down.state}`;
+}
+
+/** Witnesses count, because the majority may need their votes. So do members in maintenance, which may be rebooting. */
+export function membersDown(view: NodeView): MemberView[] {
+  const leader = leadingMember(view);
   const isUp = (member: MemberView) => (member.role === "witness" ? member.state === "running" : isFollowing(member));
-  // A member in maintenance counts too, because it may be rebooting.
-  const down = view.members.find((member) => member !== leader && !isUp(member));
-  return down === undefined ? null : `node "${down.name}" is ${down.state}`;
+  return view.members.filter((member) => member !== leader && !isUp(member));
+}
+
+export function isOwnPrimary({ standbyCluster, primary, self }: NodeView): boolean {
+  return standbyCluster === undefined && primary === self.name;
 }
 
 /** The standbys go first, so that programs that do not start cost no writes. */

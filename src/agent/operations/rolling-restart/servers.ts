@@ -63,7 +63,7 @@ export function requireAsPlanned(view: NodeView, node: string, { primary }: Rest
 export async function requireAllUp(context: StepContext, node: string, plan: RestartPlan): Promise<NodeView> {
   const view = await ownView(context);
   requireAsPlanned(view, node, plan);
-  const names = new Set(serversInService(view).map(({ name }) => name));
+  const names = new Set(serversNeeded(view, node, plan).map(({ name }) => name));
   const views = await Promise.all([...names].map((name) => nodeView(context, name)));
   for (const other of views) {
     const { name, state } = other.self;
@@ -76,6 +76,14 @@ export async function requireAllUp(context: StepContext, node: string, plan: Res
   const own = views.find(({ self }) => self.name === node);
   if (own === undefined) throw new Error(`another node answers at the address of ${node}`);
   return own;
+}
+
+/** After an update, the primary restarts in place although standbys are down (I48), because that changes no node's role. */
+function serversNeeded(view: NodeView, node: string, { primary, steps }: RestartPlan): MemberView[] {
+  const active = activeOperation(view);
+  const isInPlace = node === primary && steps.every(({ action }) => action === "restart");
+  const skipsAbsent = isInPlace && active !== undefined && isAutomatic(active);
+  return serversInService(view).filter((member) => !skipsAbsent || member.name === node || isFollowing(member));
 }
 
 export async function awaitAllUp(

@@ -67,8 +67,13 @@ const cases: ReadonlyArray<[string, Case, string?]> = [
   ["only reports if its library lacks the setting", { config: { restartAfterUpdate: undefined } }],
   ["keeps running if it would not start again", { refused: ["preflight", "previewRestart"] }],
   ["restarts in place if its unlogged data cannot be measured", { refused: ["unloggedBytes"] }, "in place"],
-  ["waits for a node that is down in maintenance", { c: { state: "unreachable", maintenance: { sinceMs: 1 } } }],
-  ["waits for a witness that is down", { c: { role: "witness", state: "unreachable" } }],
+  ["restarts in place if a standby is down", { c: { state: "unreachable" } }, "in place"],
+  [
+    "restarts in place if a node is down in maintenance",
+    { c: { state: "unreachable", maintenance: { sinceMs: 1 } } },
+    "in place",
+  ],
+  ["restarts in place if a witness is down", { c: { role: "witness", state: "unreachable" } }, "in place"],
 ];
 for (const [name, given, expected] of cases)
   test(`an updated primary ${name}`, async () => assert.equal((await attempts(given))[0], expected));
