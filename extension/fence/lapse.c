@@ -22,6 +22,7 @@
 #include "replication/walsender.h"
 #include "storage/ipc.h"
 #include "storage/latch.h"
+#include "storage/lock.h"
 #include "storage/proc.h"
 #include "storage/shmem.h"
 #include "utils/pidfile.h"
@@ -36,6 +37,12 @@
 
 /* How often a waiter polls the conditions that set no latch: its time limits and the postmaster's lock file. */
 #define RECHECK_MS 100
+
+#if PG_VERSION_NUM >= 170000
+#define holds_lock(tag, mode) LockHeldByMe(tag, mode, false)
+#else
+#define holds_lock(tag, mode) LockHeldByMe(tag, mode)
+#endif
 
 static pg_atomic_uint32 *has_waiters = NULL;
 static uint32 wait_event = PG_WAIT_EXTENSION;
@@ -105,6 +112,28 @@ pg_replica_server_is_stopping(void)
 	return number == LOCK_FILE_LINE_PM_STATUS && strncmp(line, PM_STATUS_STOPPING, strlen(PM_STATUS_STOPPING)) == 0;
 }
 
+/*
+ * True if another process waits for a lock that this one holds. The lock table is read without its locks, and nothing is
+ * allocated, because this can run after a commit. Entries are reused but never unmapped, so a race only gives a wrong answer.
+ */
+static bool
+blocks_another_process(void)
+{
+	for (int i = 0; i < MaxBackends; i++)
+	{
+		volatile PGPROC *proc = &ProcGlobal->allProcs[i];
+		const LOCK *awaited = proc->waitLock;
+		LOCKMODE	wanted = proc->waitLockMode;
+
+		if (awaited == NULL)
+			continue;
+		for (LOCKMODE mode = AccessShareLock; mode <= AccessExclusiveLock; mode++)
+			if (DoLockModesConflict(mode, wanted) && holds_lock(&awaited->tag, mode))
+				return true;
+	}
+	return false;
+}
+
 bool
 pg_replica_may_await_lease(void)
 {
@@ -114,10 +143,12 @@ pg_replica_may_await_lease(void)
 
 	/*
 	 * Such a worker has no other server to turn to, and one error may end it for good. It waits until this server opens again or
-	 * stops, unless the promotion marker is blocked, possibly by the worker's own locks or xmin.
+	 * stops, unless the promotion marker is blocked, possibly by the worker's own locks or xmin. Once clients have stopped waiting,
+	 * it also gives way to any process that waits for its locks, because reads must continue without a majority.
 	 */
 	if (pg_replica_is_foreign_worker())
-		return (pg_replica_lease_read().open || !pg_replica_lease_allows_repair()) && !pg_replica_server_is_stopping();
+		return (pg_replica_lease_read().open || !pg_replica_lease_allows_repair()) && !pg_replica_server_is_stopping() &&
+			(pg_replica_lease_wait_left_ms() > 0 || !blocks_another_process());
 	if (pg_replica_lease_wait_left_ms() == 0)
 		return false;
 	return !((am_walsender || proc_exit_inprogress) && pg_replica_server_is_stopping());

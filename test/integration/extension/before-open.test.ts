@@ -154,4 +154,29 @@ describe("another extension's background worker", () => {
     await waits();
     await server.stop();
   });
+
+  it("keeps its locks past lease_wait only until a reader needs them", async () => {
+    const open = async (token: string) => {
+      await server.ask({ type: "token", token });
+      await server.renew(token, 60_000);
+      await server.ask({ type: "open", token });
+    };
+    await promoteUntilWorkerWaits();
+    await open("1.3");
+    const gate = await server.connect();
+    await gate.query(`SELECT pg_advisory_lock(1); CREATE TABLE report ();
+      CREATE FUNCTION refresh() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN LOCK report; PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
+      CREATE TRIGGER refresh AFTER INSERT ON written_by_worker EXECUTE FUNCTION refresh()`);
+    await server.waitForTrue(`(SELECT wait_event = 'advisory' ${worker})`);
+    clocks.move(3600, "boottime");
+    await gate.query("SELECT pg_advisory_unlock(1)");
+    await server.waitForTrue(`(SELECT wait_event_type = 'Extension' ${worker})`);
+
+    const rows = await server.value("SELECT count(*) FROM written_by_worker");
+    assert.equal(await server.value(`SELECT count(*) ${worker}`), "1");
+    assert.equal(await server.value("SELECT count(*) FROM report"), "0");
+    await server.waitForTrue(`(SELECT count(*) = 0 ${worker})`);
+    assert.equal(await server.value("SELECT count(*) FROM written_by_worker"), rows);
+  });
 });
