@@ -1,11 +1,13 @@
 /** The production implementation of `Environment.findUpdate`. */
 import { stat } from "node:fs/promises";
+import { basename, dirname } from "node:path";
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { describeError } from "../../control/errors.js";
-import type { Update } from "../../control/server/updates.js";
+import type { Program, Update } from "../../control/server/updates.js";
 import { isDebianPackage, mayRestartServices, unfinishedPackages } from "../../postgres/os/dpkg.js";
-import { changedAtMs, type MappedProgram, mappedPrograms, whyNotRunnable } from "../../postgres/server/programs.js";
-import { readText } from "../../storage/limited-read.js";
+import { mappedCode } from "../../postgres/os/mapped-code.js";
+import { changedAtMs, whyNotRunnable } from "../../postgres/server/programs.js";
+import { readKernelFile, readText } from "../../storage/limited-read.js";
 import type { Environment } from "../environment.js";
 import { serverMajor } from "../membership/bootstrap.js";
 import { modeOf } from "../runtime/mode.js";
@@ -17,23 +19,58 @@ export function createUpdateProbe(config: AgentConfig): Environment["findUpdate"
   return modeOf(config).hasServer ? serverProbe(config.server) : undefined;
 }
 
-/** While the files do not change, a call costs one stat for each. */
-function serverProbe(server: Server): Environment["findUpdate"] {
-  let files: MappedProgram[] | null = null;
-  let last: { readonly stamp: string; readonly update: Update | null } | null = null;
+/** A library that only sessions have loaded is no longer in use once they have ended. */
+const reexamineMs = 60_000;
+
+const programOfFile = new Map<string, Program>([
+  ["postgres", "PostgreSQL"],
+  ["pg_replica.so", "pg_replica"],
+]);
+
+/**
+ * Replacing or removing a file changes its directory. While nothing is pending and no directory changes, a call therefore
+ * costs one stat for each of a few directories, however many sessions there are.
+ */
+function watchCode(
+  pids: () => readonly number[],
+  examine: (replaced: readonly string[]) => Promise<Update | null>,
+): (recheck: boolean) => Promise<Update | null> {
+  const directories = new Set<string>();
+  let last: { readonly stamp: string; readonly atMs: number; readonly update: Update | null } | null = null;
   return async (recheck) => {
-    files ??= await mappedPrograms(server.postmasterPid);
     const times: Array<number | null> = [];
-    for (const { path } of files) times.push(await changedAtMs(path));
+    for (const directory of directories) times.push(await changedAtMs(directory));
     const stamp = times.join();
-    if (last?.stamp !== stamp || last.update?.obstacle || recheck) last = { stamp, update: await examine(server) };
+    const atMs = performance.now();
+    const isOutdated = last?.update && (last.update.obstacle !== null || atMs - last.atMs > reexamineMs);
+    if (last?.stamp === stamp && !isOutdated && !recheck) return last.update;
+    const replaced = new Set<string>();
+    for (const pid of pids()) {
+      // A session may have ended meanwhile.
+      for (const { path, isReplaced } of mappedCode(await readText(`/proc/${pid}/maps`).catch(() => ""))) {
+        directories.add(dirname(path));
+        if (isReplaced) replaced.add(basename(path));
+      }
+      // One process is enough to call for a restart.
+      if (replaced.size > 0) break;
+    }
+    last = { stamp, atMs, update: replaced.size === 0 ? null : await examine([...replaced].sort()) };
     return last.update;
   };
 }
 
-async function examine({ postmasterPid, bindir, pgdata, versionNum }: Server): Promise<Update | null> {
-  const replaced = (await mappedPrograms(postmasterPid)).filter(({ isReplaced }) => isReplaced);
-  if (replaced.length === 0) return null;
+/** The agent, sessions and workers load libraries of their own. The postmaster comes first, because it has both programs. */
+function serverProbe(server: Server): Environment["findUpdate"] {
+  const { postmasterPid } = server;
+  const children = () => readKernelFile(`/proc/${postmasterPid}/task/${postmasterPid}/children`).match(/\d+/g) ?? [];
+  return watchCode(
+    () => [postmasterPid, process.pid, ...children().map(Number)],
+    (replaced) => examineServer(server, replaced),
+  );
+}
+
+async function examineServer({ bindir, pgdata, versionNum }: Server, files: readonly string[]): Promise<Update> {
+  const programs = files.flatMap((name) => programOfFile.get(name) ?? []).sort();
   const major = serverMajor(versionNum);
   const isDebian = isDebianPackage(bindir, major);
   const findObstacle = async () => {
@@ -41,7 +78,8 @@ async function examine({ postmasterPid, bindir, pgdata, versionNum }: Server): P
     return unfinished.length > 0 ? `dpkg has not finished installing ${unfinished.join(", ")}` : whyNotRunnable(bindir);
   };
   return {
-    programs: [...new Set(replaced.map(({ program }) => program))].sort(),
+    // The packages of these two programs replace many libraries too.
+    ...(programs.length > 0 ? { programs } : { programs: ["system"], files }),
     installedAtMs: (await changedAtMs(`${bindir}/postgres`)) ?? 0,
     obstacle: await findObstacle().catch(describeError),
     isRestartSuppressed: isDebian && (await isOwnService(pgdata)) && (await mayRestartServices().catch(() => false)),
@@ -66,8 +104,11 @@ function witnessProbe(): Environment["findUpdate"] {
       () => "missing",
     );
   const started = identify();
-  return async () =>
-    (await started) === (await identify())
-      ? null
-      : { programs: ["pg_replica"], installedAtMs: 0, obstacle: null, isRestartSuppressed: false };
+  const manual = { installedAtMs: 0, obstacle: null, isRestartSuppressed: false };
+  const findSystemUpdate = watchCode(
+    () => [process.pid],
+    async (files) => ({ programs: ["system"], files, ...manual }),
+  );
+  return async (recheck) =>
+    (await started) === (await identify()) ? findSystemUpdate(recheck) : { programs: ["pg_replica"], ...manual };
 }

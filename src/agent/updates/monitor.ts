@@ -5,6 +5,7 @@
 import { describeError } from "../../control/errors.js";
 import { nextOperationId } from "../../control/operations/progress.js";
 import {
+  describeUpdate,
   type Program,
   type Update,
   updateFinding,
@@ -38,6 +39,7 @@ const absenceMs = 30_000;
 const retryMs = 30_000;
 const checkTimeoutMs = 2000;
 const restartTimeoutMs = 300_000;
+const witnessRestart = 'Restart the witness. Under systemd, run "systemctl restart pg_replica-witness" on its host.';
 const rollingRestart = 'Run "pg_replica restart --rolling --pending".';
 
 export class UpdateMonitor {
@@ -64,7 +66,7 @@ export class UpdateMonitor {
 
   get findings(): Finding[] {
     const update = this.#current;
-    return update === null ? [] : [updateFinding(update, this.#isWitness ? "Restart the witness." : this.#outlook)];
+    return update === null ? [] : [updateFinding(update, this.#isWitness ? witnessRestart : this.#outlook)];
   }
 
   readonly tick = singleFlight(async () => {
@@ -104,7 +106,7 @@ export class UpdateMonitor {
 
   #note(update: Update | null): void {
     if (update !== null && update.programs.join() !== this.#update?.programs.join())
-      this.#options.log.info(`a restart is pending after an update of ${update.programs.join(" and ")}`);
+      this.#options.log.info(`a restart is pending after an update of ${describeUpdate(update)}`);
     if (update?.installedAtMs !== this.#update?.installedAtMs) {
       this.#attempts = 0;
       this.#clearSinceMs = null;
@@ -140,7 +142,7 @@ export class UpdateMonitor {
     const { restartAfterUpdate = "off", nodeId } = this.#options.config();
     const isEnabled = restartAfterUpdate === "auto" ? update.isRestartSuppressed : restartAfterUpdate === "on";
     const view = this.#options.view();
-    // No package of an extension restarts the server, and a new release of pg_replica has upgrade notes to read first.
+    // No package of a library or an extension restarts the server, and a new release of pg_replica has upgrade notes to read first.
     if (!isEnabled || !update.programs.includes("PostgreSQL")) return manualRestart(view);
     const stop = whyLeftToOperator(view, nodeId, update, this.#attempts);
     if (stop !== null) return `The automatic restart was given up, because ${stop}. ${manualRestart(view)}`;

@@ -122,7 +122,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "reference/failure-modes.md#an-unresponsive-primary",
     "The primary has not hung for longer than its timeout.",
   ],
-  update: ["operating/restarts.md#package-updates", "The node runs the PostgreSQL and pg_replica that are installed."],
+  update: ["operating/restarts.md#package-updates", "The node runs the programs and libraries that are installed."],
   upstream: [
     "operating/standby-clusters.md#checking-that-it-is-ready",
     "In a standby cluster, the node can follow its source, log in to the upstream, read its archive and admit its nodes, and the upstream retains its WAL. If this cluster would archive WAL, so does the upstream.",

@@ -1,13 +1,17 @@
 /** Programs that were replaced under a running node, and the rules that keep its automatic restart from repeating harm. */
 import type { Millis } from "../../raft/types.js";
+import { abbreviate } from "../config/diff.js";
 import { operationName, type WithOperations } from "../operations/progress.js";
 import type { Operation } from "../state/operations/record.js";
 import { type Finding, warning } from "../values/findings.js";
 
-export type Program = "PostgreSQL" | "pg_replica";
+/** "system" stands for any other executable or library that the node has loaded, such as OpenSSL or an extension. */
+export type Program = "PostgreSQL" | "pg_replica" | "system";
 
 export interface Update {
   readonly programs: readonly Program[];
+  /** The names of the replaced files, if the program is "system". */
+  readonly files?: readonly string[];
   /** The wall-clock time at which the server's executable was installed. */
   readonly installedAtMs: Millis;
   /** Why the new programs cannot be started yet, or null. */
@@ -48,16 +52,22 @@ export function whyLeftToOperator(
   return Math.max(attempts, recorded) >= maxAttempts ? `it was tried ${maxAttempts} times` : null;
 }
 
+export function describeUpdate({ programs, files }: Update): string {
+  return files === undefined ? programs.join(" and ") : abbreviate(files);
+}
+
 /** @param outlook what will happen, or what the operator should do */
-export function updateFinding({ programs, obstacle }: Update, outlook: string): Finding {
-  const names = programs.join(" and ");
+export function updateFinding(update: Update, outlook: string): Finding {
+  const { programs, obstacle } = update;
+  const subject = programs.join(" and ");
+  const names = describeUpdate(update);
   if (obstacle !== null) {
     const fix = "Let the installation finish, or repair it. The server then needs a restart.";
     return {
-      ...warning("update", names, `the update of ${names} is incomplete: ${obstacle}`, fix),
+      ...warning("update", subject, `the update of ${names} is incomplete: ${obstacle}`, fix),
       blocks: ["restart"],
     };
   }
   const risk = programs.includes("PostgreSQL") ? ", and sessions may fail to load libraries such as PL/pgSQL" : "";
-  return warning("update", names, `a restart is pending after an update of ${names}${risk}`, outlook);
+  return warning("update", subject, `a restart is pending after an update of ${names}${risk}`, outlook);
 }

@@ -259,7 +259,11 @@ scenario("sessions outlast a replaced HAProxy and a removed node, but not a revo
   await waitFor("PgBouncer to start", () => proxy.log.includes("process up", loggedBefore), timeoutMs);
   const client = await session(proxy.primaryPort);
   for (const name of ["haproxy", "pgbouncer"]) install(name);
-  await waitFor("a reload", () => proxy.log.includes("reloaded HAProxy, because its program was replaced"), timeoutMs);
+  await waitFor(
+    "a reload",
+    () => proxy.log.includes("reloaded HAProxy, because its program or one of its libraries was replaced"),
+    timeoutMs,
+  );
   await waitForFinding(cluster, /pending restart, because the program of PgBouncer/);
 
   const { primary } = await standing(cluster);

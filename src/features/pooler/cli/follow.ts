@@ -121,7 +121,7 @@ class Follower {
       if (route?.status !== "open" || route.primary === null) continue;
       this.#checker.noteRoles(this.#pooler.pools, this.#dialed(route.primary));
       if (this.#programs.shouldRestartFollower(performance.now())) {
-        this.#log("restarting, because pg_replica was replaced");
+        this.#log("restarting, because pg_replica or one of its libraries was replaced");
         await this.#passes.run(async () => process.exit());
       }
     }

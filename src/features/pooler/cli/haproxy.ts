@@ -83,7 +83,8 @@ export class Haproxy {
     if (held.length > 0) return;
     if (worker.revision !== configRevision(this.#directory, settings, routing))
       await this.#reload(worker.pid, "its configuration has changed");
-    else if (runsReplacedProgram(worker.pid)) await this.#reload(worker.pid, "its program was replaced");
+    else if (runsReplacedProgram(worker.pid))
+      await this.#reload(worker.pid, "its program or one of its libraries was replaced");
   }
 
   async #apply({ held, routing }: HaproxyGoal, pid: number): Promise<void> {

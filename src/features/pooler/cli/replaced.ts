@@ -1,7 +1,9 @@
-/** Notices that a package update has replaced a proxy's programs. */
+/** Notices that a package update has replaced a proxy's programs, or libraries that they have loaded. */
 import { existsSync, readlinkSync, statSync } from "node:fs";
 import { lastingProgram } from "../../../cli/run.js";
+import { mappedCode } from "../../../postgres/os/mapped-code.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
+import { readKernelFile } from "../../../storage/limited-read.js";
 import type { PoolerProblem } from "../state/route.js";
 import { poolerPaths, unitName } from "./files.js";
 
@@ -12,11 +14,15 @@ const settleMs = 5000;
 export function runsReplacedProgram(pid: number): boolean {
   try {
     const [, path] = /^(.*) \(deleted\)$/.exec(readlinkSync(`/proc/${pid}/exe`)) ?? [];
-    return path !== undefined && existsSync(path);
+    return path === undefined ? replacedCode(pid).length > 0 : existsSync(path);
   } catch {
     // It has exited.
     return false;
   }
+}
+
+function replacedCode(pid: number): string[] {
+  return mappedCode(readKernelFile(`/proc/${pid}/maps`)).flatMap(({ path, isReplaced }) => (isReplaced ? path : []));
 }
 
 export function pgbouncerPid(directory: string): number {
@@ -46,7 +52,7 @@ export class ReplacedPrograms {
   problems(): PoolerProblem[] {
     const pending = (program: string, unit: string, effect: string): PoolerProblem => ({
       level: "warning",
-      problem: `has a pending restart, because the program of ${program} was replaced`,
+      problem: `has a pending restart, because the program of ${program} or one of its libraries was replaced`,
       fix: `Run "systemctl restart ${unit}" on its host. ${effect}`,
     });
     const unit = unitName(this.#port);
@@ -59,10 +65,11 @@ export class ReplacedPrograms {
   }
 }
 
-/** Identifies the installed Node.js and script. Null if one is missing. */
+/** Identifies the installed Node.js and script, and the libraries that were replaced. Null if a program is missing. */
 function ownFiles(): string | null {
   const files = lastingProgram()
     .filter((word) => word.startsWith("/"))
     .map((path) => statSync(path, { throwIfNoEntry: false }));
-  return files.includes(undefined) ? null : files.map((file) => `${file?.ino} ${file?.mtimeMs}`).join();
+  if (files.includes(undefined)) return null;
+  return [...files.map((file) => `${file?.ino} ${file?.mtimeMs}`), ...replacedCode(process.pid)].join();
 }

@@ -64,6 +64,7 @@ const cases: ReadonlyArray<[string, Case, string?]> = [
   ],
   ["only reports where Debian would not have restarted it", { update: unsuppressed }],
   ["only reports an update of pg_replica", { update: { programs: ["pg_replica"] } }],
+  ["only reports an update of a library", { update: { programs: ["system"], files: ["libssl.so.3"] } }],
   ["only reports if its library lacks the setting", { config: { restartAfterUpdate: undefined } }],
   ["keeps running if it would not start again", { refused: ["preflight", "previewRestart"] }],
   ["restarts in place if its unlogged data cannot be measured", { refused: ["unloggedBytes"] }, "in place"],
