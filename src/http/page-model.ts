@@ -95,7 +95,18 @@ export interface PageEvent {
 
 const shownEvents = 100;
 
-export function pageState(view: NodeView, takesChanges: boolean, nowMs: number = Date.now()): PageState {
+/** As in /config, access rules are hidden from every reader. */
+function withoutRules(member: MemberView): MemberView {
+  const findings = member.findings?.map((finding) =>
+    finding.publicProblem === undefined
+      ? finding
+      : { ...finding, problem: finding.publicProblem, fix: 'Run "pg_replica doctor" for the details.' },
+  );
+  return { ...member, ...(findings && { findings }) };
+}
+
+export function pageState(fullView: NodeView, takesChanges: boolean, nowMs: number = Date.now()): PageState {
+  const view = { ...fullView, members: fullView.members.map(withoutRules) };
   const primary = view.members.find((member) => member.role === "primary");
   const own = view.self.name === primary?.name;
   const outlook = failoverOutlook(view);

@@ -80,6 +80,7 @@ const findings: Schema<Finding[]> = v.array(
     peer: v.exactOptional(nodeId),
     problem: text,
     fix: text,
+    publicProblem: v.exactOptional(text),
   }),
 );
 

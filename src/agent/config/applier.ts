@@ -72,8 +72,10 @@ export class ConfigApplier {
     const findings = this.#hasFallenBack ? [fellBack] : [];
     if (error !== null) {
       const fix = 'Remove the cause on this node, or run "pg_replica config rollback". The node keeps trying.';
-      const problem = `could not apply configuration version ${version}: ${error}`;
-      findings.push({ ...warning("config", "configuration", problem, fix), level: "error" });
+      // PostgreSQL's objection to an access rule quotes the offending part.
+      const publicProblem = `could not apply configuration version ${version}`;
+      const problem = `${publicProblem}: ${error}`;
+      findings.push({ ...warning("config", "configuration", problem, fix), level: "error", publicProblem });
     }
     if (overridden.length > 0) {
       const problem = `ALTER SYSTEM or the command line overrides the cluster's value of ${abbreviate(overridden)}`;

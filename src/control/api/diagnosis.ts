@@ -12,7 +12,7 @@ import { failoverOutlook, isAgentAlive } from "./outlook.js";
 import { wayOutOfCommitWait, wayOutOfOutage, wayOutOfStoppedServer } from "./way-out.js";
 
 /** The public form of a finding, as `doctor`, `pg_replica.readiness()` and the page show it. */
-export interface Diagnosis extends Omit<Finding, "peer"> {
+export interface Diagnosis extends Omit<Finding, "peer" | "publicProblem"> {
   /** Null for the cluster as a whole. */
   readonly node: string | null;
 }

@@ -74,6 +74,8 @@ export interface Finding {
   readonly peer?: NodeId;
   readonly problem: string;
   readonly fix: string;
+  /** Present if `problem` or `fix` can repeat part of an access rule. HTTP clients get this text instead of both. */
+  readonly publicProblem?: string;
 }
 
 /** "connection" means that the peer's port cannot be reached at all, so clients may not reach it either. */

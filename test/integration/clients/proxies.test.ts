@@ -18,6 +18,7 @@ import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
+import { firstEvents } from "../../support/events.js";
 import { trapPromotion } from "../../support/promotion-trap.js";
 
 let proxy: TestPooler;
@@ -125,6 +126,13 @@ scenario("a lock-out on a proxy for other hosts is predicted, and a proxy on loo
     await allow(...trust, "--yes");
     await waitForAccess("127.0.0.9", false, remote);
     await waitForFinding(cluster, /refuse clients from 127.0.0.8\/31/);
+    let events = "";
+    const isSummarized = async () => {
+      events = await firstEvents(`http://127.0.0.1:${cluster.node(primary).httpPort}`);
+      return events.includes("the access rules may keep some clients from using");
+    };
+    await waitFor("the finding to reach /events", isSummarized, timeoutMs, 500);
+    assert.doesNotMatch(events, /127\.0\.0\.8\/31/);
     await run(cluster, "proxy", "setup", "--no-start", "--directory", remote.directory, "--admit=127.0.0.9");
     await waitForAccess("127.0.0.9", true, remote);
     await waitForAccess("127.0.0.8", false, remote);

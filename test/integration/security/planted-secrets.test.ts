@@ -11,6 +11,7 @@ import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
 import { command, pgReplica, type Ran } from "../../support/commands.js";
+import { firstEvents } from "../../support/events.js";
 
 /** Matches no pattern for passwords, so only the place can tell that it is one. */
 const marker = (place: string) => `tulip${place}x4711`;
@@ -152,12 +153,7 @@ async function readHttp(cluster: DemoCluster, name: string): Promise<void> {
     assert.equal(response.status, 200, path);
     outputs.set(`${name} ${path}`, await response.text());
   }
-  let events = "";
-  for await (const chunk of (await fetch(`${base}/events`, { headers })).body ?? []) {
-    events += Buffer.from(chunk).toString();
-    if (/event: state\n.*\n\n/.test(events)) break;
-  }
-  outputs.set(`${name} /events`, events);
+  outputs.set(`${name} /events`, await firstEvents(base, headers));
 }
 
 async function readAsMonitor(cluster: DemoCluster, name: string): Promise<void> {

@@ -11,6 +11,7 @@ import { type Heard, hear } from "../../../src/control/peers/heard.js";
 import { type Finding, warning } from "../../../src/control/values/findings.js";
 import { renderMetrics } from "../../../src/http/metrics.js";
 import { pageState } from "../../../src/http/page-model.js";
+import { parseFindings } from "../../../src/transport/schemas.js";
 import { gossip, steadyCluster } from "../control/fixtures.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
 
@@ -41,6 +42,18 @@ test("the findings of a member and of the cluster are in doctor, list and the pa
   for (const problem of expected) assert(showCluster(view, { format: "pretty", colors }).includes(problem), problem);
   assert.deepEqual(problems(JSON.parse(showCluster(view, { format: "json", colors })).findings), expected);
   assert.deepEqual(problems(pageState(view, false).readiness?.findings), expected);
+});
+
+test("a finding that repeats part of an access rule does so in doctor, but not in the page's events", () => {
+  const finding = {
+    ...warning("pooler", "web", "refuses 10.9.0.0/16", "Replace ident."),
+    publicProblem: "refuses some",
+  };
+  const withRule = primaryView({ members: [fakeMember(1, "a"), heardOfB(parseFindings([finding]))] });
+  assert.match(JSON.stringify(diagnose(withRule)), /10\.9\.0\.0.*Replace ident/);
+  const page = JSON.stringify(pageState(withRule, false));
+  assert.match(page, /refuses some/);
+  assert.doesNotMatch(page, /10\.9\.0\.0|ident/);
 });
 
 test("a stall that a standby reports itself is not shown a second time", () => {

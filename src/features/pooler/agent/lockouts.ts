@@ -2,6 +2,7 @@
 
 import type { NodeContext } from "../../../agent/context.js";
 import { sleep } from "../../../agent/runtime/clock.js";
+import { abbreviate } from "../../../control/config/diff.js";
 import type { HbaRule } from "../../../control/config/hba.js";
 import { type Finding, skipped, warning } from "../../../control/values/findings.js";
 import { Queue } from "../../../storage/queue.js";
@@ -69,13 +70,14 @@ export class Lockouts {
     return this.#judge(inFile, "after the next reload, ");
   }
 
-  /** Anyone can read a finding, so it does not quote a rule. */
+  /** A finding names a rule by its line. It still has the clients' networks, which HTTP clients may not see. */
   async #judge(rules: readonly HbaRule[], when: string): Promise<Finding[]> {
     const resolved = await this.#resolve(rules);
     const found = await this.#forEachProxy((proxy) => standingLockouts(resolved, proxy));
-    return describeLockouts(found, ({ line }) => `line ${line} of pg_hba.conf`).map(({ proxies, problem, fix }) =>
-      warning("pooler", proxies[0] ?? "", when + problem, fix),
-    );
+    return describeLockouts(found, ({ line }) => `line ${line} of pg_hba.conf`).map(({ proxies, problem, fix }) => ({
+      ...warning("pooler", proxies[0] ?? "", when + problem, fix),
+      publicProblem: `${when}the access rules may keep some clients from using ${abbreviate(proxies)}`,
+    }));
   }
 
   #resolve(rules: readonly HbaRule[]) {
