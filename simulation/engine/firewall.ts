@@ -6,12 +6,15 @@ export type Rule = "raft" | "postgres" | "messages";
 
 export class Firewall {
   readonly #rules = new Set<string>();
+  /** The nodes whose address leads nowhere, even from their own machine. They can still dial the others. */
+  readonly lostAddresses = new Set<NodeId>();
 
   block(rule: Rule, from: NodeId, to: NodeId): void {
     this.#rules.add(`${rule} ${from} ${to}`);
   }
 
   admits(rule: Rule, from: NodeId, to: NodeId): boolean {
+    if (rule !== "messages" && this.lostAddresses.has(to)) return false;
     return this.#rules.size === 0 || !this.#rules.has(`${rule} ${from} ${to}`);
   }
 
@@ -22,5 +25,6 @@ export class Firewall {
 
   clear(): void {
     this.#rules.clear();
+    this.lostAddresses.clear();
   }
 }

@@ -1,5 +1,6 @@
 /** Every scenario. The unit tests run each with several seeds. */
 
+import { addresses } from "./addresses.js";
 import { advice } from "./advice.js";
 import { archiveAheadOfSuccessor, restartAfterShortage, timelineBetweenTenures } from "./archive.js";
 import { backupAfterFailover, backupOutlivesAgent } from "./backups.js";
@@ -97,6 +98,7 @@ export const scenarios: readonly Scenario[] = [
   reusedTimeline,
   exitBeforePromotion,
   ...walHandovers,
+  ...addresses,
   undialedLeader,
   strandedPrimary,
   longOutageOfPrimary,

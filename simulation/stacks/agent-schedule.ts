@@ -2,11 +2,12 @@
 
 import type { Knobs } from "../engine/knobs.js";
 import { Random } from "../engine/random.js";
-import { drawProfile, pickProfile, stableRaftKnobs } from "../faults/cluster/profiles.js";
+import { drawProfile, lostAddresses, pickProfile, stableRaftKnobs } from "../faults/cluster/profiles.js";
 import { drawAgentKnobs } from "../world/conditions/agent-knobs.js";
 import {
   drawBackups,
   drawGenerations,
+  drawLostAddress,
   drawOperations,
   drawRetention,
   drawRotations,
@@ -40,6 +41,7 @@ export function drawAgentSchedule(options: StackOptions, drawn: Knobs) {
     ...drawClusterKnobs(random, knobs.initialVoters, knobs.leaseMs),
     ...drawAgentKnobs(seed, knobs.leaseMs),
     ...drawProfile(profile, random, knobs),
+    ...(given === undefined && profile !== "" && drawLostAddress(seed) && lostAddresses(knobs.leaseMs)),
     profile,
     sites,
     // The rules block writes by design once the nodes that they need are gone for good.

@@ -1,4 +1,5 @@
 /** Bugs that show only while a fault lasts. */
+import { lostAddressOfPair, slowHandover } from "../scenarios/addresses.js";
 import {
   longOutageOfPrimary,
   noStreamingAnywhere,
@@ -68,6 +69,26 @@ export const liveness: readonly Mutant[] = [
       "A primary whose commits wait keeps the Raft leadership.",
       "src/control/failover/quorum/set-change.js",
       { "members.length - late.length >= acks": "true" },
+    ),
+  ),
+  exposedBy(
+    slowHandover,
+    bug(
+      "unreachable-primary-is-chosen-again",
+      "I46",
+      "A primary that nobody can connect to wins the election that should replace it.",
+      "src/control/failover/election.js",
+      { "insteadOfUnreachable(input, recruit, first, shortlist)": "null" },
+    ),
+  ),
+  exposedBy(
+    lostAddressOfPair,
+    bug(
+      "unreachable-primary-commits-alone",
+      "I46",
+      "A primary that has lost its address drops its only standby from the set.",
+      "src/control/failover/quorum/set-change.js",
+      { "isInDoubt && wanted.acks === 0": "false" },
     ),
   ),
 ];

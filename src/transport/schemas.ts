@@ -165,6 +165,8 @@ const coreGossip = {
   paused: v.exactOptional(v.boolean()),
   unheard: v.exactOptional(v.array(nodeId)),
   stalled: v.exactOptional(v.object({ token, reaches: v.array(nodeId) })),
+  doubtsAddress: v.exactOptional(v.literal(true)),
+  unreachable: v.exactOptional(v.object({ token, reaches: v.array(nodeId) })),
   rejoinPercent: v.exactOptional(integer),
   youReached: v.exactOptional(v.object({ token, timeline: integer, lsn })),
 };

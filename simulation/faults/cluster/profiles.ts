@@ -276,3 +276,21 @@ export function stableRaftKnobs(profile: string, random: Random, knobs: Knobs): 
     ...(profile === "leases" && { restartMeanMs: d(1, 4), partitionForMs: d(1, 4) }),
   };
 }
+
+/** The evidence of a lost address takes many seconds to collect, and a failover for another cause would discard it. */
+export function lostAddresses(leaseMs: number): Partial<ClusterKnobs> {
+  return {
+    addressLostEveryMs: 3 * leaseMs,
+    faultsMs: 20_000 + 10 * leaseMs,
+    writeEveryMs: 300,
+    readEveryMs: 1000,
+    noiseEveryMs: 500,
+    firstFailoverMs: never,
+    primaryFaultEveryMs: 60_000,
+    processCrashEveryMs: never,
+    doubleFailoverEveryMs: never,
+    contestedEveryMs: never,
+    operatorEveryMs: 30_000,
+    isolatesPrimary: false,
+  };
+}

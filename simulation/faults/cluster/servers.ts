@@ -34,6 +34,12 @@ export function startServerFaults(cluster: Cluster, disks: Disks): void {
     cluster.dataPartition = new Set(isolated.map((server) => server?.id ?? 0));
     world.after(random.exponential(knobs.dataPartitionForMs), "reconnect", () => cluster.dataPartition.clear());
   });
+  repeatFault("addressLost", knobs.addressLostEveryMs, () => {
+    const { lostAddresses } = world.firewall;
+    if (lostAddresses.size > 0) return;
+    lostAddresses.add((cluster.writable ?? someServer()).id);
+    world.after(random.exponential(knobs.addressLostForMs), "address returns", () => lostAddresses.clear());
+  });
   world.after(knobs.firstFailoverMs, "first failover", () => {
     const primary = () => cluster.canFailOver && cluster.writable;
     when(cluster, 10, primary, (server) => {

@@ -51,6 +51,7 @@ export function applyLastingFaults(script: Script, random: Random, core: readonl
       const share = random.between(0.1, 0.5);
       for (const rule of rules()) for (const a of all) for (const b of all) if (random.chance(share)) block(rule, a, b);
     },
+    addressLost: () => world.firewall.lostAddresses.add(victim()),
     machineLost: () => script.crashMachine(victim(), forever),
     agentFrozen: () => freeze(script, victim()),
     storageStalled: () => script.stallStorage(victim(), stallMs),

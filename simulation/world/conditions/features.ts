@@ -22,6 +22,7 @@ export interface SwapKnobs {
 const siteStream = 60;
 const retentionStream = 70;
 const updateStream = 120;
+const addressStream = 130;
 const operationStream = 80;
 const generationStream = 82;
 const rotationStream = 110;
@@ -78,4 +79,9 @@ export function drawRetention(seed: number): boolean {
 
 export function drawBackups(seed: number): boolean {
   return new Random(seed, backupStream).chance(0.1);
+}
+
+/** Whether the primary loses its address. */
+export function drawLostAddress(seed: number): boolean {
+  return new Random(seed, addressStream).chance(0.06);
 }

@@ -155,6 +155,9 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
 
     dataPartitionEveryMs: sometimes(0.3, () => d(1, 6), never),
     dataPartitionForMs: d(0.5, 5),
+    /** The primary's address leads nowhere, but its machine can still dial out. */
+    addressLostEveryMs: never,
+    addressLostForMs: 60_000,
     /** WAL travels over the same network as the agents' messages. */
     sharedNetwork: random.chance(0.6),
 

@@ -1,13 +1,15 @@
 /**
  * Watches the paths from this node to the other members' agents and servers. A failover uses paths that are idle in
- * normal operation, such as those between standbys.
+ * normal operation, such as those between standbys. A primary also finds out here that nobody can connect to it.
  */
 
 import { describeError } from "../../control/errors.js";
+import { defaultFailoverDelayMs } from "../../control/failover/silence.js";
+import { feedsNoStandby, isUnreachable } from "../../control/failover/unreachable.js";
 import type { Gossip, ServerState } from "../../control/peers/gossip.js";
 import { defaultUnresponsiveTimeoutMs } from "../../control/server/health.js";
 import type { Member } from "../../control/state/member.js";
-import { currentHolder } from "../../control/state/queries.js";
+import { currentHolder, memberById } from "../../control/state/queries.js";
 import { type Finding, warning } from "../../control/values/findings.js";
 import { formatToken } from "../../control/values/token.js";
 import type { Millis, NodeId } from "../../raft/types.js";
@@ -32,6 +34,7 @@ interface Port {
   /** When the last finished test began. */
   testedAtMs: Millis;
   cause: string | null;
+  hasAnswered: boolean;
 }
 
 /** Each test costs the server a process, and a line if it logs connections. */
@@ -41,6 +44,9 @@ const retryMs = 5000;
 const connectTimeoutMs = 3500;
 /** A restart of an agent breaks its links for a shorter time. */
 const linkTimeoutMs = 5000;
+
+/** Allows for the last port tests and their gossip. */
+const verdictMarginMs = 4 * retryMs;
 
 const acceptsLogins: ReadonlySet<ServerState | undefined> = new Set([
   "running",
@@ -56,6 +62,12 @@ export class Reachability {
   #undialed = new Map<NodeId, Millis>();
   /** Identifies the primary and the position at which this standby stopped receiving. */
   #stall: { readonly key: string; readonly sinceMs: Millis } | null = null;
+  /** This server's advertised port. Behind NAT it may never answer from here, and then proves nothing. */
+  #ownPort: Port | null = null;
+  /** Since when this primary has fed no standby. */
+  #isolatedSinceMs: Millis | null = null;
+  /** Since when nobody has been able to connect to this primary. */
+  #unreachableSinceMs: Millis | null = null;
 
   constructor(options: ReachabilityOptions) {
     this.#options = options;
@@ -79,9 +91,10 @@ export class Reachability {
     this.#trackServers();
     this.#trackAgents(nowMs);
     this.#trackStall(nowMs);
-    const stalledAtMs = this.#stalledAtMs();
+    this.#trackOwnAddress(nowMs);
+    const isUrgent = this.#stalledAtMs() !== null || this.#unreachableSinceMs !== null;
     for (const port of this.#ports.values()) {
-      const isDue = nowMs >= port.dueMs || (stalledAtMs !== null && nowMs - port.testedAtMs >= retryMs);
+      const isDue = nowMs >= port.dueMs || (isUrgent && nowMs - port.testedAtMs >= retryMs);
       if (isDue) void this.#test(port);
     }
   }
@@ -93,15 +106,27 @@ export class Reachability {
     await Promise.all(ports.map(([, port]) => this.#test(port)));
   }
 
-  gossip(): Pick<Gossip, "unheard" | "stalled"> {
-    const { state, peerStatus } = this.#options;
-    const { members, current: token } = state();
-    const unheard = members.flatMap(({ id }) => (peerStatus.mayLive(id) ? [] : id));
-    const stalledAtMs = this.#stalledAtMs();
-    if (token === null || stalledAtMs === null) return { unheard };
+  gossip(): Pick<Gossip, "unheard" | "stalled" | "doubtsAddress" | "unreachable"> {
+    const { state, peerStatus, clock } = this.#options;
+    const unheard = state().members.flatMap(({ id }) => (peerStatus.mayLive(id) ? [] : id));
+    const sinceMs = this.#unreachableSinceMs;
+    const stalled = this.#reachedAt(this.#stalledAtMs());
+    const unreachable = this.#reachedAt(sinceMs !== null && clock.now() - sinceMs >= this.#patienceMs ? sinceMs : null);
+    return {
+      unheard,
+      ...(stalled && { stalled }),
+      ...(unreachable && { unreachable }),
+      ...(this.#doubtsAddress && { doubtsAddress: true }),
+    };
+  }
+
+  /** The servers that accept connections, or null until all have been tested around `atMs` or later. */
+  #reachedAt(atMs: Millis | null): NonNullable<Gossip["stalled"]> | null {
+    const token = this.#options.state().current;
+    if (token === null || atMs === null) return null;
     const ports = [...this.#ports];
-    if (ports.some(([, { testedAtMs }]) => testedAtMs < stalledAtMs - retryMs)) return { unheard };
-    return { unheard, stalled: { token, reaches: ports.flatMap(([id, { cause }]) => (cause === null ? id : [])) } };
+    if (ports.some(([, { testedAtMs }]) => testedAtMs < atMs - retryMs)) return null;
+    return { token, reaches: ports.flatMap(([id, { cause }]) => (cause === null ? id : [])) };
   }
 
   get findings(): Finding[] {
@@ -128,8 +153,7 @@ export class Reachability {
     this.#ports = new Map(
       this.servers.map(({ id, dsn }) => {
         const known = this.#ports.get(id);
-        const untested = { dsn, dueMs, running: null, testedAtMs: Number.NEGATIVE_INFINITY, cause: null };
-        return [id, known?.dsn === dsn ? known : untested];
+        return [id, known?.dsn === dsn ? known : untested(dsn, dueMs)];
       }),
     );
   }
@@ -157,6 +181,51 @@ export class Reachability {
     else if (this.#stall?.key !== key) this.#stall = { key, sinceMs: nowMs };
   }
 
+  /** The port is tested until it has answered once, and then only while this primary feeds no standby. */
+  #trackOwnAddress(nowMs: Millis): void {
+    const { state, selfId, gossip } = this.#options;
+    const own = gossip.get(selfId)?.gossip;
+    const dsn = memberById(state(), selfId)?.dsn;
+    const input = { state: state(), gossip, now: nowMs };
+    const isPrimary =
+      own?.state === "running" && input.state.phase.kind === "steady" && currentHolder(state()) === selfId;
+    this.#isolatedSinceMs = isPrimary && feedsNoStandby(input) ? (this.#isolatedSinceMs ?? nowMs) : null;
+    const isolatedSinceMs = this.#isolatedSinceMs;
+    if (dsn !== undefined && acceptsLogins.has(own?.state)) {
+      const port = this.#ownPort?.dsn === dsn ? this.#ownPort : untested(dsn, nowMs);
+      this.#ownPort = port;
+      const isDue = port.hasAnswered
+        ? isolatedSinceMs !== null && (port.testedAtMs < isolatedSinceMs || nowMs - port.testedAtMs >= retryMs)
+        : nowMs - port.testedAtMs >= testEveryMs;
+      if (isDue) void this.#test(port);
+    }
+    const hasLostOwnPort = this.#ownPort?.hasAnswered === true && this.#ownPort.cause !== null;
+    const isLost = isolatedSinceMs !== null && isUnreachable(input, hasLostOwnPort);
+    this.#unreachableSinceMs = isLost ? (this.#unreachableSinceMs ?? nowMs) : null;
+  }
+
+  /** True until the own port has answered, or the verdict has had its time. */
+  get #doubtsAddress(): boolean {
+    const port = this.#ownPort;
+    const sinceMs = this.#isolatedSinceMs;
+    if (sinceMs === null || port?.hasAnswered !== true) return false;
+    if (this.#options.clock.now() - sinceMs > this.#timeoutMs + this.#patienceMs + verdictMarginMs) return false;
+    return port.testedAtMs < sinceMs || port.cause !== null;
+  }
+
+  /**
+   * How long the evidence must last, once the standbys' timeout has passed. Every port is tested again meanwhile, and a
+   * lost address never causes a failover sooner than a lost machine would.
+   */
+  get #patienceMs(): Millis {
+    const { state, config } = this.#options;
+    return Math.max(retryMs, state().leaseMs + (config().failoverDelayMs ?? defaultFailoverDelayMs) - this.#timeoutMs);
+  }
+
+  get #timeoutMs(): Millis {
+    return this.#options.config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs;
+  }
+
   #stallKey(): string | null {
     const { state, selfId, gossip } = this.#options;
     const { phase, current } = state();
@@ -166,9 +235,9 @@ export class Reachability {
 
   /** When this standby had been without WAL for the timeout, or null if it has not. */
   #stalledAtMs(): Millis | null {
-    const { clock, config } = this.#options;
+    const { clock } = this.#options;
     if (this.#stall === null || this.#stall.key !== this.#stallKey()) return null;
-    const atMs = this.#stall.sinceMs + (config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs);
+    const atMs = this.#stall.sinceMs + this.#timeoutMs;
     return clock.now() >= atMs ? atMs : null;
   }
 
@@ -181,7 +250,12 @@ export class Reachability {
       .then((cause) => {
         const dueMs = clock.now() + (cause === null ? testEveryMs : retryMs);
         Object.assign(port, { cause, dueMs, testedAtMs: startedAtMs, running: null });
+        port.hasAnswered ||= cause === null;
       });
     return port.running;
   }
+}
+
+function untested(dsn: string, dueMs: Millis): Port {
+  return { dsn, dueMs, running: null, testedAtMs: Number.NEGATIVE_INFINITY, cause: null, hasAnswered: false };
 }

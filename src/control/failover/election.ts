@@ -8,6 +8,7 @@
 
 import type { Millis, NodeId } from "../../raft/types.js";
 import { hasSet } from "../durability/rules.js";
+import { lastAdvanceMs } from "../peers/advance.js";
 import type { ControlState } from "../state/control-state.js";
 import type { Member } from "../state/member.js";
 import type { Loss } from "../state/promotion.js";
@@ -188,10 +189,31 @@ function chooseInAsyncMode(input: LeaderInput, recruit: Recruit, { candidates, e
   const caughtUp = eligible.filter(({ member, report }) => hasAwaitedLsn(recruit, report) || isForced(member));
   const shortlist = caughtUp.length > 0 ? caughtUp : eligible;
   const first = preferred(input, recruit, shortlist);
+  const reachable = insteadOfUnreachable(input, recruit, first, shortlist);
+  if (reachable !== null) return reachable;
   const untried = afterFailedPromotions(input, recruit, first, shortlist);
   const chosen = untried ?? healthierCandidate(input, recruit, first, shortlist) ?? first;
   const flaw = untried === null ? "a problem that doctor reports" : "was promoted twice and never became writable";
   return { chosen, remark: chosen === first ? "" : `Node ${first.member.name} has more WAL, but ${flaw}.` };
+}
+
+/**
+ * A primary that is replaced because nobody can connect to it soon reports the best position, since its shutdown has written
+ * WAL. Chooses a standby that has every commit instead, or waits for one while the WAL is being handed over.
+ */
+function insteadOfUnreachable(
+  input: LeaderInput,
+  recruit: Recruit,
+  first: Candidate,
+  eligible: readonly Candidate[],
+): Choice | null {
+  const { state, now, phaseSinceMs } = input;
+  if (recruit.reason !== "not-renewed" || recruit.target === null) return null;
+  if (first.member.id !== state.lastGranted?.holder) return null;
+  const complete = eligible.filter((one) => one !== first && hasEveryCommit(input, one));
+  if (complete.length > 0) return { chosen: preferred(input, recruit, complete), remark: "" };
+  if (now - Math.max(phaseSinceMs, lastAdvanceMs(state, input.gossip)) > holderWaitMs(state.leaseMs)) return null;
+  return { why: `waiting for a standby to fetch the last commits of ${first.member.name}` };
 }
 
 /**

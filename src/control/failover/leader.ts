@@ -42,6 +42,7 @@ import { isInterim, returnToPreferredSite } from "./sites/preference.js";
 import { electStandbyLeader, whyNoStandbyLeader } from "./standby-leader.js";
 import { replacementOfStranded } from "./stranded.js";
 import { postponesQuorumMode, surrenderVote } from "./surrendered-vote.js";
+import { replacementOfUnreachable } from "./unreachable.js";
 import { membershipChange } from "./voters.js";
 import { whyNotOpen, whyPrimaryIsAwaited } from "./waits.js";
 
@@ -149,6 +150,17 @@ export const failoverTable: readonly FailoverRow[] = [
       const target = input.state.paused ? undefined : replacementOfStranded(input);
       if (target === undefined) return null;
       const text = `Commits wait because too few standbys can connect to ${holderName(input)}; moving the primary to ${target.name}.`;
+      return begin(input, "not-renewed", text, target.id);
+    },
+  },
+  {
+    name: "unreachable",
+    phases: ["steady"],
+    when: "nobody can connect to the primary, and a standby that accepts connections can take over without losing a commit",
+    act: (input) => {
+      const target = input.state.paused ? undefined : replacementOfUnreachable(input);
+      if (target === undefined) return null;
+      const text = `No node can connect to ${holderName(input)} at its address; moving the primary to ${target.name}.`;
       return begin(input, "not-renewed", text, target.id);
     },
   },

@@ -169,6 +169,10 @@ export interface Gossip {
    * whose servers it has connected to since.
    */
   readonly stalled?: { readonly token: Token; readonly reaches: readonly NodeId[] };
+  /** From a primary whose WAL reaches no standby, while its own address is in doubt. Absent before 0.7.0. */
+  readonly doubtsAddress?: true;
+  /** From a primary that nobody can connect to: the members whose servers it connects to. Absent before 0.7.0. */
+  readonly unreachable?: { readonly token: Token; readonly reaches: readonly NodeId[] };
   /** The progress of a rewind or copy; absent if there is none or it is unknown. */
   readonly rejoinPercent?: number;
   /** The recipient's last position as known to the sender. It is sent to a member that has just connected. */

@@ -42,6 +42,9 @@ export function setChange(input: LeaderInput): LeaderAction | null {
   const policy = quorumPolicy(state);
   const wanted = policy === undefined ? wantedSet(input, holder) : wantedUnder(policy, input, holder, current);
   if (wanted === null) return null;
+  // Once the primary commits alone, no standby can replace it (`unreachable.ts`).
+  const isInDoubt = !state.paused && input.gossip.get(holder)?.gossip.doubtsAddress === true;
+  if (isInDoubt && wanted.acks === 0 && durability.acks > 0) return null;
   const aim = durability.target ?? (durability.inForce === null ? null : durability);
   if (aim !== null && sameSet(aim, wanted)) return null;
   return { type: "propose", command: changeTo(state, current, wanted) };
