@@ -212,7 +212,8 @@ function insteadOfUnreachable(
   if (first.member.id !== state.lastGranted?.holder) return null;
   const complete = eligible.filter((one) => one !== first && hasEveryCommit(input, one));
   if (complete.length > 0) return { chosen: preferred(input, recruit, complete), remark: "" };
-  if (now - Math.max(phaseSinceMs, lastAdvanceMs(state, input.gossip)) > holderWaitMs(state.leaseMs)) return null;
+  const limitMs = Math.max(holderWaitMs(state.leaseMs), input.gossip.get(first.member.id)?.gossip.crashWaitMs ?? 0);
+  if (now - Math.max(phaseSinceMs, lastAdvanceMs(state, input.gossip)) > limitMs) return null;
   return { why: `waiting for a standby to fetch the last commits of ${first.member.name}` };
 }
 
