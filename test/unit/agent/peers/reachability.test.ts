@@ -7,14 +7,17 @@ import { Reachability } from "../../../../src/agent/peers/reachability.js";
 import { refusesConnections, whyNoConnection } from "../../../../src/agent/process/port-probe.js";
 import type { AgentConfig } from "../../../../src/control/config/agent-config.js";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
+import { warning } from "../../../../src/control/values/findings.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { SteppedClock } from "../stepped-clock.js";
 
 /** Standby b of a cluster whose primary is a. */
-function standby() {
+const standby = () => node(2);
+
+function node(selfId: number, failoverDelayMs = 4000) {
   const { state, first: token } = steadyCluster();
   const clock = new SteppedClock();
-  const peerStatus = new GossipTable(2, () => 1000, clock.now);
+  const peerStatus = new GossipTable(selfId, () => 1000, clock.now);
   const reported = new Map<number, Partial<Gossip>>([
     [1, { role: "primary", state: "running", unheard: [] }],
     [2, { state: "streaming" }],
@@ -24,8 +27,8 @@ function standby() {
   const undialed = new Set<number>();
   const tested: number[] = [];
   const reachability = new Reachability({
-    ...{ clock, peerStatus, selfId: 2, state: () => state, gossip: peerStatus.gossip, latency: { longestMs: 0 } },
-    config: () => ({ unresponsiveTimeoutMs: 15_000 }) as AgentConfig,
+    ...{ clock, peerStatus, selfId, state: () => state, gossip: peerStatus.gossip, latency: { longestMs: 0 } },
+    config: () => ({ unresponsiveTimeoutMs: 15_000, failoverDelayMs }) as AgentConfig,
     transport: { failure: (id) => (undialed.has(id) ? "no answer" : null) },
     network: {
       async whyNoConnection(dsn) {
@@ -50,7 +53,8 @@ function standby() {
 test("each server's port is tested twice a minute, and a closed one is reported until it opens", async () => {
   const { closed, tested, run } = standby();
   assert.deepEqual(await run(60), []);
-  assert.deepEqual(tested, [1, 3, 1, 3]);
+  // Its own port is tested only until it has answered.
+  assert.deepEqual(tested, [2, 1, 3, 1, 3]);
   closed.add(3);
   assert.deepEqual(await run(30), ["login c"]);
   closed.clear();
@@ -100,6 +104,63 @@ test("a standby without WAL says after the timeout which servers it reaches, unt
   await run(1);
   assert.equal(reachability.gossip().stalled, undefined);
 });
+
+/** Primary a, whose standbys fail to connect to its server, and also to its agent if `areLinksDown`. */
+function cutOffPrimary(failoverDelayMs?: number) {
+  const primary = node(1, failoverDelayMs);
+  const { token, reported } = primary;
+  const cutOff = (areLinksDown = false) => {
+    const login = { ...warning("login", "a", "", ""), blocks: ["connection"], peer: 1 };
+    const readiness = { findings: [login, ...(areLinksDown ? [warning("link", "a", "", "")] : [])], hbaRevision: 0 };
+    for (const id of [2, 3])
+      reported.set(id, { state: "in recovery", token, readiness, stalled: { token, reaches: [5 - id] } });
+  };
+  return { ...primary, cutOff };
+}
+
+test("a primary says that it is unreachable once the standbys and it have failed to connect for 5 s", async () => {
+  const { reachability, token, closed, reported, cutOff, run } = cutOffPrimary();
+  await run(7);
+  closed.add(1).add(3);
+  cutOff();
+  await run(5);
+  assert.deepEqual(reachability.gossip(), { unheard: [], doubtsAddress: true });
+  await run(3);
+  assert.deepEqual(reachability.gossip().unreachable, { token, reaches: [2] });
+  reported.set(2, { state: "streaming", token });
+  await run(1);
+  assert.deepEqual(reachability.gossip(), { unheard: [] });
+});
+
+test("a lost address counts no sooner than a long failover delay, and a doubt ends even without a failover", async () => {
+  const { reachability, closed, cutOff, run } = cutOffPrimary(60_000);
+  await run(7);
+  closed.add(1);
+  cutOff();
+  await run(44);
+  assert.equal(reachability.gossip().unreachable, undefined);
+  await run(10);
+  assert.notEqual(reachability.gossip().unreachable, undefined);
+  await run(40);
+  assert.equal(reachability.gossip().doubtsAddress, undefined);
+});
+
+for (const [what, isBehindNat] of [
+  ["answers", false],
+  ["has never answered, as behind NAT", true],
+] as const) {
+  test(`a primary whose own port ${what} is unreachable only if nobody can dial its agent either`, async () => {
+    const { reachability, closed, cutOff, run } = cutOffPrimary();
+    if (isBehindNat) closed.add(1);
+    await run(7);
+    cutOff();
+    await run(20);
+    assert.deepEqual(reachability.gossip(), { unheard: [] });
+    cutOff(true);
+    await run(7);
+    assert.deepEqual(reachability.gossip().unreachable?.reaches, [2, 3]);
+  });
+}
 
 test("the port probe tells an open port from a closed one, and leaves other addresses to the login", async () => {
   const server = createServer((socket) => socket.resume()).listen(0, "127.0.0.1");

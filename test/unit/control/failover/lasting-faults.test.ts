@@ -18,6 +18,55 @@ const reporting = (...findings: Finding[]): Partial<Gossip> => ({ readiness: { f
 const unfit = reporting(blocking(["promotion"]));
 const closed = (peer: number) => blocking(["replication", "connection"], peer);
 
+describe("an asynchronous primary that nobody can connect to", () => {
+  const token = steadyCluster().first;
+  function decisionWith(
+    change: Record<number, Partial<Gossip>> = {},
+    prepare = (_: ReturnType<typeof steadyCluster>) => {},
+  ) {
+    const cluster = steadyCluster();
+    prepare(cluster);
+    const primary = {
+      role: "primary",
+      lease: { token, remainingMs: 900 },
+      unreachable: { token, reaches: [2, 3] },
+      commitLsn: "0/400",
+      crashWaitMs: 30_000,
+    } as const;
+    const standby = { state: "in recovery", token, stalled: { token, reaches: [] } } as const;
+    const reported = {
+      1: { ...primary, ...reporting(), ...change[1] },
+      2: { ...standby, receiveLsn: "0/200", ...change[2] },
+      3: { ...standby, receiveLsn: "0/300", ...change[3] },
+    };
+    return decide(cluster, { gossip: heard(reported) });
+  }
+
+  test("moves to the standby with the most WAL that accepts connections", () => {
+    assert.equal(decisionWith(), "begin not-renewed for 3");
+    assert.equal(decisionWith({ 1: { unreachable: { token, reaches: [2] } } }), "begin not-renewed for 2");
+  });
+
+  test("moves without a handover of WAL only to a standby that has its last commit", () => {
+    assert.doesNotMatch(decisionWith({ 1: { crashWaitMs: 0 } }), /^begin/);
+    assert.equal(decisionWith({ 1: { crashWaitMs: 0, commitLsn: "0/300" } }), "begin not-renewed for 3");
+  });
+
+  const stays: Record<string, Record<number, Partial<Gossip>>> = {
+    "no standby accepts connections either": { 1: { unreachable: { token, reaches: [] } } },
+    "its verdict is about an earlier token": { 1: { unreachable: { token: { term: 0, index: 0 }, reaches: [2, 3] } } },
+    "the nodes cannot hand over WAL": { 1: reporting({ ...blocking([]), check: "crash" }) },
+    "no standby has ever followed it": { 2: { token: null }, 3: { token: null } },
+    "no standby can be promoted": { 2: unfit, 3: unfit },
+    "it is unresponsive": { 1: { unresponsive: true } },
+  };
+  for (const [cause, change] of Object.entries(stays)) {
+    test(`stays if ${cause}`, () => assert.doesNotMatch(decisionWith(change), /^begin/));
+  }
+
+  test("stays while failover is paused", () => assert.doesNotMatch(decisionWith({}, pause), /^begin/));
+});
+
 describe("a primary that too few standbys can connect to", () => {
   function decisionWith(
     change: Record<number, Partial<Gossip>> = {},
