@@ -32,6 +32,7 @@ const servers: Partial<ClusterKnobs> = {
   diskFaults: false,
   sharedNetwork: false,
   outages: [],
+  stalls: [],
   maximumLag: -1,
   maximumLagTimeMs: -1,
   segmentRecords: 0,

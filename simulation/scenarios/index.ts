@@ -54,9 +54,9 @@ import {
   restartWithOutdatedSet,
   standbyOutsideSet,
 } from "./quorum.js";
-import { damagedWalOnPrimary, reclonesTakeTurns } from "./reclones.js";
 import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
 import { novoteTakenBack, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
+import { repairs } from "./repairs.js";
 import { joinDuringRotation, machineLostDuringRotation, passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
 import { silences } from "./silence.js";
@@ -166,8 +166,7 @@ export const scenarios: readonly Scenario[] = [
   crashBeforeReload,
   interruptedReinit,
   reinitDuringClaim,
-  reclonesTakeTurns,
-  damagedWalOnPrimary,
+  ...repairs,
   turnsAfterReinit,
   turnOfLostNode,
   ...turnsAfterGeneration,

@@ -26,7 +26,7 @@ import { PromotionWaits } from "../faults/cluster/promotion-waits.js";
 import { endMaintenance, startRestarts } from "../faults/cluster/restarts.js";
 import { startRetentionFaults } from "../faults/cluster/retention.js";
 import { startRotations } from "../faults/cluster/rotations.js";
-import { startServerFaults } from "../faults/cluster/servers.js";
+import { healStall, startServerFaults } from "../faults/cluster/servers.js";
 import { startSiteFaults } from "../faults/cluster/sites.js";
 import { Swaps } from "../faults/cluster/swaps.js";
 import { startDrains, withWaits } from "../faults/cluster/switchovers.js";
@@ -271,6 +271,7 @@ export class AgentLayer implements Layer, AgentRunner {
     for (const host of this.cluster.servers) {
       if (host?.config === undefined) continue;
       if (!host.isHungForever) host.hungUntilMs = 0;
+      healStall(this.cluster, host);
       if (host.applyDelayMs > 0) host.delayReplay(0);
       host.start();
       host.config = {
@@ -318,10 +319,11 @@ export class AgentLayer implements Layer, AgentRunner {
 
   dump({ id }: SimulatedNode): string {
     const host = this.#host(id);
-    const { phase, timeline, written, flushed, replayed, markerToken, lease, conninfo, rejoin, listOnDisk } = host;
+    const { phase, stall, timeline, written, flushed, replayed, markerToken, lease, conninfo, rejoin, listOnDisk } =
+      host;
     const { history: _, ...state } = this.cluster.processes[id]?.state ?? {};
     const details = [
-      { phase, timeline, written, flushed, replayed, markerToken, lease, conninfo, rejoin, listOnDisk },
+      { phase, stall, timeline, written, flushed, replayed, markerToken, lease, conninfo, rejoin, listOnDisk },
       { ...host.nodeState, slots: [...host.slots], usesSlot: host.primarySlotName, files: host.files?.describe() },
       { hold: host.stateFiles.get(holdFile), swap: host.staged.swap, stagedEnd: host.staged.copy?.end },
       state,

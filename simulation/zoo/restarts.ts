@@ -10,6 +10,7 @@ const fewFaults = {
   diskFaults: false,
   isolatesPrimary: false,
   outages: [],
+  stalls: [],
   contestedEveryMs: never,
   primaryFaultEveryMs: 10_000,
   serverRestartMeanMs: 100,

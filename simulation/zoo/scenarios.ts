@@ -12,6 +12,7 @@ export const failovers: Scenario = {
   faultsMs: 12 * leaseMs,
   pauseFaultsAfterMs: 2 * leaseMs,
   outages: [],
+  stalls: [],
   roundTripMs: 0,
   diskFaults: false,
   isolatesPrimary: false,

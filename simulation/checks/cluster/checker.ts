@@ -9,6 +9,7 @@ import { currentHolder, isReleased } from "../../../src/control/state/queries.js
 import type { Token } from "../../../src/control/values/token.js";
 import { compareTokens, formatToken, parseToken, tokensEqual } from "../../../src/control/values/token.js";
 import { historyForks } from "../../../src/postgres/formats/wal-chain.js";
+import type { RejoinIntent } from "../../../src/postgres/start-orders.js";
 import type { Configuration, NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
 import type { AgentProcess } from "../../world/agent/agent-process.js";
@@ -263,6 +264,16 @@ export class Checker implements ClusterObserver {
       "wrong-follow",
       `node ${server.id} follows node ${primary} under ${show(token)} with WAL up to ${server.written}, but they part at ${common}`,
     );
+  }
+
+  /** A stall alone is no reason to discard data. */
+  rejoining(server: Server, intent: RejoinIntent): void {
+    this.swaps.rejoining(server, intent);
+    const upstream = this.#cluster.servers[server.conninfo];
+    if (server.stall === null || intent.isRequested || intent.method === "restart") return;
+    if (upstream?.lostWal !== null || !tokensEqual(upstream.lease.token, parseToken(intent.token))) return;
+    if (server.written <= commonEnd(server.branch, upstream.branch))
+      throw new Violation("needless-rejoin", `node ${server.id} discards data in a ${server.stall}: ${intent.why}`);
   }
 
   // ---- the log

@@ -46,6 +46,7 @@ function standbyProblem(cluster: Cluster, primary: Server, id: NodeId): string |
   // Only an operator can repair a server that hangs in its promotion.
   if (server.phase === "promoting" && cluster.knobs.promoteHangMs >= foreverMs) return null;
   if (server.rejoin !== null) return `node ${id} is still in its rejoin (${server.rejoin.phase})`;
+  if (server.stall !== null) return `node ${id} is still stalled (${server.stall})`;
   const source = cluster.servers[id]?.config.tags.replicatefrom ? sourceOf(server) : server.upstream?.upstream;
   if (server.upstream === null || source !== primary) {
     const action = cluster.processes[id]?.lastAction ?? "no agent";

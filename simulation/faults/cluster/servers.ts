@@ -1,8 +1,10 @@
 /** Faults of servers, machines and the replication network. */
 
 import type { Cluster } from "../../world/cluster/cluster.js";
-import type { Outage } from "../../world/conditions/agent-knobs.js";
+import type { Outage, Stall } from "../../world/conditions/agent-knobs.js";
+import { foreverMs } from "../../world/conditions/knobs.js";
 import { crash, pause } from "../../world/machines/lifecycle.js";
+import { endSession } from "../../world/postgres/replication.js";
 import type { Server } from "../../world/postgres/server.js";
 import type { Disks } from "./disks.js";
 import { forceFailover } from "./operator.js";
@@ -55,6 +57,7 @@ export function startServerFaults(cluster: Cluster, disks: Disks): void {
   });
   if (knobs.isolatesPrimary) repeatFault("isolation", 2 * leaseMs, () => isolatePrimary(cluster));
   for (const kind of knobs.outages) repeatFault(kind, knobs.outageEveryMs, () => startOutage(cluster, kind));
+  for (const kind of knobs.stalls) repeatFault(kind, knobs.outageEveryMs, () => stallStandbys(cluster, kind));
   if (Number.isFinite(knobs.pauseFaultsAfterMs)) paceFaults(cluster, Number.NEGATIVE_INFINITY);
 }
 
@@ -93,6 +96,26 @@ function startOutage({ world, random, servers, knobs }: Cluster, kind: Outage): 
     host.outageUntilMs[kind] = untilMs;
     if (kind === "storageStall") host.hungUntilMs = Math.max(host.hungUntilMs, untilMs);
   }
+}
+
+/** A stall hits one streaming standby, or all of them as with a shared archive or a changed setting. */
+function stallStandbys({ random, servers, knobs }: Cluster, kind: Stall): void {
+  // A standby restarts for a setting only while all other nodes are up.
+  if (kind === "lowerSettings" && knobs.promoteHangMs >= foreverMs) return;
+  const hit = random.pick(servers);
+  for (const host of hit === undefined ? servers : [hit]) {
+    if (host?.upstream && host.reachable && host.stall === null) host.beginStall(kind);
+  }
+}
+
+/**
+ * When the faults end, the operator resumes the replay that was paused by hand, and the agent must repair any other stall.
+ * It leaves a silent receiver alone for 40 s, which would take too many events with a short lease.
+ */
+export function healStall(cluster: Cluster, server: Server): void {
+  if (server.stall === "pausedReplay") server.resumeReplay();
+  if (server.stall === "silentReceiver" && server.upstream !== null && cluster.world.knobs.leaseMs < 3000)
+    endSession(cluster, server.upstream);
 }
 
 function hitPrimary(cluster: Cluster): void {

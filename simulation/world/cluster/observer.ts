@@ -17,6 +17,8 @@ export interface ClusterObserver extends ServerObserver {
   settingList(server: Server, list: SyncList): void;
   /** The server was told to stream from the primary of `token`. */
   pointed(server: Server, token: Token, primary: NodeId): void;
+  /** The agent stops its server for a restart, a rewind or a copy. */
+  rejoining(server: Server, intent: RejoinIntent): void;
   /** The node's state directory was replaced by an older image. */
   rolledBack(id: NodeId): void;
   /** A primary makes its last call before it shuts down for a switchover. */
@@ -32,6 +34,4 @@ export interface SwapObserver {
   remotePromoted(): void;
   /** The operator demotes the simulated cluster without an offer. */
   demotionForced(): void;
-  /** The agent stops its server for a rewind or a copy. */
-  rejoining(server: Server, intent: RejoinIntent): void;
 }

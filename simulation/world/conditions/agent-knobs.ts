@@ -6,6 +6,12 @@ const stream = 50;
 
 export const outages = ["storageStall", "rejectedReload", "failedLogin", "catalogLock"] as const;
 export type Outage = (typeof outages)[number];
+/**
+ * A standby's receiver gets nothing, its restore_command hangs, or its replay is paused, either by PostgreSQL for a setting
+ * that is too low or by an operator.
+ */
+export const stalls = ["silentReceiver", "hangingArchive", "lowerSettings", "pausedReplay"] as const;
+export type Stall = (typeof stalls)[number];
 export type AgentKnobs = ReturnType<typeof drawAgentKnobs>;
 
 export function drawAgentKnobs(seed: number, leaseMs: number) {
@@ -37,5 +43,6 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     /** The last value of each is the default. Shorter delays leave time for more failovers in a schedule. */
     failoverDelayMs: Math.round(leaseMs * random.pick([0, 0, 0.25, 4 / 3])),
     leaseWaitMs: leaseMs * random.pick([0, 1, 10 / 3, 10 / 3]),
+    stalls: stalls.filter(() => random.chance(0.04)),
   };
 }

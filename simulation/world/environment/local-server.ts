@@ -74,6 +74,7 @@ export function modelServer(
     step("point the receiver", () => {
       requireRecovery(true);
       reload();
+      host.readsArchive = target?.archive === true;
       if (target === null) return host.point(0);
       const conninfo = receiverConninfo(target);
       if (host.conninfo !== 0 && conninfo === host.primaryConninfo && target.slotName === host.primarySlotName) return;
@@ -119,10 +120,13 @@ export function modelServer(
       const lastPrimaryLsn = host.upstream && toLsn(host.upstream.sent);
       await step("end the receiver", () => {
         reload();
+        host.readsArchive = false;
         host.point(0);
+        if (delayMs === 0 || keepsDelay !== true) host.resumeReplay();
       });
       if (hasHandedWal(host)) host.wake();
-      if (delayMs > 0 && keepsDelay !== true) await step("lift the delay", () => (host.replayed = host.flushed));
+      if (delayMs > 0 && keepsDelay !== true && !host.isReplayHeld)
+        await step("lift the delay", () => (host.replayed = host.flushed));
       if (delayMs === 0 || keepsDelay !== true) await waitFor(() => host.replayDone, deadlineMs, "PLEDGE_NOT_PROVEN");
       host.handed = null;
       const end = await step("prove the pledge", () => ({ lsn: toLsn(host.replayed), timeline: host.timeline }));
@@ -252,6 +256,10 @@ function observe(host: AgentHost): ServerObservation {
     flushLsn: inRecovery ? null : toLsn(host.flushed),
     ...(!inRecovery && { commitLsn: toLsn(Math.max(host.branch.lastCommitAt, host.branch.forkAt)) }),
     replayDelayMs: host.applyDelayMs,
+    replayPaused: host.isReplayPaused,
+    lowerThanPrimary: host.stall === "lowerSettings" ? ["max_connections"] : [],
+    readsArchive: host.readsArchive,
+    waitsForArchive: host.stall === "hangingArchive",
     receiver: upstream === null ? waiting : { status: "streaming", latestEndLsn: toLsn(host.written) },
     // Like a real start time, it differs from that of a machine which this one has replaced.
     postmasterStartTime: `${host.id}.${host.life}`,

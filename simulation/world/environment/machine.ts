@@ -171,7 +171,7 @@ export function modelStore(cluster: Cluster, process: Process): StateStore {
         "not-durable",
         "starts a rejoin that it has not recorded",
       );
-      cluster.observer.swaps.rejoining(host, intent);
+      cluster.observer.rejoining(host, intent);
       return write("rejoin intent", () => host.requestRejoin(intent));
     },
     saveVoteOnlyConfig: async () => undefined,

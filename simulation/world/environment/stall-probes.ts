@@ -1,12 +1,13 @@
 /**
  * `StallProbes` on the server model. The repair of a standby that cannot stream is a last resort, and would hide a defect in
- * any rule before it. So the model reports only the stalls that those rules cannot see: damaged WAL, and a history file that
- * has the number of the upstream's timeline, but is from a promotion that no member remembers.
+ * any rule before it. So the model reports only the stalls that those rules cannot see: a silent receiver, damaged WAL, and a
+ * history file that has the number of the upstream's timeline, but is from a promotion that no member remembers.
  */
+import type { StandbySample } from "../../../src/control/server/stalls/standby-sample.js";
 import type { StallProbes } from "../../../src/postgres/observe/stall-probes-types.js";
 import type { AgentHost } from "../agent/host.js";
 import type { Cluster } from "../cluster/cluster.js";
-import { admittingUpstream } from "../postgres/replication.js";
+import { admittingUpstream, endSession, type Session } from "../postgres/replication.js";
 import { toLsn } from "../postgres/wal.js";
 
 export function modelStallProbes(cluster: Cluster, host: AgentHost): StallProbes {
@@ -19,27 +20,41 @@ export function modelStallProbes(cluster: Cluster, host: AgentHost): StallProbes
     const lost = cluster.servers[host.conninfo]?.lostWal;
     return lost?.how === "damaged" && host.written < lost.upTo ? toLsn(lost.upTo) : null;
   };
+  const parked = (): StandbySample => ({
+    replayLsn: toLsn(host.replayed),
+    receiveLsn: damagedUpTo(),
+    isPaused: false,
+    hasUpstream: true,
+    hasRestoreCommand: false,
+    retryIntervalMs: cluster.knobs.reconnectMs,
+    waitEvent: "RecoveryRetrieveRetryInterval",
+    startup: null,
+    receiver: null,
+  });
+  /** The receivers that the agent has seen. The index is the PID. */
+  const receivers: Session[] = [];
+  const silent = (session: Session): StandbySample => {
+    if (receivers.at(-1) !== session) receivers.push(session);
+    return {
+      ...parked(),
+      receiveLsn: toLsn(host.flushed),
+      waitEvent: host.replayed === host.flushed ? "RecoveryWalStream" : null,
+      receiver: { pid: receivers.length - 1, status: "streaming", latestEndLsn: null, isStopped: false },
+    };
+  };
   return {
     async standby() {
-      if (host.phase !== "recovery" || host.upstream !== null || !host.replayDone) return null;
-      if (!hasConflictingHistory() && damagedUpTo() === null) return null;
-      return {
-        replayLsn: toLsn(host.replayed),
-        receiveLsn: damagedUpTo(),
-        isPaused: false,
-        hasUpstream: true,
-        hasRestoreCommand: false,
-        retryIntervalMs: cluster.knobs.reconnectMs,
-        waitEvent: "RecoveryRetrieveRetryInterval",
-        startup: null,
-        receiver: null,
-      };
+      if (host.stall === "silentReceiver" && host.upstream !== null) return silent(host.upstream);
+      return host.replayDone && (hasConflictingHistory() || damagedUpTo() !== null) ? parked() : null;
     },
     couldStream: async () => admittingUpstream(cluster, host) !== null,
     damage: { damagedUpTo: async () => damagedUpTo(), refetch: async () => undefined },
     recoveryConflict: async () => "none",
     receiverSocket: async () => null,
-    endReceiver: () => undefined,
+    endReceiver(pid) {
+      const session = receivers[pid];
+      if (session !== undefined) endSession(cluster, session);
+    },
     archiver: async () => null,
   };
 }

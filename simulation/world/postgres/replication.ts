@@ -4,6 +4,7 @@ import type { SyncList } from "../../../src/control/state/durability.js";
 import { memberById } from "../../../src/control/state/queries.js";
 import type { NodeId } from "../../../src/raft/types.js";
 import { Violation } from "../../engine/violation.js";
+import type { Stall } from "../conditions/agent-knobs.js";
 import type { Conditions } from "../conditions/conditions.js";
 import { acceptsStart, type Branch, branchAt, commonEnd, nextFork } from "./wal.js";
 import type { WalFiles } from "./wal-files.js";
@@ -39,6 +40,7 @@ export interface Peer {
   readonly needsPrimary: boolean;
   readonly primarySlotName: string;
   readonly streamsAs: NodeId;
+  readonly stall: Stall | null;
   upstream: Session | null;
   newestTimeline: number;
   streamedInLife: number;
@@ -171,6 +173,7 @@ export function ship(cluster: ReplicationNetwork, upstream: Peer): void {
   for (const session of upstream.downstreams.values()) {
     if (session.inFlight || session.sent >= upstream.flushed) continue;
     const { standby } = session;
+    if (standby.stall === "silentReceiver") continue;
     if (!cluster.dataLinked(upstream.id, standby.id)) {
       endSession(cluster, session);
       continue;

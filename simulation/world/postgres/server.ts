@@ -4,6 +4,7 @@ import type { SyncList } from "../../../src/control/state/durability.js";
 import type { Token } from "../../../src/control/values/token.js";
 import { compareTokens, tokensEqual } from "../../../src/control/values/token.js";
 import type { NodeId } from "../../../src/raft/types.js";
+import type { Stall } from "../conditions/agent-knobs.js";
 import { foreverMs } from "../conditions/knobs.js";
 import type { SimulatedNode } from "../machines/simulated-node.js";
 import {
@@ -129,6 +130,10 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   /** Since when the receiver has been waiting at the end of a timeline. */
   receiverWaitsSinceMs: number | null = null;
   lostWal: Peer["lostWal"] = null;
+  /** A restart ends any stall, and the receiver's exit ends its silence. */
+  stall: Stall | null = null;
+  /** restore_command is set. The modelled archive never has the WAL. */
+  readsArchive = false;
   /** Since when the server has been rejecting connections in recovery; null if it accepts them. */
   rejectingSinceMs: number | null = null;
   /** When the server was last repointed or received WAL. */
@@ -194,7 +199,17 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
   }
 
   get replayDone(): boolean {
-    return this.phase === "recovery" && this.upstream === null && this.replayed === (this.knownEnd ?? this.written);
+    if (this.phase !== "recovery" || this.isReplayHeld) return false;
+    return this.upstream === null && this.replayed === (this.knownEnd ?? this.written);
+  }
+
+  /** The startup process neither replays WAL nor starts a receiver. */
+  get isReplayHeld(): boolean {
+    return this.stall !== null && this.stall !== "silentReceiver";
+  }
+
+  get isReplayPaused(): boolean {
+    return this.stall === "pausedReplay" || this.stall === "lowerSettings";
   }
 
   /** Calls `run` later unless the server has died or started again in between. */
@@ -350,6 +365,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
 
   /** Replays the flushed WAL after a delay. */
   replay(): void {
+    if (this.isReplayHeld) return;
     this.knownEnd = null;
     if (this.applyDelayMs > 0 && this.phase === "recovery") {
       this.#replayLater();
@@ -364,8 +380,23 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.#replaying = true;
     this.later(this.cluster.delay(replayMeanMs), "replay", () => {
       this.#replaying = false;
-      this.replayed = this.knownEnd ?? this.flushed;
+      if (!this.isReplayHeld) this.replayed = this.knownEnd ?? this.flushed;
     });
+  }
+
+  beginStall(stall: Stall): void {
+    this.stall = stall;
+    // PostgreSQL turns to the archive only after streaming has ended.
+    if (stall === "hangingArchive") this.#disconnect();
+  }
+
+  /** pg_wal_replay_resume(). A server whose settings are too low exits instead. */
+  resumeReplay(): void {
+    if (this.stall === "lowerSettings") this.#end(true);
+    if (this.stall !== "pausedReplay") return;
+    this.stall = null;
+    this.replay();
+    this.reconnect(0);
   }
 
   delayReplay(delayMs: number): void {
@@ -378,7 +409,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.#delayedInLife = this.life;
     this.later(this.applyDelayMs, "delayed replay", () => {
       this.#delayedInLife = null;
-      if (this.phase === "recovery") this.replayed = this.flushed;
+      if (this.phase === "recovery" && !this.isReplayHeld) this.replayed = this.flushed;
     });
   }
 
@@ -399,7 +430,9 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
 
   promote(): void {
     const { cluster } = this;
-    if (this.phase !== "recovery") return;
+    this.resumeReplay();
+    // A startup process that waits for restore_command does not see the request.
+    if (this.phase !== "recovery" || this.isReplayHeld) return;
     this.phase = "promoting";
     this.#disconnect();
     // A startup process that has its last page cached ends recovery there.
@@ -573,6 +606,8 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.conninfo = 0;
     this.rejectingSinceMs = null;
     this.hungUntilMs = 0;
+    this.stall = null;
+    this.readsArchive = false;
     this.#reconnecting = false;
     this.#flushing = false;
     this.#replaying = false;
@@ -725,7 +760,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
     this.#reconnecting = true;
     this.later(afterMs + 1, "receiver", () => {
       this.#reconnecting = false;
-      if (this.phase !== "recovery" || this.conninfo === 0 || this.upstream !== null) return;
+      if (this.phase !== "recovery" || this.conninfo === 0 || this.upstream !== null || this.isReplayHeld) return;
       if (!connect(this.cluster, this)) this.reconnect(this.cluster.knobs.reconnectMs);
     });
   }
@@ -760,6 +795,7 @@ export abstract class Server<Around extends ServerCluster = ServerCluster> imple
 
   /** A receiver flushes what it has written when it ends. */
   receiverEnded(): void {
+    if (this.stall === "silentReceiver") this.stall = null;
     this.files?.retarget(this.written);
     if (this.flushed === this.written) return;
     this.flushed = this.written;
