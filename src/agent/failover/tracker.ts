@@ -6,6 +6,7 @@
 
 import { describeError } from "../../control/errors.js";
 import type { NodeAction } from "../../control/failover/decisions.js";
+import { judgeTracked, stuckMs, trackedIdleMs } from "../../control/failover/repair.js";
 import { addsIdentity, isAccepted, isNewFailover, whyReplaced } from "../../control/standby/consent.js";
 import type { WalPoint } from "../../control/standby/history.js";
 import {
@@ -76,10 +77,6 @@ const afterDemotion = `Run "pg_replica promote-cluster" on the other cluster. To
 const withoutSource = `Check the upstream. If it is lost or stopped, "pg_replica promote-cluster --allow-data-loss" keeps what this cluster has. ${toAccept}`;
 
 const retryMs = 1000;
-/** Without a receiver or any replay for this long, the source is checked again. */
-const stalledMs = 2000;
-/** After this long, a pause, a delay or a reader no longer holds up the replay that a comparison needs. */
-const blockedMs = 3000;
 
 export class Tracker {
   readonly #options: TrackerOptions;
@@ -142,12 +139,11 @@ export class Tracker {
     const { standby } = this.#options.state();
     // A copy that needed WAL from its source to become consistent can finish its rejoin only now.
     const hasRejoined = standby !== undefined && seen.reachable && record.rejoinUnder(null) !== null;
-    const isStalled = this.#isStalled(stage, seen);
-    this.#isStuckAtSwitchPoint =
-      isStalled && (watch.receiverWaitsForMs >= stalledMs / 2 || seen.isAtAbandonedSwitch === true);
+    const stall = stage.source && judgeTracked(watch.sample, this.#options.clock.now() - stage.activeAtMs);
+    this.#isStuckAtSwitchPoint = stall === "switch-point";
     // The leader may have a new address, role or sslmode.
     if (action.source !== null && stage.source?.dsn !== action.source.dsn) stage.isOutdated = true;
-    if (stage.isOutdated || rejoiner.rebuildAsked || hasRejoined || isStalled) return this.#detach(action, seen);
+    if (stage.isOutdated || rejoiner.rebuildAsked || hasRejoined || stall) return this.#detach(action, seen);
     if (action.source !== null || !standby?.upstream.dsn) return;
     // The receiver reconnects by itself, even if its source has been rewound and promoted again meanwhile.
     if (stage.source !== null && !watch.isStreaming)
@@ -164,13 +160,6 @@ export class Tracker {
     else rejoiner.cancelRebuild(plan?.kind === "wait" ? plan.why : undefined);
   }
 
-  #isStalled({ source, activeAtMs }: Current<"attached">, seen: ServerObservation): boolean {
-    if (source === null || this.#options.clock.now() - activeAtMs < stalledMs) return false;
-    if (!seen.reachable) return seen.replayDone;
-    // Replay that is paused or delayed starts no receiver, and is no sign of a bad source.
-    return this.#options.watch.standsStillForMs >= stalledMs && (seen.replayDone || seen.receiver !== null);
-  }
-
   /** Stops all sources of WAL, so that the position that is compared cannot change. */
   async #detach({ token, keepsDelay }: Track, seen: ServerObservation): Promise<void> {
     const { server, watch, onPassDue } = this.#options;
@@ -180,7 +169,7 @@ export class Tracker {
     if (seen.reachable) {
       // A delayed standby may have unreplayed WAL past a primary's switch point, so its position is final only after the delay.
       const awaitsDelay = keepsDelay && (seen.replayDelayMs ?? 0) > 0 && this.#options.state().standby === undefined;
-      if (!isAttached && !seen.replayDone && (awaitsDelay || watch.standsStillForMs < blockedMs)) return;
+      if (!isAttached && !seen.replayDone && (awaitsDelay || watch.standsStillForMs < stuckMs)) return;
       const { timeline, lsn } = await server.pledge({
         waitLsn: null,
         waitMs: 0,
@@ -331,7 +320,7 @@ export class Tracker {
       stage.source &&
       (await access.inspect(stage.source.dsn).catch((error: unknown) => {
         // A receiver stays connected to a lost host, and would then reconnect to whatever is restored there.
-        isGone = error instanceof LoginError && !isRefusal(error) && watch.standsStillForMs >= stalledMs;
+        isGone = error instanceof LoginError && !isRefusal(error) && watch.standsStillForMs >= trackedIdleMs;
         return null;
       }));
     if (present !== null) isGone = present.startedAt !== stage.source?.startedAt;

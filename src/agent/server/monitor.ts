@@ -1,5 +1,6 @@
 /** The latest observation of the local server, and how long each observed condition has lasted. */
 
+import type { NodeInput } from "../../control/failover/decisions.js";
 import { markerOf } from "../../control/failover/lineage/lineage.js";
 import { stagedMarker } from "../../control/generation/rules.js";
 import { ownMarker } from "../../control/standby/origin.js";
@@ -74,16 +75,28 @@ export class ServerMonitor {
     return this.#isSeen && this.#status.observation !== null && !this.#isStale && !this.#status.serverGone;
   }
 
-  get rejectingForMs(): number {
-    return this.#elapsedMs(this.#rejectingSinceMs);
-  }
-
-  get receiverWaitsForMs(): number {
-    return this.#elapsedMs(this.#receiverWaitsSinceMs);
-  }
-
-  get heldByArchiveForMs(): number {
-    return this.#elapsedMs(this.#heldByArchiveSinceMs);
+  /** The part of `NodeInput.server` that needs nothing but observations. */
+  get sample(): Omit<NodeInput["server"], "followingToken"> {
+    const seen = this.last;
+    return {
+      reachable: seen?.reachable ?? false,
+      rejectingForMs: this.#elapsedMs(this.#rejectingSinceMs),
+      inRecovery: seen?.inRecovery ?? null,
+      timeline: seen?.timeline ?? null,
+      replayLsn: seen?.replayLsn ?? null,
+      markerToken: seen?.markerToken ?? null,
+      streaming: this.isStreaming,
+      receiverWaitsForMs: this.#elapsedMs(this.#receiverWaitsSinceMs),
+      isAtAbandonedSwitch: seen?.isAtAbandonedSwitch ?? false,
+      standsStillForMs: this.standsStillForMs,
+      heldByArchiveForMs: this.#elapsedMs(this.#heldByArchiveSinceMs),
+      waitsForArchive: seen?.waitsForArchive ?? false,
+      hasUpstream: Boolean(seen?.primaryConninfo),
+      hasReceiver: Boolean(seen?.receiver),
+      lowerThanPrimary: seen?.lowerThanPrimary ?? [],
+      replayDone: seen?.replayDone ?? false,
+      hasHandedWal: seen?.hasHandedWal ?? false,
+    };
   }
 
   /** How long `ServerObservation.lowerThanPrimary` has been non-empty. */

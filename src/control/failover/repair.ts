@@ -30,7 +30,7 @@ const silentReceiverMs = 40_000;
 export const refetchLimit = 3;
 /** A restore_command may hang forever if the archive was on the failed host. */
 const hangingArchiveMs = 5000;
-/** After this long, a starting server or a WAL receiver at the end of a timeline is considered stuck. */
+/** After this long, a starting server, held replay or a WAL receiver at the end of a timeline is considered stuck. */
 export const stuckMs = 3000;
 /** Longer than it takes to find that the primary lacks WAL, which a restart would not cure. */
 const abandonedSwitchMs = 10_000;
@@ -38,6 +38,8 @@ const abandonedSwitchMs = 10_000;
 const removedWalMs = 5000;
 /** The same limit while a restore_command runs. Even a slow archive transfers less data than a re-clone. */
 const slowArchiveMs = 60_000;
+/** A tracked standby that has had no WAL for this long compares its history with its source's again. */
+export const trackedIdleMs = 2000;
 
 const rules: Record<RepairCause, Rule> = {
   // 1. Reconnect. A failover or switchover controls the WAL receiver itself.
@@ -127,6 +129,22 @@ export function judgeStandby(input: NodeInput): Repair | null {
     if (found !== null) return { ...found, cause };
   }
   return null;
+}
+
+/**
+ * Judges a standby whose source's promotions the Raft log does not record. Only a comparison of their histories can choose
+ * its remedy, so it is disconnected for one. After "switch-point", it is restarted if it could follow a newer timeline.
+ * @param idleForMs how long it has been attached without streaming or reading the archive
+ */
+export function judgeTracked(
+  server: Omit<NodeInput["server"], "followingToken">,
+  idleForMs: Millis,
+): "idle" | "switch-point" | null {
+  const { reachable, replayDone, hasReceiver, standsStillForMs = 0, receiverWaitsForMs = 0 } = server;
+  // Replay that is paused or delayed starts no receiver, and is no sign of a bad source.
+  const needsWal = reachable ? standsStillForMs >= trackedIdleMs && (replayDone || hasReceiver) : replayDone;
+  if (!needsWal || idleForMs < trackedIdleMs) return null;
+  return receiverWaitsForMs >= trackedIdleMs / 2 || server.isAtAbandonedSwitch ? "switch-point" : "idle";
 }
 
 /** True if the primary has removed the WAL that this standby needs and no archive supplies it, so waiting is pointless. */
