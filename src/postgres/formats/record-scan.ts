@@ -1,9 +1,10 @@
 /** Follows the records in WAL files, without a running server. */
 
+import { existsSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { absentIsNull } from "../../storage/disk.js";
-import { segmentName } from "./wal-chain.js";
+import { chainSegments, segmentName, type WalChain } from "./wal-chain.js";
 import type { WalSizes } from "./wal-page.js";
 import { continuedBytes, longHeaderBytes, pageAddress, pageHeaderBytes, pageTimeline } from "./wal-page.js";
 import { hasValidChecksum, infoOffset, recordHeaderBytes } from "./wal-record.js";
@@ -54,6 +55,36 @@ export async function scanRecords(pages: Pages, address: bigint, until?: bigint)
   };
 }
 
+/** Reads the first bytes of records. Checksums are left to replay. */
+export interface Visitor {
+  /** Records of resource managers with a higher ID may be skipped. */
+  readonly lastManager: number;
+  /** @param head a view that the next record overwrites */
+  visit(head: DataView): void;
+}
+
+/** Enough for the header and the first fields of a checkpoint, a commit or a block reference. */
+const headBytes = 72;
+
+/**
+ * Visits the records that begin from `startLsn` to `endLsn`, and stops early where the WAL ends.
+ * @param range `startLsn` is the start of a record or a page, or the end of a record
+ * @returns the position up to which the WAL was read
+ */
+export async function visitRecords(
+  pages: Pages,
+  { startLsn, endLsn }: { readonly startLsn: bigint; readonly endLsn: bigint },
+  visitor: Visitor,
+): Promise<bigint> {
+  const scan = new Scan(pages, false, { ...visitor, endLsn });
+  for (let at = startLsn; ; ) {
+    const next = await scan.through(at);
+    const end = scan.records.end ?? 0n;
+    if (next === null || end > endLsn) return end > at ? end : at;
+    at = next;
+  }
+}
+
 /** A failover waits for this, and V8 may only interpret it, so most records take no promise, bigint or call. */
 class Scan {
   records: Records = { start: null, end: null, commitEnd: null };
@@ -62,9 +93,14 @@ class Scan {
   /** The record that continues on the next page, if `left` is not zero. */
   #record = { length: 0, left: 0, info: 0, manager: 0 };
   #pieces: Uint8Array[] = [];
+  readonly #visitor: (Visitor & { readonly endLsn: bigint }) | undefined;
+  readonly #headBytes = new Uint8Array(headBytes);
+  readonly #head = new DataView(this.#headBytes.buffer);
+  #isInRange = false;
 
-  constructor(pages: Pages, verifies: boolean) {
+  constructor(pages: Pages, verifies: boolean, visitor?: Visitor & { readonly endLsn: bigint }) {
     this.#pages = pages;
+    this.#visitor = visitor;
     this.#verifies = verifies;
   }
 
@@ -80,6 +116,10 @@ class Scan {
     const bytes = new Uint8Array(page.buffer, page.byteOffset, size);
     const words = new Uint32Array(page.buffer, page.byteOffset, size / 4);
     const verifies = this.#verifies;
+    const visitor = this.#visitor;
+    const lastManager = Math.max(transactionManager, visitor?.lastManager ?? 0);
+    // After a crash, PostgreSQL writes new records over the missing rest of an unfinished one.
+    if (visitor && at === address && continuedBytes(page) === 0) left = 0;
     let offset = Number(at - address) || pageHeaderBytes(address, segmentBytes);
     if (at === address && start === null) offset = (offset + continuedBytes(page) + 7) & ~7;
     else if (at === address && continuedBytes(page) !== left) return null;
@@ -93,7 +133,7 @@ class Scan {
         length = words[offset >> 2]!;
         if (length < recordHeaderBytes) break;
         // Most records end in their page, and are neither a commit nor a switch.
-        if (!verifies && length <= size - offset && bytes[offset + infoOffset + 1]! > transactionManager) {
+        if (!verifies && length <= size - offset && bytes[offset + infoOffset + 1]! > lastManager) {
           offset = (offset + length + 7) & ~7;
           lastEnd = offset;
           continue;
@@ -106,11 +146,14 @@ class Scan {
         info = bytes[offset + toInfo]!;
         manager = bytes[offset + toInfo + 1]!;
       }
+      if (visitor && left === length) this.#isInRange = offset <= Number(visitor.endLsn - address);
+      if (visitor) this.#keepHead(bytes, offset, count, length - left);
       left -= count;
       if (verifies && length <= longestVerifiedBytes && !this.#mayBeSound(page, offset, count, left)) break;
       offset = (offset + count + 7) & ~7;
       if (left > 0) break;
       lastEnd = offset;
+      if (this.#isInRange) visitor?.visit(this.#head);
       if (manager === transactionManager && durableOperations.has(info & transactionOperationMask))
         lastCommitEnd = offset;
       isSwitch = manager === xlogManager && (info & 0xf0) === xlogSwitch;
@@ -121,6 +164,12 @@ class Scan {
     this.records = { start, end, commitEnd };
     if (isSwitch) return end;
     return offset < size ? null : address + pageBytes;
+  }
+
+  /** @param done how many bytes of the record precede this piece */
+  #keepHead(page: Uint8Array, offset: number, count: number, done: number): void {
+    const wanted = Math.min(count, headBytes - done);
+    if (wanted > 0) this.#headBytes.set(page.subarray(offset, offset + wanted), done);
   }
 
   /** Takes the next piece of a record. Returns false if it is the last, and the checksum is wrong. */
@@ -159,7 +208,7 @@ export class Pages {
     const isInChunk = () =>
       address >= this.#chunk.start && address - this.#chunk.start + this.pageBytes <= this.#chunk.bytes.length;
     if (!isInChunk())
-      this.#chunk = { start: address, bytes: await this.#readChunk(address, Math.max(size, aheadBytes)) };
+      this.#chunk = { start: address, bytes: await this.readChunk(address, Math.max(size, aheadBytes)) };
     if (!isInChunk()) return null;
     const { start, bytes } = this.#chunk;
     const page = new DataView(bytes.buffer, bytes.byteOffset + Number(address - start), size);
@@ -198,7 +247,7 @@ export class Pages {
     }
   }
 
-  async #readChunk(address: bigint, length: number): Promise<Buffer<ArrayBuffer>> {
+  protected async readChunk(address: bigint, length: number): Promise<Buffer<ArrayBuffer>> {
     const file = await absentIsNull(open(this.pathOf(address), "r"));
     if (file === null) return Buffer.alloc(0);
     try {
@@ -208,5 +257,29 @@ export class Pages {
     } finally {
       await file.close();
     }
+  }
+}
+
+type Lineage = Pick<WalChain, "timeline" | "history">;
+
+/** The pages of a timeline and its ancestors. Each segment is read from the newest timeline that has it, as in recovery. */
+export class LineagePages extends Pages {
+  readonly #directory: string;
+  readonly #lineage: Lineage;
+
+  constructor(pgdata: string, sizes: WalSizes, lineage: Lineage) {
+    super(pgdata, sizes, lineage.timeline);
+    this.#directory = join(pgdata, "pg_wal");
+    this.#lineage = lineage;
+  }
+
+  protected namesOf(position: bigint): readonly string[] {
+    const range = { startLsn: position, endLsn: position, segmentBytes: Number(this.segmentBytes) };
+    return [...chainSegments({ ...this.#lineage, ...range })].flatMap(({ names }) => names);
+  }
+
+  override pathOf(position: bigint): string {
+    const paths = this.namesOf(position).map((name) => join(this.#directory, name));
+    return paths.find((path) => existsSync(path)) ?? super.pathOf(position);
   }
 }

@@ -18,6 +18,9 @@ export interface WalChain {
   readonly sourceFiles: ReadonlySet<string>;
 }
 
+/** A range of WAL that can span timelines. */
+export type WalRange = Pick<WalChain, "startLsn" | "endLsn" | "timeline" | "history">;
+
 interface Piece {
   readonly timeline: number;
   readonly firstSegment: bigint;

@@ -19,12 +19,15 @@ export function recordLength(record: DataView): number {
   return record.getUint32(0, isLittleEndian);
 }
 
-export type RecordKind = "checkpoint" | "switch" | "commit" | "end-prepared" | "copy-database" | "other";
+export type RecordKind = "checkpoint" | "commit" | "end-prepared" | "copy-database" | "other";
+
+/** RM_DBASE_ID, the highest resource manager of which `kindOf` knows a record. */
+export const databaseManager = 4;
 
 /** By xl_rmid and the operation in xl_info. These numbers are the same in every version. */
 const kinds: Readonly<Record<number, Readonly<Record<number, RecordKind>>>> = {
-  // XLOG_CHECKPOINT_SHUTDOWN, XLOG_CHECKPOINT_ONLINE and XLOG_SWITCH (pg_control.h)
-  0: { 0: "checkpoint", 1: "checkpoint", 4: "switch" },
+  // XLOG_CHECKPOINT_SHUTDOWN and XLOG_CHECKPOINT_ONLINE (pg_control.h)
+  0: { 0: "checkpoint", 1: "checkpoint" },
   // XLOG_XACT_COMMIT, XLOG_XACT_COMMIT_PREPARED and XLOG_XACT_ABORT_PREPARED, also with XLOG_XACT_HAS_INFO (xact.h)
   1: { 0: "commit", 3: "end-prepared", 4: "end-prepared", 8: "commit", 11: "end-prepared", 12: "end-prepared" },
   // XLOG_DBASE_CREATE_FILE_COPY, which is XLOG_DBASE_CREATE before version 15 (dbcommands_xlog.h)
@@ -39,10 +42,57 @@ export function recordXid(record: DataView): number {
   return record.getUint32(lengthBytes, isLittleEndian);
 }
 
-/** The first transaction ID that was unused when a checkpoint began (struct CheckPoint in pg_control.h). */
-export function checkpointNextXid(record: DataView, major: number): number {
-  const shortDataOffset = recordHeaderBytes + 2;
-  return Number(BigInt.asUintN(32, record.getBigUint64(shortDataOffset + (major < 19 ? 24 : 32), isLittleEndian)));
+/** Where the main data begins in a record that refers to no block. */
+function mainDataOffset(record: DataView): number {
+  let at = recordHeaderBytes;
+  for (let id = 0; id < firstMainDataId; ) {
+    id = record.getUint8(at);
+    const length = dataHeaderBytes[id];
+    if (length === undefined) throw new Error("a WAL record has an unknown format");
+    at += length;
+  }
+  return at;
+}
+
+export interface Checkpoint {
+  readonly redoLsn: bigint;
+  /** The first transaction ID that was unused when the checkpoint began. */
+  readonly nextXid: number;
+}
+
+/** See struct CheckPoint in pg_control.h. */
+export function checkpointOf(record: DataView, major: number): Checkpoint {
+  const at = mainDataOffset(record);
+  const nextXid = record.getBigUint64(at + (major < 19 ? 24 : 32), isLittleEndian);
+  return { redoLsn: record.getBigUint64(at, isLittleEndian), nextXid: Number(BigInt.asUintN(32, nextXid)) };
+}
+
+/**
+ * The transaction that an "end-prepared" record finishes (xl_xact_commit and xl_xact_abort in xact.h). Returns null if lists of
+ * subtransactions, files or invalidations precede it, whose sizes differ between versions.
+ */
+export function preparedXid(record: DataView): number | null {
+  const [hasDatabase, hasTwoPhase, hasLists] = [0x001, 0x010, 0x10e];
+  const at = mainDataOffset(record) + 8;
+  const flags = record.getUint32(at, isLittleEndian);
+  if (!(flags & hasTwoPhase) || flags & hasLists) return null;
+  return record.getUint32(at + 4 + (flags & hasDatabase ? 2 * oidBytes : 0), isLittleEndian);
+}
+
+/** The database whose files a "copy-database" record copies (xl_dbase_create_file_copy_rec in dbcommands_xlog.h). */
+export function copiedDatabase(record: DataView): number {
+  return record.getUint32(mainDataOffset(record) + 2 * oidBytes, isLittleEndian);
+}
+
+/** True if the record creates or drops the database, or may change one of its blocks. */
+export function mayChangeDatabase(record: DataView, database: number): boolean {
+  const isAt = (offset: number) => record.getUint32(offset, isLittleEndian) === database;
+  if (record.getUint8(infoOffset + 1) === databaseManager) return isAt(mainDataOffset(record));
+  if (recordLength(record) === recordHeaderBytes || record.getUint8(recordHeaderBytes) in dataHeaderBytes) return false;
+  // The first block's tablespace and database follow its header of 4 bytes, and any header of its image, of 5 or 7.
+  const at = recordHeaderBytes + 4 + oidBytes;
+  const hasImage = record.getUint8(recordHeaderBytes + 1) & 0x10;
+  return hasImage ? isAt(at + 5) || isAt(at + 7) : isAt(at);
 }
 
 function checksumOf(record: Buffer): number {
@@ -55,13 +105,6 @@ export function hasValidChecksum(record: Buffer): boolean {
 
 /** Removes the location from a record of CREATE TABLESPACE. */
 export function emptyLocation(record: Buffer): void {
-  let at = recordHeaderBytes;
-  for (let id = 0; id < firstMainDataId; ) {
-    id = record.readUInt8(at);
-    const length = dataHeaderBytes[id];
-    if (length === undefined) throw new Error("a CREATE TABLESPACE record has an unknown format");
-    at += length;
-  }
-  record.writeUInt8(0, at + oidBytes);
+  record.writeUInt8(0, mainDataOffset(viewOf(record)) + oidBytes);
   viewOf(record).setUint32(checksumOffset, checksumOf(record), isLittleEndian);
 }

@@ -7,7 +7,6 @@ import { errorCode, isFullDisk } from "../../storage/errors.js";
 import { readBytesSync } from "../../storage/limited-read.js";
 import { isThere } from "../directory/entries.js";
 import { type ControlFileDetails, changeControlFile, readControlFile } from "../formats/control-file.js";
-import type { WalRange } from "../formats/record-heads.js";
 import {
   chainSegments,
   commonSegments,
@@ -18,6 +17,7 @@ import {
   startOfBackupLabel,
   timelineOf,
   type WalChain,
+  type WalRange,
 } from "../formats/wal-chain.js";
 import { endOfLastRecord } from "../formats/wal-page.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";

@@ -17,7 +17,7 @@ import { withoutUnreached } from "../wal/timeline-history.js";
 import { findDivergence, type Lineage } from "./divergence.js";
 import { PrepareError } from "./errors.js";
 import type { Rejoin } from "./rejoin.js";
-import { checkDiscardedWal, checkReplayedWal, type DiscardedWal } from "./rewind-hazards.js";
+import { checkAfterRewind, checkBeforeRewind, type DiscardedWal } from "./rewind-hazards.js";
 import { RewindRelay } from "./rewind-relay.js";
 import { checkUnchangedWal, completeRewoundWal, fetchCommonWal, findGap } from "./rewind-wal.js";
 import { connected, readSourceWal, type Source } from "./source.js";
@@ -114,7 +114,8 @@ async function planRewind(rejoin: Rejoin, intent: RejoinIntent, source: Source):
     return `a rewind was interrupted, and the history of ${source.node} does not continue that of ${intent.source.node}`;
   }
   const problem = findGap(source, wal, control, divergence) ?? (await checkTablespaces(rejoin, source));
-  const discarded = problem ?? (await checkDiscardedWal(rejoin.staging, control, target, divergence));
+  const node = { pgdata: rejoin.staging, major: rejoin.major(), control, target, divergence };
+  const discarded = problem ?? (await checkBeforeRewind(node, source, wal));
   return typeof discarded === "string" ? discarded : { source, control, target, sharedTimeline, divergence, discarded };
 }
 
@@ -162,7 +163,7 @@ async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<boolean | strin
     const replayed = await connected(source, (client) => completeRewoundWal(rejoin, { ...source, client }, divergence));
     if (typeof replayed === "string") return replayed;
     const format = { ...control, major: rejoin.major() };
-    return (await checkReplayedWal(rejoin.shadow.path, format, replayed, plan.discarded)) ?? true;
+    return (await checkAfterRewind(rejoin.shadow.path, format, replayed, plan.discarded)) ?? true;
   }
   rejoin.enter("ready");
   // The primary's WAL cannot follow the checkpoint that crash recovery wrote here.

@@ -266,30 +266,31 @@ export async function readSourceSegment(
   bytes: number,
   write: (piece: Buffer) => void,
 ): Promise<number> {
-  return connected(source, (client) => readSegmentOf(client, name, bytes, write));
+  return connected(source, async (client) => {
+    let done = 0;
+    while (done < bytes) {
+      const piece = await readSourcePiece({ ...source, client }, name, done, Math.min(segmentPieceBytes, bytes - done));
+      if (piece.length === 0) break;
+      write(piece);
+      done += piece.length;
+    }
+    return done;
+  });
 }
 
-/** Like `readSourceSegment`, on an existing connection. */
-async function readSegmentOf(
-  client: pg.Client,
+/** Part of a WAL file of the source. It is empty if the file is gone. */
+export async function readSourcePiece(
+  source: Pick<Source, "dsn" | "client">,
   name: string,
+  offset: number,
   bytes: number,
-  write: (piece: Buffer) => void,
-): Promise<number> {
-  let done = 0;
-  while (done < bytes) {
-    // The default text encoding is hexadecimal, which would double the size.
-    const { text } = await oneRow<{ text: string | null }>(
-      client,
-      "SELECT encode(pg_read_binary_file($1, $2, $3, true), 'base64') AS text",
-      [`pg_wal/${name}`, done, Math.min(segmentPieceBytes, bytes - done)],
-    );
-    const piece = Buffer.from(text ?? "", "base64");
-    if (piece.length === 0) break;
-    write(piece);
-    done += piece.length;
-  }
-  return done;
+): Promise<Buffer<ArrayBuffer>> {
+  // The default text encoding is hexadecimal, which would double the size.
+  const sql = "SELECT encode(pg_read_binary_file($1, $2, $3, true), 'base64') AS text";
+  const { text } = await connected(source, (client) =>
+    oneRow<{ text: string | null }>(client, sql, [`pg_wal/${name}`, offset, bytes]),
+  );
+  return Buffer.from(text ?? "", "base64");
 }
 
 const segmentPieceBytes = 1 << 20;

@@ -123,6 +123,7 @@ test("a node is copied again where a rewind would succeed with a wrong result", 
     const result = await node.prepare();
     assert.equal(result.action, "rebuilt", result.text);
     assert.match(result.text, reason);
+    assert.ok(!result.steps.includes("rewound"), "the hazard is found while the data is unchanged");
     await startsAndStreams(node, source);
   };
   const loseAndPromote = async (old: RejoinServer, next: RejoinServer, lost: () => Promise<unknown>) => {
@@ -145,10 +146,20 @@ test("a node is copied again where a rewind would succeed with a wrong result", 
   await expectCopy(b, a, /full copy: transaction \d+ is lost and began before the last common checkpoint/);
 
   await a.query("BEGIN; INSERT INTO mark VALUES ('prepared'); PREPARE TRANSACTION 'p'");
+  await a.query("CHECKPOINT");
   await loseAndPromote(a, b, () => a.query("ROLLBACK PREPARED 'p'"));
   await b.query("COMMIT PREPARED 'p'");
-  await expectCopy(a, b, /full copy: this node finished a prepared transaction/);
+  await expectCopy(a, b, /full copy: transaction \d+ is lost and began before the last common checkpoint/);
 
   await loseAndPromote(b, a, () => copyDatabase(b, "lost"));
   await expectCopy(b, a, /full copy: this node copied or moved a database/);
+
+  await a.query("CHECKPOINT");
+  await loseAndPromote(a, b, async () => {
+    await a.query("BEGIN; INSERT INTO mark VALUES ('lost'); PREPARE TRANSACTION 'young'");
+    await a.query("COMMIT PREPARED 'young'");
+  });
+  await a.ask(b);
+  assert.equal((await a.prepare()).action, "rewound");
+  await startsAndStreams(a, b);
 });
