@@ -20,6 +20,7 @@ import { endAtOnce } from "../os/processes.js";
 import { StallGuard, type StallOptions, stallLimitOf, stallVariable } from "../os/stall-guard.js";
 import { usableWorkingDirectory } from "../os/working-directory.js";
 import { volumesForSyncfs } from "../volumes/file-systems.js";
+import { hasChangedAfterCopy } from "../wal/copied-database.js";
 
 export class ToolError extends Error {
   override readonly name = "ToolError";
@@ -236,24 +237,45 @@ const damagedPages = (toolOutput: readonly string[]) =>
  * @throws ToolError, DamagedPagesError
  */
 export async function runBaseBackup(options: BaseBackup): Promise<void> {
-  try {
-    await baseBackup(options);
-  } catch (error) {
-    const toolOutput = error instanceof ToolError ? error.lastLines : [];
-    if (!toolOutput.some((line) => line.includes("checksum error occurred"))) throw error;
-    if (options.acceptsDamage !== true) throw new DamagedPagesError(toolOutput);
-    options.warn(
-      `the source has damaged pages; retrying the copy with those pages included. Repair them on the source: ${damagedPages(toolOutput)}`,
-    );
-    // The failed run leaves its copy behind, without the WAL.
-    const { target, walDirectory = target } = options;
-    const spaces = join(target, "pg_tblspc");
-    const ours = existsSync(spaces) ? readdirSync(spaces).map((name) => join(spaces, name)) : [];
-    // Remove the tablespace links last.
-    for (const directory of [...ours, walDirectory, target]) emptyDirectory(directory);
-    await baseBackup(options, ["--no-verify-checksums"]);
+  const moreArguments = await baseBackup(options).then(
+    () => [],
+    (error: unknown) => copyDamagedPages(options, error),
+  );
+  for (let attempt = 1; await hasChangedAfterCopy(options.target); attempt += 1) {
+    const problem = "a database was moved, or copied and then changed, during the base backup";
+    emptyBackup(options);
+    if (attempt === maxBackupAttempts) {
+      const message = `${problem}, ${attempt} times in a row: do not move databases or change templates until the copy has finished`;
+      throw new ToolError("TOOL_FAILED", "pg_basebackup", message, []);
+    }
+    options.warn(`${problem}, which PostgreSQL would replay wrongly; taking another`);
+    await baseBackup(options, moreArguments);
   }
   await syncDataDirectory(options, options.target);
+}
+
+const maxBackupAttempts = 3;
+
+/** Repeats a backup that has failed on a checksum, if that is allowed. Returns the arguments that this took. */
+async function copyDamagedPages(options: BaseBackup, error: unknown): Promise<string[]> {
+  const toolOutput = error instanceof ToolError ? error.lastLines : [];
+  if (!toolOutput.some((line) => line.includes("checksum error occurred"))) throw error;
+  if (options.acceptsDamage !== true) throw new DamagedPagesError(toolOutput);
+  options.warn(
+    `the source has damaged pages; retrying the copy with those pages included. Repair them on the source: ${damagedPages(toolOutput)}`,
+  );
+  // The failed run leaves its copy behind, without the WAL.
+  emptyBackup(options);
+  const moreArguments = ["--no-verify-checksums"];
+  await baseBackup(options, moreArguments);
+  return moreArguments;
+}
+
+function emptyBackup({ target, walDirectory = target }: BaseBackup): void {
+  const spaces = join(target, "pg_tblspc");
+  const ours = existsSync(spaces) ? readdirSync(spaces).map((name) => join(spaces, name)) : [];
+  // Remove the tablespace links last.
+  for (const directory of [...ours, walDirectory, target]) emptyDirectory(directory);
 }
 
 /**
