@@ -53,3 +53,9 @@ export const adoptionFile = "adopted";
 
 /** In the state directory. Not empty while the primary restarts in place. */
 export const restartNoteFile = "restart.json";
+
+/** In the state directory of a node without usable data. It names the source whose copy has failed on a checksum. */
+export const damagedSourceFile = "rejoin.damaged";
+
+/** In the state directory. The operator agrees to copy that source's damaged pages. */
+export const damageAcceptedFile = "rejoin.accept-damage";

@@ -2,6 +2,8 @@
 
 import type { ViewWithFacts } from "../../control/api/rehearsal.js";
 import { isStranded } from "../../control/failover/quorum/set-change.js";
+import { uncopiedFinding } from "../../control/server/last-copy.js";
+import { damageAcceptedFile, damagedSourceFile } from "../../postgres/start-orders.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { AttachedServer } from "../attached-server.js";
 import type { ConfigContext } from "../config/applier.js";
@@ -28,7 +30,7 @@ import type { UpdateMonitor } from "../updates/monitor.js";
 import type { CommandTarget } from "./dispatch.js";
 import { isPrimaryHealthy, isPrimaryStranded } from "./primary-health.js";
 
-type TargetEnvironment = Pick<Environment, "host" | "access" | "postmaster">;
+type TargetEnvironment = Pick<Environment, "host" | "access" | "postmaster" | "store">;
 
 interface TargetOptions {
   readonly network: Network;
@@ -82,6 +84,10 @@ export function commandTarget(env: TargetEnvironment, context: NodeContext, opti
 function commandContext(env: TargetEnvironment, context: NodeContext, node: TargetOptions): CommandContext {
   const { clock, log, selfId, state, leaseMs, submit, gossip } = context;
   const { driver, lease, peerStatus, view } = node;
+  const damagedSource = async () => {
+    const isUndecided = node.serverStatus.rejoining && (await env.store.readFile(damageAcceptedFile)) === null;
+    return isUndecided ? env.store.readFile(damagedSourceFile) : null;
+  };
   return {
     clock,
     view,
@@ -114,7 +120,11 @@ function commandContext(env: TargetEnvironment, context: NodeContext, node: Targ
       log.info("an operator asked for a new copy of this server");
       node.reconciler.rebuildServer(source);
     },
+    damagedSource,
+    acceptDamage: () => env.store.writeFile(damageAcceptedFile, ""),
     checkReadiness: async (loginsTo) => {
+      const damaged = await damagedSource();
+      if (damaged !== null) return [uncopiedFinding(damaged, context.selfName)];
       const startedAtMs = clock.now();
       await Promise.all([
         node.attached()?.files.check(),

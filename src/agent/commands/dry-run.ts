@@ -51,6 +51,7 @@ async function dryRun<Node>(
     restartServer: stop,
     reloadServer: stop,
     rebuildServer: stop,
+    acceptDamage: stop,
     askMember: (member, asked, forwarded) =>
       asked === name
         ? context.askMember(member, "dryRun", { ...forwarded, command: name })

@@ -33,6 +33,11 @@ async function reinitNode(context: CommandContext, args: ReinitArgs): Promise<st
   const state = context.state();
   if (member.kind === "witness") throw witness(member);
   requireNoConflict(context);
+  const damaged = args.source === undefined ? await context.damagedSource?.() : null;
+  if (damaged) {
+    await context.acceptDamage?.();
+    return `node "${member.name}" will be cloned from ${damaged}, including its damaged pages`;
+  }
   if (state.standby !== undefined) return reinitInStandbyCluster(context, member, args);
   if (primaryId(state) === member.id) {
     throw new CommandError(

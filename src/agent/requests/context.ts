@@ -68,6 +68,10 @@ export interface CommandContext {
   readonly reloadServer: () => Promise<boolean>;
   /** Stops the local server so that it is re-cloned before its next start. */
   readonly rebuildServer: (source?: string) => void;
+  /** The node whose damaged pages keep this node, which has no usable data, from being cloned; otherwise null. */
+  readonly damagedSource?: () => Promise<string | null>;
+  /** Lets `prepare` copy those pages. */
+  readonly acceptDamage?: () => Promise<void>;
   /** Runs a read-only query on the local server. */
   readonly inspect: (text: string) => Promise<readonly unknown[]>;
   /** Runs this node's readiness checks now; see `ReadinessMonitor.check`. */

@@ -85,6 +85,13 @@ export function suspicionFinding(
   }
 }
 
+/** For a node that has no data to keep, and whose copy has failed on a checksum. */
+export function uncopiedFinding(source: string, selfName: string): Finding {
+  const problem = `it has no usable data, and does not copy ${source}, which has pages with bad checksums`;
+  const fix = `This node's log names the pages. Switch over to a sound standby and reinit ${source}, or repair the pages and restart this node. To copy them as they are, run "pg_replica reinit ${selfName}".`;
+  return { ...warning("reclone", source, problem, fix), level: "error" };
+}
+
 /**
  * True if another standby keeps its data during this node's copy, or if no other standby is running. Standbys that all need
  * a copy announce that in their gossip, and the one with the highest ID goes last.

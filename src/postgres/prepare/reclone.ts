@@ -23,7 +23,7 @@ import { deleteEntries, makeDirectory, moveIn, ownEntries } from "../directory/e
 import { type Layout, surveyLayout } from "../directory/layout.js";
 import { removeDataIn } from "../directory/strays.js";
 import { DamagedPagesError, runBaseBackup, ToolError } from "../server/tools.js";
-import type { RejoinIntent } from "../start-orders.js";
+import { damageAcceptedFile, type RejoinIntent } from "../start-orders.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { runTrialBackup, whyNotCopyable } from "./copy-check.js";
 import { PrepareError } from "./errors.js";
@@ -35,10 +35,20 @@ import { cloneRepository } from "./repository.js";
 import { NoRoomError, Room } from "./room.js";
 import type { Source } from "./source.js";
 import { emptySpaces, incoming, settleVolume, spaceMapping } from "./spaces.js";
-import { notePostponed, readLayout, wasPostponed, writeLayout } from "./state.js";
+import {
+  forgetDamagedSource,
+  isDamageAccepted,
+  noteDamagedSource,
+  notePostponed,
+  readLayout,
+  wasPostponed,
+  writeLayout,
+} from "./state.js";
 import type { PrepareOutcome } from "./types.js";
 
-const roomPollMs = 2000;
+const pollMs = 2000;
+/** Each attempt reads all of the source, only to find out whether its pages have been repaired. */
+const retryDamagedMs = 600_000;
 
 /** One way of filling the staging directory. */
 interface Method {
@@ -56,7 +66,8 @@ interface Method {
   readonly run: () => Promise<void>;
 }
 
-export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: string): Promise<PrepareOutcome> {
+export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: string): Promise<PrepareOutcome> {
+  let intent = asked;
   rejoin.removeScratch();
   const check = { isStopped: true, files: wasPostponed(rejoin.stateDir, intent.token, "copy-failed") };
   const { readSetting = async () => "" } = rejoin.options;
@@ -84,6 +95,8 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     if (isRefused && rejoin.isIntact()) notePostponed(rejoin.stateDir, intent.token, "copy-failed");
     throw error;
   });
+  forgetDamagedSource(rejoin.stateDir, source.node);
+  if (isDamageAccepted(rejoin.stateDir)) intent = { ...asked, isRequested: true };
   await requireTurn(rejoin, intent, source, reason);
   rejoin.options.log("warning", `full copy: ${reason.replace(/\s*\n\s*/g, " ")}`);
   await keepDivergedWal(rejoin, intent, source);
@@ -102,13 +115,13 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     // Continue in this run after a switchover: exiting would also stop the vote-only agent, which the election may need.
     const next = await rejoin.findSource(intent);
     if (next.node !== source.node || next.timeline !== source.timeline) {
-      return reclone(rejoin, intent, `${source.node} is not the primary any more: ${describeError(error)}`);
+      return reclone(rejoin, asked, `${source.node} is not the primary any more: ${describeError(error)}`);
     }
     const isDamaged = error instanceof DamagedPagesError;
     if (!rejoin.isIntact()) {
       if (!isDamaged) throw error;
-      const message = `cannot copy ${source.node}: switch over to a sound standby, or repair these pages, because ${error.message}`;
-      throw new PrepareError("PREPARE_REBUILD_FAILED", message, { cause: error });
+      await awaitDecision(rejoin, intent, source, error);
+      return reclone(rejoin, asked, reason);
     }
     notePostponed(rejoin.stateDir, intent.token, "copy-failed");
     if (isDamaged) notePostponed(rejoin.stateDir, intent.token, "source-damaged");
@@ -127,6 +140,23 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
   rejoin.moveIn();
   const why = reason === rejoin.why ? reason : `${rejoin.why}; full copy: ${reason}`;
   return { action: "rebuilt", why, sourceNode: used.name };
+}
+
+/**
+ * Waits until the operator accepts the source's damaged pages, or the primary changes. The vote-only agent runs meanwhile,
+ * and answers `doctor` and `reinit`.
+ */
+async function awaitDecision(rejoin: Rejoin, intent: RejoinIntent, source: Source, error: Error): Promise<void> {
+  const { stateDir, options } = rejoin;
+  const message = `cannot copy ${source.node}, because ${error.message}`;
+  const ways = `Switch over to a sound standby, or repair these pages and restart this node. To copy them as they are, run "pg_replica reinit ${intent.node ?? "NODE"}", or create the file "${join(stateDir, damageAcceptedFile)}" if that cannot reach this node.`;
+  noteDamagedSource(stateDir, source.node);
+  options.log("warning", `${message}. ${ways}`);
+  const deadline = performance.now() + (options.sourceDeadlineMs ?? retryDamagedMs);
+  while (!isDamageAccepted(stateDir) && (await rejoin.findSource(intent)).node === source.node) {
+    if (performance.now() >= deadline) throw new PrepareError("PREPARE_REBUILD_FAILED", message, { cause: error });
+    await sleep(pollMs);
+  }
 }
 
 /** Standbys do not take turns to rewind. If no other standby is back yet, the agent must request this copy in its turn. */
@@ -256,7 +286,7 @@ async function requireRoom(rejoin: Rejoin, method: Method, layout: Layout, room:
     }
     if (performance.now() >= deadline) throw new NoRoomError(shortage.message);
     if (isFirst) rejoin.info(`waiting: ${shortage.message}`);
-    await sleep(roomPollMs);
+    await sleep(pollMs);
   }
 }
 

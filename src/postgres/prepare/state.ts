@@ -7,7 +7,7 @@ import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably 
 import { maxLargeFileBytes } from "../../storage/limited-read.js";
 import type { Layout } from "../directory/layout.js";
 import { layoutSchema } from "../directory/layout.js";
-import { holdFile, type RejoinIntent } from "../start-orders.js";
+import { damageAcceptedFile, damagedSourceFile, holdFile, type RejoinIntent } from "../start-orders.js";
 import type { Kept } from "./journal.js";
 import { journalPath, keptFor, readJournal, removeJournal } from "./journal.js";
 import { readStateFile } from "./state-file.js";
@@ -68,11 +68,27 @@ export function writeIntent(stateDir: string, intent: RejoinIntent): void {
 export function abandonRejoin(stateDir: string): void {
   removeJournal(stateDir);
   for (const name of [rewindFile, postponedFile]) removeFileDurably(join(stateDir, name));
+  forgetDamagedSource(stateDir);
 }
 
 /** Forgets a rejoin from which a swap has taken over the journal. */
 export function dropRejoin(stateDir: string): void {
   for (const name of [intentFile, rewindFile, postponedFile, layoutFile]) removeFileDurably(join(stateDir, name));
+  forgetDamagedSource(stateDir);
+}
+
+export function noteDamagedSource(stateDir: string, source: string): void {
+  replaceFileDurably(join(stateDir, damagedSourceFile), source);
+}
+
+export function isDamageAccepted(stateDir: string): boolean {
+  return existsSync(join(stateDir, damageAcceptedFile));
+}
+
+/** Also ends the operator's consent, unless it was given for the source `unless`. */
+export function forgetDamagedSource(stateDir: string, unless?: string): void {
+  if (readFileIfThere(join(stateDir, damagedSourceFile)) === unless) return;
+  for (const name of [damageAcceptedFile, damagedSourceFile]) removeFileDurably(join(stateDir, name));
 }
 
 /** True if a held agent must decide before anything else is done. A rejoin that it has requested goes ahead. */
@@ -201,6 +217,7 @@ export function withdrawIntent(stateDir: string): boolean {
 export function clearState(stateDir: string, kept: Kept | undefined, step: (name: string) => void): void {
   removeFileDurably(join(stateDir, layoutFile));
   removeRewindRecord(stateDir);
+  forgetDamagedSource(stateDir);
   if (kept !== "given-up") removeFileDurably(join(stateDir, postponedFile));
   leaveNote(stateDir, kept ?? "complete");
   step("intent-removed");

@@ -5,11 +5,15 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, wri
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { parseLsn } from "../../../src/control/values/lsn.js";
+import { withConnection } from "../../../src/postgres/client/connection.js";
+import { withParameters } from "../../../src/postgres/client/conninfo.js";
 import { readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { forkOf, segmentName, startOfBackupLabel } from "../../../src/postgres/formats/wal-chain.js";
 import { runTrialBackup } from "../../../src/postgres/prepare/copy-check.js";
 import { whyNoRoom } from "../../../src/postgres/prepare/reclone-room.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
+import { runBaseBackup } from "../../../src/postgres/server/tools.js";
+import { damageAcceptedFile, damagedSourceFile } from "../../../src/postgres/start-orders.js";
 import { isMountPoint } from "../../../src/postgres/volumes/mounts.js";
 import { bindir, major, own, temporaryDirectory } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
@@ -259,11 +263,59 @@ describe("prepare", () => {
 
       await node.ask(source, { method: "rebuild", isRequested: true });
       assert.deepEqual([(await node.prepare()).action, hasDamage()], ["rebuilt", true]);
+
+      // A node without data waits for the operator.
+      await node.ask(source, { method: "rebuild", isRequested: true });
+      await node.prepare({ killAt: "deleted" });
+      await node.ask(source, { method: "rebuild" });
+      const waiting = node.prepare({ sourceDeadlineMs: 120_000 });
+      await waitFor("the failed copy", () => existsSync(join(node.stateDir, damagedSourceFile)));
+      assert.ok(!existsSync(join(node.pgdata, "PG_VERSION")));
+      writeFileSync(join(node.stateDir, damageAcceptedFile), "");
+      const accepted = await waiting;
+      assert.deepEqual([accepted.action, hasDamage()], ["rebuilt", true], accepted.text);
+      assert.ok(!existsSync(join(node.stateDir, damageAcceptedFile)), "the consent covers one copy");
     } finally {
       await source.query("DROP TABLE orders");
       await source.query("CHECKPOINT");
       await node.destroy();
     }
+  });
+
+  it("repeats a base backup during which a database was copied and its template then changed", async () => {
+    const source = await present();
+    const target = join(directory, "backup");
+    const copy = (name: string) => source.query(`CREATE DATABASE ${name} ${major < 15 ? "" : "STRATEGY file_copy"}`);
+    const backUp = async (meanwhile: () => Promise<unknown>) => {
+      const warnings: string[] = [];
+      rmSync(target, { recursive: true, force: true });
+      const backup = runBaseBackup({
+        bindir,
+        sourceDsn: source.dsn,
+        target,
+        get maxRateKb() {
+          return warnings.length === 0 ? 8192 : 0;
+        },
+        tablespaces: new Map([[join(directory, `space-${source.name}`), join(target, "space")]]),
+        warn: (text) => warnings.push(text),
+      });
+      const sql = "SELECT pid FROM pg_stat_progress_basebackup WHERE phase = 'streaming database files'";
+      const sender = Number(await waitFor("the backup to begin", () => source.value(sql)));
+      process.kill(sender, "SIGSTOP");
+      await meanwhile().finally(() => process.kill(sender, "SIGCONT"));
+      await backup;
+      return warnings;
+    };
+    assert.deepEqual(await backUp(() => copy("harmless")), []);
+    const warnings = await backUp(async () => {
+      await copy("tenant");
+      await withConnection(withParameters(source.dsn, { dbname: "template1" }), {}, (client) =>
+        client.query("CREATE TABLE public.later (); DROP TABLE public.later"),
+      );
+    });
+    assert.match(warnings.join("\n"), /^a database was moved, or copied and then changed.*taking another$/);
+    for (const name of ["harmless", "tenant"]) await source.query(`DROP DATABASE ${name}`);
+    rmSync(target, { recursive: true });
   });
 
   it("deletes nothing for a copy that cannot fit, and reports pg_basebackup's error if the disk fills anyway", async () => {

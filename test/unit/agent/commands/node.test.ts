@@ -46,6 +46,14 @@ test("a command that needs a server is refused for a witness", () => {
   assert.throws(() => requireServer(context, cluster.state.members[2] as Member), { code: "witness" });
 });
 
+test("reinit lets a node without data copy the damaged pages that it has refused", async () => {
+  let consents = 0;
+  const acceptDamage = async () => void consents++;
+  const { result, rebuilds } = reinit({ rejoining: () => true, damagedSource: async () => "a", acceptDamage });
+  assert.match(String(await result), /cloned from a, including its damaged pages/);
+  assert.deepEqual([consents, rebuilds], [1, []]);
+});
+
 describe("reinit", () => {
   /** Node c is the primary, and cannot be copied. */
   const unreadablePrimary: Facts = {
