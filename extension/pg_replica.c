@@ -35,6 +35,7 @@
 #include "primary_start.h"
 #include "shared_memory.h"
 #include "supervisor/supervisor.h"
+#include "wal/database_copies.h"
 #include "wal/leftover_files.h"
 #include "workers/worker.h"
 
@@ -486,6 +487,7 @@ _PG_init(void)
 	pg_replica_install_shared_memory();
 	/* Restores, copies and external standbys replay the cluster's WAL with pg_replica disabled. */
 	pg_replica_install_leftover_files();
+	pg_replica_install_database_copies();
 	if (real && !pg_replica_enabled && !disabled_by_environment())
 		refuse_second_primary();
 	/* Single-user recovery before a rewind adds to the same downtime. */

@@ -13,7 +13,6 @@
  */
 #include "postgres.h"
 
-#include <sys/mman.h>
 #include <unistd.h>
 
 #include "access/xlog_internal.h"
@@ -24,6 +23,7 @@
 #include "storage/smgr.h"
 
 #include "wal/leftover_files.h"
+#include "wal/redo.h"
 
 #if PG_VERSION_NUM >= 160000
 #define LOCATOR(create) ((create)->rlocator)
@@ -36,16 +36,8 @@
 #define INVALID_PROC_NUMBER InvalidBackendId
 #endif
 
-typedef void (*RedoFunction) (XLogReaderState *record);
-
 static RedoFunction previous_storage_redo = NULL;
 static RedoFunction previous_tablespace_redo = NULL;
-
-static bool
-is_of_type(XLogReaderState *record, uint8 type)
-{
-	return (XLogRecGetInfo(record) & ~XLR_INFO_MASK) == type;
-}
 
 /*
  * A logged relation begins with its main fork, and an unlogged one with its init fork.
@@ -84,7 +76,7 @@ storage_redo(XLogReaderState *record)
 {
 	xl_smgr_create *create = (xl_smgr_create *) XLogRecGetData(record);
 
-	if (is_of_type(record, XLOG_SMGR_CREATE) && needs_empty_start(create) && has_files(create))
+	if (pg_replica_record_is(record, XLOG_SMGR_CREATE) && needs_empty_start(create) && has_files(create))
 	{
 		char	   *directory = DIRECTORY(create);
 
@@ -133,56 +125,13 @@ static void
 tablespace_redo(XLogReaderState *record)
 {
 	previous_tablespace_redo(record);
-	if (InArchiveRecovery && is_of_type(record, XLOG_TBLSPC_CREATE))
+	if (InArchiveRecovery && pg_replica_record_is(record, XLOG_TBLSPC_CREATE))
 		remove_other_links((xl_tblspc_create_rec *) XLogRecGetData(record));
-}
-
-#if PG_VERSION_NUM < 150000
-/* The linker decides whether constants share their pages with code, so ask the kernel. */
-static int
-protection_of(uintptr_t address)
-{
-	FILE	   *maps = AllocateFile("/proc/self/maps", "r");
-	unsigned long start,
-				end;
-	char		mode[5];
-
-	while (maps != NULL && fscanf(maps, "%lx-%lx %4s%*[^\n]", &start, &end, mode) == 3)
-	{
-		if (address < start || address >= end)
-			continue;
-		FreeFile(maps);
-		return PROT_READ | (mode[1] == 'w' ? PROT_WRITE : 0) | (mode[2] == 'x' ? PROT_EXEC : 0);
-	}
-	ereport(FATAL, (errmsg("pg_replica: could not find the server's program in \"/proc/self/maps\"")));
-}
-#endif
-
-/* Replay has no hook, so this changes the table of resource managers. Before PostgreSQL 15, that is a constant. */
-static RedoFunction
-replace_redo(RmgrId id, RedoFunction redo)
-{
-	volatile RedoFunction *slot = (volatile RedoFunction *) &RmgrTable[id].rm_redo;
-	RedoFunction previous = *slot;
-
-#if PG_VERSION_NUM >= 150000
-	*slot = redo;
-#else
-	size_t		size = sysconf(_SC_PAGESIZE);
-	void	   *page = (void *) TYPEALIGN_DOWN(size, slot);
-	int			protection = protection_of((uintptr_t) slot);
-
-	if (mprotect(page, size, protection | PROT_WRITE) != 0)
-		ereport(FATAL, (errmsg("pg_replica: could not make the table of resource managers writable: %m")));
-	*slot = redo;
-	(void) mprotect(page, size, protection);
-#endif
-	return previous;
 }
 
 void
 pg_replica_install_leftover_files(void)
 {
-	previous_storage_redo = replace_redo(RM_SMGR_ID, storage_redo);
-	previous_tablespace_redo = replace_redo(RM_TBLSPC_ID, tablespace_redo);
+	previous_storage_redo = pg_replica_replace_redo(RM_SMGR_ID, storage_redo);
+	previous_tablespace_redo = pg_replica_replace_redo(RM_TBLSPC_ID, tablespace_redo);
 }
