@@ -6,7 +6,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { readControlFile } from "../formats/control-file.js";
-import { LineagePages, visitRecords } from "../formats/record-scan.js";
+import { LineagePages, type Pages, visitRecords } from "../formats/record-scan.js";
 import { startOfBackupLabel, timelineName, timelineOf } from "../formats/wal-chain.js";
 import { copiedDatabase, databaseManager, kindOf, mayChangeDatabase } from "../formats/wal-record.js";
 
@@ -18,6 +18,11 @@ export async function hasChangedAfterCopy(backup: string): Promise<boolean> {
   const timeline = readdirSync(directory).reduce((newest, name) => Math.max(newest, timelineOf(name)), 1);
   const history = readFileIfThere(join(directory, `${timelineName(timeline)}.history`)) ?? "";
   const pages = new LineagePages(backup, readControlFile(backup), { timeline, history });
+  return changesAfterCopy(pages, { startLsn, endLsn: 2n ** 64n });
+}
+
+/** @param range the WAL that was written during a backup */
+export async function changesAfterCopy(pages: Pages, range: { readonly startLsn: bigint; readonly endLsn: bigint }): Promise<boolean> {
   const search = async (lastManager: number) => {
     const copied = new Set<number>();
     let hasChanged = false;
@@ -25,7 +30,7 @@ export async function hasChangedAfterCopy(backup: string): Promise<boolean> {
       if (kindOf(record) === "copy-database") copied.add(copiedDatabase(record));
       for (const database of copied) hasChanged ||= mayChangeDatabase(record, database);
     };
-    await visitRecords(pages, { startLsn, endLsn: 2n ** 64n }, { lastManager, visit });
+    await visitRecords(pages, range, { lastManager, visit });
     return { hasCopy: copied.size > 0, hasChanged };
   };
   // Most backups have no such copy, and the search for one skips nearly all records.

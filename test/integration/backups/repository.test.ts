@@ -9,8 +9,10 @@ import { programDirectory } from "../../../src/features/backups/tasks/pgbackrest
 import { runTool, temporaryDirectory } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
-import { postponeSchedule, readyToArchive, succeed } from "../../support/backups.js";
+import { archiverOf, postponeSchedule, readyToArchive, succeed } from "../../support/backups.js";
+import { ask } from "../../support/checks.js";
 import { pgReplica, psql } from "../../support/commands.js";
+import { freeze } from "../../support/freeze.js";
 import { smallDisk } from "../prepare/small-disk.js";
 
 const directory = temporaryDirectory();
@@ -109,6 +111,26 @@ scenario("backup setup takes a backup if the repository in use has been emptied"
   assert.doesNotMatch(await succeed(cluster, "a", ...setup), /took/);
   for (const name of readdirSync(repository)) rmSync(join(repository, name), { recursive: true, maxRetries: 5 });
   assert.match(await succeed(cluster, "a", ...setup), /took full backup/);
+});
+
+scenario("a backup is followed by another if a template changed during it, after it was copied", async (cluster) => {
+  const checkpoint = async () =>
+    JSON.stringify(await ask(cluster, "a", "SELECT redo_lsn FROM pg_control_checkpoint()"));
+  // Once the backup has started, pgBackRest waits for the previous segment before it copies any file.
+  const thaw = freeze(archiverOf(cluster.node("a")));
+  await ask(cluster, "a", "CREATE TABLE unarchived ()");
+  const before = await checkpoint();
+  const backingUp = pgReplica(cluster, "a", "backup", "now", "--type", "incr");
+  try {
+    await waitFor("the backup to start", async () => (await checkpoint()) !== before);
+    await ask(cluster, "a", "CREATE DATABASE copied STRATEGY file_copy");
+    await ask(cluster, "a", "CREATE TABLE later ()", { database: "template1" });
+  } finally {
+    thaw();
+  }
+  const { code, out, err } = await backingUp;
+  assert.equal(code, 0, err);
+  assert.match(out + err, /copied and then changed, .*; backup \S+I replaces it/);
 });
 
 scenario("a damaged page is reported, and the last sound backup stays", async (cluster) => {

@@ -9,6 +9,7 @@ import type { Repository } from "../process/config-file.js";
 import { type BackupSet, isOnHistory } from "../state/contents.js";
 import { BackupError } from "../state/errors.js";
 import type { BackupKind, JobResult } from "../state/record.js";
+import { isReplayedWrongly } from "./copied-database.js";
 import { jobAnnotation, listBackupDirectory, readInfo } from "./info.js";
 import { awaitChosen, type BackupNode, forksOf, localDsn, loginEnvironment, timelineSql } from "./node.js";
 import { saveOutsideFiles } from "./outside-files.js";
@@ -24,6 +25,7 @@ interface Request {
 
 const checkpointLimitMs = 1_800_000;
 const warningsKept = 5;
+const backupAttempts = 3;
 /** These follow from the way in which pg_replica runs pgBackRest. */
 const expectedWarning = /repo1-retention-|enabling delta checksum|cannot be resumed|exclude special file/;
 
@@ -44,15 +46,10 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
   const warnings: string[] = [];
   const onWarning = (warning: string) => expectedWarning.test(warning) || warnings.push(warning.slice(0, 300));
 
-  const before = await readBackups();
-  let taken = before.findLast(isResult);
-  if (taken === undefined) {
-    // pgBackRest builds on the newest backup, which would tie this one to an abandoned history.
-    const hasBase = isUsable(before.at(-1)) && isUsable(before.findLast(({ kind }) => kind === "full"));
-    await saveOutsideFiles(repository, node.server, timeline, { signal });
+  const backUp = async (kind: BackupKind): Promise<BackupSet> => {
     const args = [
       "backup",
-      `--type=${hasBase ? request.kind : "full"}`,
+      `--type=${kind}`,
       `--annotation=${jobAnnotation}=${name}`,
       "--no-expire-auto",
       // A replaced primary may still be writing to the unfinished backup.
@@ -62,12 +59,42 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
     const zone = labelZone(await listBackupDirectory(repository, null, { signal }), Date.now());
     const environment = { ...loginEnvironment(node), TZ: zone };
     await pgbackrest(repository, args, { signal, onPercent, onWarning, environment });
-    taken = (await readBackups()).findLast(isResult);
+    const result = (await readBackups()).findLast(isResult);
+    if (result === undefined) throw new BackupError("backup-failed", "the repository does not list the new backup");
+    return result;
+  };
+
+  const before = await readBackups();
+  let taken: BackupSet | undefined = before.find(isResult);
+  const databases = taken === undefined ? await databaseVersions(node) : [];
+  if (taken === undefined) {
+    // pgBackRest builds on the newest backup, which would tie this one to an abandoned history.
+    const hasBase = isUsable(before.at(-1)) && isUsable(before.findLast(({ kind }) => kind === "full"));
+    await saveOutsideFiles(repository, node.server, timeline, { signal });
+    taken = await backUp(hasBase ? request.kind : "full");
   }
-  if (taken === undefined) throw new BackupError("backup-failed", "the repository does not list the new backup");
+  const mayHaveCopies = (await databaseVersions(node)).some((version) => !databases.includes(version));
+  let last: BackupSet = before.findLast(isResult) ?? taken;
+  for (let attempt = 1; mayHaveCopies; attempt++) {
+    if (!(await isReplayedWrongly(repository, pgdata, last, signal))) break;
+    const problem = `a database was moved, or copied and then changed, during backup ${last.label}, which would restore it wrongly`;
+    if (attempt === backupAttempts) {
+      throw new BackupError("backup-failed", problem, "Take a backup while no database is moved and no template is changed.");
+    }
+    last = await backUp("incr");
+    warnings.unshift(`${problem}; backup ${last.label} replaces it`);
+  }
   const omitted = warnings.splice(warningsKept).length;
   if (omitted > 0) warnings.push(`pgBackRest gave ${omitted} more warnings`);
   return { label: taken.label, kind: taken.kind, bytes: taken.bytes, text: warnings.join("\n") };
+}
+
+/** A database that is created or moved gets a new row version. Only then does a backup's WAL have to be read. */
+function databaseVersions(node: BackupNode): Promise<string[]> {
+  const sql = "SELECT array_agg(concat_ws(' ', oid, xmin)) AS versions FROM pg_database";
+  return withConnection(localDsn(node), { application_name: "pg_replica backup" }, async (client) => {
+    return (await oneRow<{ versions: string[] }>(client, sql)).versions;
+  });
 }
 
 /**
