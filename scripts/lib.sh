@@ -25,6 +25,7 @@ need_test_programs() {
   plan_program haproxy haproxy
   plan_program pgbouncer pgbouncer
   plan_program systemd-analyze systemd
+  plan_program mkfs.ext4 e2fsprogs
   plan_program rpmbuild rpm
   plan_program pgbackrest pgbackrest
   plan_program javac default-jdk-headless

@@ -7,21 +7,20 @@ import { runTool } from "../harness/installation.js";
 import { waitFor } from "../harness/wait.js";
 import { backupsOf, setUpBackups, succeed } from "../support/backups.js";
 import { names } from "../support/checks.js";
-import { psql } from "../support/commands.js";
-
-const contentsSql = `
-SELECT relname, query_to_xml(format('SELECT count(*), md5(string_agg(t::text, '','' ORDER BY t::text)) FROM %s t', oid::regclass), false, true, '')
-  FROM pg_class WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace ORDER BY 1`;
+import { checksumsOfAll, databasesOn, differingTables, userTables } from "./equal-tables.js";
+import type { Ask } from "./streams/tables.js";
 
 const configure = (cluster: DemoCluster, node: string, ...settings: string[]) =>
   succeed(cluster, node, "config", "set", ...settings.map((one) => `backup.${one}`), "--yes");
 
 /** Returns when the schedule has started a backup, so that even a short run has one during its faults. */
-export async function startBackups(cluster: DemoCluster): Promise<void> {
+export async function startBackups(cluster: DemoCluster, slowdown: number): Promise<void> {
   await setUpBackups(cluster);
   const { jobs } = await backupsOf(cluster, "a");
   await configure(cluster, "a", "incremental_every=15s", "full_every=2min");
   await waitFor("a scheduled backup to start", async () => (await backupsOf(cluster, "a")).jobs > jobs);
+  if (slowdown > 1)
+    await configure(cluster, "a", `incremental_every=${15 * slowdown}s`, `full_every=${2 * slowdown}min`);
 }
 
 /** No backup is taken for the occasion, so the restore may cross the last faults. @returns the number of jobs */
@@ -32,12 +31,24 @@ export async function expectRestorable(cluster: DemoCluster, withinMs: number): 
   const copy = join(cluster.directory, "copy");
   try {
     await succeed(cluster, name, "restore", "--into", copy, "-D", pgdata, "--bindir", cluster.bindir);
-    const restored = await runTool("psql", ["-XAtq", "-h", copy, "-p", "5432", "-U", cluster.user, "-c", contentsSql]);
-    const { out, err } = await psql(cluster, cluster.nodeConnectionString(name), contentsSql);
-    assert.notEqual(out, "", `the primary has no tables to compare: ${err}`);
-    assert.equal(restored.trim(), out, "the restored tables differ from the primary's");
+    const restored = await checksumsOfAll(databasesIn(copy, cluster.user), userTables);
+    const expected = await checksumsOfAll(databasesOn(cluster, name), userTables);
+    assert(expected.has("postgres.load_1"), "the primary has no tables to compare");
+    const differing = differingTables(expected, restored);
+    assert(differing.length === 0, `restored tables differ from the primary's: ${differing.join(", ")}`);
+    console.error(`a restore has the primary's ${expected.size} databases and tables`);
   } finally {
     await endServersIn(join(copy, "data"));
   }
   return (await backupsOf(cluster, name)).jobs;
+}
+
+/** The copy admits only the servers' operating system user. */
+function databasesIn(copy: string, user: string): (database: string) => Ask {
+  return (database) => async (text) => {
+    const server = ["-h", copy, "-p", "5432", "-U", user, "-d", database];
+    return JSON.parse(
+      await runTool("psql", ["-XAtq", ...server, "-c", `SELECT coalesce(json_agg(r), '[]') FROM (${text}) r`]),
+    );
+  };
 }

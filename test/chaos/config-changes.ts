@@ -23,9 +23,9 @@ export class ConfigChanges {
   readonly #running: Promise<void>;
   #isStopped = false;
 
-  constructor(cluster: DemoCluster) {
+  constructor(cluster: DemoCluster, slowdown = 1) {
     this.#cluster = cluster;
-    this.#running = this.#run();
+    this.#running = this.#run(slowdown);
   }
 
   stop(): Promise<void> {
@@ -34,12 +34,12 @@ export class ConfigChanges {
   }
 
   /** Sends the changes to each node in turn. A frozen node must not hold up the next change. */
-  async #run(): Promise<void> {
+  async #run(slowdown: number): Promise<void> {
     const { nodes } = this.#cluster;
     const sent: Array<Promise<void>> = [];
     while (!this.#isStopped) {
       sent.push(this.#change(nodes[sent.length % nodes.length] as DemoNode, `c${sent.length}`));
-      await sleep(pauseMs);
+      for (let count = 0; count < slowdown && !this.#isStopped; count++) await sleep(pauseMs);
     }
     await Promise.all(sent);
   }

@@ -21,6 +21,7 @@ import { pgReplica } from "../support/commands.js";
 import { freeze, freezeHost } from "../support/freeze.js";
 import type { Mode } from "./mode.js";
 import type { FaultName, Plan } from "./plan.js";
+import { failPower } from "./power.js";
 import type { Lab, Stage } from "./stage.js";
 
 /** Until an operator's command has been taken by somebody. */
@@ -33,6 +34,8 @@ const slowestFlushMs = 1500;
 
 interface Hit {
   readonly node: DemoNode;
+  /** The data directory, and that of the tablespace if there is one. */
+  readonly directories: readonly string[];
   readonly others: readonly string[];
   readonly lastsMs: number;
   readonly cluster: DemoCluster;
@@ -50,6 +53,7 @@ const faults: Record<FaultName, Fault> = {
     await delay(lastsMs);
     node.startHost();
   },
+  powerFails: ({ node, lastsMs, lab }) => failPower(lab(), node, lastsMs),
   siteDies: async (hit) => {
     const nodes = hit.cluster.nodes.filter(({ name }) => siteOf(name) === siteOf(hit.node.name));
     await Promise.all(nodes.map((node) => faults.hostDies({ ...hit, node })));
@@ -111,9 +115,9 @@ const faults: Record<FaultName, Fault> = {
     await delay(lastsMs);
     if (removed) await addAgain(cluster, node, others);
   },
-  diskWiped: async ({ node, others, lastsMs, cluster }) => {
+  diskWiped: async ({ node, others, lastsMs, cluster, directories }) => {
     await node.killHost();
-    const entries = readdirSync(node.pgdata).map((entry) => join(node.pgdata, entry));
+    const entries = directories.flatMap((directory) => readdirSync(directory).map((entry) => join(directory, entry)));
     for (const entry of entries) await rm(entry, { recursive: true, force: true });
     await delay(lastsMs);
     await rejoin(cluster, node, others);
@@ -164,6 +168,7 @@ export async function inflict(stage: Stage, plans: readonly Plan[]): Promise<voi
       await delay(startsAfterMs);
       await faults[fault]({
         node: stage.cluster.node(node),
+        directories: [stage.cluster.node(node).pgdata, stage.lab?.tablespace?.directoryOf(node) ?? []].flat(),
         others: names(stage.cluster).filter((name) => name !== node),
         lastsMs,
         cluster: stage.cluster,

@@ -25,7 +25,7 @@ function editAndReload(node: DemoNode, file: string, edit: (lines: string[]) => 
   const { uid, gid } = statSync(path);
   // Outside the data directory, where a concurrent rewind or copy cannot see it.
   const temporary = `${node.pgdata}.edit`;
-  writeFileSync(temporary, after, { mode: 0o600 });
+  writeFileSync(temporary, after, { mode: 0o600, flush: true });
   chownSync(temporary, uid, gid);
   renameSync(temporary, path);
   const pid = node.postmasterPid();

@@ -6,29 +6,45 @@
  */
 
 import assert from "node:assert/strict";
+import { appendFileSync } from "node:fs";
+import { join } from "node:path";
 import { Random } from "../../simulation/engine/random.js";
 import { describeError } from "../../src/control/errors.js";
 import { type LocalProxy, startLocalProxy } from "../clients/local-proxy.js";
 import { lastLogLines } from "../harness/logs.js";
 import { enterLab, isInLab, labProblem } from "../lab/enter.js";
+import { powerDiskProblem } from "../lab/power-disk.js";
 import { preferSecondSite } from "../lab/sites.js";
 import { expectIdentical, expectOneWriterAtATime, expectStreaming, names, standing } from "../support/checks.js";
 import { Load } from "../support/load.js";
 import { describeAccidents, planAccidents } from "./accident-plan.js";
 import { inflictAccidents } from "./accident-round.js";
 import { expectRestorable, startBackups } from "./backups.js";
+import { compareDuringFaults, expectComparedEqual } from "./comparison.js";
 import { ConfigChanges } from "./config-changes.js";
 import { playDoctorRounds } from "./doctor/round.js";
-import { expectEqualTables } from "./equal-tables.js";
+import { expectEqualTables, userTables } from "./equal-tables.js";
 import { inflict } from "./faults.js";
-import { type ChaosOptions, readOptions, usage } from "./options.js";
+import {
+  type ChaosOptions,
+  hasPowerFailures,
+  readOptions,
+  slowdownOf,
+  usage,
+  withoutPowerFailures,
+} from "./options.js";
 import { describePlan, type FaultName, familyOf, needsLab, planRound } from "./plan.js";
+import { inflictOutage } from "./power.js";
+import { describeOutage, planOutage } from "./power-plan.js";
 import { expectKept, lapsesUnder, lossAllowed } from "./promise.js";
+import { changedTables } from "./schema-changes.js";
 import { type Stage, setStage } from "./stage.js";
 import { inflictStreamFault } from "./streams/faults.js";
 import { amountsTo, planStreamFault } from "./streams/plan.js";
 import { longestGapMs, type Times, Totals } from "./totals.js";
 import { Workloads } from "./workloads.js";
+
+const roundsPerComparison = 4;
 
 async function runRound(
   stage: Stage,
@@ -37,12 +53,16 @@ async function runRound(
   random: Random,
   totals: Totals,
 ): Promise<string> {
-  const { cluster } = stage;
+  const { cluster, databases } = stage;
   await cluster.waitForHealthy(options.healMs);
   const before = await standing(cluster);
-  const load = await Load.start(cluster);
-  const workloads = await Workloads.start(cluster, proxy.config, String(totals.rounds + 1));
-  const changes = new ConfigChanges(cluster);
+  const load = await Load.start(cluster, options.pauseMs);
+  const workloads = await Workloads.start(cluster, proxy.config, String(totals.rounds + 1), options.pauseMs);
+  const changes = new ConfigChanges(cluster, slowdownOf(options));
+  databases?.start();
+  const stopClients = () => Promise.all([load.stop(), workloads.stop(), changes.stop(), databases?.stop()]);
+  const compares = databases !== null && totals.rounds % (roundsPerComparison * slowdownOf(options)) === 1;
+  const differences = compares ? compareDuringFaults(cluster, before.primary) : [];
   const waitForClients = async () => {
     const sinceMs = performance.now();
     await load.waitForClient(sinceMs);
@@ -52,12 +72,14 @@ async function runRound(
     const { overMs, modeChanged, inflicted } = await disturb(stage, options, random, totals, waitForClients);
     // A later change would repair a node that had failed to catch up by itself.
     void changes.stop();
+    databases?.stopCopyingFiles();
     await cluster.waitForHealthy(options.healMs);
     const recoveryMs = performance.now() - overMs;
     if (modeChanged) await stage.mode.restore();
-    await waitForClients();
-    await Promise.all([load.stop(), workloads.stop(), changes.stop()]);
+    await Promise.all([waitForClients(), databases?.waitForProgress()]);
+    await stopClients();
     await judge(stage, load, workloads, totals, inflicted);
+    assert.deepEqual(await differences, [], "pg_replica compare has raised a false alarm");
     await changes.expectConverged(options.healMs);
     totals.configChanges += changes.acknowledged.length;
     totals.schemaChanges += workloads.schemaChanges;
@@ -76,7 +98,7 @@ async function runRound(
       `writes went on in ${resumeMs.toFixed()} ms, all was healthy in ${recoveryMs.toFixed()} ms`
     );
   } finally {
-    await Promise.all([load.stop(), workloads.stop(), changes.stop()]);
+    await stopClients();
     await totals.fullCopies.collect(cluster.nodes, totals.rounds + 1);
   }
 }
@@ -102,9 +124,10 @@ async function disturb(
   const family = familyOf(totals.rounds, {
     failures: faults.length > 0,
     accidents: accidents.length > 0,
+    outages: options.outages.length > 0,
     streams: options.streamFaults.length > 0,
   });
-  assert(family !== null, "all selected faults need network namespaces");
+  assert(family !== null, "all selected faults need network namespaces or loop devices");
   const streamFault = family === "streams" ? planStreamFault(random, options.streamFaults, totals.faults) : null;
   await streams?.beginRound(round, streamFault);
   if (streams !== null && streamFault !== null) {
@@ -123,9 +146,16 @@ async function disturb(
     if (kills) totals.crashes.expect("kill", names(cluster));
     return { overMs: await inflictAccidents(stage, plan, waitForClients, options), modeChanged: false };
   }
+  const roles = { nodes: names(cluster), primary: (await standing(cluster)).primary };
+  if (family === "outages") {
+    const plan = planOutage(random, options.outages, roles, totals.faults);
+    totals.addFault(plan.outage);
+    console.error(`round ${round}: ${describeOutage(plan)}`);
+    await inflictOutage(stage, plan);
+    return { overMs: performance.now(), modeChanged: false, inflicted: ["powerFails"] };
+  }
   const plans = planRound(random, {
-    nodes: names(cluster),
-    primary: (await standing(cluster)).primary,
+    ...roles,
     count: options.faults,
     faults,
     smallDisks: new Set(stage.lab?.disks.keys()),
@@ -156,6 +186,10 @@ async function judge(
   inflicted?: readonly FaultName[],
 ): Promise<void> {
   await expectStreaming(load.cluster);
+  // A later re-clone would hide a difference, and so can any read on the primary. The streams are still writing.
+  await expectEqualTables(load.cluster, streams === null ? userTables : changedTables).catch((error: unknown) =>
+    totals.count("anomalies", error),
+  );
   const ids = await expectIdentical(load.cluster, load.table);
   const acknowledged = [...load.acknowledged, ...workloads.acknowledged];
   totals.acknowledged += acknowledged.length;
@@ -189,13 +223,23 @@ function chooseNetwork({ network, doctor, rotates, crashes }: ChaosOptions): voi
   else console.error(`without the faults that need namespaces: ${problem}`);
 }
 
+/** Leaves out the power failures where they are impossible. */
+function choosePower(options: ChaosOptions): ChaosOptions {
+  if (!hasPowerFailures(options)) return options;
+  const problem = isInLab() ? powerDiskProblem() : "they need network namespaces";
+  if (problem === null) return options;
+  console.error(`without power failures: ${problem}`);
+  return withoutPowerFailures(options);
+}
+
 async function main(): Promise<number> {
-  const options = readOptions(process.argv.slice(2));
-  if (options === null) {
+  const wanted = readOptions(process.argv.slice(2));
+  if (wanted === null) {
     console.log(usage);
     return 0;
   }
-  chooseNetwork(options);
+  chooseNetwork(wanted);
+  const options = choosePower(wanted);
   const stage = await setStage(options);
   const totals = new Totals();
   const thrown = await play(stage, options, totals).then(
@@ -223,12 +267,15 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
   const random = new Random(options.seed, 0);
   const untilMs = options.minutes === null ? Number.POSITIVE_INFINITY : performance.now() + options.minutes * 60_000;
   await stage.cluster.start();
+  // The demo cluster has added a rule without flushing it.
+  for (const { pgdata } of stage.cluster.nodes) appendFileSync(join(pgdata, "pg_hba.conf"), "", { flush: true });
   // From here on every row counts that was acknowledged in quorum mode.
   await stage.mode.settle();
   if (options.sites && options.mode === "quorum") await preferSecondSite(stage.cluster);
   await stage.streams?.start();
   await stage.crashSeries?.start();
-  if (options.backups) await startBackups(stage.cluster);
+  await stage.databases?.prepare();
+  if (options.backups) await startBackups(stage.cluster, slowdownOf(options));
   const hasRoundsLeft = () => totals.rounds < options.rounds && performance.now() < untilMs;
   if (options.doctor !== null) return playDoctorRounds(stage, options, options.doctor, totals, hasRoundsLeft);
   const proxy = await startLocalProxy(stage.cluster);
@@ -245,6 +292,7 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
   }
   await stage.streams?.finish(totals.streams);
   await expectEqualTables(stage.cluster);
+  await expectComparedEqual(stage.cluster);
   await stage.crashSeries?.finish();
   if (options.backups) totals.backupJobs = await expectRestorable(stage.cluster, options.healMs);
 }
@@ -252,7 +300,7 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
 function report(
   { seed, names: nodes, mode, leaseMs, streams, doctor, json }: ChaosOptions,
   totals: Totals,
-  { generations }: Stage,
+  { generations, databases }: Stage,
   failure: string | null,
 ): void {
   const run = { seed, nodes: nodes.length, mode, leaseMs, namespaces: isInLab(), failure };
@@ -266,6 +314,7 @@ function report(
     ...totals.result,
     ...(streams && totals.streams.result),
     ...(totals.backupJobs > 0 && { backupJobs: totals.backupJobs }),
+    ...(databases && { databaseChanges: databases.done }),
     ...(generations && { operations: generations.result }),
     ...run,
   };

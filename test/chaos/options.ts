@@ -4,12 +4,18 @@ import { type LastingName, lastingNames } from "./doctor/plan.js";
 import type { GenerationKind } from "./generations.js";
 import type { ModeName } from "./mode.js";
 import { type FaultName, faultNames, needsLab } from "./plan.js";
+import { type OutageName, outageNames } from "./power-plan.js";
 import { notWithStreams, type StreamFaultName, streamFaultNames } from "./streams/plan.js";
 
+const powerFaults: readonly string[] = ["powerFails", "outages", ...outageNames];
 /** Another operation and a removal are refused during an operation. */
-const notWithRotation: readonly string[] = ["rollingRestart", "memberLeaves"];
+const notWithOperation: readonly string[] = ["rollingRestart", "memberLeaves"];
+/** The credentials are not on the disk that loses power. */
+const notWithRotation: readonly string[] = [...notWithOperation, "powerFails"];
 /** A stopped cluster also refuses a change of its mode, and a wiped disk may have the only restored copy. */
-const notWithGenerations: readonly string[] = [...notWithRotation, "modeChanges", "diskWiped"];
+const notWithGenerations: readonly string[] = [...notWithOperation, "modeChanges", "diskWiped"];
+
+const defaultPauseMs = 25;
 
 export const usage = `usage: npm run chaos -- [options]
   --rounds N      rounds of faults (default 20; with --minutes: as many as fit)
@@ -17,25 +23,28 @@ export const usage = `usage: npm run chaos -- [options]
   --seed S        decides the faults (default 1); when they hit what is up to the machine
   --nodes N       size of the cluster, 3 to 7 (default 3)
   --faults N      faults per round, on different nodes, or accidents per round (default 2)
-  --only LIST     comma-separated faults or families (default: failures,accidents, which alternate by round)
+  --only LIST     comma-separated faults or families (default: failures,accidents,outages, which take turns)
                   failures: ${faultNames.join(", ")}
                   accidents, each overlapping with a crash of the primary: ${accidentNames.join(", ")}
+                  outages, which like powerFails discard unflushed writes and need loop devices: ${outageNames.join(", ")}
                   streams, with --streams, where they take every second round: ${streamFaultNames.join(", ")}
   --streams       add schema changes, logical consumers, an inbound subscription, a flaky archive and a pooler, and
-                  compare each with the acknowledged rows; leaves out ${notWithStreams.join(", ")}
+                  compare each with the acknowledged rows; leaves out power failures, ${notWithStreams.join(", ")}
   --backups       take scheduled backups, and at the end compare a restore with the primary; needs pgBackRest
   --crashes N     instead of other faults, crash the primary N times, mostly back to back; at the end run pg_amcheck, and
                   restore from an archive through all timelines
   --sites         put a and b, c and d, and the other nodes in three sites; adds siteDies and siteCut
   --rotate        use the credentials of setup, and rotate all of them during each round; needs namespaces, and leaves out
-                  accidents and ${notWithRotation.join(", ")}
-  --restores      with --backups: restore the cluster to its latest commit during each round; leaves out accidents and
+                  accidents, outages and ${notWithRotation.join(", ")}
+  --restores      with --backups: restore the cluster to its latest commit during each round; leaves out accidents, outages and
                   ${notWithGenerations.join(", ")}
   --upgrades      upgrade to the next major version during each round, up to the newest; leaves out the same
   --mode MODE     quorum or async (default quorum)
   --network NET   namespaces: each node on a host of its own, needed for ${[...faultNames, ...accidentNames].filter(needsLab).join(", ")};
                   loopback: without them (default: namespaces where this user can make them)
   --lease MS      pg_replica.failover_timeout_ms (default 2000)
+  --pause MS      between two transactions of a client; backups, comparisons and configuration changes are
+                  spaced out with it, so a longer pause saves CPU time (default ${defaultPauseMs})
   --resume MS     a round fails when nothing is acknowledged for so long after its last fault (default 60000)
   --heal MS       or when the cluster takes longer than that to full health (default 120000)
   --bindir DIR    PostgreSQL's programs
@@ -68,6 +77,9 @@ export interface ChaosOptions {
   readonly faults: number;
   readonly only: readonly FaultName[];
   readonly accidents: readonly AccidentName[];
+  readonly outages: readonly OutageName[];
+  /** Whether the load copies, moves and drops databases. */
+  readonly changesDatabases: boolean;
   readonly streams: boolean;
   readonly backups: boolean;
   /** 0 without --crashes. */
@@ -80,6 +92,7 @@ export interface ChaosOptions {
   /** Null: whatever works here. */
   readonly network: "namespaces" | "loopback" | null;
   readonly leaseMs: number;
+  readonly pauseMs: number;
   readonly resumeMs: number;
   readonly healMs: number;
   readonly bindir: string | undefined;
@@ -109,6 +122,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       mode: { type: "string", default: "quorum" },
       network: { type: "string" },
       lease: { type: "string" },
+      pause: { type: "string", default: String(defaultPauseMs) },
       resume: { type: "string" },
       heal: { type: "string", default: "120000" },
       bindir: { type: "string" },
@@ -141,11 +155,27 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
   const crashes = values.crashes === undefined ? 0 : whole("crashes", values.crashes, 1, 1_000_000);
   const other = operation ?? (["doctor", "streams", "backups", "only"] as const).find((name) => values[name]);
   if (crashes > 0 && other !== undefined) throw new Error(`--crashes cannot be used with --${other}`);
-  const excluded = [...(rotate ? notWithRotation : notWithGenerations), ...accidentNames, "accidents"];
-  const known = [...faultNames, ...accidentNames, ...streamFaultNames, "failures", "accidents", "streams"] as const;
-  const listed = values.only ?? (operation ? "failures" : `failures,accidents${streams ? ",streams" : ""}`);
+  const excluded = [
+    ...(rotate ? notWithRotation : notWithGenerations),
+    ...accidentNames,
+    "accidents",
+    ...outageNames,
+    "outages",
+  ];
+  const known = [
+    ...faultNames,
+    ...accidentNames,
+    ...outageNames,
+    ...streamFaultNames,
+    "failures",
+    "accidents",
+    "outages",
+    "streams",
+  ] as const;
+  const listed = values.only ?? (operation ? "failures" : `failures,accidents,${streams ? "streams" : "outages"}`);
   const selected = doctor || crashes > 0 ? [] : listed.split(",").map((name) => oneOf("only", name, known));
-  const fits = (name: string) => !(streams && notWithStreams.includes(name)) && !(operation && excluded.includes(name));
+  const fits = (name: string) =>
+    !(streams && [...notWithStreams, ...powerFaults].includes(name)) && !(operation && excluded.includes(name));
   const unfit = selected.find((name) => !fits(name));
   if (unfit !== undefined) throw new Error(`--only ${unfit} cannot be used with --${operation ?? "streams"}`);
   const streamFaults = streamFaultNames.filter((name) => selected.includes(name) || selected.includes("streams"));
@@ -163,6 +193,8 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
         ),
       )
       .filter(fits),
+    outages: outageNames.filter((name) => selected.includes(name) || selected.includes("outages")),
+    changesDatabases: !doctor && !streams && operation === undefined && crashes === 0,
     streams,
     streamFaults,
     backups: values.backups,
@@ -175,12 +207,26 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
     network:
       values.network === undefined ? null : oneOf("network", values.network, ["namespaces", "loopback"] as const),
     leaseMs,
+    pauseMs: whole("pause", values.pause, 1, 1000),
     resumeMs: whole("resume", values.resume ?? (doctor ? "30000" : "60000"), 1, 3_600_000),
     healMs: whole("heal", values.heal, 1, 3_600_000),
     bindir: values.bindir,
     json: values.json,
     doctor: doctor ? doctorOptions(values, leaseMs) : null,
   };
+}
+
+/** The factor by which --pause spaces out the work beside the clients. */
+export function slowdownOf({ pauseMs }: ChaosOptions): number {
+  return Math.ceil(pauseMs / defaultPauseMs);
+}
+
+export function hasPowerFailures({ only, outages }: ChaosOptions): boolean {
+  return outages.length > 0 || only.includes("powerFails");
+}
+
+export function withoutPowerFailures(options: ChaosOptions): ChaosOptions {
+  return { ...options, only: options.only.filter((name) => name !== "powerFails"), outages: [] };
 }
 
 function doctorOptions(

@@ -17,6 +17,7 @@ const labFaults = [
   "fullDisk",
   "slowDisk",
   "clockJumps",
+  "powerFails",
 ] as const;
 
 const labAccidents: readonly AccidentName[] = ["tlsOnly", "wanLatency", "storageStall"];
@@ -47,7 +48,8 @@ export type FaultName = (typeof faultNames)[number];
 const alone: ReadonlyArray<readonly FaultName[]> = [
   ["diskWiped", "memberLeaves", "rollingRestart"],
   ["failoverPaused"],
-  ["modeChanges"],
+  // The mode is changed in every node's files, which a power failure takes away.
+  ["modeChanges", "powerFails"],
 ];
 
 /** About half of the faults outlast the lease and the failover delay, and the others only make clients wait. */
@@ -72,11 +74,11 @@ export interface Round {
   readonly smallDisks: ReadonlySet<string>;
 }
 
-export type Family = "failures" | "accidents" | "streams";
+export type Family = "failures" | "accidents" | "outages" | "streams";
 
-/** Accidents and failures alternate. Stream faults take every second round. @param round counts from 0 */
-export function familyOf(round: number, selected: Readonly<Record<Family, boolean>>): Family | null {
-  const others = (["accidents", "failures"] as const).filter((family) => selected[family]);
+/** Accidents, failures and outages take turns. Stream faults take every second round. @param round counts from 0 */
+export function familyOf(round: number, selected: Readonly<Partial<Record<Family, boolean>>>): Family | null {
+  const others = (["accidents", "failures", "outages"] as const).filter((family) => selected[family]);
   if (selected.streams && (others.length === 0 || round % 2 === 0)) return "streams";
   return others[(selected.streams ? (round - 1) / 2 : round) % others.length] ?? null;
 }

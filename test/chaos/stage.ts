@@ -4,31 +4,37 @@ import { execFileSync } from "node:child_process";
 import { chmodSync, cpSync, mkdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import { Random } from "../../simulation/engine/random.js";
 import type { DemoCluster, DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { findBindir } from "../../src/cli/node/bindir.js";
 import { serverMajor } from "../../src/cli/node/preconditions.js";
 import { createCluster } from "../harness/cluster.js";
 import { account, temporaryDirectory } from "../harness/installation.js";
 import { ShiftedClocks, unshiftedNs } from "../lab/clock-shim.js";
-import { SmallDisk } from "../lab/disk.js";
+import { type Disk, SmallDisk } from "../lab/disk.js";
 import { isInLab } from "../lab/enter.js";
 import { Network, outside } from "../lab/network.js";
+import { PowerDisk } from "../lab/power-disk.js";
 import { siteArguments } from "../lab/sites.js";
 import { SlowDisk } from "../lab/slow-disk.js";
+import { Tablespace } from "../lab/tablespace.js";
 import { Volume } from "../lab/volume.js";
 import { readyToArchive } from "../support/backups.js";
 import { CrashSeries } from "./crash-series.js";
+import { DatabaseChanges } from "./database-changes.js";
 import { archiveSettings } from "./doctor/server-faults.js";
 import { Generations } from "./generations.js";
 import { Mode } from "./mode.js";
-import type { ChaosOptions } from "./options.js";
+import { type ChaosOptions, hasPowerFailures } from "./options.js";
 import { Rotations } from "./rotation.js";
 import { Archive } from "./streams/archive.js";
 import { Streams, streamSettings } from "./streams/streams.js";
 
 export interface Lab {
   readonly network: Network;
-  readonly disks: ReadonlyMap<string, SmallDisk>;
+  readonly disks: ReadonlyMap<string, Disk>;
+  /** Null unless the load moves databases. */
+  readonly tablespace: Tablespace | null;
   /** For a tablespace; empty without --doctor. */
   readonly volumes: ReadonlyMap<string, Volume>;
   readonly slowDisks: ReadonlyMap<string, SlowDisk>;
@@ -40,6 +46,8 @@ export interface Stage {
   readonly mode: Mode;
   /** Null: all on the loopback address of this machine. */
   readonly lab: Lab | null;
+  /** Null in the runs that have a load or an operation of their own. */
+  readonly databases: DatabaseChanges | null;
   /** Null without --streams. */
   readonly streams: Streams | null;
   /** Null without --crashes. */
@@ -57,6 +65,7 @@ export interface Stage {
 
 /** Holds a cluster of some rounds, and is full within seconds of the last free byte. */
 const smallDiskMb = 1500;
+const pollMs = 200;
 
 export async function setStage(options: ChaosOptions): Promise<Stage> {
   const directory = temporaryDirectory();
@@ -64,10 +73,14 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
   const lab = isInLab() ? await makeLab(directory, options) : null;
   const archive = options.streams || options.crashes > 0 ? new Archive(directory) : null;
   const rotations = options.rotates ? new Rotations(directory) : null;
+  const major = await serverMajor(findBindir(options.bindir));
   const cluster = await createCluster({
     directory: join(directory, "c"),
     bindir: options.bindir,
     names: options.names,
+    // Polls and logins would otherwise take most of the CPU time. PostgreSQL 13's initdb would truncate a verifier.
+    pause: pollMs,
+    scramIterations: major > 13 ? 16 : undefined,
     ...(lab === null ? {} : { host: (name) => rotations?.withOwnFiles(name, hostOf(lab, name)) ?? hostOf(lab, name) }),
     moreArguments: (name) => [...(options.sites ? siteArguments(name) : []), ...(rotations?.nodeArguments(name) ?? [])],
     failoverTimeoutMs: options.leaseMs,
@@ -83,7 +96,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
       ...(options.streams && streamSettings),
       ...archive?.settings,
       // With archiving, PostgreSQL can make a promotion wait for the summarizer.
-      ...(options.crashes > 0 && (await serverMajor(findBindir(options.bindir))) >= 17 && { summarize_wal: "on" }),
+      ...(options.crashes > 0 && major >= 17 && { summarize_wal: "on" }),
     },
   });
   await rotations?.createFiles(cluster);
@@ -93,6 +106,9 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
     cluster,
     mode: new Mode(cluster, options.mode),
     lab,
+    databases: options.changesDatabases
+      ? new DatabaseChanges(cluster, lab?.tablespace?.location ?? null, new Random(options.seed, 2))
+      : null,
     streams,
     crashSeries: archive && options.crashes > 0 ? new CrashSeries(cluster, archive, options) : null,
     rotations,
@@ -103,7 +119,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
       await cluster.destroy();
       lab?.network.close();
       for (const volume of lab?.volumes.values() ?? []) volume.unmount();
-      for (const { path } of lab?.disks.values() ?? []) execFileSync("umount", [path]);
+      for (const disk of lab?.disks.values() ?? []) await disk.destroy();
       await rm(directory, { recursive: true, force: true });
     },
     keep: async () => {
@@ -115,13 +131,13 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
   };
 }
 
-async function makeLab(directory: string, { names, doctor }: ChaosOptions): Promise<Lab> {
+async function makeLab(directory: string, options: ChaosOptions): Promise<Lab> {
+  const { names, doctor } = options;
   const network = await Network.create(names);
-  // Every second node: the others write to a disk that takes its time. With --doctor, any standby's disk may be full.
-  const small = names.filter((_, index) => index % 2 === 1 || doctor !== null);
-  const disks = new Map(
-    small.map((name) => [name, new SmallDisk(join(directory, "disks", name), smallDiskMb, account)] as const),
-  );
+  const disks = await makeDisks(join(directory, "disks"), options);
+  const tablespace = options.changesDatabases
+    ? new Tablespace(join(directory, "tablespace"), join(directory, "disks"), names)
+    : null;
   const shims = new Map(names.map((name) => [name, join(directory, "shims", name)] as const));
   for (const folder of shims.values()) mkdirSync(folder, { recursive: true });
   const slowDisks = new Map([...shims].map(([name, folder]) => [name, new SlowDisk(folder)] as const));
@@ -131,15 +147,29 @@ async function makeLab(directory: string, { names, doctor }: ChaosOptions): Prom
       ([name, { path }]) => [name, new Volume(join(directory, "volumes", name), join(path, "volume"))] as const,
     ),
   );
-  return { network, disks, volumes, slowDisks, clocks };
+  return { network, disks, tablespace, volumes, slowDisks, clocks };
 }
 
-function hostOf({ network, disks, slowDisks, clocks }: Lab, name: string): DemoHost {
+async function makeDisks(directory: string, options: ChaosOptions): Promise<Map<string, Disk>> {
+  const disks = new Map<string, Disk>();
+  for (const [index, name] of options.names.entries()) {
+    const path = join(directory, name);
+    if (hasPowerFailures(options)) disks.set(name, await PowerDisk.create(path, smallDiskMb));
+    // Every second node: the others write to a disk that takes its time. With --doctor, any standby's disk may be full.
+    else if (index % 2 === 1 || options.doctor !== null) disks.set(name, new SmallDisk(path, smallDiskMb, account));
+  }
+  // A killed server leaves its shared memory behind, and does not recognize it if its disk returns as another device.
+  if (hasPowerFailures(options) && !directory.startsWith("/dev/shm/"))
+    execFileSync("mount", ["-t", "tmpfs", "shm", "/dev/shm"]);
+  return disks;
+}
+
+function hostOf({ network, disks, tablespace, slowDisks, clocks }: Lab, name: string): DemoHost {
   const disk = disks.get(name);
   const shims = [slowDisks.get(name), clocks.get(name)].map((shim) => shim?.environment ?? {});
   const preloaded = shims.flatMap(({ LD_PRELOAD }) => LD_PRELOAD ?? []).join(":");
   return {
-    ...network.host(name),
+    ...(tablespace?.mountedOn(name, network.host(name)) ?? network.host(name)),
     environment: { ...Object.assign({}, ...shims), LD_PRELOAD: preloaded },
     ...(disk === undefined ? {} : { pgdata: join(disk.path, "data") }),
   };

@@ -4,9 +4,10 @@ import { Crashes } from "./crashes.js";
 import { Verdicts } from "./doctor/verdicts.js";
 import { FullCopies } from "./full-copies.js";
 import type { FaultName } from "./plan.js";
+import type { OutageName } from "./power-plan.js";
 import type { StreamFaultName } from "./streams/plan.js";
 
-type AnyFault = FaultName | AccidentName | StreamFaultName;
+type AnyFault = FaultName | AccidentName | OutageName | StreamFaultName;
 
 /** Of a round. */
 export interface Times {

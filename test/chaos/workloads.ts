@@ -8,13 +8,13 @@ import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { expectSameAnswer } from "../support/checks.js";
 import type { Acknowledged } from "../support/session-writer.js";
 import { accounts, checkBank, opening, type SeenTotal, transferOf } from "./bank.js";
-import { expectEqualTables } from "./equal-tables.js";
 import { checkLists, keys, keysOf, type SeenList } from "./lists.js";
 import type { Outcome } from "./promise.js";
 import { type Perform, ProxiedWriter } from "./proxied-writer.js";
-import { changedTables, changeSchema } from "./schema-changes.js";
+import { changeSchema } from "./schema-changes.js";
 
-const pauseMs = 30;
+/** Each attempt starts a process on every server. */
+const retryMs = 400;
 const schemaPauseMs = 250;
 const lockTimeoutMs = 800;
 const clientsEach = 2;
@@ -26,6 +26,7 @@ type Writer = ClusterWriter | ProxiedWriter;
 export class Workloads {
   readonly #cluster: DemoCluster;
   readonly #suffix: string;
+  readonly #pauseMs: number;
   readonly #tellers: readonly Writer[];
   readonly #appenders: readonly Writer[];
   readonly #proxied: readonly ProxiedWriter[];
@@ -36,7 +37,8 @@ export class Workloads {
   #auditing: Promise<unknown> = Promise.resolve();
   #stopping = false;
 
-  private constructor(cluster: DemoCluster, proxy: pg.ClientConfig, suffix: string) {
+  private constructor(cluster: DemoCluster, proxy: pg.ClientConfig, suffix: string, pauseMs: number) {
+    this.#pauseMs = pauseMs;
     this.#cluster = cluster;
     this.#suffix = suffix;
     const teller = this.#proxiedClient(proxy, this.#transfer);
@@ -45,13 +47,18 @@ export class Workloads {
     this.#tellers = [...this.#clients(clientsEach, this.#transfer), teller];
     this.#appenders = [...this.#clients(clientsEach, this.#append), appender];
     this.#reader = this.#clients(1, this.#read)[0] as ClusterWriter;
-    this.#migrator = this.#clients(1, changeSchema, schemaPauseMs)[0] as ClusterWriter;
+    this.#migrator = this.#clients(1, changeSchema, Math.max(schemaPauseMs, 4 * pauseMs))[0] as ClusterWriter;
   }
 
   /** With tables of their own. */
-  static async start(cluster: DemoCluster, proxy: pg.ClientConfig, suffix: string): Promise<Workloads> {
+  static async start(
+    cluster: DemoCluster,
+    proxy: pg.ClientConfig,
+    suffix: string,
+    pauseMs: number,
+  ): Promise<Workloads> {
     const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
-    const workloads = new Workloads(cluster, proxy, suffix);
+    const workloads = new Workloads(cluster, proxy, suffix, pauseMs);
     await withClient(serverConfig(cluster, primary), (client) =>
       client.query(`
         CREATE TABLE accounts_${suffix} (id int PRIMARY KEY, balance bigint NOT NULL);
@@ -112,8 +119,6 @@ export class Workloads {
     const appended = acknowledgedBy(this.#appenders);
     const lists = checkLists(await this.#lists(), appended, this.#seenLists, mayLose);
     assert.deepEqual([...bank, ...lists], []);
-    // The next round replaces their files, which would hide a difference.
-    await expectEqualTables(this.#cluster, changedTables);
   }
 
   async #transfersMade() {
@@ -138,7 +143,7 @@ export class Workloads {
     return [...this.#tellers, ...this.#appenders, this.#reader, this.#migrator];
   }
 
-  #clients(count: number, perform: Perform, intervalMs = pauseMs): ClusterWriter[] {
+  #clients(count: number, perform: Perform, intervalMs = this.#pauseMs): ClusterWriter[] {
     const servers = this.#cluster.nodes.map((node) => ({
       name: node.name,
       // Behind a transaction that waits for a standby nobody waits for ever, or the server runs out of connections.
@@ -151,7 +156,7 @@ export class Workloads {
           table: "",
           servers,
           pauseMs: intervalMs,
-          retryMs: Math.max(100, intervalMs),
+          retryMs,
           firstId: (index + 1) * idsPerClient,
           perform,
         }),
@@ -159,7 +164,7 @@ export class Workloads {
   }
 
   #proxiedClient(proxy: pg.ClientConfig, perform: Perform): ProxiedWriter {
-    const pace = { pauseMs, retryMs: 100, firstId: (clientsEach + 1) * idsPerClient };
+    const pace = { pauseMs: this.#pauseMs, retryMs, firstId: (clientsEach + 1) * idsPerClient };
     return new ProxiedWriter(this.#cluster, { ...proxy, lock_timeout: lockTimeoutMs }, pace, perform);
   }
 
@@ -227,10 +232,10 @@ export class Workloads {
           const total = rows[0]?.total ?? null;
           // Null: the standby has not replayed so far as to have the accounts.
           if (total !== null) this.#seenTotals.push({ server, total: Number(total) });
-          await delay(pauseMs);
+          await delay(this.#pauseMs);
         }
       } catch {
-        await delay(100);
+        await delay(retryMs);
       } finally {
         (client as unknown as { connection: { stream: { destroy(): void } } }).connection.stream.destroy();
       }

@@ -6,7 +6,15 @@ import { isInLab } from "./enter.js";
 
 const attempts = 100;
 
-export class SmallDisk {
+export interface Disk {
+  readonly path: string;
+  /** Nothing more can be written until `free()`. */
+  fill(): void;
+  free(): void;
+  destroy(): Promise<void>;
+}
+
+export class SmallDisk implements Disk {
   readonly #sizeBytes: number;
 
   constructor(
@@ -21,7 +29,6 @@ export class SmallDisk {
     mount(["-t", "tmpfs", "-o", `size=${this.#sizeBytes},mode=0700${owner}`, "small-disk", path]);
   }
 
-  /** Nothing more can be written until `free()`. */
   fill(): void {
     for (let attempt = 0; ; attempt++) {
       const { blocks, bfree, bsize } = statfsSync(this.path);
@@ -37,6 +44,10 @@ export class SmallDisk {
 
   free(): void {
     mount(["-o", `remount,size=${this.#sizeBytes}`, this.path]);
+  }
+
+  async destroy(): Promise<void> {
+    execFileSync("umount", [this.path]);
   }
 }
 

@@ -15,7 +15,7 @@ const probe = `ip link set lo up && ip link add bridge0 type bridge &&
 
 function unshare(command: readonly string[]): string[] {
   const user = process.getuid?.() === 0 ? [] : ["--user", "--map-current-user", "--keep-caps"];
-  const own = ["--net", "--pid", "--fork", "--kill-child", "--mount", "--mount-proc"];
+  const own = ["--net", "--ipc", "--pid", "--fork", "--kill-child", "--mount", "--mount-proc"];
   // Ends with the program that started it, and its children with it.
   return ["--pdeathsig", "KILL", "unshare", ...user, ...own, ...command];
 }

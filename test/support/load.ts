@@ -8,7 +8,7 @@ import { waitFor } from "../harness/wait.js";
 import { type Acknowledged, SessionWriter } from "./session-writer.js";
 
 /** Clients that write more often take processors from the servers and agents that are tested. */
-const pauseMs = 20;
+const defaultPauseMs = 20;
 const retryMs = 250;
 const idsPerWriter = 1_000_000_000;
 let tables = 0;
@@ -20,7 +20,7 @@ export class Load {
   readonly client: ClusterWriter;
   readonly sessions: readonly SessionWriter[];
 
-  private constructor(cluster: DemoCluster, table: string) {
+  private constructor(cluster: DemoCluster, table: string, pauseMs: number) {
     this.cluster = cluster;
     this.table = table;
     const servers = cluster.nodes.map((node) => ({ name: node.name, config: serverConfig(cluster, node) }));
@@ -33,10 +33,10 @@ export class Load {
   }
 
   /** Creates a table, and resolves when the first writes have been acknowledged. */
-  static async start(cluster: DemoCluster): Promise<Load> {
+  static async start(cluster: DemoCluster, pauseMs = defaultPauseMs): Promise<Load> {
     const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
     tables += 1;
-    const load = new Load(cluster, `load_${tables}`);
+    const load = new Load(cluster, `load_${tables}`, pauseMs);
     await prepareTable(serverConfig(cluster, primary), load.table);
     load.client.start();
     for (const session of load.sessions) session.start();

@@ -17,7 +17,7 @@ export async function configure(
   settings: Readonly<Record<string, string>>,
 ): Promise<void> {
   for (const name of nodes) {
-    await appendFile(join(cluster.node(name).pgdata, "postgresql.conf"), linesOf(settings));
+    await appendFile(join(cluster.node(name).pgdata, "postgresql.conf"), linesOf(settings), { flush: true });
     await ask(cluster, name, "SELECT pg_reload_conf()");
   }
 }
@@ -78,6 +78,7 @@ export async function configureAll(cluster: DemoCluster, settings: Readonly<Reco
     if (file === null) continue;
     try {
       await file.write(linesOf(settings));
+      await file.sync();
     } finally {
       await file.close();
     }

@@ -22,7 +22,10 @@ export async function hasChangedAfterCopy(backup: string): Promise<boolean> {
 }
 
 /** @param range the WAL that was written during a backup */
-export async function changesAfterCopy(pages: Pages, range: { readonly startLsn: bigint; readonly endLsn: bigint }): Promise<boolean> {
+export async function changesAfterCopy(
+  pages: Pages,
+  range: { readonly startLsn: bigint; readonly endLsn: bigint },
+): Promise<boolean> {
   const search = async (lastManager: number) => {
     const copied = new Set<number>();
     let hasChanged = false;

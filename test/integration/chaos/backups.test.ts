@@ -1,4 +1,4 @@
-// A short chaos run with scheduled backups.
+// A short chaos run with scheduled backups and a power failure.
 // @postgres 15
 // @alone
 import assert from "node:assert/strict";
@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { chaos } from "./run.js";
 
 test("backups that are taken during failures restore exactly the cluster's rows", async () => {
-  const faults = ["--only", "hostDies,serverDies,agentDies,switchover", "--network", "loopback"];
+  const faults = ["--only", "hostDies,serverDies,agentDies,switchover,allLosePower"];
   const { result, log } = await chaos("--backups", "--rounds", "2", "--mode", "async", ...faults);
   assert.equal(result.failure, null, log);
   assert(Number(result.backupJobs) >= 2, log);

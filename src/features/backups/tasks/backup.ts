@@ -79,7 +79,11 @@ export async function takeBackup(repository: Repository, node: BackupNode, reque
     if (!(await isReplayedWrongly(repository, pgdata, last, signal))) break;
     const problem = `a database was moved, or copied and then changed, during backup ${last.label}, which would restore it wrongly`;
     if (attempt === backupAttempts) {
-      throw new BackupError("backup-failed", problem, "Take a backup while no database is moved and no template is changed.");
+      throw new BackupError(
+        "backup-failed",
+        problem,
+        "Take a backup while no database is moved and no template is changed.",
+      );
     }
     last = await backUp("incr");
     warnings.unshift(`${problem}; backup ${last.label} replaces it`);

@@ -12,7 +12,12 @@ import { withScratch } from "./archive-files.js";
 import { pgbackrest } from "./pgbackrest.js";
 
 /** Reads the WAL from the archive, because the server may have removed it. Only one segment is on disk at a time. */
-export function isReplayedWrongly(repository: Repository, pgdata: string, backup: BackupSet, signal: AbortSignal): Promise<boolean> {
+export function isReplayedWrongly(
+  repository: Repository,
+  pgdata: string,
+  backup: BackupSet,
+  signal: AbortSignal,
+): Promise<boolean> {
   const range = { startLsn: parseLsn(backup.startLsn), endLsn: parseLsn(backup.stopLsn) - 1n };
   return withScratch((directory) => {
     const path = join(directory, "segment");
