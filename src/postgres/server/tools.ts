@@ -14,13 +14,13 @@ import {
   withParameters,
 } from "../client/conninfo.js";
 import { emptyDirectory } from "../directory/entries.js";
+import { hasChangedAfterCopy } from "../formats/copied-database.js";
 import { cloneLabel } from "../formats/wal-chain.js";
 import { writtenPages } from "../os/process-activity.js";
 import { endAtOnce } from "../os/processes.js";
 import { StallGuard, type StallOptions, stallLimitOf, stallVariable } from "../os/stall-guard.js";
 import { usableWorkingDirectory } from "../os/working-directory.js";
 import { volumesForSyncfs } from "../volumes/file-systems.js";
-import { hasChangedAfterCopy } from "../wal/copied-database.js";
 
 export class ToolError extends Error {
   override readonly name = "ToolError";

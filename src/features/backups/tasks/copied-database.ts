@@ -3,9 +3,9 @@
 import { join } from "node:path";
 import { parseLsn } from "../../../control/values/lsn.js";
 import { readControlFile } from "../../../postgres/formats/control-file.js";
+import { changesAfterCopy } from "../../../postgres/formats/copied-database.js";
 import { Pages } from "../../../postgres/formats/record-scan.js";
 import { segmentName } from "../../../postgres/formats/wal-chain.js";
-import { changesAfterCopy } from "../../../postgres/wal/copied-database.js";
 import type { Repository } from "../process/config-file.js";
 import type { BackupSet } from "../state/contents.js";
 import { withScratch } from "./archive-files.js";

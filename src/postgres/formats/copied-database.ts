@@ -5,10 +5,10 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { readFileIfThere } from "../../storage/durable-file.js";
-import { readControlFile } from "../formats/control-file.js";
-import { LineagePages, type Pages, visitRecords } from "../formats/record-scan.js";
-import { startOfBackupLabel, timelineName, timelineOf } from "../formats/wal-chain.js";
-import { copiedDatabase, databaseManager, kindOf, mayChangeDatabase } from "../formats/wal-record.js";
+import { readControlFile } from "./control-file.js";
+import { LineagePages, type Pages, visitRecords } from "./record-scan.js";
+import { startOfBackupLabel, timelineName, timelineOf } from "./wal-chain.js";
+import { copiedDatabase, databaseManager, kindOf, mayChangeDatabase } from "./wal-record.js";
 
 /** @param backup a directory that pg_basebackup has filled, with its WAL */
 export async function hasChangedAfterCopy(backup: string): Promise<boolean> {
