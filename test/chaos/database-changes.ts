@@ -39,6 +39,7 @@ export class DatabaseChanges {
   #writer!: ClusterWriter;
   #hasStrategies = false;
   #copiesFiles = false;
+  #onlyWrites = false;
   #rounds = 0;
   #startedMs = 0;
 
@@ -71,8 +72,12 @@ export class DatabaseChanges {
     });
   }
 
-  /** A copy of files turns a rewind into a re-clone, so only every second round has any. */
-  start(): void {
+  /**
+   * A copy of files turns a rewind into a re-clone, so only every second round has any.
+   * @param onlyWrites for a network that would take minutes to carry a database
+   */
+  start(onlyWrites = false): void {
+    this.#onlyWrites = onlyWrites;
     this.#copiesFiles = this.#rounds++ % 2 === 0;
     this.#startedMs = performance.now();
     this.#writer.start();
@@ -96,7 +101,7 @@ export class DatabaseChanges {
 
   async #step(client: pg.Client, id: number, server: string): Promise<void> {
     const databases = (await client.query<Database>(databasesSql)).rows;
-    if (id % (writesPerChange + 1) !== 0) return this.#write(server, databases, id);
+    if (this.#onlyWrites || id % (writesPerChange + 1) !== 0) return this.#write(server, databases, id);
     const name = this.#random.pick(copies);
     const existing = databases.find((database) => database.name === name);
     const possible = this.#possibleChanges(existing);

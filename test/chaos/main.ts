@@ -59,7 +59,6 @@ async function runRound(
   const load = await Load.start(cluster, options.pauseMs);
   const workloads = await Workloads.start(cluster, proxy.config, String(totals.rounds + 1), options.pauseMs);
   const changes = new ConfigChanges(cluster, slowdownOf(options));
-  databases?.start();
   const stopClients = () => Promise.all([load.stop(), workloads.stop(), changes.stop(), databases?.stop()]);
   const compares = databases !== null && totals.rounds % (roundsPerComparison * slowdownOf(options)) === 1;
   const differences = compares ? compareDuringFaults(cluster, before.primary) : [];
@@ -113,7 +112,7 @@ async function disturb(
 ): Promise<{ overMs: number; modeChanged: boolean; inflicted?: readonly FaultName[] }> {
   const faults = options.only.filter((name) => stage.lab !== null || !needsLab(name));
   const accidents = options.accidents.filter((name) => stage.lab !== null || !needsLab(name));
-  const { cluster, streams } = stage;
+  const { cluster, streams, databases } = stage;
   const round = totals.rounds + 1;
   if (stage.crashSeries !== null) {
     console.error(`round ${round}: a series of crashes`);
@@ -142,10 +141,12 @@ async function disturb(
     const plan = planAccidents(random, accidents, options.faults, totals.faults);
     for (const name of [...plan.accidents, plan.crash]) totals.addFault(name);
     console.error(`round ${round}: ${describeAccidents(plan)}`);
+    databases?.start(plan.accidents.includes("wanLatency"));
     const kills = plan.crash === "serverDies" || plan.accidents.includes("unsentWal");
     if (kills) totals.crashes.expect("kill", names(cluster));
     return { overMs: await inflictAccidents(stage, plan, waitForClients, options), modeChanged: false };
   }
+  databases?.start();
   const roles = { nodes: names(cluster), primary: (await standing(cluster)).primary };
   if (family === "outages") {
     const plan = planOutage(random, options.outages, roles, totals.faults);
