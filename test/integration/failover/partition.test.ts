@@ -133,6 +133,23 @@ inLab("partitions between running nodes", () => {
       for (const client of clients) client.kill();
     }
   });
+
+  underLoad("an asynchronous primary that can only dial out is replaced without loss", async (cluster, load) => {
+    const settings = { "pg_replica.synchronous": "async", "pg_replica.unresponsive_timeout": "5s" };
+    await configure(cluster, names(cluster), settings);
+    const before = await standing(cluster);
+    const list = "SELECT 1 WHERE current_setting('synchronous_standby_names') = ''";
+    await waitFor("asynchronous mode", async () => (await ask(cluster, before.primary, list)).length > 0, 30_000);
+    const { port, raftPort } = cluster.node(before.primary);
+    const others = names(cluster).filter((name) => name !== before.primary);
+    const lift = await network().block(
+      others.flatMap((name) => [port, raftPort].map((one) => [name, before.primary, one] as const)),
+    );
+    await load.waitForNewPrimary(before, 20);
+    expectOnePromotion(before, await standing(cluster, others));
+    await lift();
+    await settle(load, "none");
+  });
 });
 
 /** The client's statements of a lease time and more, while the cut lasts, are acknowledged. */
