@@ -85,6 +85,22 @@ export async function checkLocation(config: AgentConfig): Promise<Finding[]> {
   return [];
 }
 
+/**
+ * Says what became of the address that this machine had for the node. Returns null if the machine still has it, or never did.
+ * `successor` is the address that the same interface has now, if there is just one.
+ */
+export async function findLostAddress(
+  node: Omit<LocatedNode, "pgdata">,
+): Promise<{ readonly host: string; readonly successor: string | undefined } | null> {
+  const last = await readLocation(node.stateDir);
+  const [had] = last?.addresses ?? [];
+  if (last === null || had === undefined || last.host !== advertisedHost(node)) return null;
+  const own = interfaces();
+  if (own.some(({ address }) => last.addresses.includes(address))) return null;
+  const others = own.filter(({ address, mac }) => last.macs.includes(mac) && isIP(address) === isIP(had));
+  return { host: last.host, successor: others.length === 1 ? others[0]?.address : undefined };
+}
+
 export function recordLocation(config: AgentConfig): Promise<Location | null> {
   return writes.run(async () => {
     const last = await readLocation(config.stateDir);

@@ -103,9 +103,10 @@ function topologyFindings({ policies = {}, members, synchronous, syncSet }: Node
 
 /** A peer that knows that it has moved explains why it cannot be reached. */
 function withPeerFix(finding: Finding, { members }: NodeView): Finding {
-  if (finding.check !== "login" && finding.check !== "link") return finding;
-  const peer = members.findLast(({ name }) => name === finding.subject);
-  const move = peer?.findings?.find(({ check }) => check === "address");
+  const isPooler = finding.check === "pooler";
+  if (finding.check !== "login" && finding.check !== "link" && !isPooler) return finding;
+  const peer = members.findLast(({ id, name }) => (isPooler ? id === finding.peer : name === finding.subject));
+  const move = peer?.findings?.find(({ check, level }) => check === "address" && (!isPooler || level === "error"));
   return move === undefined ? finding : { ...finding, fix: move.fix };
 }
 
