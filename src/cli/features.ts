@@ -2,6 +2,7 @@
 
 import type { Command } from "commander";
 import type { ControlState } from "../control/state/control-state.js";
+import type { Finding } from "../control/values/findings.js";
 import { Seam } from "../control/values/seam.js";
 import type { NodeView } from "../control/view/node-view.js";
 import type { CloneOptions } from "../postgres/bootstrap/clone.js";
@@ -36,6 +37,8 @@ export interface CliFeature {
   afterSetup?(flags: FeatureSetupFlags, node: TargetOptions, terminal: Terminal): Promise<boolean>;
   list?(view: NodeView): Section | undefined;
   doctor?(view: NodeView): Section | undefined;
+  /** For `doctor` on a machine without a node. Returns null if the feature does not run there either. */
+  checkWithoutNode?(): Promise<{ readonly subject: string; readonly findings: readonly Finding[] } | null>;
   hasStaleCredentials?(view: NodeView, node: string): boolean;
   afterRemoval?(agent: AgentClient, node: string, yes: boolean, terminal: Terminal): Promise<void>;
   /** What the operator must know before confirming `force-quorum`. */

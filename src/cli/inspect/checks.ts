@@ -83,7 +83,7 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
   operation: ["operating/operations.md#failures", "The newest operation has not failed or stopped advancing."],
   pooler: [
     "reference/poolers.md#checks",
-    "Each pooler can make new connections, locks no client out, and uses no copies of the passwords.",
+    "Each pooler follows the cluster, accepts and makes new connections, locks no client out, and uses no copies of the passwords.",
   ],
   priority: ["operating/nodes.md#tags", "No untagged node outranks a tagged one."],
   reclone: ["operating/rejoin.md#a-node-keeps-its-data", "No automatic rewind or re-clone is being held back."],

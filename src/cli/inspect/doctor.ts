@@ -29,7 +29,12 @@ const columns = ["node", "check", "level", "subject", "blocks", "problem", "fix"
 /** @throws CliError after printing the report, if it contains errors */
 export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
-  const agent = await findAgent(flags);
+  const agent = await findAgent(flags).catch(async (error: unknown) => {
+    if (error instanceof CliError && error.code === "no-agent" && flags.socket === undefined)
+      if (await checkWithoutNode(format, flags.strict === true, terminal)) return null;
+    throw error;
+  });
+  if (agent === null) return;
   const view = await examine(
     () => readView(agent),
     (node) => freshFindings(agent, node),
@@ -49,7 +54,6 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
     ...cliFeatures.merge((feature) => feature.doctor?.(view)?.data),
     ...(promotion && { promotion }),
   };
-  const rows = findings.map((finding) => ({ ...finding, blocks: finding.blocks.join(",") }));
   const verdicts = [
     terminal.colors[outlook.ready ? "green" : "red"](printable(summary)),
     ...(promotion ? [terminal.colors[promotion.ready ? "green" : "red"](printable(promotion.summary))] : []),
@@ -64,10 +68,35 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
         : []),
       ...findings.map((finding) => prettyFinding(finding, terminal)),
     ].join("\n\n");
-  terminal.print(formatted(format, report, [columns, rows], pretty));
+  terminal.print(formatted(format, report, tableOf(findings), pretty));
 
   // No action clears a past loss, so it must not stop a script that waits for a healthy cluster.
-  const failed = findings.filter(({ level, check }) => level === "error" || (flags.strict && check !== "loss")).length;
+  failIfAny(findings.filter(({ level, check }) => level === "error" || (flags.strict && check !== "loss")));
+}
+
+/** Returns false if no feature runs on this machine. @throws CliError after printing the report, if it contains errors */
+async function checkWithoutNode(
+  format: ReturnType<typeof parseFormat>,
+  isStrict: boolean,
+  terminal: Terminal,
+): Promise<boolean> {
+  const results = await Promise.all(cliFeatures.parts.map((feature) => feature.checkWithoutNode?.()));
+  const checked = results.flatMap((result) => result ?? []);
+  if (checked.length === 0) return false;
+  const findings = checked.flatMap((one) => one.findings.map((finding) => ({ node: null, ...finding })));
+  const verdict = findings.some(({ level }) => level === "error") ? "does not work" : "accepts connections";
+  const summary = `The ${checked.map(({ subject }) => subject).join(", ")} ${verdict}. To check the cluster, run this command on a node.`;
+  const pretty = () => [printable(summary), ...findings.map((one) => prettyFinding(one, terminal))].join("\n\n");
+  terminal.print(formatted(format, { summary, findings }, tableOf(findings), pretty));
+  failIfAny(findings.filter(({ level }) => level === "error" || isStrict));
+  return true;
+}
+
+function tableOf(findings: readonly Diagnosis[]): Parameters<typeof formatted>[2] {
+  return [columns, findings.map((finding) => ({ ...finding, blocks: finding.blocks.join(",") }))];
+}
+
+function failIfAny({ length: failed }: readonly Diagnosis[]): void {
   if (failed > 0)
     throw new CliError("not-ready", `${failed} ${failed === 1 ? "problem" : "problems"} found`, "", exitCodes.refused);
 }

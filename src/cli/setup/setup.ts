@@ -249,7 +249,9 @@ async function finish({ flags, plan, service, terminal }: Run, changed: boolean)
     () => false,
     async (error: unknown) => {
       if (!(error instanceof CliError) || error.code !== "not-ready") throw error;
-      return (await freshFindings(agent)).some(({ level, peer }) => level === "error" && peer === undefined);
+      return (await freshFindings(agent)).some(
+        ({ check, level, peer }) => level === "error" && peer === undefined && check !== "pooler",
+      );
     },
   );
   const view = await readView(agent);

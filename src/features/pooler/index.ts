@@ -7,11 +7,12 @@ import { poolerState } from "./state/feature.js";
 export const pooler: Feature = {
   state: poolerState,
   agent: poolerAgent,
-  adapter: ({ server: { sql, inspect } }) =>
+  adapter: ({ agent, server: { sql, inspect } }) =>
     sql
       ? {
           poolerRoles: async () => new (await import("./process/roles.js")).PoolerRoles(sql),
           routeSources: async () => new (await import("./process/route-sources.js")).RouteSources(inspect),
+          usedKeys: async () => (await import("./process/used-keys.js")).openUsedKeys(agent.config().stateDir),
         }
       : {},
   http: {

@@ -10,6 +10,8 @@ import { after } from "node:test";
 import pg from "pg";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { poolerPaths } from "../../../src/features/pooler/cli/files.js";
+import { checkProxyHost } from "../../../src/features/pooler/cli/proxy-doctor.js";
 import { findProgram } from "../../../src/features/pooler/cli/proxy-services.js";
 import { leaveForStandbyMs } from "../../../src/features/pooler/state/keeping-up.js";
 import { TestPooler } from "../../clients/pooler.js";
@@ -37,6 +39,12 @@ async function waitForFinding(cluster: DemoCluster, expected: RegExp): Promise<v
   const { primary } = await standing(cluster);
   const isFound = () => pgReplica(cluster, primary, "doctor").then(({ out }) => expected.test(out) || out);
   await waitFor(`doctor to report ${expected}`, isFound, timeoutMs, 500);
+}
+
+/** What `doctor` would report on a host that has only the proxy. */
+async function errorsOnProxyHost(): Promise<string> {
+  const { findings } = (await checkProxyHost(proxy.directory, () => undefined)) ?? assert.fail("no proxy");
+  return findings.flatMap(({ level, problem, fix }) => (level === "error" ? `${problem}. ${fix}` : [])).join("\n");
 }
 
 async function session(port: number): Promise<pg.Client> {
@@ -143,6 +151,28 @@ scenario("a lock-out on a proxy for other hosts is predicted, and a proxy on loo
   }
   await run(cluster, "pgbouncer", "revoke", /revoke (\w+)/.exec(err)?.[1] ?? assert.fail(err));
 });
+
+scenario(
+  "doctor fails while a proxy has only former addresses of the nodes, and its command repairs that",
+  async (cluster) => {
+    const file = poolerPaths(proxy.directory).follower;
+    await proxy.kill("follower");
+    writeFileSync(file, readFileSync(file, "utf8").replaceAll("//127.0.0.1:", "//127.0.0.250:"));
+    proxy.launch("follower");
+    const { primary } = await standing(cluster);
+    const advice = /ERROR .*\n.*no longer follows the cluster\n +Fix: +Run "pg_replica (proxy setup .*?)"/;
+    await waitForFinding(cluster, advice);
+    assert.match(await errorsOnProxyHost(), /proxy setup --node-address/);
+    const { code, out } = await pgReplica(cluster, primary, "doctor");
+    assert.equal(code, 2);
+    const command = advice.exec(out)?.[1] ?? assert.fail(out);
+    await run(cluster, ...command.split(" "), "--no-start", "--directory", proxy.directory);
+    await proxy.ensureRunning();
+    const isQuiet = () => pgReplica(cluster, primary, "doctor").then(({ out }) => !/ERROR .*pooler/.test(out) || out);
+    await waitFor("doctor to accept the proxy", isQuiet, timeoutMs, 500);
+    assert.equal(await errorsOnProxyHost(), "");
+  },
+);
 
 scenario("HAProxy logs which client is behind a failed login in the server's log", async (cluster) => {
   await run(cluster, "config", "set", "log_line_prefix=%m %r ", "--yes");
@@ -256,6 +286,7 @@ scenario("sessions outlast a replaced HAProxy and a removed node, but not a revo
   };
   await proxy.kill("haproxy");
   await waitForFinding(cluster, /cannot control HAProxy/);
+  assert.match(await errorsOnProxyHost(), /no connection on its primary address/);
   await proxy.kill("pgbouncer");
   for (const name of ["haproxy", "pgbouncer"]) {
     const unit = join(proxy.directory, `pg_replica-${name}-${proxy.port}.service`);

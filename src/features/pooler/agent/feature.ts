@@ -7,6 +7,7 @@ import type { Member } from "../../../control/state/member.js";
 import { currentHolder, memberById } from "../../../control/state/queries.js";
 import type { PoolerRoles } from "../process/roles.js";
 import type { RouteSources } from "../process/route-sources.js";
+import type { UsedKeys } from "../process/used-keys.js";
 import type { PoolerLookup } from "../state/rules.js";
 import { withLookupRules } from "../state/rules.js";
 
@@ -15,6 +16,7 @@ declare module "../../../agent/environment.js" {
     /** Absent without a server, and in the simulator. */
     readonly poolerRoles?: () => Promise<PoolerRoles>;
     readonly routeSources?: () => Promise<RouteSources>;
+    readonly usedKeys?: () => Promise<UsedKeys>;
   }
 }
 

@@ -14,6 +14,8 @@ import { type Finding, skipped, warning } from "../../../control/values/findings
 import { tokensEqual } from "../../../control/values/token.js";
 import type { ProxyAddresses, ProxyView } from "../../../control/view/node-view.js";
 import { parseConninfo } from "../../../postgres/client/conninfo.js";
+import type { NodeId } from "../../../raft/types.js";
+import type { UsedKeys } from "../process/used-keys.js";
 import { poolerKeyId } from "../state/keys.js";
 import type { KnownProxy } from "../state/lockouts.js";
 import { plannedPause } from "../state/pause.js";
@@ -35,6 +37,7 @@ export interface PoolersOptions extends NodeContext, Pick<PoolerSweepOptions, "s
   readonly startedAtMs?: number;
   readonly network?: Pick<Network, "authorities">;
   readonly ownNode?: OwnNode | undefined;
+  readonly usedKeys?: UsedKeys | undefined;
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly lease: Pick<LeaseKeeper, "token" | "live" | "open">;
   readonly driver: { status(): { readonly applied: number } };
@@ -157,12 +160,19 @@ export class Poolers {
         const heard = gossip.get(member.id);
         const isSelf = member.id === selfId;
         if (!isSelf && (heard === undefined || clock.now() - heard.receivedAtMs > leaseMs())) return [];
+        if (!isSelf && this.#hasLostAddress(member.id)) return [];
         const mayServe = isSelf || (isElectable(member) && heard?.gossip.role === "standby");
         return { name: member.name, agent: agentUrl(member), server: mayServe ? serverAddress(member) : null };
       });
     const finished = this.#check.run(able, nodes);
     this.#wake();
     await finished;
+  }
+
+  /** That node's own finding has the remedy, and those of the poolers would blame a firewall. */
+  #hasLostAddress(id: NodeId): boolean {
+    const findings = this.#options.gossip.get(id)?.gossip.readiness?.findings ?? [];
+    return findings.some(({ check, level }) => check === "address" && level === "error");
   }
 
   /** Containers with one key are alike, and the logins of all an application's replicas could use up max_connections. */
@@ -177,33 +187,46 @@ export class Poolers {
     });
   }
 
-  /** A pooler that is not connected would stay with this primary. */
+  /**
+   * A pooler that is not connected would stay with this primary. That is an error if applications were given its address,
+   * unless it may have been retired with an application's host while others keep its key.
+   */
   #missing(): Finding[] {
-    const { clock, state } = this.#options;
+    const { clock, state, usedKeys, selfId, lease } = this.#options;
     if (clock.now() - this.#startedAtMs < absenceMs) return [];
+    // This node may be the one that is cut off.
+    if (!lease.live || this.#hasLostAddress(selfId)) return [];
     const sharesKey = ({ digest }: Seen) => [...this.#seen.values()].some((other) => other.digest === digest);
     const lost = [...this.#lost].filter(
       ([, seen]) => clock.now() - seen.atMs >= absenceMs && !(seen.isReplaceable && sharesKey(seen)),
     );
     const digests = [...this.#seen.values(), ...this.#lost.values()].map(({ digest }) => digest);
-    const unused = (state().poolerKeys ?? []).filter((digest) => !digests.includes(digest)).map(poolerKeyId);
-    const fix = "Check that PgBouncer and its follower are running, and see the follower's log.";
+    const unused = (state().poolerKeys ?? []).filter((digest) => !digests.includes(digest));
+    const self = memberById(state(), selfId);
+    const host = self === undefined ? "HOST" : splitAddress(self.address).host;
+    const poolerFix = "Check that PgBouncer and its follower are running, and see the follower's log.";
+    const proxyFix = `Run "pg_replica proxy setup --node-address ${host}" on the proxy's host.`;
     const ifRetired = (seen: Seen) =>
       sharesKey(seen)
-        ? "If it is gone for good, this warning ends within an hour; other poolers still use its key."
+        ? "If it is gone for good, this finding ends within an hour; other poolers still use its key."
         : `If it is gone for good, run "pg_replica pgbouncer revoke ${poolerKeyId(String(seen.digest))}".`;
+    const missing = (isError: boolean, subject: string, problem: string, fix: string): Finding => ({
+      ...warning("pooler", subject, problem, fix),
+      ...(isError && { level: "error" }),
+    });
     return [
-      ...lost.map(([name, seen]) =>
-        warning("pooler", name, `pooler ${name} no longer follows the cluster`, `${fix} ${ifRetired(seen)}`),
-      ),
-      ...unused.map((id) =>
-        warning(
-          "pooler",
-          id,
-          `no pooler with key ${id} follows the cluster`,
-          `${fix} If the key is not needed, run "pg_replica pgbouncer revoke ${id}".`,
-        ),
-      ),
+      ...lost.map(([name, seen]) => {
+        const isListed = seen.addresses?.isLocal === false && !seen.isReplaceable;
+        const fix = `${isProxy(seen) ? proxyFix : poolerFix} ${ifRetired(seen)}`;
+        const isError = isListed || (isProxy(seen) && !sharesKey(seen));
+        return missing(isError, name, `pooler ${name} no longer follows the cluster`, fix);
+      }),
+      ...unused.map((digest) => {
+        const id = poolerKeyId(digest);
+        const wasUsed = usedKeys?.has(digest) === true;
+        const fix = `${wasUsed ? proxyFix : poolerFix} If the key is not needed, run "pg_replica pgbouncer revoke ${id}".`;
+        return missing(wasUsed, id, `no pooler with key ${id} follows the cluster`, fix);
+      }),
     ];
   }
 
@@ -223,6 +246,7 @@ export class Poolers {
     this.#requireKey(digest);
     if (report.isTrial) return this.#route(name);
     this.#refreshOwnNode();
+    if (isProxy(traits)) this.#options.usedKeys?.add(String(digest), this.#options.state().poolerKeys ?? []);
     if (checked !== undefined) this.#check.answered(name, checked);
     const isCurrent = revision === this.#revision();
     const isDraining = this.#status() === "drain";
@@ -334,6 +358,11 @@ export class Poolers {
       ...(ownNode && self && { node: { name: self.name, ...ownNode.condition } }),
     };
   }
+}
+
+/** True for the proxies of `proxy setup`. Containers come and go with their application. */
+function isProxy({ addresses, isReplaceable }: Pick<Seen, "addresses" | "isReplaceable">): boolean {
+  return addresses?.primaryPort !== undefined && !isReplaceable;
 }
 
 function agentUrl({ httpAddress }: Member): string | null {

@@ -32,7 +32,8 @@ export const code: FeatureCode<NodeWithServer & { readonly poolers: Poolers }> =
     const proxies = () => poolers.knownProxies();
     const proxySources = () => proxies().map(({ source }) => source);
     const ownNode = sources && new OwnNode({ clock, sources, isServerUp, proxySources, view: () => member.view() });
-    const poolers: Poolers = new Poolers({ ...member, server, ownNode });
+    const usedKeys = await member.access.usedKeys?.();
+    const poolers: Poolers = new Poolers({ ...member, server, ownNode, usedKeys });
     const lockouts = sources && new Lockouts({ clock, sources, isServerUp, proxies });
     return {
       node: { server, poolers },

@@ -2,6 +2,7 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { describeError } from "../../../cli/errors.js";
 import { LoginError } from "../../../postgres/client/login-error.js";
+import { allowHint } from "../state/lockouts.js";
 import {
   anySuccessor,
   type CheckAnswer,
@@ -41,9 +42,12 @@ export class Checker {
     this.#tryAgent = tryAgent;
   }
 
-  /** Never rejects. */
-  async check({ id, nodes }: CheckRequest): Promise<CheckAnswer> {
-    const ofServers = this.#withConsole((console) => this.#checkServers(console, nodes)).catch(notChecked);
+  /**
+   * Never rejects.
+   * @param isLeftOut true if the rules seem to admit no application from this host, so that a refused login confirms it
+   */
+  async check({ id, nodes }: CheckRequest, isLeftOut = false): Promise<CheckAnswer> {
+    const ofServers = this.#withConsole((console) => this.#checkServers(console, nodes, isLeftOut)).catch(notChecked);
     const problems = [this.#checkDirectory(), await this.#checkAgents(nodes), await ofServers]
       .flat()
       .sort((a, b) => Number(b.successor !== undefined) - Number(a.successor !== undefined))
@@ -98,7 +102,11 @@ export class Checker {
     });
   }
 
-  async #checkServers(console: AdminConsole, nodes: CheckRequest["nodes"]): Promise<PoolerProblem[]> {
+  async #checkServers(
+    console: AdminConsole,
+    nodes: CheckRequest["nodes"],
+    isLeftOut: boolean,
+  ): Promise<PoolerProblem[]> {
     const servers = nodes.flatMap(({ server }) => server ?? []);
     const [primary] = servers;
     if (primary === undefined) return [];
@@ -117,6 +125,11 @@ export class Checker {
       Promise.all(servers.map((server) => knockAll(logins, server, all))),
       this.#checkRoles(console, logins, primary, pools, lookups),
     ]);
+    const refusal = [...(refusals[0]?.values() ?? [])].find(({ reason }) => reason === "hba");
+    if (isLeftOut && refusal?.clientAddress) {
+      const problem = `cannot serve any application, because no rule allows them from ${refusal.clientAddress}`;
+      return [{ level: "error", problem, fix: allowHint([refusal.clientAddress]) }];
+    }
     // A login that nobody uses and the primary rejects too is one that the operator does not want.
     const isWanted = (login: UsedLogin) => login.hasClients || refusals[0]?.get(login)?.reason !== "hba";
     const ofNodes = servers.flatMap((server, at) =>

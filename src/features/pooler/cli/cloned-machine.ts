@@ -6,12 +6,11 @@ import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { advertisedHost, findCopy } from "../../../agent/process/location.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
-import { nodeEnvironmentFile, witnessEnvironmentFile } from "../../../cli/setup/layout.js";
-import { readEnvironment, readLocalNode } from "../../../cli/setup/local-node.js";
 import { bracketed } from "../../../control/api/view.js";
 import { readOriginals } from "../../../postgres/directory/originals.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
 import { parseFollowerSettings, poolerPaths } from "./files.js";
+import { readMachineNode } from "./machine-node.js";
 import { Pooler } from "./pooler.js";
 
 const retryMs = 1000;
@@ -31,13 +30,12 @@ export async function waitOnClonedMachine(given: string, terminal: Terminal): Pr
 }
 
 async function findProblem(agents: readonly string[]): Promise<string | null> {
-  const pgdata =
-    readEnvironment(nodeEnvironmentFile).PGDATA ?? readEnvironment(witnessEnvironmentFile).PG_REPLICA_STATE_DIR;
-  if (pgdata === undefined) return null;
-  const node = await readLocalNode(pgdata);
+  const node = await readMachineNode();
+  if (node === null) return null;
   const copy = await findCopy(node);
   if (copy !== null) return `${copy.problem}. ${copy.fix}`;
   const follows = (host = "") => agents.some((agent) => agent.includes(`//${bracketed(host)}:`));
-  if (follows(advertisedHost(node)) || !readOriginals(pgdata).some(({ hosts }) => hosts.some(follows))) return null;
+  if (follows(advertisedHost(node)) || !readOriginals(node.pgdata).some(({ hosts }) => hosts.some(follows)))
+    return null;
   return "this pooler belongs to the cluster that the machine was copied from. Set it up again.";
 }

@@ -25,13 +25,15 @@ import {
   poolerPaths,
   readIni,
 } from "./files.js";
+import { agentOnThisMachine } from "./machine-node.js";
 import { NodeAddresses } from "./node-addresses.js";
 import { Pooler } from "./pooler.js";
 import { ProxyFollower } from "./proxy.js";
 import { ReplacedPrograms } from "./replaced.js";
-import { pollRoute, RevokedKeyError } from "./route-client.js";
+import { findRoute, pollRoute, RevokedKeyError } from "./route-client.js";
 
 const retryMs = 250;
+const rediscoverMs = 2000;
 const drainPollMs = 5;
 /** A pooler that is still draining reports this often. */
 const drainReportMs = 200;
@@ -68,8 +70,8 @@ class Follower {
   /** The last problem logged for each subject. */
   readonly #problems = new Map<string, string>();
   #settings: FollowerSettings;
-  /** The CA in the file when it was last read or written. */
-  #savedCa: string | undefined;
+  /** The file's contents when it was last read or written. */
+  #saved: FollowerSettings;
   #check: { readonly id: number; readonly answer: Promise<CheckAnswer> } | null = null;
   #isRevoked = false;
   #verifiesNames = true;
@@ -97,7 +99,7 @@ class Follower {
       log,
     });
     this.#programs = new ReplacedPrograms(directory, settings.port);
-    this.#savedCa = settings.ca;
+    this.#saved = settings;
     const name = poolerName(settings.port);
     const traits = {
       usesLookup: this.#usesLookup,
@@ -114,6 +116,7 @@ class Follower {
       this.#log("this pooler uses copies of the passwords; stop it, run pg_replica pgbouncer again, and start it");
     }
     this.#trackMembers();
+    void this.#askOwnNode();
     for (await sleep(startupMs); ; await sleep(retryMs)) {
       await this.#converge();
       this.#trackMembers();
@@ -145,6 +148,21 @@ class Follower {
     }
   }
 
+  /** If every node has a new address, none of the saved ones answers. A node on this machine still knows the members. */
+  async #askOwnNode(): Promise<never> {
+    for (;;) {
+      await sleep(rediscoverMs);
+      if (this.#routes.best(performance.now()) !== undefined) continue;
+      try {
+        const agent = await agentOnThisMachine(this.#directory, this.#settings.agents);
+        const route = agent === null ? "" : await findRoute({ ...this.#settings, agents: [agent] });
+        if (typeof route !== "string") this.#updateSettings({ ...route, authorities: undefined });
+      } catch (error) {
+        this.#logOnce("could not ask this machine's node for the members", error);
+      }
+    }
+  }
+
   /** PgBouncer forgets an address when DNS fails, so it gets a host name only if it must find that name in a certificate. */
   #dialed(server: ServerAddress): ServerAddress {
     return this.#verifiesNames ? server : { ...server, host: this.#nodes.ipOf(server.host) };
@@ -152,17 +170,18 @@ class Follower {
 
   /** Saves the members and the CA, so that the follower still finds a cluster in which they have all been replaced. */
   #updateSettings(route: Route | undefined): void {
-    // The directory may have been generated again, with another --cacert.
-    const { ca: savedCa } = parseFollowerSettings(readFileIfThere(this.#file)) ?? { ca: this.#savedCa };
-    if (savedCa !== this.#savedCa) this.#settings = { ...this.#settings, ca: savedCa };
-    this.#savedCa = savedCa;
+    // The directory may have been generated again, with another --cacert or with the nodes' new addresses.
+    const saved = parseFollowerSettings(readFileIfThere(this.#file)) ?? this.#saved;
+    if (saved.ca !== this.#saved.ca) this.#settings = { ...this.#settings, ca: saved.ca };
+    if (saved.agents.join() !== this.#saved.agents.join()) this.#settings = { ...this.#settings, agents: saved.agents };
+    this.#saved = saved;
     if (route?.status !== "open") return;
     const ca = withAuthorities(this.#settings.ca, route.authorities);
     if (ca === this.#settings.ca && route.agents.join() === this.#settings.agents.join()) return;
     if (ca !== this.#settings.ca) this.#log("updated the cluster's CA certificates");
     this.#settings = { ...this.#settings, agents: [...route.agents], ca };
     replaceFileDurably(this.#file, JSON.stringify(this.#settings));
-    this.#savedCa = ca;
+    this.#saved = this.#settings;
   }
 
   async #poll(agent: string): Promise<void> {
@@ -204,8 +223,11 @@ class Follower {
 
   async #runCheck(request: CheckRequest): Promise<CheckAnswer> {
     const nodes = request.nodes.map((node) => ({ ...node, server: node.server && this.#dialed(node.server) }));
-    const { id, problems } = await this.#checker.check({ ...request, nodes });
-    return { id, problems: [...problems, ...this.#proxy.problems(), ...this.#programs.problems()] };
+    const [{ id, problems }, ofProxy] = await Promise.all([
+      this.#checker.check({ ...request, nodes }, this.#proxy.isLeftOut),
+      this.#proxy.problems(),
+    ]);
+    return { id, problems: [...problems, ...ofProxy, ...this.#programs.problems()] };
   }
 
   #noteRevoked(): void {

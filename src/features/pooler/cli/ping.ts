@@ -17,10 +17,12 @@ const maxIntervalMs = 10_000;
 const errorsOfDownServer = ["ECONNREFUSED", "ECONNRESET", "EHOSTUNREACH", "ENOTFOUND"];
 
 /** Works like pg_isready: any answer to a startup message counts as accepting, except the error cannot_connect_now. */
-export function ping({ host, port }: Server): Promise<PingResult> {
+export function ping({ host, port }: Server, localAddress?: string): Promise<PingResult> {
   const startup = Buffer.from("\0\0\0\0\0\x03\0\0user\0pgreplica_ping\0\0");
   startup.writeInt32BE(startup.length);
-  const socket = connect({ host, port, lookup, timeout: timeoutMs }, () => socket.write(startup));
+  const socket = connect({ host, port, lookup, timeout: timeoutMs, ...(localAddress && { localAddress }) }, () =>
+    socket.write(startup),
+  );
   return new Promise<PingResult>((resolve) => {
     socket.on("data", (data) => resolve(data.includes("\0C57P03\0") ? "down" : "accepting"));
     socket.on("end", () => resolve("down"));

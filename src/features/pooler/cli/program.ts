@@ -10,7 +10,14 @@ import type { CliPart } from "../../feature.js";
 import { poolerKeyId } from "../state/keys.js";
 import type { ContainerOptions } from "./container.js";
 import type { GenerateOptions } from "./generate.js";
-import { addProxyCommands, admitOption, listProxies, proxiesInSetup, withCertificateOptions } from "./proxy-program.js";
+import {
+  addProxyCommands,
+  admitOption,
+  checkWithoutNode,
+  listProxies,
+  proxiesInSetup,
+  withCertificateOptions,
+} from "./proxy-program.js";
 
 export const cli: CliPart = {
   commands: {
@@ -33,6 +40,7 @@ export const cli: CliPart = {
     "pgbouncer revoke": ["setup/proxies.md#security", "pg_replica pgbouncer revoke ID"],
   },
   ...proxiesInSetup,
+  checkWithoutNode,
   list: listProxies,
   describeForceQuorum: describePoolerKeys,
 };

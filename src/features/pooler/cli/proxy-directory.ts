@@ -19,7 +19,7 @@ import { type PendingChanges, readPendingChanges, savePendingChanges, withRestar
 import { proxyServices, writeUnits } from "./proxy-services.js";
 import { type ProxySettings, readProxySettings } from "./proxy-settings.js";
 import type { ProxyToken } from "./proxy-token.js";
-import { findRoute } from "./route-client.js";
+import { findRoute, movedAgents, noAnswerHint } from "./route-client.js";
 
 export type CertificateFiles = Pick<GenerateOptions, "cert" | "key" | "serverCa" | "cacert">;
 
@@ -27,7 +27,7 @@ export interface DirectoryRequest {
   readonly directory: string;
   readonly settings: ProxySettings;
   /** With absolute paths. */
-  readonly flags: TargetOptions & CertificateFiles;
+  readonly flags: TargetOptions & CertificateFiles & { readonly nodeAddress?: string };
   readonly token: ProxyToken | null;
 }
 
@@ -86,14 +86,16 @@ async function fromToken(request: DirectoryRequest) {
   const token = request.token === null || request.token.key === saved?.key ? saved : request.token;
   if (token === null)
     throw new CliError("no-pooler", `"${request.directory}" has lost its credentials`, "Add --token-file.");
-  const { key, password, agents } = token;
+  const { key, password } = token;
+  const { nodeAddress } = request.flags;
+  // A token that is given again may be older or newer than the saved addresses.
+  const known = [...new Set([...token.agents, ...(request.token?.agents ?? [])])];
+  const agents = nodeAddress === undefined ? known : movedAgents(known, nodeAddress);
   const given = inputsOf(request, assumedLeaseMs);
   const inputs = { ...given, ca: request.flags.cacert === undefined ? (token.ca ?? given.ca) : given.ca };
   const route = await findRoute({ port: request.settings.pooledPort, key, agents, ca: inputs.ca });
   if (typeof route === "string") {
-    const hint =
-      'Open the nodes\' HTTP ports to this host. If the key was revoked, get another with "pg_replica proxy token".';
-    throw new CliError("no-answer", route, hint, exitCodes.failed);
+    throw new CliError("no-answer", route, noAnswerHint, exitCodes.failed);
   }
   if (route.primary === null)
     throw new CliError("no-primary", "the cluster has no primary", "Try again later.", exitCodes.failed);

@@ -83,7 +83,11 @@ async function requireFree(host: string, port: number, option: string): Promise<
     await once(server.close(), "close");
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== "EADDRINUSE")
-      throw new CliError("bad-address", `could not listen on ${host}: ${describeError(error)}`, "Check --bind.");
+      throw new CliError(
+        "bad-address",
+        `could not listen on ${host}: ${describeError(error)}`,
+        'Run "pg_replica proxy setup --bind ADDRESS" with an address of this machine.',
+      );
     const adoption =
       option === "--pooled-port" ? ' If it is a pooler from "pg_replica pgbouncer", name its --directory instead.' : "";
     const hint = `Stop the program that uses it, or run "pg_replica proxy setup ${option} PORT".${adoption}`;

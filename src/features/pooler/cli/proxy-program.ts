@@ -15,6 +15,9 @@ import type { TokenOptions } from "./proxy-token.js";
 
 const directory = "/var/lib/pg_replica-proxy";
 
+export const checkWithoutNode: NonNullable<CliFeature["checkWithoutNode"]> = async () =>
+  (await import("./proxy-doctor.js")).checkProxyHost(directory);
+
 export const proxiesInSetup: Pick<CliFeature, "setupOptions" | "beforeSetup" | "previewSetup" | "afterSetup"> = {
   setupOptions(setup) {
     setup.addOption(
@@ -44,6 +47,11 @@ export function addProxyCommands(program: Command, terminal: Terminal): void {
   const setup = withTarget(proxy.command("setup"))
     .description("start HAProxy and PgBouncer on this machine, and print the URL; a repeated run keeps earlier options")
     .option("--token-file <file>", 'on a host without a node: the output of "proxy token", or - for standard input')
+    .option(
+      "--node-address <host>",
+      "where one of the nodes is now, if all have moved; needed only with a token",
+      parseHost,
+    )
     .option("--bind <addresses>", "IP addresses to listen on (default: *, or 127.0.0.1 with a token)", parseBind)
     .option("--address <host>", "this machine's name in connection strings (default: its IP address)", parseHost)
     .option("--primary-port <port>", "port of the primary address (default: 5000)", port)

@@ -8,6 +8,7 @@ import {
   rulesByAddress,
   type Verdict,
 } from "../state/admission.js";
+import { isLeftOut } from "../state/lockouts.js";
 import { mayRevoke, withMembers } from "../state/resolved-rules.js";
 import type { PoolerProblem, Route, RouteRule, ServerAddress } from "../state/route.js";
 import type { HaproxyGoal } from "./haproxy.js";
@@ -55,6 +56,12 @@ export class ProxyRoutes {
   /** See `PoolerGoal`. */
   get revocations(): number {
     return this.#revocations;
+  }
+
+  /** Not certain, because the network may translate this host's address. */
+  get isLeftOut(): boolean {
+    const destinations = this.#primary === null ? [] : this.#destinations([this.#primary]);
+    return destinations.some(({ rules, source }) => isLeftOut(rules, source));
   }
 
   /** See `ProxyAccess`. */

@@ -21,6 +21,8 @@ const settingsSchema = v.object({
   admit: list,
   /** The host that connection strings name. */
   address: v.optional(v.string()),
+  /** True if the host had that IP address when it was given. Absent before 0.7.0. */
+  isOwnAddress: v.optional(v.literal(true)),
   /** The roles of the pooled address. If empty, all ordinary roles. */
   user: list,
   /** True if the credentials came from a token. */
@@ -56,4 +58,10 @@ export function readProxySettings(directory: string): ProxySettings | null {
 
 export function listenersOf({ bind, primaryPort, readPort }: ProxySettings): string {
   return `${bind} ${primaryPort} ${readPort}`;
+}
+
+/** The addresses at which this machine's own applications reach the proxies. */
+export function ownHosts({ bind }: ProxySettings): string[] {
+  const loopbacks: Readonly<Record<string, string>> = { "*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1" };
+  return bind.split(",").map((host) => loopbacks[host] ?? host);
 }

@@ -1,15 +1,18 @@
 /** `pg_replica proxy setup`: gives this machine the primary, read and pooled addresses. A repeated run keeps the earlier options. */
 import { once } from "node:events";
-import { connect } from "node:net";
+import { connect, isIP } from "node:net";
 import { resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { findAgent, readView, type TargetOptions } from "../../../cli/client/agent-client.js";
 import { missingAfter } from "../../../cli/client/wait-until.js";
 import { CliError, describeError, exitCodes } from "../../../cli/errors.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { runSystemCommand, serverAccount } from "../../../cli/setup/host.js";
 import { createServerDirectory } from "../../../cli/setup/server-directory.js";
+import { isLocalAddress } from "../../../postgres/checks/startup.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
 import { readBytes, readStream } from "../../../storage/limited-read.js";
+import { checkOwnAddresses } from "./address-check.js";
 import { iniSetting, poolerName, poolerPaths } from "./files.js";
 import { HaproxyConsole } from "./haproxy-console.js";
 import { clearPendingChanges, hasChanges, type PendingChanges, readPendingChanges } from "./pending-changes.js";
@@ -24,9 +27,10 @@ import { pgbouncerVersion } from "./version.js";
 export interface ProxySetupFlags
   extends TargetOptions,
     CertificateFiles,
-    Partial<Omit<ProxySettings, "hasToken" | "login">> {
+    Partial<Omit<ProxySettings, "hasToken" | "login" | "isOwnAddress">> {
   readonly directory: string;
   readonly tokenFile?: string;
+  readonly nodeAddress?: string;
   readonly allUsers?: boolean;
   readonly start: boolean;
   /** True under `setup --proxies`, whose own summary says how to connect. */
@@ -80,7 +84,11 @@ export async function runProxySetup(flags: ProxySetupFlags, terminal: Terminal):
     before ?? adoptedSettings(flags, readFileIfThere(poolerPaths(directory).config)),
   );
   const token = flags.tokenFile === undefined ? null : await readToken(flags.tokenFile, terminal);
-  const settings = token?.login === undefined ? chosen : { ...chosen, login: token.login };
+  const settings: ProxySettings = {
+    ...chosen,
+    ...(token?.login && { login: token.login }),
+    ...((await hasOwnAddress(chosen, before)) && { isOwnAddress: true }),
+  };
   const { mustStopPackagedPooler } = await checkHost(directory, settings, flags.start);
 
   if (isRoot) createServerDirectory(directory, 0o700, serverAccount());
@@ -99,7 +107,16 @@ export async function runProxySetup(flags: ProxySetupFlags, terminal: Terminal):
   );
   terminal.print(describeAddresses(settings, written.keyId, pgbouncerVersion(findProgram("pgbouncer"))));
   if (!flags.isPartOfSetup) terminal.print(describeConnecting(settings));
-  return wasDown || hasChanges(written.pending) || JSON.stringify(before) !== JSON.stringify(settings);
+  return wasDown || hasChanges(written.pending) || !isDeepStrictEqual(before, readProxySettings(directory));
+}
+
+/** @throws CliError if this machine has lost the address, which a repeated run would otherwise print again */
+async function hasOwnAddress({ address }: ProxySettings, before: ProxySettings | null): Promise<boolean> {
+  if (address === undefined || isIP(address) === 0) return false;
+  if (await isLocalAddress(address)) return true;
+  if (before?.address !== address || !before.isOwnAddress) return false;
+  const hint = 'Run "pg_replica proxy setup --address NEW_ADDRESS".';
+  throw new CliError("bad-address", `this machine no longer has the proxies' address ${address}`, hint);
 }
 
 /** @throws CliError */
@@ -186,7 +203,10 @@ function waitUntilReady(directory: string, settings: ProxySettings, timeoutMs: n
   return missingAfter(timeoutMs, 100, async () => {
     const socket = connect(`${directory}/.s.PGSQL.${settings.pooledPort}`);
     await once(socket, "connect").finally(() => socket.destroy());
-    return (await new HaproxyConsole(directory).hasTargets()) || "the follower has not found the primary";
+    if (!(await new HaproxyConsole(directory).hasTargets())) return "the follower has not found the primary";
+    // HAProxy keeps its last target, even if that node has moved since.
+    const [closed] = await checkOwnAddresses(settings, "");
+    return closed === undefined || `this proxy ${closed.problem}`;
   });
 }
 

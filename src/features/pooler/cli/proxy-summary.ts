@@ -4,7 +4,7 @@ import { pooledLimits } from "../../../cli/routing/pooled-limits.js";
 import { remoteProxyNotice } from "../../../cli/routing/remote-proxies.js";
 import { bracketed } from "../../../control/api/view.js";
 import { isLoopback } from "../../../transport/addresses.js";
-import type { ProxySettings } from "./proxy-settings.js";
+import { ownHosts, type ProxySettings } from "./proxy-settings.js";
 
 export function describeAddresses(settings: ProxySettings, keyId: string, pgbouncerVersion: string | null): string {
   const { bind, primaryPort, readPort, pooledPort } = settings;
@@ -37,9 +37,7 @@ function isLocal({ bind }: ProxySettings): boolean {
   return bind.split(",").every(isLoopback);
 }
 
-/** The address at which this machine's own applications reach the proxies. */
-function ownHost({ bind }: ProxySettings): string {
-  const loopbacks: Readonly<Record<string, string>> = { "*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1" };
-  const hosts = bind.split(",").map((host) => loopbacks[host] ?? host);
-  return hosts.find(isLoopback) ?? hosts[0] ?? bind;
+function ownHost(settings: ProxySettings): string {
+  const hosts = ownHosts(settings);
+  return hosts.find(isLoopback) ?? hosts[0] ?? settings.bind;
 }

@@ -7,6 +7,7 @@ import { readFileIfThere } from "../../../storage/durable-file.js";
 import { Queue } from "../../../storage/queue.js";
 import { StaleStandbys } from "../state/keeping-up.js";
 import type { PoolerGoal, PoolerProblem, PoolerReport, Route, RouteTable } from "../state/route.js";
+import { checkOwnAddresses } from "./address-check.js";
 import { iniSetting, poolerPaths, readIni } from "./files.js";
 import { Haproxy, type HaproxyGoal } from "./haproxy.js";
 import { closedRouting } from "./haproxy-files.js";
@@ -95,10 +96,20 @@ export class ProxyFollower {
     return this.#next;
   }
 
-  problems(): PoolerProblem[] {
+  /** True if the primary's rules admit applications from other hosts, but none from this one. */
+  get isLeftOut(): boolean {
+    return this.#settings !== null && this.#routes.isLeftOut;
+  }
+
+  async problems(): Promise<PoolerProblem[]> {
     const { pooledPort } = this.#options;
     if (this.#settings === null) return [];
-    if (this.#failure === null) return this.#routes.problems(this.#settings);
+    if (this.#failure === null) {
+      const known = this.#routes.problems(this.#settings);
+      const fix = `Run "pg_replica proxy setup" on its host, and see the log of pg_replica-haproxy-${pooledPort}.`;
+      const closed = await checkOwnAddresses(this.#settings, known[0]?.fix ?? fix);
+      return [...closed, ...known];
+    }
     const problem = `cannot control HAProxy, which serves its primary and read addresses: ${this.#failure}`;
     return [{ level: "error", problem, fix: `See "systemctl status pg_replica-haproxy-${pooledPort}" on its host.` }];
   }

@@ -4,6 +4,7 @@ import https from "node:https";
 import { text } from "node:stream/consumers";
 import * as v from "valibot";
 import { describeError } from "../../../cli/errors.js";
+import { bracketed } from "../../../control/api/view.js";
 import { lookup } from "../../../transport/lookup.js";
 import { type PoolerReport, type Route, routeExpiryMs } from "../state/route.js";
 import type { FollowerSettings } from "./files.js";
@@ -78,6 +79,9 @@ export async function pollRoute(agent: string, { key, ca }: FollowerSettings, re
   throw new Error(`unexpected answer with HTTP status ${response.statusCode}`);
 }
 
+export const noAnswerHint =
+  'If the nodes have new addresses, run "pg_replica proxy setup --node-address HOST" with that of any node. Otherwise open their HTTP ports to this host. If the key was revoked, get another with "pg_replica proxy token".';
+
 /** Returns every agent's reason instead if none accepts the key. */
 export function findRoute(follower: FollowerSettings): Promise<Route | string> {
   const report = { name: "new", revision: "", state: "down", isTrial: true } as const;
@@ -85,4 +89,13 @@ export function findRoute(follower: FollowerSettings): Promise<Route | string> {
     ({ errors }: AggregateError) =>
       follower.agents.map((agent, at) => `could not poll ${agent}: ${describeError(errors[at])}`).join("\n"),
   );
+}
+
+/** The URLs that one of `agents` would have at another host. Without `port`, each keeps its own. */
+export function movedAgents(agents: readonly string[], host: string, port?: number): string[] {
+  const moved = agents.map((agent) => {
+    const url = new URL(agent);
+    return `${url.protocol}//${bracketed(host)}:${port ?? (url.port || (url.protocol === "https:" ? 443 : 80))}`;
+  });
+  return [...new Set(moved)];
 }

@@ -44,16 +44,19 @@ export function standingLockouts(rules: readonly RouteRule[], proxy: KnownProxy)
   });
   // The network may translate the address of an application's host, so that no rule seems to cover it.
   if (isLocal) return refused;
-  const isUncovered =
-    hasHaproxy &&
-    !admitsApplications(ofProxy) &&
-    rules.some((rule) => isForOtherHosts(rule) && !isLoopback(rule.address));
+  const isUncovered = hasHaproxy && isLeftOut(rules, source);
   const unresolved = filtersPool ? rules.filter(({ address }) => address !== "all" && !networkBits(address)) : [];
   return [
     ...refused,
     ...(isUncovered ? [{ kind: "uncovered" as const }] : []),
     ...unresolved.map((rule) => ({ kind: "unresolved" as const, client: rule.address, rule })),
   ];
+}
+
+/** True if the rules admit applications from some host, but none from `source`, as after a change of its address. */
+export function isLeftOut(rules: readonly RouteRule[], source: string): boolean {
+  const admitsOthers = rules.some((rule) => isForOtherHosts(rule) && !isLoopback(rule.address));
+  return admitsOthers && !admitsApplications(rulesByAddress(rules)(source));
 }
 
 /** The lock-outs that a change of the rules would bring about. */
@@ -129,6 +132,8 @@ export function describeLockouts(
       }
       if (lockout.kind === "uncovered") {
         const problem = `${subject} cannot serve ${lockout.client === undefined ? "any application" : `some logins from ${clients}`}, because no rule allows them from ${sources}`;
+        if (lockout.client === undefined)
+          return { proxies, problem, fix: allowHint(group.map(({ proxy }) => proxy.source)) };
         const fix = `Admit the applications' roles from ${sources} with "pg_replica config allow", which requires a password.`;
         return { proxies, problem, fix };
       }
@@ -141,6 +146,11 @@ export function describeLockouts(
       return { proxies, problem, fix: mayAdmit ? fix + accept : fix };
     });
   });
+}
+
+export function allowHint(sources: readonly string[]): string {
+  const commands = [...new Set(sources)].slice(0, 5).map((source) => `"pg_replica config allow ${source}"`);
+  return `Run ${commands.join(" and ")}. That admits every role with a password, unless you add --user.`;
 }
 
 function widest(clients: readonly string[]): string[] {

@@ -1,11 +1,16 @@
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import type { Gossip, SwitchoverProgress } from "../../../../src/control/peers/gossip.js";
 import type { Heard } from "../../../../src/control/peers/heard.js";
 import { Poolers, type PoolersOptions } from "../../../../src/features/pooler/agent/poolers.js";
 import { PoolerSweep, type PoolerSweepOptions } from "../../../../src/features/pooler/agent/sweep.js";
+import { openUsedKeys, type UsedKeys } from "../../../../src/features/pooler/process/used-keys.js";
 import { poolerRoleName } from "../../../../src/features/pooler/state/keys.js";
 import { type PoolerReport, routeExpiryMs, routePollMs } from "../../../../src/features/pooler/state/route.js";
+import { waitFor } from "../../../harness/wait.js";
 import { nodeContext } from "../../agent/fakes.js";
 import { SteppedClock } from "../../agent/stepped-clock.js";
 import { gossip, newMember, steadyCluster } from "../../control/fixtures.js";
@@ -73,7 +78,7 @@ test("the primary also drops the roles that were created before force-quorum", a
 });
 
 /** An agent in a cluster whose primary is a (ID 1), and in which the pooler key "key" is registered. */
-function agent(selfId = 1) {
+function agent(selfId = 1, usedKeys?: UsedKeys) {
   const cluster = steadyCluster();
   cluster.apply({ type: "poolerKey", digest: "key", valid: true });
   const clock = new SteppedClock();
@@ -85,6 +90,7 @@ function agent(selfId = 1) {
   const poolers = new Poolers({
     ...nodeContext,
     selfId,
+    usedKeys,
     clock,
     gossip: heard,
     state: () => cluster.state,
@@ -355,6 +361,40 @@ test("the primary warns of a key that no pooler uses, and of a pooler that has g
   assert.deepEqual(problems(), ["pooler p no longer follows the cluster"]);
   await ask({ canCheck: true });
   assert.deepEqual(problems(), []);
+});
+
+const ofProxy = { host: "127.0.0.1", isLocal: true, primaryPort: 5000, pooledPort: 6432, poolMode: "transaction" };
+
+test("a silent proxy is an error if uri lists it, or if no other has its key", async () => {
+  for (const [isLocal, whileShared] of [
+    [true, "warning"],
+    [false, "error"],
+  ] as const) {
+    const { clock, poolers, ask } = agent();
+    const levels = () => poolers.findings.map(({ level }) => level);
+    await ask({ canCheck: true, addresses: { ...ofProxy, isLocal } });
+    await clock.advance(10_000);
+    assert.deepEqual(levels(), ["error"]);
+    await ask({ name: "other", canCheck: true, addresses: ofProxy });
+    assert.deepEqual(levels(), [whileShared]);
+  }
+});
+
+test("after a restart of the agent, a key is missed as an error only if a proxy has used it", async (t) => {
+  const stateDir = mkdtempSync(join(tmpdir(), "pg_replica-keys-"));
+  t.after(() => rmSync(stateDir, { recursive: true }));
+  const afterRestart = async () => {
+    const restarted = agent(1, await openUsedKeys(stateDir));
+    await restarted.clock.advance(10_000);
+    return restarted;
+  };
+  const first = await afterRestart();
+  assert.equal(first.poolers.findings[0]?.level, "warning");
+  await first.ask({ canCheck: true, addresses: ofProxy });
+  await waitFor("the record", async () => (await openUsedKeys(stateDir)).has("key"), 10_000);
+  const [finding] = (await afterRestart()).poolers.findings;
+  assert.equal(finding?.level, "error");
+  assert.match(finding?.fix ?? "", /^Run "pg_replica proxy setup --node-address \S+" on the proxy's host/);
 });
 
 test("the fix for a silent pooler names its key, unless another pooler uses that key", async () => {
