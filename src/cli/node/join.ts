@@ -11,8 +11,10 @@ import { nodeConfig } from "../../control/state/config.js";
 import { withConnection } from "../../postgres/client/connection.js";
 import { describeConninfo, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
 import { installBeforeFirstStart } from "../../postgres/cluster-config/server-configuration.js";
+import { firstWithReloadableArchive, leaveArchiveBeforeStart } from "../../postgres/config/restore-command.js";
 import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { isHalfClone } from "../../postgres/prepare/journal.js";
 import type { CloneCommand } from "../../postgres/prepare/restored-copy.js";
 import { splitHostPort } from "../client/address.js";
@@ -202,6 +204,13 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   }
   await raiseLimits(flags.pgdata, bindir, [...left, ...Object.keys(flags.set)], terminal);
   await configureNewNode(flags, bindir, terminal);
+  // A base backup has its WAL, so a hanging archive must not delay its start. PostgreSQL 13 could not turn the archive on again.
+  if (isNewCopy && (dataMajor(flags.pgdata) ?? 0) * 10_000 >= firstWithReloadableArchive)
+    await leaveArchiveBeforeStart({
+      pgdata: flags.pgdata,
+      bindir,
+      log: (_, text) => terminal.note(`warning: ${text}`),
+    });
   const copiedUnder = isNewCopy ? await tokenSince(flags, info) : null;
   await formatState(flags, info, copiedUnder);
   terminal.print(nextSteps(flags, bindir));

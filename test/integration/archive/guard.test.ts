@@ -24,9 +24,11 @@ import { deadlineMs, roles, switchOver, waitUntilTrue } from "../../support/slot
 
 const needsModules = { skip: major < 15 && "PostgreSQL 13 and 14 have no archive modules" };
 const command = copyTo("../archive");
+/** No node needs a segment from the archive, so one that asks for it, such as a new clone, would hang. */
+const restore = "case %f in *.history) cp ../archive/%f %p;; *) sleep 600;; esac";
 const { scenario } = useCluster({
   failoverTimeoutMs: 6000,
-  settings: { archive_mode: "on", archive_command: command, restore_command: "cp ../archive/%f %p" },
+  settings: { archive_mode: "on", archive_command: command, restore_command: restore },
 });
 
 scenario("a manually promoted standby archives nothing, before or after its restart", async (cluster) => {
