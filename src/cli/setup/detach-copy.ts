@@ -1,5 +1,6 @@
 /** Removes from a stopped copy of a node everything that would reach its original. Every step can be repeated. */
-import { existsSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import pg from "pg";
 import { databaseOf } from "../../postgres/client/conninfo.js";
@@ -8,9 +9,10 @@ import { writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { readStartSettings } from "../../postgres/config/start-settings.js";
 import { emptyDirectory } from "../../postgres/directory/entries.js";
 import { changeSettingsFile, parseSettings } from "../../postgres/formats/config-file.js";
+import { dataMajor } from "../../postgres/formats/versions.js";
 import { readSavedNode } from "../../postgres/prepare/saved-node.js";
 import { parkingPlace } from "../../postgres/replication/marker.js";
-import { runSingleUserSql } from "../../postgres/server/tools.js";
+import { isolatedServer, runSingleUserSql, runTool, type SingleUser, ToolError } from "../../postgres/server/tools.js";
 import { forgetChosenTimeline } from "../../postgres/wal/chosen-timeline.js";
 import {
   fsyncDirectory,
@@ -68,21 +70,51 @@ export async function detachConfiguration(node: LocalNode, terminal: Terminal): 
   if (Object.keys(before).length > 0) terminal.note(`turned off ${Object.keys(before).join(", ")}`);
 }
 
+const replaySettings = ["restore_command=false", "recovery_min_apply_delay=0", "hot_standby=off"];
+
+/**
+ * Before PostgreSQL 15, single-user mode does not load the library that removes leftover files during replay
+ * (extension/wal/leftover_files.c). So a server first replays the WAL once. It admits no client, and exits at the end of the WAL
+ * because it has not found its target.
+ */
+async function removeLeftoverFiles(copy: SingleUser): Promise<void> {
+  const sockets = mkdtempSync(join(tmpdir(), "pg_replica-"));
+  const settings = [
+    ...replaySettings,
+    "recovery_target_name=pg_replica: the end of the WAL",
+    "shared_preload_libraries=pg_replica",
+    "listen_addresses=",
+    `unix_socket_directories="${sockets}"`,
+    "unix_socket_group=",
+    `external_pid_file=${join(sockets, "pid")}`,
+    "ssl=off",
+  ];
+  try {
+    await runTool(isolatedServer(copy, settings));
+  } catch (error) {
+    const lines = error instanceof ToolError ? error.lastLines : [];
+    if (!lines.some((line) => line.includes("recovery ended before configured recovery target"))) throw error;
+  } finally {
+    rmSync(sockets, { recursive: true, force: true });
+  }
+}
+
 /** Replays the copy's WAL in single-user mode, in which no archiver, subscription or background worker runs. */
-export async function detachDatabase(node: LocalNode, bindir: string): Promise<void> {
+export async function detachDatabase(
+  node: Pick<LocalNode, "pgdata" | "configFile" | "settings" | "advertiseDsn">,
+  bindir: string,
+): Promise<void> {
   const { pgdata, configFile } = node;
   // The consumers of these slots stay with the original, so they would keep WAL forever.
   emptyDirectory(join(pgdata, "pg_replslot"));
   // Unlike crash recovery, archive recovery follows a standby's last switch of timelines.
   markDurably(join(pgdata, "recovery.signal"));
   for (const name of ["standby.signal", "postmaster.pid"]) removeFileDurably(join(pgdata, name));
+  if ((dataMajor(pgdata) ?? 0) < 15) await removeLeftoverFiles({ pgdata, configFile, bindir });
   const replicator = pg.escapeLiteral(node.settings.get("pg_replica.replication_user") ?? "");
   await runSingleUserSql({
     ...{ pgdata, configFile, bindir, database: databaseOf(node.advertiseDsn) },
-    settings: [
-      ...["restore_command=false", "recovery_min_apply_delay=0", "hot_standby=off"],
-      ...["default_transaction_read_only=off", "search_path=pg_catalog"],
-    ],
+    settings: [...replaySettings, "default_transaction_read_only=off", "search_path=pg_catalog"],
     statements: [
       // The catalog is shared by all databases. With its slot's name, DROP SUBSCRIPTION would drop the original's slot.
       "UPDATE pg_subscription SET subenabled = false, subslotname = NULL",

@@ -376,7 +376,13 @@ export async function runSingleUserSql(
 }
 
 function singleUser(options: SingleUser, database: string, settings: readonly string[] = []): ToolRun {
-  const args = ["--single", "-D", options.pgdata, ...inEnglish];
+  const run = isolatedServer(options, settings);
+  return { ...run, args: ["--single", ...run.args, database] };
+}
+
+/** Runs `postgres` with pg_replica disabled. It archives nothing, and removes no WAL. */
+export function isolatedServer(options: SingleUser, settings: readonly string[]): ToolRun {
+  const args = ["-D", options.pgdata, ...inEnglish];
   if (options.configFile !== undefined) args.push("-c", `config_file=${options.configFile}`);
   for (const setting of [
     "wal_keep_size=1000000",
@@ -395,6 +401,5 @@ function singleUser(options: SingleUser, database: string, settings: readonly st
   ]) {
     args.push("-c", setting);
   }
-  args.push(database);
   return { ...options, tool: "postgres", args, environment: { PG_REPLICA_DISABLE: "1" }, cwd: options.pgdata };
 }

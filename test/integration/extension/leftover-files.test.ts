@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { own, runTool } from "../../harness/installation.js";
+import { detachDatabase } from "../../../src/cli/setup/detach-copy.js";
+import { account, bindir, own, runTool } from "../../harness/installation.js";
 import { findPlace, Server } from "../../harness/server.js";
 import { FakeAgentServer } from "./server.js";
 
@@ -16,6 +17,8 @@ const withoutLibrary = ["-c shared_preload_libraries="];
 
 let former: FakeAgentServer;
 let successor: Server;
+/** A snapshot of the former primary as a standby, which has the successor's WAL and has not replayed it. */
+let copy: Server;
 
 async function createTablespace(server: Server): Promise<void> {
   const location = join(former.directory, "space");
@@ -32,14 +35,15 @@ async function startAndFollow(): Promise<void> {
   await former.waitForTrue(`pg_last_wal_replay_lsn() >= '${await successor.value("SELECT pg_current_wal_lsn()")}'`);
 }
 
-async function expectThreeRowsEach(): Promise<void> {
+async function expectThreeRowsEach(server: Server = former): Promise<void> {
   for (const table of logged.toReversed())
-    assert.equal(await former.value(`SELECT count(*) FROM ${table}`), "3", table);
+    assert.equal(await server.value(`SELECT count(*) FROM ${table}`), "3", table);
 }
 
 before(async () => {
   former = await FakeAgentServer.create({ autovacuum: "off", bgwriter_lru_maxpages: "0", wal_keep_size: "64MB" });
   successor = new Server(await findPlace({ name: "successor" }));
+  copy = new Server(await findPlace({ name: "copy" }));
   await former.start(withoutLibrary);
   await former.query(`
     CREATE TABLE source (i int PRIMARY KEY, j int UNIQUE);
@@ -65,16 +69,23 @@ before(async () => {
     const path = String(await successor.value(`SELECT pg_relation_filepath('${table}')`));
     assert(former.has(path), `the crash left no file with the number of ${table}`);
   }
+  await runTool("/bin/cp", ["-a", former.pgdata, copy.pgdata]);
+  copy.configure({ port: String(copy.port), unix_socket_directories: copy.directory });
+  copy.write("standby.signal", "");
+  await copy.start(withoutLibrary);
+  await copy.stop();
+  await runTool("/bin/cp", ["-a", join(successor.pgdata, "pg_wal"), copy.pgdata]);
   await createTablespace(successor);
   await startAndFollow();
 });
 
 after(async () => {
+  await copy.destroy();
   await successor.destroy();
   await former.destroy();
 });
 
-test("a new table does not inherit the pages of a leftover file", expectThreeRowsEach);
+test("a new table does not inherit the pages of a leftover file", () => expectThreeRowsEach());
 
 test("a repeated CREATE TABLESPACE replaces the link of the interrupted one", () => {
   const links = ({ pgdata }: Server) => readdirSync(join(pgdata, "pg_tblspc"));
@@ -103,4 +114,18 @@ test("crash recovery resets an unlogged table whose new init fork a power failur
   rmSync(join(successor.pgdata, `${path}_init`));
   await successor.start(disabled);
   assert.equal(await successor.value("SELECT count(*) FROM scratch"), "0");
+});
+
+// This comes last, because it gives up root's privileges, as the command does.
+test("confirm-copy removes leftover files too", async () => {
+  if (account !== null) {
+    process.setgid?.(account.gid);
+    process.setuid?.(account.uid);
+  }
+  const { pgdata, dsn } = copy;
+  const configFile = join(pgdata, "postgresql.conf");
+  await detachDatabase({ pgdata, configFile, settings: new Map(), advertiseDsn: dsn }, bindir);
+  await copy.start(withoutLibrary);
+  await expectThreeRowsEach(copy);
+  await copy.stop();
 });
