@@ -166,14 +166,19 @@ scenario(
     const time = await sql(cluster, "SELECT clock_timestamp()");
     await sql(cluster, "ALTER TABLE kept RENAME TO renamed");
     copy = join(cluster.directory, "copy");
-    const restore = (to: string) =>
-      succeed(cluster, name, "restore", "--into", copy, "--to", to, "--bindir", cluster.bindir);
+    const restore = (to: string, ...options: string[]) =>
+      succeed(cluster, name, "restore", "--into", copy, "--to", to, "--bindir", cluster.bindir, ...options);
     await assert.rejects(restore(time.replace(/[+-]\d\d$/, "")), /is ambiguous/);
     assert.match(await restore(time), /A read-only copy is running/);
     const query = (text: string) => tryTool("psql", ["-h", copy, "-p", "5432", "-U", "postgres", "-XAtc", text]);
     assert.equal((await query("SELECT sum(id) FROM kept")).stdout, "3\n");
     assert.match((await query("DELETE FROM kept")).stderr, /read-only transaction/);
     await assert.rejects(restore(time), /is not empty/);
+    await runTool("pg_ctl", ["-D", join(copy, "data"), "-m", "immediate", "stop"]);
+
+    copy = join(cluster.directory, "second-copy");
+    const { directory, warnings } = JSON.parse(await restore("latest", "--format", "json"));
+    assert.deepEqual({ directory, warnings }, { directory: copy, warnings: [] });
     await runTool("pg_ctl", ["-D", join(copy, "data"), "-m", "immediate", "stop"]);
   },
 );

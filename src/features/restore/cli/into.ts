@@ -6,6 +6,7 @@ import { findAgent, readView } from "../../../cli/client/agent-client.js";
 import { CliError, describeError } from "../../../cli/errors.js";
 import { configuredBindir, findBindir, findNodeBindir } from "../../../cli/node/bindir.js";
 import type { ChangeFlags } from "../../../cli/options/options.js";
+import { type Format, formatted, parseFormat } from "../../../cli/output/formats.js";
 import { ProgressBar } from "../../../cli/output/progress.js";
 import { shellCommand } from "../../../cli/output/shell.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
@@ -43,6 +44,9 @@ const maxDirectoryBytes = 93;
 
 export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Promise<void> {
   const wish = parseWish(flags);
+  const format = parseFormat(flags.format ?? "pretty");
+  const isDryRun = flags.dryRun === true;
+  if (isDryRun && format !== "pretty") throw new CliError("bad-usage", "--format cannot be combined with --dry-run");
   const settings = await readSettings(flags);
   const home = resolve(flags.into);
   requireUsable(home);
@@ -53,15 +57,16 @@ export async function runRestoreInto(flags: IntoFlags, terminal: Terminal): Prom
     const hint = "Name a node that has backups with -D, or the repository with --repo.";
     throw new CliError("no-repository", "could not find a backup repository", hint);
   }
-  if (process.geteuid?.() === 0 && flags.dryRun !== true) createServerDirectory(home, 0o700, serverAccount());
+  if (process.geteuid?.() === 0 && !isDryRun) createServerDirectory(home, 0o700, serverAccount());
   becomeServerUser();
   useLibpqOf(bindir);
   const otherBindirs = flags.bindir === undefined ? [] : [configuredBindir(flags.bindir) ?? ""];
-  const restore = (repository: Repository) =>
-    restoreInto(repository, { wish, home, bindir, otherBindirs, pgdata, isDryRun: flags.dryRun === true }, terminal);
-  if (settings !== null) return withRepository(settings, home, restore);
-  if (flags.dryRun !== true) await archivePresent(flags, terminal);
-  if (own !== null) await restore(own);
+  const request = { wish, home, bindir, otherBindirs, pgdata, isDryRun, format };
+  if (settings !== null)
+    return withRepository(settings, home, (repository) => restoreInto(repository, request, terminal));
+  const archiveWarning = isDryRun ? undefined : await archivePresent(flags);
+  if (archiveWarning !== undefined) terminal.note(`warning: ${archiveWarning}`);
+  if (own !== null) await restoreInto(own, { ...request, archiveWarning }, terminal);
 }
 
 function requireUsable(home: string): void {
@@ -72,15 +77,16 @@ function requireUsable(home: string): void {
     throw new CliError("not-empty", `directory "${home}" is not empty`, "Choose a new directory.");
 }
 
-/** A recent target is not in the archive yet. An older one can be restored while the cluster is down. */
-async function archivePresent(flags: IntoFlags, terminal: Terminal): Promise<void> {
+/** A recent target is not in the archive yet. An older one can be restored while the cluster is down, so a failure only returns a warning. */
+async function archivePresent(flags: IntoFlags): Promise<string | undefined> {
   try {
     const agent = await findAgent(flags);
     const { primary } = await readView(agent);
     const problem = primary === null ? "the cluster has no primary" : await archiveNow(agent, primary);
     if (problem !== null) throw new Error(problem);
+    return undefined;
   } catch (error) {
-    terminal.note(`warning: the primary's newest WAL may not be archived: ${describeError(error)}`);
+    return `the primary's newest WAL may not be archived: ${describeError(error)}`;
   }
 }
 
@@ -91,6 +97,9 @@ interface Request {
   readonly otherBindirs: readonly string[];
   readonly pgdata: string | null;
   readonly isDryRun: boolean;
+  readonly format: Format;
+  /** Already shown. */
+  readonly archiveWarning?: string | undefined;
 }
 
 async function restoreInto(repository: Repository, request: Request, terminal: Terminal): Promise<void> {
@@ -122,8 +131,18 @@ async function restoreInto(repository: Repository, request: Request, terminal: T
   await startReadOnly(home, bindir, libraries ?? (await librariesIn(directory)));
   rmSync(join(home, unfinishedFile));
   for (const warning of warnings) terminal.note(`warning: ${warning}`);
-  terminal.print(`restored to ${lsn}${lastCommitAt === null ? "" : `; the last commit was at ${lastCommitAt}`}`);
-  terminal.print(instructions(home, bindir, plan));
+  const result = {
+    directory: home,
+    backup: plan.backup.label,
+    timeline: plan.timeline,
+    lsn,
+    last_commit: lastCommitAt,
+    warnings: request.archiveWarning === undefined ? warnings : [request.archiveWarning, ...warnings],
+  };
+  const last = lastCommitAt === null ? "" : `; the last commit was at ${lastCommitAt}`;
+  const pretty = () => `restored to ${lsn}${last}\n${instructions(home, bindir, plan)}`;
+  const row = { ...result, warnings: result.warnings.join("; ") };
+  terminal.print(formatted(request.format, result, [Object.keys(row), [row]], pretty));
 }
 
 /** A standby without an upstream cannot be written to, and runs no subscriptions or job schedulers. */

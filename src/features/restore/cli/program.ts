@@ -2,7 +2,14 @@
 
 import { type Command, Option } from "commander";
 import { CliError } from "../../../cli/errors.js";
-import { agentOf, changeOf, type TimedFlags, withChange, withTarget } from "../../../cli/options/options.js";
+import {
+  agentOf,
+  changeOf,
+  type TimedFlags,
+  withChange,
+  withFormat,
+  withTarget,
+} from "../../../cli/options/options.js";
 import { seconds, wholeNumber } from "../../../cli/options/values.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import { withRepository } from "../../backups/cli/program.js";
@@ -26,7 +33,7 @@ type RestoreFlags = Partial<IntoFlags> & TimedFlags & { readonly node?: string; 
 
 function addRestoreCommand(program: Command, terminal: Terminal): void {
   const restore = program.command("restore").description("restore the whole cluster, or a copy, from its backups");
-  withChange(withTarget(addIntoOptions(withRestoreTarget(restore))))
+  withChange(withTarget(withFormat(addIntoOptions(withRestoreTarget(restore)))))
     .option("--node <name>", "node that restores the data and becomes the primary (default: the last primary)")
     .option("--overwrite <standby>", "restore over that standby's data, if there is no room for a second copy")
     .option("--timeout <seconds>", "how long to wait for a node to stop, answer or start", seconds(1, 3600), 120)
@@ -41,6 +48,12 @@ function addRestoreCommand(program: Command, terminal: Terminal): void {
       if (to === undefined) throw new CliError("bad-usage", "restore requires --to or --into");
       if (repo !== undefined)
         throw new CliError("bad-usage", "--repo requires --into", "A cluster is restored from its own repository.");
+      if (flags.format !== "pretty")
+        throw new CliError(
+          "bad-usage",
+          "--format requires --into",
+          'Use "pg_replica operation show -f json" afterwards.',
+        );
       const { runClusterRestore } = await import("./cluster.js");
       const options = { ...flags, ...changeOf(flags), to, timeoutMs: Math.ceil(flags.timeout * 1000) };
       await runClusterRestore(() => agentOf(flags), options, terminal);
