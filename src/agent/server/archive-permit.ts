@@ -4,8 +4,6 @@
  * may have been rolled back, so the archive is asked too.
  */
 import { describeError } from "../../control/errors.js";
-import { describeTakenTimeline, lastDamageNotice } from "../../control/retention/archive-gaps.js";
-import type { ControlState } from "../../control/state/control-state.js";
 import { currentHolder, promotionOf } from "../../control/state/queries.js";
 import { type Finding, warning } from "../../control/values/findings.js";
 import type { Token } from "../../control/values/token.js";
@@ -23,13 +21,23 @@ export interface ArchivePermitOptions
 }
 
 const askAgainMs = 10_000;
+/** Then archive_command runs anyway. It may work although the question fails, or limit the queue as pgBackRest can. */
+const askForMs = 60_000;
+
+interface HeldTimeline {
+  readonly timeline: number;
+  readonly obstacle: TimelineObstacle;
+  /** When the first question began, and when the last one ended. */
+  readonly sinceMs: number;
+  readonly atMs: number;
+}
 
 export class ArchivePermit {
   readonly #options: ArchivePermitOptions;
   readonly #problems: Problems;
   /** Also while the archive is being asked. */
   #permitted: number | null = null;
-  #held: { readonly timeline: number; readonly obstacle: TimelineObstacle; readonly atMs: number } | null = null;
+  #held: HeldTimeline | null = null;
   #reported: number | null = null;
   #noticeIndex: number | undefined;
 
@@ -44,7 +52,7 @@ export class ArchivePermit {
 
   get findings(): Finding[] {
     const held = this.#held;
-    return held !== null && held.timeline === this.#ownTimeline() ? [describeObstacle(held.obstacle)] : [];
+    return held !== null && held.timeline === this.#ownTimeline() ? [describeHold(held)] : [];
   }
 
   /** Call this when the state changes, and periodically. */
@@ -60,10 +68,10 @@ export class ArchivePermit {
     });
   }
 
-  /** If the primary has met another history in the archive, its successor must know all numbers of that history. */
+  /** A notice may say that the primary has met another history in the archive. Its successor must know all numbers of that history. */
   #heedNotice(): void {
     const archive = this.#options.server.archivedTimelines;
-    const index = archive && lastDamageNotice(this.#options.state().history)?.index;
+    const index = archive && this.#options.state().history.findLast(({ kind }) => kind === "notice")?.index;
     if (index !== undefined && index !== this.#noticeIndex) void archive?.refresh();
     this.#noticeIndex = index;
   }
@@ -75,36 +83,32 @@ export class ArchivePermit {
   }
 
   async #permit(timeline: number): Promise<void> {
-    const { server, clock } = this.#options;
-    const state = this.#options.state();
+    const { server, clock, log } = this.#options;
+    const sinceMs = this.#held?.timeline === timeline ? this.#held.sinceMs : clock.now();
     const archive = server.archivedTimelines;
-    const obstacle = archive ? await archive.obstacleTo(ownTimelines(state), state.archive?.fromTimeline) : null;
+    const obstacle = archive ? await archive.obstacleTo(timeline, this.#options.state().archive?.fromTimeline) : null;
     if (this.#permitted !== timeline) return;
-    this.#held = obstacle && { timeline, obstacle, atMs: clock.now() };
-    if (obstacle === null) return server.chooseTimeline?.(timeline);
+    if (obstacle === null || (obstacle.kind === "unknown" && clock.now() - sinceMs >= askForMs)) {
+      if (obstacle !== null)
+        log.warning(`archiving timeline ${timeline}, although the archive has not said whether it has that number`);
+      this.#held = null;
+      return server.chooseTimeline?.(timeline);
+    }
+    this.#held = { timeline, obstacle, sinceMs, atMs: clock.now() };
     this.#permitted = null;
-    this.#problems.warn(describeObstacle(obstacle).problem);
-    if (obstacle.kind !== "taken" || obstacle.timeline === this.#reported) return;
-    const forkLsn = state.promotions.findLast((one) => one.timeline === obstacle.timeline)?.forkLsn ?? "0/0";
-    const outcome = await warnAndRecord(this.#options, describeTakenTimeline(obstacle.timeline, forkLsn));
-    if (outcome.ok) this.#reported = obstacle.timeline;
+    this.#problems.warn(describeHold(this.#held).problem);
+    if (obstacle.kind !== "taken" || timeline === this.#reported) return;
+    const what = `does not archive timeline ${timeline}, because the archive has that number from another history`;
+    if ((await warnAndRecord(this.#options, what)).ok) this.#reported = timeline;
   }
 }
 
-/** Those that the primary has opened since another node, a restore or an upgrade had the database. Nobody else has archived them. */
-function ownTimelines(state: ControlState): number[] {
-  const { promotions } = state;
-  const afterOther = promotions.findLastIndex(({ holder }) => holder !== currentHolder(state)) + 1;
-  const first = promotions.findLastIndex(({ parent }) => parent === null);
-  return promotions.slice(Math.max(afterOther, first)).flatMap(({ timeline }) => timeline ?? []);
-}
-
-function describeObstacle(obstacle: TimelineObstacle): Finding {
+function describeHold({ timeline, obstacle }: HeldTimeline): Finding {
   const [cause, fix] =
     obstacle.kind === "taken"
       ? [
-          `the archive has timeline ${obstacle.timeline} from another history, as after a rollback to a snapshot`,
-          "Switch over to another node, or change to a new archive. Then take a new backup.",
+          `the archive has timeline ${timeline} from another history, as after a rollback to a snapshot`,
+          "Switch over to another node, or restart this one if there is no other. Then take a new backup.",
         ]
       : [
           `it could not ask the archive which timelines it has (${obstacle.why})`,

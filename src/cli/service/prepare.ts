@@ -6,10 +6,13 @@ import { hintOf } from "../../agent/errors.js";
 import { type StartFacts, type StartStep, stepsBeforeStart } from "../../control/server/before-start.js";
 import { isLost } from "../../control/server/volumes/condition.js";
 import { describeLoss } from "../../control/server/volumes/findings.js";
+import type { Lsn } from "../../control/values/lsn.js";
+import { hasArchiveMovedOn } from "../../postgres/checks/archive.js";
 import { StartFallback } from "../../postgres/cluster-config/fallback.js";
 import { restoreBeforeStart } from "../../postgres/config/own-lines.js";
 import { type Configured, readOwnSetting, readStateDirectory } from "../../postgres/config/settings.js";
 import { keepOutWithoutLibrary } from "../../postgres/config/standby-signal.js";
+import { readControlFile } from "../../postgres/formats/control-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { isSegmentName } from "../../postgres/formats/wal-chain.js";
 import { recordBinaries, serverVersion, switchBinaries } from "../../postgres/generation/binaries.js";
@@ -31,10 +34,12 @@ import {
   discardStartTicket,
   hasRestartNote,
   hasStartTicket,
+  isRestartAwaited,
   prepareAdoptedStart,
 } from "../../postgres/server/primary-start.js";
 import { holdFile } from "../../postgres/start-orders.js";
 import { recordTablespaces } from "../../postgres/volumes/records.js";
+import { timelinesInArchive } from "../../postgres/wal/chosen-timeline.js";
 import { errorCode } from "../../storage/errors.js";
 import { describeCopy, refuseCopy } from "../../storage/meta.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
@@ -208,13 +213,25 @@ class Preparation implements Record<StartStep, () => unknown> {
   }
 
   async claim(): Promise<void> {
-    if ((await cleanShutdownLsn(this.#pgdata)) === null) return;
+    const endLsn = await cleanShutdownLsn(this.#pgdata);
+    if (endLsn === null) return;
+    if (await this.#needsNewTimeline(endLsn).catch(() => false))
+      return this.#warn("the archive has another history from here on, so this server will take a new timeline");
     this.terminal.note("asking the cluster for permission to restart as the primary");
     await new VoteOnlyAgent({ ...this.#voter, order: { duty: "start", claimFor: this.#pgdata } }).finished;
   }
 
   noteVolumes(): Promise<void> {
     return noteTablespaces(this.#pgdata, this.#stateDir, this.#warn);
+  }
+
+  /** No rollback fits into a restart that clients are waiting for, so that does not ask the archive. */
+  async #needsNewTimeline(endLsn: Lsn): Promise<boolean> {
+    const pgdata = this.#pgdata;
+    if (timelinesInArchive(pgdata).foreign.includes(readControlFile(pgdata).timeline)) return true;
+    if (isRestartAwaited(this.#stateDir)) return false;
+    const configFile = this.#configFile ?? join(pgdata, "postgresql.conf");
+    return hasArchiveMovedOn({ pgdata, bindir: this.#findBindir(), configFile }, endLsn);
   }
 
   get #voter(): VoteOnlyAgentOptions {

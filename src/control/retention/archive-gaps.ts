@@ -7,14 +7,9 @@ export const gapAdvice = "; if the archive has a gap there, take a new base back
 
 const damageAdvice = `, so the archived copy of that WAL may be damaged too${gapAdvice}`;
 
-/** Completes a sentence that begins with a standby's name. */
+/** Completes a sentence that begins with a standby's name. Members of other releases read it, so it must not change. */
 export function describeDamagedWal(lsn: Lsn): string {
   return `keeps receiving damaged WAL after ${lsn} and needs a re-clone${damageAdvice}`;
-}
-
-/** Completes a sentence that begins with the primary's name. */
-export function describeTakenTimeline(timeline: number, forkLsn: Lsn): string {
-  return `opened timeline ${timeline} after ${forkLsn}, but the archive has that number from another history${damageAdvice}`;
 }
 
 export function lastGapNotice(history: readonly HistoryEntry[]): HistoryEntry | undefined {

@@ -2,8 +2,9 @@
 import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { type Finding, warning } from "../../control/values/findings.js";
-import { parseLsn } from "../../control/values/lsn.js";
+import { type Lsn, parseLsn } from "../../control/values/lsn.js";
 import { readBytes } from "../../storage/limited-read.js";
 import { upstreamArchivePrefix } from "../config/restore-command.js";
 import { type Installation, parseBoolean, readStartSettings } from "../config/start-settings.js";
@@ -14,14 +15,16 @@ import {
   isSegmentName,
   newestTimeline,
   segmentName,
+  segmentOf,
   timelineName,
+  timelineOf,
 } from "../formats/wal-chain.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
 import type { ArchiveRequest, ArchiveState } from "../standby/types.js";
 import type { ArchiveAnswer, TimelineRange } from "../wal/archived-timelines.js";
-import { isBypassed, readHistory } from "../wal/timeline-history.js";
+import { isBypassed, readHistory, withoutUnreached } from "../wal/timeline-history.js";
 
-/** Leaves time for the other checks of a `doctor` run. */
+/** Leaves time for the other checks of a `doctor` run, and delays a start only briefly. */
 const limitMs = 3000;
 
 /** Looks for a timeline that restores would follow instead of the primary's. Only a primary with a restore_command can tell. */
@@ -40,18 +43,48 @@ export async function checkArchive(installation: Installation): Promise<Finding[
 /** Of the ways to handle its failure, only that of managed backups is known to pass it on. */
 const pgbackrestPush =
   /^[\s{]*((?:\/\S+\/)?pgbackrest(?: +--(?:config|stanza)=\S+)*) +archive-push +(["']?)%p\2 *(?:$|&&|\|\| case )/;
-const historyLimitMs = 10_000;
+/** For one file. The short limit applies if archiving waits for a command that may hang although the archive works. */
+const fileLimitMs = { usual: 60_000, short: 10_000 };
 /** Ends the search if a command returns a file for every name. */
 const mostTimelines = 1000;
 
 /**
  * Returns pgBackRest with its options if it is the archiver, and reads the same repository when it is run without the rest of
- * archive_command. Otherwise it could fail while archiving works, and a new primary would wait for its answer for ever.
+ * archive_command. Otherwise it could fail while archiving works, and a new primary would wait for its answer in vain.
  */
 export function archivingProgram(settings: ReadonlyMap<string, string>): string | undefined {
   if (parseBoolean(settings.get("archive_mode") ?? "off") === false || settings.get("archive_library"))
     return undefined;
   return pgbackrestPush.exec(settings.get("archive_command") ?? "")?.[1];
+}
+
+/** The command that fetches a file from the server's own archive, or null. */
+async function readerOf(installation: Installation): Promise<{ command: string; isLikeArchiver: boolean } | null> {
+  const program = archivingProgram((await readStartSettings(installation)).values);
+  // Only status 1 means that the file is missing.
+  if (program)
+    return { command: `${program} archive-get "%f" "%p" || exit $(($? == 1 ? 1 : 255))`, isLikeArchiver: true };
+  const command = await restoreCommandOf(installation);
+  return command === undefined ? null : { command, isLikeArchiver: false };
+}
+
+/**
+ * True if the archive has WAL after a primary's clean shutdown at `endLsn`. The server has then been rolled back to
+ * a snapshot, and must not continue its timeline. False if the archive does not answer in time.
+ */
+export async function hasArchiveMovedOn(installation: Installation, endLsn: Lsn): Promise<boolean> {
+  const { pgdata } = installation;
+  const reader = await readerOf(installation);
+  if (reader === null) return false;
+  const { timeline, walSegmentBytes } = readControlFile(pgdata);
+  const [end, size] = [parseLsn(endLsn), BigInt(walSegmentBytes)];
+  const segment = await fetchFile(pgdata, reader.command, segmentName(timeline, end / size, size), { limitMs });
+  return Buffer.isBuffer(segment) && writtenLength(segment) > end % size;
+}
+
+/** A segment that is still being streamed into the archive ends with zeros. */
+function writtenLength(segment: Buffer): number {
+  return segment.findLastIndex((byte) => byte !== 0) + 1;
 }
 
 /** See `AskArchive`. */
@@ -63,24 +96,64 @@ export async function findArchivedTimelines({
   readonly range: TimelineRange | null;
 }): Promise<ArchiveAnswer | null> {
   const { pgdata } = installation;
-  const { values } = await readStartSettings(installation);
-  const program = archivingProgram(values);
-  // Only status 1 means that the file is missing.
-  const command = program
-    ? `${program} archive-get "%f" "%p" || exit $(($? == 1 ? 1 : 255))`
-    : await restoreCommandOf(installation);
-  if (command === undefined) return null;
+  const reader = await readerOf(installation);
+  if (reader === null) return null;
+  const { command, isLikeArchiver } = reader;
   const next = newestTimeline(await readdir(join(pgdata, "pg_wal"))) + 1;
   const { from, to } = range ?? { from: next, to: next };
-  const found: number[] = [];
-  const answer = { found, isLikeArchiver: Boolean(program), standbysArchive: values.get("archive_mode") === "always" };
+  const limitMs = isLikeArchiver || range === null ? fileLimitMs.usual : fileLimitMs.short;
+  const fetch = (name: string) => fetchFile(pgdata, command, name, { limitMs });
+  const [found, foreign]: [number[], number[]] = [[], []];
+  const answer = { found, foreign, isLikeArchiver };
   for (let timeline = from; timeline < to + mostTimelines; timeline += 1) {
-    const file = await fetchFile(pgdata, command, `${timelineName(timeline)}.history`, { limitMs: historyLimitMs });
+    const file = await fetch(`${timelineName(timeline)}.history`);
     if (typeof file === "string") return { ...answer, failure: file };
-    if (file !== null && historyForks(file.toString("latin1")).length > 0) found.push(timeline);
-    else if (timeline >= to) break;
+    const history = file?.toString("latin1") ?? "";
+    if (historyForks(history).length === 0) {
+      if (timeline >= to) break;
+      continue;
+    }
+    found.push(timeline);
+    const verdict = range !== null && (await isForeign({ pgdata, own: to, fetch }, timeline, history));
+    if (typeof verdict === "string") return { ...answer, failure: verdict };
+    if (verdict) foreign.push(timeline);
   }
   return { ...answer, failure: null };
+}
+
+interface Primary {
+  readonly pgdata: string;
+  readonly own: number;
+  readonly fetch: (name: string) => Promise<Buffer | string | null>;
+}
+
+/**
+ * True if `timeline` is in the primary's history, and the archive has other WAL under that number. A predecessor, a standby or
+ * pg_receivewal may have archived the primary's own. Returns a string if the archive fails.
+ * @param archived the archive's history file of that timeline
+ */
+async function isForeign(
+  { pgdata, own, fetch }: Primary,
+  timeline: number,
+  archived: string,
+): Promise<boolean | string> {
+  const forks = historyForks(withoutUnreached(readHistory(pgdata, own)));
+  const end = forks.find((fork) => fork.timeline === timeline);
+  if (timeline !== own && end === undefined) return false;
+  const earlier = forks.filter((fork) => fork.timeline < timeline);
+  if (!isDeepStrictEqual(earlier, historyForks(withoutUnreached(archived)))) return true;
+  // Two promotions from one snapshot write the same history file, but the times in their WAL differ.
+  const size = BigInt(readControlFile(pgdata).walSegmentBytes);
+  const [name] = (await readdir(join(pgdata, "pg_wal")))
+    .filter((one) => isSegmentName(one) && timelineOf(one) === timeline)
+    // A predecessor may have continued the segment in which its timeline was left.
+    .filter((one) => end === undefined || segmentOf(one, size) < end.lsn / size)
+    .sort();
+  const theirs = name === undefined ? null : await fetch(name);
+  if (!Buffer.isBuffer(theirs)) return theirs ?? false;
+  const ours = await readBytes(join(pgdata, "pg_wal", name ?? ""), maxSegmentBytes).catch(() => null);
+  const length = writtenLength(theirs);
+  return ours !== null && !ours.subarray(0, length).equals(theirs.subarray(0, length));
 }
 
 /** Undefined if this server does not archive or has no command. */

@@ -14,9 +14,8 @@ import { formatLsn, parseLsn } from "../../control/values/lsn.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import { readText } from "../../storage/limited-read.js";
 import { cloneLabel, historyForks, isSegmentName, segmentOf, timelineName, timelineOf } from "../formats/wal-chain.js";
-import { changeStatus, describeFiles, requeueDeferred } from "../wal/archive-status.js";
-import { timelinesInArchive } from "../wal/archived-timelines.js";
-import { chosenTimeline } from "../wal/chosen-timeline.js";
+import { changeStatus, describeFiles, filesToArchive, requeueDeferred } from "../wal/archive-status.js";
+import { chosenTimeline, timelinesInArchive } from "../wal/chosen-timeline.js";
 import { ancestorHistories, placeholderHistory, readHistory } from "../wal/timeline-history.js";
 import { segmentsSince } from "./older-wal.js";
 import type { ArchiveProgress, WalPosition } from "./slot-access-types.js";
@@ -71,6 +70,9 @@ export class ArchiveBacklog {
   hold(position: WalPosition, record: ArchiveRecord, ownTimeline: number): void {
     for (const name of segmentsSince(this.#pgdata, position, record.fromLsn))
       if (timelineOf(name) < ownTimeline) changeStatus(this.#pgdata, name, "done", "deferred");
+    // The archiver would wait with such a file in hand, and archive it even if its timeline turns out to be foreign.
+    for (const name of filesToArchive(this.#pgdata).filter(isHistory))
+      if (timelineOf(name) > chosenTimeline(this.#pgdata)) changeStatus(this.#pgdata, name, "ready", "deferred");
   }
 
   /** Call this periodically on a primary. */
@@ -121,8 +123,15 @@ export class ArchiveBacklog {
       if (!isAncestor) this.#fillers.add(name);
     }
     for (const name of archived) names.delete(name);
+    const { found, foreign } = timelinesInArchive(this.#pgdata);
+    const unwanted = [...names].filter((name) => foreign.includes(timelineOf(name))).sort();
+    for (const name of unwanted) names.delete(name);
+    if (unwanted.length > 0)
+      this.#warnings.push(
+        `skipped ${describeFiles(unwanted)}, because the archive has that timeline from another history`,
+      );
     // Some commands would replace the real history of a skipped timeline with a placeholder.
-    for (const name of timelinesInArchive(this.#pgdata).map((timeline) => `${timelineName(timeline)}.history`)) {
+    for (const name of found.map((timeline) => `${timelineName(timeline)}.history`)) {
       if (names.delete(name) && timelineOf(name) < ownTimeline) changeStatus(this.#pgdata, name, "ready", "done");
     }
     const inherited = [...names].filter((name) => timelineOf(name) < ownTimeline || this.#fillers.has(name)).sort();

@@ -22,6 +22,15 @@ export function hasRestartNote(stateDir: string): boolean {
   return Boolean(readFileIfThere(join(stateDir, restartNoteFile)));
 }
 
+/** True during a restart that an operator has asked the agent for, as opposed to a stop of the service. */
+export function isRestartAwaited(stateDir: string): boolean {
+  try {
+    return JSON.parse(readFileIfThere(join(stateDir, restartNoteFile)) ?? "").awaitedUntilMs > Date.now();
+  } catch {
+    return false;
+  }
+}
+
 export function hasStartTicket(stateDir: string): boolean {
   return existsSync(join(stateDir, ticketFile));
 }

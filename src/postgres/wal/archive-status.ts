@@ -53,6 +53,15 @@ export function noteArchived(directory: string, name: string): void {
   fsyncDirectory(statusDirectory(directory));
 }
 
+/** Marks queued and deferred files as archived. */
+export function discardQueued(directory: string, isUnwanted: (name: string) => boolean): void {
+  for (const entry of readdirSync(statusDirectory(directory))) {
+    const [, name = "", status] = /^(.*)\.(ready|deferred)$/.exec(entry) ?? [];
+    if (status !== undefined && isUnwanted(name)) changeStatus(directory, name, status as Status, "done");
+  }
+  fsyncDirectory(statusDirectory(directory));
+}
+
 /** Queues the deferred files. Returns the names of those that a checkpoint has queued and the archiver has archived since. */
 export function requeueDeferred(directory: string): string[] {
   const notes = statusDirectory(directory);

@@ -2,47 +2,40 @@
  * The timelines that the archive has. The cluster normally knows them all, but a rollback of every machine to a snapshot makes
  * it forget the later ones. A promotion would then take a number again, and mix two histories in the archive.
  */
-import { writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
-import { readFileIfThere } from "../../storage/durable-file.js";
-import { chosenTimeline } from "./chosen-timeline.js";
+import {
+  chosenTimeline,
+  noteTimelinesInArchive,
+  type TimelinesInArchive,
+  timelinesInArchive,
+} from "./chosen-timeline.js";
 
 /** Every number in this range is asked for, and then the following ones until one is missing. */
 export interface TimelineRange {
   readonly from: number;
+  /** The primary's own timeline, with whose history the archive is compared. */
   readonly to: number;
 }
 
-export interface ArchiveAnswer {
-  readonly found: readonly number[];
+export interface ArchiveAnswer extends TimelinesInArchive {
   /** Why the search ended early, or null. */
   readonly failure: string | null;
   /** True if the question uses the archiver's own program and settings, so that archiving would fail too. */
   readonly isLikeArchiver: boolean;
-  /** With archive_mode = always, a standby may archive a history file before its primary does. */
-  readonly standbysArchive: boolean;
 }
 
 /** By default, begins after the newest local timeline. Resolves with null if the server has no command to ask with. */
 export type AskArchive = (range: TimelineRange | null) => Promise<ArchiveAnswer | null>;
 
 /** Why a primary must not archive its timeline. */
-export type TimelineObstacle =
-  | { readonly kind: "taken"; readonly timeline: number }
-  | { readonly kind: "unknown"; readonly why: string };
+export type TimelineObstacle = { readonly kind: "taken" } | { readonly kind: "unknown"; readonly why: string };
+
+const noAnswer: ArchiveAnswer = { found: [], foreign: [], failure: null, isLikeArchiver: false };
 
 const askEveryMs = 600_000;
 /** Counts from the agent's start. */
 const firstAnswerMs = 4000;
-
-const pathIn = (pgdata: string) => join(pgdata, "pg_wal", "archive_status", "archived_timelines");
-
-/** The timelines whose history files the archive had when this server was last promoted. */
-export function timelinesInArchive(pgdata: string): number[] {
-  return (readFileIfThere(pathIn(pgdata)) ?? "").split("\n").filter(Boolean).map(Number);
-}
 
 export class ArchivedTimelines {
   /** Resolves when the archive has first answered or failed, or a few seconds after the agent's start. */
@@ -79,34 +72,27 @@ export class ArchivedTimelines {
 
   /**
    * Call this before a new primary archives anything.
-   * @param own the timelines that this server has opened since another was the primary, oldest first
    * @param inheritedFrom the first timeline whose history file the predecessors may not have archived
    */
-  async obstacleTo(own: readonly number[], inheritedFrom: number | undefined): Promise<TimelineObstacle | null> {
+  async obstacleTo(timeline: number, inheritedFrom = timeline): Promise<TimelineObstacle | null> {
     const chosen = chosenTimeline(this.#pgdata);
-    const unarchived = own.filter((timeline) => timeline > chosen);
-    const [first] = unarchived;
-    if (first === undefined || !this.#canAsk) return null;
-    const answer = await this.#search({ from: Math.min(first, inheritedFrom ?? first), to: Math.max(...unarchived) });
-    if (answer === null) return null;
-    const taken = unarchived.find((timeline) => this.#found.has(timeline));
-    if (taken !== undefined && !answer.standbysArchive) return { kind: "taken", timeline: taken };
-    // In an ordinary outage, the promotion knew the archive. A broken restore_command must not stop the archiving.
-    if (answer.failure !== null && answer.isLikeArchiver && !this.#hasAnswered)
-      return { kind: "unknown", why: answer.failure };
-    // Archiving may be what frees a full disk.
-    await writeFile(pathIn(this.#pgdata), [...this.#found].join("\n"), { mode: 0o600 }).catch(() => undefined);
-    return null;
+    if (timeline <= chosen) return null;
+    const range = { from: Math.min(chosen + 1, inheritedFrom), to: timeline };
+    const answer = (this.#canAsk ? await this.#search(range) : null) ?? noAnswer;
+    const unrefuted = answer.failure === null ? [] : timelinesInArchive(this.#pgdata).foreign;
+    const foreign = [...new Set([...unrefuted, ...answer.foreign])];
+    await noteTimelinesInArchive(this.#pgdata, { found: [...this.#found], foreign });
+    if (foreign.includes(timeline)) return { kind: "taken" };
+    // In an ordinary outage, the promotion knew the archive. A broken restore_command must not delay the archiving.
+    const isInDoubt = !this.#hasAnswered || this.#found.has(timeline);
+    return answer.failure !== null && answer.isLikeArchiver && isInDoubt
+      ? { kind: "unknown", why: answer.failure }
+      : null;
   }
 
   /** Never rejects. */
   async #search(range: TimelineRange | null): Promise<ArchiveAnswer | null> {
-    const answer = await this.#ask(range).catch((error: unknown) => ({
-      found: [],
-      failure: describeError(error),
-      isLikeArchiver: false,
-      standbysArchive: false,
-    }));
+    const answer = await this.#ask(range).catch((error: unknown) => ({ ...noAnswer, failure: describeError(error) }));
     this.#canAsk = answer !== null;
     if (answer?.failure === null) {
       this.#hasAnswered = true;

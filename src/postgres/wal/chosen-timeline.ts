@@ -3,12 +3,14 @@
  * back the files of higher timelines. A promotion picks a number above all local history files, so it is never covered in advance.
  */
 import { closeSync, existsSync, fsync, openSync, readdirSync, writeSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { Lsn } from "../../control/values/lsn.js";
 import { readFileIfThere, removeFileDurably } from "../../storage/durable-file.js";
-import { newestTimeline, timelineName } from "../formats/wal-chain.js";
+import { newestTimeline, timelineName, timelineOf } from "../formats/wal-chain.js";
 import type { ServerObservation } from "../observation.js";
+import { discardQueued } from "./archive-status.js";
 
 const pathIn = (pgdata: string) => join(pgdata, "pg_wal", "archive_status", "chosen_timeline");
 
@@ -17,9 +19,36 @@ export function chosenTimeline(pgdata: string): number {
   return Number.parseInt(readFileIfThere(pathIn(pgdata)) ?? "", 16) || Number.POSITIVE_INFINITY;
 }
 
+/** What the archive had when this server last asked as a new primary. */
+export interface TimelinesInArchive {
+  /** The timelines whose history files it has. */
+  readonly found: readonly number[];
+  /** Those among them that this server's history has too, but with other WAL. */
+  readonly foreign: readonly number[];
+}
+
+const answerPathIn = (pgdata: string) => join(pgdata, "pg_wal", "archive_status", "archived_timelines");
+
+export function timelinesInArchive(pgdata: string): TimelinesInArchive {
+  const [found = [], foreign = []] = (readFileIfThere(answerPathIn(pgdata)) ?? "")
+    .split("\n")
+    .map((line) => line.split(" ").filter(Boolean).map(Number));
+  return { found, foreign };
+}
+
+/** Ignores a failure, because archiving may be what frees a full disk. */
+export async function noteTimelinesInArchive(pgdata: string, { found, foreign }: TimelinesInArchive): Promise<void> {
+  await writeFile(answerPathIn(pgdata), `${found.join(" ")}\n${foreign.join(" ")}\n`, { mode: 0o600 }).catch(
+    () => undefined,
+  );
+}
+
 /** Takes effect at once, and is durable when it resolves. Writes in place, because archiving may be what frees a full disk. */
 export async function chooseTimeline(pgdata: string, timeline: number): Promise<void> {
   if (timeline <= chosenTimeline(pgdata)) return;
+  // The higher limit would also release the files of a lower timeline that was held back.
+  const foreign = timelinesInArchive(pgdata).foreign.filter((one) => one < timeline);
+  if (foreign.length > 0) discardQueued(pgdata, (name) => foreign.includes(timelineOf(name)));
   const file = openSync(pathIn(pgdata), "r+");
   try {
     writeSync(file, `${timelineName(timeline)}\n`);

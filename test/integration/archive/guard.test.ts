@@ -4,6 +4,11 @@
 import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { parseLsn } from "../../../src/control/values/lsn.js";
+import { findArchivedTimelines } from "../../../src/postgres/checks/archive.js";
+import { readControlFile } from "../../../src/postgres/formats/control-file.js";
+import { isSegmentName, segmentName } from "../../../src/postgres/formats/wal-chain.js";
+import { cleanShutdownLsn } from "../../../src/postgres/server/primary-start.js";
 import { placeholderHistory, readHistory } from "../../../src/postgres/wal/timeline-history.js";
 import { major } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
@@ -20,7 +25,7 @@ import {
 import { ask, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configureAll } from "../../support/settings.js";
-import { deadlineMs, roles, switchOver, waitUntilTrue } from "../../support/slots.js";
+import { deadlineMs, roles, succeed, switchOver, waitUntilTrue } from "../../support/slots.js";
 
 const needsModules = { skip: major < 15 && "PostgreSQL 13 and 14 have no archive modules" };
 const command = copyTo("../archive");
@@ -87,7 +92,7 @@ scenario(
       async () => /from another history/.test(await doctor()) || "doctor has none",
       deadlineMs,
     );
-    assert.deepEqual(filesOfTimeline(sharedArchive(cluster), timeline + 1), [historyFile(timeline + 1)]);
+    await fillSegment(cluster, next);
 
     const isKnown = async () => (await log()).includes(`the archive has timeline ${timeline + 2}`) || "it has not";
     await waitFor(`${other} to ask the archive`, isKnown, deadlineMs);
@@ -100,8 +105,55 @@ scenario(
       "NOT EXISTS (SELECT FROM pg_ls_archive_statusdir() WHERE name ~ 'ready|deferred')",
     );
     for (const path of foreign) assert.equal(readFileSync(path, "utf8"), text);
+    assert.deepEqual(filesOfTimeline(sharedArchive(cluster), timeline + 1), [historyFile(timeline + 1)]);
   },
 );
+
+scenario(
+  "a timeline in the archive is another history's only if its files differ from the primary's",
+  async (cluster) => {
+    const { primary, timeline } = await standing(cluster);
+    const { pgdata } = cluster.node(primary);
+    const installation = { pgdata, bindir: cluster.bindir, configFile: join(pgdata, "postgresql.conf") };
+    const compare = () => findArchivedTimelines({ installation, range: { from: timeline, to: timeline } });
+    const same = { found: [timeline], foreign: [], failure: null, isLikeArchiver: false };
+    assert.deepEqual(await compare(), same);
+
+    const [first = ""] = filesOfTimeline(join(pgdata, "pg_wal"), timeline).filter(isSegmentName).sort();
+    const path = join(sharedArchive(cluster), first);
+    await waitForFiles(sharedArchive(cluster), [first]);
+    const original = readFileSync(path);
+    // This is how pg_receivewal leaves a segment that it has not finished.
+    const copy = Buffer.from(original).fill(0, 100);
+    writeFileSync(path, copy);
+    assert.deepEqual(await compare(), same);
+    writeFileSync(path, copy.fill("other WAL", 100, 200));
+    assert.deepEqual(await compare(), { ...same, foreign: [timeline] });
+    writeFileSync(path, original);
+  },
+);
+
+scenario("a stopped primary keeps its timeline unless the archive has WAL after its shutdown", async (cluster) => {
+  const { primary, timeline } = await standing(cluster);
+  const node = cluster.node(primary);
+  /** @param later what the archive has after the shutdown checkpoint */
+  const restart = async (later: string) => {
+    await node.stopService();
+    const end = parseLsn((await cleanShutdownLsn(node.pgdata)) ?? "");
+    const size = BigInt(readControlFile(node.pgdata).walSegmentBytes);
+    const name = segmentName(timeline, end / size, size);
+    const written = readFileSync(join(node.pgdata, "pg_wal", name)).subarray(0, Number(end % size));
+    const path = join(sharedArchive(cluster), name);
+    writeFileSync(path, Buffer.concat([written, Buffer.from(later)], Number(size)), { mode: 0o644 });
+    node.startHost();
+    await cluster.waitForHealthy(deadlineMs);
+    return (await standing(cluster)).timeline;
+  };
+  await succeed(cluster, primary, "pause", "--yes");
+  assert.equal(await restart(""), timeline);
+  assert.equal(await restart("WAL that a rollback has discarded"), timeline + 1);
+  await succeed(cluster, primary, "resume", "--yes");
+});
 
 scenario(
   "an archive_library is guarded too, and can be set by a reload",

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import { type Finding, warning } from "../../../control/values/findings.js";
 import { oneRow, withConnection } from "../../../postgres/client/connection.js";
 import { timelineName } from "../../../postgres/formats/wal-chain.js";
+import { timelinesInArchive } from "../../../postgres/wal/chosen-timeline.js";
 import { readHistory } from "../../../postgres/wal/timeline-history.js";
 import { type Repository, readConfig } from "../process/config-file.js";
 import type { StoredDatabase, WalDamage } from "../state/contents.js";
@@ -116,7 +117,13 @@ export async function syncRepository(
     const name = catalogName(isRecorded ? newest : { ...request, timeline });
     await writeArchived(repository, name, JSON.stringify(entry), { signal });
   }
-  for (const damage of request.damagedWal) {
+  // Replay would read the other history's files, so this one can be restored only from a backup after such a timeline.
+  const { foreign: foreignTimelines } = timelinesInArchive(node.server.pgdata);
+  const forks = forksOf(history);
+  const unarchived = forks
+    .filter((fork) => foreignTimelines.includes(fork.timeline))
+    .map(({ lsn }) => ({ timeline, lsn }));
+  for (const damage of [...request.damagedWal, ...unarchived]) {
     if (!files.some(({ name }) => name === damageName(damage))) await recordDamage(repository, damage, { signal });
   }
   await expiry;
@@ -125,7 +132,7 @@ export async function syncRepository(
   if (current === undefined) return { range: null, findings: [] };
   const foreign = chooseExpiry(contents, request.retention, Date.now())?.foreign ?? [];
   return {
-    range: rangeOf({ database: current, timeline, forks: forksOf(history) }),
+    range: rangeOf({ database: current, timeline, forks }),
     findings: [...environmentFindings(), ...repositoryFindings(repository, current, foreign)],
   };
 }

@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ArchivePermit } from "../../../../src/agent/server/archive-permit.js";
-import { reportedDamage } from "../../../../src/control/retention/archive-gaps.js";
 import type { Token } from "../../../../src/control/values/token.js";
 import type { LocalServer } from "../../../../src/postgres/types.js";
 import type { TimelineObstacle } from "../../../../src/postgres/wal/archived-timelines.js";
@@ -59,30 +58,42 @@ test("a permit that could not be written is written again", async () => {
   assert.deepEqual(asked, [2, 2]);
 });
 
-test("a timeline that the archive has from another history is held back and reported, until the archive is replaced", async () => {
-  let obstacle: TimelineObstacle | null = { kind: "taken", timeline: 2 };
-  const archive = {
+/** A primary on timeline 2. Each update is 10 s after the last. */
+function askingPrimary(obstacleTo: () => TimelineObstacle | null) {
+  const primary = node(0, {
     firstAnswer: Promise.resolve(),
     newest: 2,
     refresh: async () => undefined,
-    obstacleTo: async () => obstacle,
+    obstacleTo: async () => obstacleTo(),
+  });
+  primary.lease.token = primary.cluster.first;
+  const update = async (times: number) => {
+    for (let done = 0; done < times; done++) {
+      primary.time.nowMs += 10_000;
+      primary.permit.update();
+      await nextTurn();
+    }
   };
-  const { cluster, asked, lease, permit, time } = node(0, archive);
-  lease.token = cluster.first;
-  const update = async () => {
-    time.nowMs += 10_000;
-    permit.update();
-    await nextTurn();
-  };
-  await update();
-  await update();
+  return { ...primary, update };
+}
+
+test("a timeline that the archive has from another history is held back and reported, until the archive is replaced", async () => {
+  let obstacle: TimelineObstacle | null = { kind: "taken" };
+  const { cluster, asked, permit, update } = askingPrimary(() => obstacle);
+  await update(20);
   assert.deepEqual(asked, []);
   assert.match(permit.findings[0]?.problem ?? "", /has timeline 2 from another history/);
-  assert.deepEqual(
-    reportedDamage(cluster.state).map(({ timeline }) => timeline),
-    [2],
-  );
+  assert.match(cluster.state.history.at(-1)?.text ?? "", /does not archive timeline 2/);
   obstacle = null;
-  await update();
+  await update(1);
+  assert.deepEqual([asked, permit.findings], [[2], []]);
+});
+
+test("an archive that does not answer holds a timeline back for one minute", async () => {
+  const { asked, permit, update } = askingPrimary(() => ({ kind: "unknown", why: "no route to host" }));
+  await update(6);
+  assert.deepEqual(asked, []);
+  assert.match(permit.findings[0]?.problem ?? "", /no route to host/);
+  await update(1);
   assert.deepEqual([asked, permit.findings], [[2], []]);
 });

@@ -5,7 +5,7 @@ import { parseDocument } from "../../../../src/control/config/input.js";
 import { decodeState, encodeState } from "../../../../src/control/consensus/codec.js";
 import { versionNeeded } from "../../../../src/control/consensus/command-versions.js";
 import { applyCommand } from "../../../../src/control/consensus/state.js";
-import { describeDamagedWal } from "../../../../src/control/retention/archive-gaps.js";
+import { describeDamagedWal, reportedDamage } from "../../../../src/control/retention/archive-gaps.js";
 import type { ControlState } from "../../../../src/control/state/control-state.js";
 import { emptyControlState } from "../../../../src/control/state/control-state.js";
 import type { CommandBody } from "../../../../src/control/state/entries.js";
@@ -13,6 +13,7 @@ import { cli } from "../../../../src/features/backups/cli/program.js";
 import type { JobKind } from "../../../../src/features/backups/state/record.js";
 import { dueJob } from "../../../../src/features/backups/state/schedule.js";
 import { backupsView } from "../../../../src/features/backups/state/view.js";
+import { steadyCluster } from "../../control/fixtures.js";
 
 const [minuteMs, hourMs, dayMs] = [60_000, 3_600_000, 86_400_000];
 const sunday = Date.UTC(2030, 0, 6);
@@ -132,4 +133,13 @@ test("damaged WAL makes one backup due at once", () => {
   while (cluster.runDue(nowMs) !== null);
   cluster.apply({ type: "notice", text: `Node b ${describeDamagedWal("0/200")}.` }, nowMs + 1000);
   assert.deepEqual([cluster.runDue(nowMs + 2000), cluster.runDue(nowMs + 3000)], ["incr", null]);
+});
+
+test("a notice of damaged WAL gives its position, in the words that release 0.6.0 writes too", () => {
+  const cluster = steadyCluster();
+  const what =
+    "keeps receiving damaged WAL after 0/200 and needs a re-clone, so the archived copy of that WAL may be damaged too; if the archive has a gap there, take a new base backup";
+  assert.equal(describeDamagedWal("0/200"), what);
+  cluster.apply({ type: "notice", text: `Node b ${what}.` });
+  assert.deepEqual(reportedDamage(cluster.state), [{ timeline: 2, lsn: "0/200" }]);
 });

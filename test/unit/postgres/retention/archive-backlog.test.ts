@@ -6,6 +6,7 @@ import { type TestContext, test } from "node:test";
 import { segmentName } from "../../../../src/postgres/formats/wal-chain.js";
 import { ArchiveBacklog } from "../../../../src/postgres/retention/archive-backlog.js";
 import { filesToArchive, noteArchived, requeueDeferred } from "../../../../src/postgres/wal/archive-status.js";
+import { noteTimelinesInArchive } from "../../../../src/postgres/wal/chosen-timeline.js";
 
 const segment = (timeline: number, number: number) => segmentName(timeline, BigInt(number), 1n << 24n);
 const inherited = ["00000002.history", segment(1, 2), segment(2, 3), segment(2, 4)];
@@ -116,6 +117,14 @@ test("skipped timeline numbers get a history file that continues their predecess
     readFileSync(join(wal, "00000004.history"), "utf8"),
     /^1\t0\/3000100\tfirst\n2\tFFFFFFFF\/FFFFFFFF\t.*\n$/,
   );
+});
+
+test("a predecessor's timeline that the archive has from another history is skipped with a warning", async (context) => {
+  const { pgdata, archive, run } = newPrimary(context);
+  await noteTimelinesInArchive(pgdata, { found: [2], foreign: [2] });
+  const result = await run(3, () => true);
+  assert.deepEqual([archive, result.record], [[segment(1, 2)], complete]);
+  assert.match(result.warnings.join(), /^skipped 3 .*from another history$/);
 });
 
 test("a restarted primary does not archive its own files again", async (context) => {

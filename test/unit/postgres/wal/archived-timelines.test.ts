@@ -5,11 +5,9 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { archiveCommand } from "../../../../src/features/backups/state/shell-commands.js";
 import { archivingProgram } from "../../../../src/postgres/checks/archive.js";
-import {
-  type ArchiveAnswer,
-  ArchivedTimelines,
-  timelinesInArchive,
-} from "../../../../src/postgres/wal/archived-timelines.js";
+import { filesToArchive } from "../../../../src/postgres/wal/archive-status.js";
+import { type ArchiveAnswer, ArchivedTimelines } from "../../../../src/postgres/wal/archived-timelines.js";
+import { chooseTimeline, timelinesInArchive } from "../../../../src/postgres/wal/chosen-timeline.js";
 
 /** A server that may archive timeline 2. The archive gives these answers in turn, and first at the agent's start. */
 async function server(t: TestContext, ...answers: Array<Partial<ArchiveAnswer>>) {
@@ -17,7 +15,7 @@ async function server(t: TestContext, ...answers: Array<Partial<ArchiveAnswer>>)
   t.after(() => rmSync(pgdata, { recursive: true }));
   mkdirSync(join(pgdata, "pg_wal/archive_status"), { recursive: true });
   writeFileSync(join(pgdata, "pg_wal/archive_status/chosen_timeline"), "00000002\n");
-  const usual = { found: [], failure: null, isLikeArchiver: true, standbysArchive: false };
+  const usual = { found: [], foreign: [], failure: null, isLikeArchiver: true };
   const archive = new ArchivedTimelines(
     pgdata,
     async () => ({ ...usual, ...answers.shift() }),
@@ -29,26 +27,38 @@ async function server(t: TestContext, ...answers: Array<Partial<ArchiveAnswer>>)
 
 const down = { failure: "no route to host" };
 
+const taken = { found: [3], foreign: [3] };
+
 test("the timelines of a forgotten history are skipped and kept, even if the archive fails afterwards", async (t) => {
   const { pgdata, archive } = await server(t, { found: [3, 4] }, down);
   assert.equal(archive.newest, 4);
-  assert.equal(await archive.obstacleTo([2, 5], 3), null);
-  assert.deepEqual(timelinesInArchive(pgdata), [3, 4]);
+  assert.equal(await archive.obstacleTo(5, 3), null);
+  assert.deepEqual(timelinesInArchive(pgdata).found, [3, 4]);
 });
 
-test("a promotion that did not know the archive waits for its answer, and a later one does not release it", async (t) => {
-  const { archive } = await server(t, down, down, { found: [3] }, { found: [3] }, {});
-  assert.deepEqual(await archive.obstacleTo([2, 3], 3), { kind: "unknown", why: down.failure });
-  assert.deepEqual(await archive.obstacleTo([2, 3], 3), { kind: "taken", timeline: 3 });
-  assert.deepEqual(await archive.obstacleTo([2, 3, 4], 3), { kind: "taken", timeline: 3 });
-  assert.equal(await archive.obstacleTo([2, 3, 4], 3), null, "with a new archive");
+test("a promotion that did not know the archive waits for its answer, and a failure does not release a taken timeline", async (t) => {
+  const { archive } = await server(t, down, down, taken, down, {});
+  assert.deepEqual(await archive.obstacleTo(3, 3), { kind: "unknown", why: down.failure });
+  assert.deepEqual(await archive.obstacleTo(3, 3), { kind: "taken" });
+  assert.deepEqual(await archive.obstacleTo(3, 3), { kind: "taken" });
+  assert.equal(await archive.obstacleTo(3, 3), null, "with a new archive");
 });
 
-test("neither a failing restore_command nor a standby that archives first holds the primary back", async (t) => {
+test("the files of a taken timeline leave the queue when a later timeline is chosen", async (t) => {
+  const { pgdata, archive } = await server(t, {}, taken, down);
+  const wanted = ["00000004.history", "000000020000000000000005", "000000040000000000000007"];
+  for (const name of [...wanted, "00000003.history", "000000030000000000000006", "000000030000000000000007.partial"])
+    for (const path of [name, `archive_status/${name}.ready`]) writeFileSync(join(pgdata, "pg_wal", path), "");
+  assert.deepEqual(await archive.obstacleTo(3, 3), { kind: "taken" });
+  assert.equal(await archive.obstacleTo(4, 3), null);
+  await chooseTimeline(pgdata, 4);
+  assert.deepEqual(filesToArchive(pgdata), wanted);
+});
+
+test("a failing restore_command does not hold the primary back", async (t) => {
   const failing = { ...down, isLikeArchiver: false };
-  const { archive } = await server(t, failing, failing, { found: [3], standbysArchive: true });
-  assert.equal(await archive.obstacleTo([3], 3), null);
-  assert.equal(await archive.obstacleTo([3], 3), null);
+  const { archive } = await server(t, failing, failing);
+  assert.equal(await archive.obstacleTo(3, 3), null);
 });
 
 test("pgBackRest is asked only if archiving cannot work while the question fails", () => {
