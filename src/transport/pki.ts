@@ -1,11 +1,14 @@
 /** Issues X.509 certificates. The work is left to the openssl program, which keeps an ASN.1 library out of the agent. */
 import { execFile } from "node:child_process";
-import { createPrivateKey, generateKeyPairSync, randomBytes, X509Certificate } from "node:crypto";
+import { createPrivateKey, generateKeyPairSync, randomBytes, type X509Certificate } from "node:crypto";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { parseCertificates } from "../storage/certificates.js";
 import { readText } from "../storage/limited-read.js";
+
+export { isOwnAuthority, parseCertificates } from "../storage/certificates.js";
 
 const dayMs = 86_400_000;
 const authorityLifetimeMs = 20 * 365 * dayMs;
@@ -37,17 +40,6 @@ export function isCertifiableHost(host: string): boolean {
 export function generateKey(): string {
   const { privateKey } = generateKeyPairSync("ec", { namedCurve: "prime256v1" });
   return privateKey.export({ type: "pkcs8", format: "pem" }).toString();
-}
-
-/** Returns the certificates in a PEM text, ignoring anything else in it. */
-export function parseCertificates(pem: string): X509Certificate[] {
-  const blocks = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
-  return blocks.map((block) => new X509Certificate(block));
-}
-
-/** True for a CA that `createAuthority` has made. */
-export function isOwnAuthority({ ca, subject, issuer }: X509Certificate): boolean {
-  return ca && subject === issuer && /^CN=pg_replica CA [0-9a-f]{8}$/.test(subject);
 }
 
 export function coversHost(certificate: X509Certificate, host: string): boolean {
@@ -115,6 +107,20 @@ export async function verifyCertificate(certificate: string, ca: string): Promis
     const args = ["verify", "-trusted", "ca", "-untrusted", "certificate", "-purpose", purpose, "certificate"];
     await openssl(args, { ca, certificate });
   }
+}
+
+/**
+ * Checks the whole chain against revocation lists, as PostgreSQL does. An empty path is left out.
+ * @throws if a certificate is revoked, or its CA has no current list
+ */
+export async function verifyNotRevoked(
+  certificate: string,
+  ca: string,
+  { file, directory }: { readonly file: string; readonly directory: string },
+): Promise<void> {
+  const lists = [...(file ? ["-CRLfile", file] : []), ...(directory ? ["-CApath", directory] : ["-no-CApath"])];
+  const args = ["verify", "-crl_check_all", "-CAfile", "ca", ...lists, "-untrusted", "certificate", "certificate"];
+  await openssl(args, { ca, certificate });
 }
 
 interface Signing {

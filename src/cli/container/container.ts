@@ -177,7 +177,7 @@ async function createCluster(container: Container, scriptRunner: string, termina
   await installJoinSecret(container.joinSecret, "proven");
   replaceFileDurably(progressFile(pgdata), "adopt");
   includeArguments(pgdata);
-  await createDataDirectory(plan, {}, terminal);
+  await createDataDirectory(plan, { hasNoFormerClients: true }, terminal);
   removeFileDurably(progressFile(pgdata));
 }
 

@@ -97,6 +97,10 @@ const descriptions: Readonly<Record<CheckName, Description>> = {
     "Enough workers, slots and WAL senders remain beside those of pg_replica.",
   ],
   restart: ["operating/restarts.md", "Libraries, programs, directories, TLS files and memory settings allow a start."],
+  revocation: [
+    "setup/adopt.md#who-may-connect",
+    "Adoption has not turned off a certificate revocation list that is still needed.",
+  ],
   settings: [
     "operating/parameters.md",
     "No setting, such as `fsync = off`, endangers the data, replication or a promotion.",

@@ -34,6 +34,7 @@ import { readMeta } from "../../storage/index.js";
 import { readTextSync } from "../../storage/limited-read.js";
 import { CliError } from "../errors.js";
 import { confirm, type Terminal } from "../output/terminal.js";
+import { accessOnCommandLine, checkDormantRules } from "./adopt-access.js";
 import { checkAdvertisedRole, socketDsn } from "./adopt-role.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
 import { isStandby, requirePromotable } from "./first-node.js";
@@ -137,7 +138,13 @@ async function planSettings(
   bootstrap: boolean,
 ) {
   const own = ownSettings(flags, bootstrap);
-  const needed = new Map(checkServerSettings(current).map((problem) => [problem.name, problem]));
+  const carried = flags.hasNoFormerClients ? {} : accessOnCommandLine(place.pgdata);
+  const needed = new Map(checkServerSettings({ ...current, ...carried }).map((problem) => [problem.name, problem]));
+  for (const [name, wanted] of Object.entries(carried)) {
+    const value = await readOwnSetting({ ...place, name });
+    if (value === wanted || needed.has(name)) continue;
+    needed.set(name, { name, value, wanted, why: "it was on the server's command line" });
+  }
   for (const { name, configured, recorded } of await lowLimits(place)) {
     if (Number(needed.get(name)?.wanted) >= recorded) continue;
     needed.set(name, {
@@ -165,7 +172,9 @@ async function planSettings(
   return {
     settings: { ...Object.fromEntries(required.map(({ name, wanted }) => [name, wanted])), ...own },
     changes: [
-      ...required.map(({ name, value, wanted, why }) => `${name}: ${shown(value)} -> ${shown(wanted)} (${why})`),
+      ...required.map(
+        ({ name, value, wanted, why }) => `${name}: ${shown(value)} -> ${shownSetting(name, wanted)} (${why})`,
+      ),
       ...Object.entries(own).map(describe),
     ],
   };
@@ -240,6 +249,7 @@ async function planAdoption(
   const hbaFile = resolve(pgdata, settings.hba_file ?? current.hba_file ?? "pg_hba.conf");
   const lines = await hbaLines(flags);
   changes.push(...(await newHbaLines(hbaFile, lines)).map((line) => `${hbaFile}: + ${line}`));
+  if (!flags.hasNoFormerClients) remarks.push(...(await checkDormantRules(place, ownSettings(flags, bootstrap))));
   return {
     settings,
     changes,

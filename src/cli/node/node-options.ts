@@ -19,6 +19,8 @@ import type { InitdbChoices } from "./initdb-options.js";
 import { isLoopback, nodeId, normalizePeers, parsePeers, siteName } from "./peers.js";
 
 export interface NodeFlags {
+  /** True if the data directory's last start says nothing about who may connect, as for a clone, a restore or a container. */
+  readonly hasNoFormerClients?: boolean;
   readonly pgdata: string;
   readonly bindir?: string;
   readonly nodeId: string;

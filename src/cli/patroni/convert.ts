@@ -38,8 +38,10 @@ export function convertPatroni(sources: readonly Entry[]): Conversion {
     nodes.map(({ config }) => ({ ...parametersOf(config, "node"), ...tagsOf(config.at("tags"), notes) })),
   );
   // In Patroni, a node's own rules replace the shared ones.
-  const sharedRules = rulesOf(dynamic);
-  const rules = factorOut(nodes.map(({ config }) => ({ ...sharedRules, ...rulesOf(config) })));
+  const sharedRules = rulesOf(dynamic, dynamic);
+  const rules = factorOut(
+    nodes.map(({ config }) => ({ ...withoutOwnFiles(sharedRules, config), ...rulesOf(config, dynamic) })),
+  );
   const overrides = nodes.map(({ name }, at) => [name, { parameters: parameters.own[at], ...rules.own[at] }]);
   const document = parseDocument({
     name: clusterName(locals),
@@ -78,6 +80,11 @@ function namedNodes(locals: readonly Entry[], notes: string[]): PatroniNode[] {
   if (locals.length === 1) {
     notes.push(
       "This node's parameters and rules were applied to all nodes. Pass every node's file to keep differences and to get --peers.",
+    );
+  }
+  if (locals.length === 0) {
+    notes.push(
+      "The shared parameters and rules will override those in the nodes' own files, which may be stricter. Also pass every node's patroni.yml.",
     );
   }
   const nodes: PatroniNode[] = [];
@@ -163,12 +170,21 @@ function modernize(name: string, value: string): [name: string, value: string] {
   return [name, name === "wal_level" && /^(hot_standby|archive)$/i.test(value) ? "replica" : value];
 }
 
-function rulesOf(config: Entry): Values {
+/** Patroni writes no rules for a node that names a file of its own, which may be stricter. */
+function namesRuleFile(config: Entry, kind: string): boolean {
+  return config.at(`postgresql.parameters.${kind}_file`).exists;
+}
+
+function withoutOwnFiles(rules: Values, config: Entry): Values {
+  return Object.fromEntries(Object.entries(rules).filter(([key]) => !namesRuleFile(config, key.replace("pg_", ""))));
+}
+
+function rulesOf(config: Entry, dynamic: Entry): Values {
   const rules: Values = {};
   for (const kind of ["hba", "ident"]) {
     const entry = config.at(`postgresql.pg_${kind}`);
     if (!entry.exists) continue;
-    if (config.at(`postgresql.parameters.${kind}_file`).exists)
+    if (namesRuleFile(config, kind) || namesRuleFile(dynamic, kind))
       entry.reject(`Patroni ignores these rules when ${kind}_file is set`);
     else if (accepts(entry, { postgresql: { [entry.key]: entry.value } })) rules[entry.key] = entry.value;
   }

@@ -2,16 +2,19 @@
 import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import { revocationSettings } from "../../postgres/checks/server-tls.js";
 import {
   checkedSettings,
   checkServerSettings,
   lastConfigFile,
   readOwnSetting,
 } from "../../postgres/config/settings.js";
+import { parseBoolean } from "../../postgres/config/start-settings.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError } from "../errors.js";
+import { accessOnCommandLine, checkDormantRules, readPresentSettings } from "../node/adopt-access.js";
 import { requirePromotable, restoreHint } from "../node/first-node.js";
 import { holdsServer, serverMajor } from "../node/preconditions.js";
 import { debianClusters, debianFile } from "./debian.js";
@@ -29,12 +32,12 @@ export async function planAdoption(draft: Plan, flags: SetupFlags): Promise<Plan
   if (flags.port !== undefined && flags.port !== port) {
     throw new CliError("other-port", `the server to adopt uses port ${port}, not ${flags.port}`, "Omit --port.");
   }
-  if ((await setting("ssl")) === "on" && flags.replaceCertificate !== true) {
-    for (const name of ["ssl_cert_file", "ssl_ca_file"]) requireReplaceable(name, await setting(name));
+  const present = await readPresentSettings(plan);
+  if (parseBoolean(present.get("ssl") ?? "") === true && flags.replaceCertificate !== true) {
+    for (const name of ["ssl_cert_file", "ssl_ca_file"])
+      requireReplaceable(name, present.get(name) ?? (await setting(name)));
   }
   const needed: Record<string, string> = {};
-  // A revocation list of another CA would make the server reject every node certificate.
-  for (const name of ["ssl_crl_file", "ssl_crl_dir"]) if ((await setting(name)) !== "") needed[name] = "";
   // Before PostgreSQL 15, Debian uses a directory that only pg_ctlcluster recreates after a boot.
   if (/^(\/var)?\/run\//.test(await setting("stats_temp_directory"))) needed.stats_temp_directory = "pg_stat_tmp";
   return { ...plan, port, set: { ...needed, ...plan.set } };
@@ -90,13 +93,19 @@ function requireReplaceable(setting: string, file: string): void {
   );
 }
 
-/** Lists the server settings that adoption changes, for the plan. */
+/** Lists the server settings that adoption changes, for the plan. @throws CliError if they would let strangers in */
 export async function describeChangedSettings(plan: Plan): Promise<string[]> {
   const current: Record<string, string> = { data_checksums: readControlFile(plan.pgdata).dataChecksums ? "on" : "off" };
   for (const name of checkedSettings) current[name] ??= await readOwnSetting({ ...plan, name });
+  const present = await readPresentSettings(plan);
+  const lists = revocationSettings.filter((name) => present.get(name) && !(name in plan.set));
   return [
-    ...checkServerSettings({ ...current, ...plan.set }).map(({ name, wanted }) => `${name} = '${wanted}'`),
+    ...checkServerSettings({ ...current, ...accessOnCommandLine(plan.pgdata), ...plan.set }).map(
+      ({ name, wanted }) => `${name} = '${wanted}'`,
+    ),
     "wal_keep_size of at least 512MB",
-    "ssl = on, with this node's certificate",
+    "ssl = on, with this node's certificate; only the cluster's CA is trusted for clients' certificates",
+    ...lists.map((name) => `${name} stays, unless the certificates that it concerns are no longer accepted`),
+    ...(await checkDormantRules(plan, { ...plan.set, ssl: "on" })),
   ];
 }

@@ -23,6 +23,7 @@ import type { Terminal } from "../output/terminal.js";
 import type { Plan } from "./layout.js";
 import { credentialFlags, initialHba, nodeFlags, withReplicationRules } from "./node-flags.js";
 import { loadSetupRestore } from "./restore.js";
+import { obsoleteLists, requireLists } from "./revocation.js";
 import { isMovingWal, moveWal } from "./wal-directory.js";
 
 /** Long enough for a failover to finish. */
@@ -34,6 +35,8 @@ export interface DataSource {
   readonly fromRepository?: boolean | undefined;
   /** For a first node. */
   readonly restore?: object | null;
+  /** For a first node that adopts a database; see `NodeFlags`. */
+  readonly hasNoFormerClients?: boolean;
 }
 
 export async function createDataDirectory(plan: Plan, source: DataSource, terminal: Terminal): Promise<void> {
@@ -41,12 +44,17 @@ export async function createDataDirectory(plan: Plan, source: DataSource, termin
   if (plan.waldir !== undefined && isMovingWal(plan.pgdata)) await moveWal(plan.pgdata, plan.waldir);
   if (plan.role === "standby") await joinCluster(plan, cluster, source, terminal);
   else if (plan.role === "follower") await copyUpstream(plan, cluster, source, terminal);
-  else if (plan.adopt) await runInit(nodeFlags(plan, cluster), terminal);
+  else if (plan.adopt) await adopt(plan, cluster, source, terminal);
   else if (source.restore) await restore(plan, cluster, source.restore, terminal);
   else await initialize(plan, cluster, { ...terminal, note: (text) => /^warning/.test(text) && terminal.note(text) });
   const hbaFile = resolve(plan.pgdata, await readSetting({ ...plan, name: "hba_file" }));
   editRawFile(hbaFile, (hba) => withReplicationRules(hba ?? "", cluster.replicationUser));
   if (plan.waldir !== undefined) await moveWal(plan.pgdata, plan.waldir);
+}
+
+async function adopt(plan: Plan, cluster: ClusterFacts, source: DataSource, terminal: Terminal): Promise<void> {
+  const { hasNoFormerClients = false } = source;
+  await runInit({ ...nodeFlags(plan, cluster, await obsoleteLists(plan)), hasNoFormerClients }, terminal);
 }
 
 /** Works in a subdirectory, so that a second attempt never has to delete anything but its own unfinished files. */
@@ -101,9 +109,10 @@ async function joinCluster(
   const { from, inherited, primaryDsn } = await askCluster(cluster);
   const options = { from, fromRepository, wait: joinRetrySeconds, ...(maxRate === undefined ? {} : { maxRate }) };
   if (plan.adopt) {
-    await runJoin({ ...nodeFlags(plan, cluster), ...options }, terminal);
+    await runJoin({ ...nodeFlags(plan, cluster, await obsoleteLists(plan)), ...options }, terminal);
     return;
   }
+  requireLists(plan, inherited);
   await requireLocales(primaryDsn);
   const { pgdata } = plan;
   const main = join(pgdata, "postgresql.conf");
@@ -124,6 +133,7 @@ async function copyUpstream(plan: Plan, cluster: ClusterFacts, { maxRate }: Data
       "Add --follow with a new token.",
     );
   const { dsn, inherited } = cluster.upstream;
+  requireLists(plan, inherited);
   await requireLocales(dsn);
   if (!holdsServer(plan.pgdata)) removeLoneLock(plan.pgdata);
   const options = {
@@ -143,7 +153,7 @@ async function completeClone(
   if (!existsSync(main)) replaceFileDurably(main, changeSettings("", inherited.serverSettings));
   for (const path of await replaceMissingIncludes(pgdata, inherited.serverSettings))
     terminal.note(
-      `warning: "${path}" does not exist here, so this node does not include it; instead it has what the primary now reads from outside its data directory, except the settings for TLS, files and addresses`,
+      `warning: "${path}" does not exist here, so this node does not include it; instead it has what the primary now reads from outside its data directory, except the settings for certificates, files and addresses`,
     );
   if (inherited.hba !== null) replaceFileDurably(join(pgdata, "pg_hba.conf"), inherited.hba);
   if (inherited.ident !== null) replaceFileDurably(join(pgdata, "pg_ident.conf"), inherited.ident);

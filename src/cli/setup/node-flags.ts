@@ -59,6 +59,7 @@ export function nodeFlags(plan: Plan, cluster: ClusterFacts, inherited: NodeFlag
       ssl_ca_file: files.ca,
       ...plan.set,
     },
+    hasNoFormerClients: !plan.adopt,
     yes: true,
   };
 }

@@ -45,6 +45,7 @@ export type CheckName =
   | "replay"
   | "resources"
   | "restart"
+  | "revocation"
   | "settings"
   | "shutdown"
   | "slots"

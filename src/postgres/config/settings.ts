@@ -115,7 +115,7 @@ export function checkServerSettings(settings: Readonly<Record<string, string>>):
     complain("wal_log_hints", "on", "pg_rewind requires it or data checksums");
   }
   if (!parseBoolean(value("hot_standby"))) complain("hot_standby", "on", "the agent must be able to query a standby");
-  if (["", "localhost", "127.0.0.1", "::1"].includes(value("listen_addresses").trim())) {
+  if (isLocalOnly(value("listen_addresses"))) {
     complain("listen_addresses", "*", "the other members must reach this server");
   }
   const libraries = value("shared_preload_libraries");
@@ -128,6 +128,11 @@ export function checkServerSettings(settings: Readonly<Record<string, string>>):
     complain("synchronous_standby_names", "", why);
   }
   return problems;
+}
+
+/** Whether a value of listen_addresses is one with which adoption makes the server listen on all addresses. */
+export function isLocalOnly(addresses: string): boolean {
+  return ["", "localhost", "127.0.0.1", "::1"].includes(addresses.trim());
 }
 
 /** Whether a value of shared_preload_libraries includes pg_replica. */

@@ -6,9 +6,9 @@ import { type Parameters, parameterFileName, writtenValue } from "../../../postg
 import { type Installation, readStartSettings } from "../../../postgres/config/start-settings.js";
 import type { InheritedConfig } from "../../requests/provisioning-messages.js";
 
-/** Settings that identify one node, its files, or its place in replication. */
+/** Settings that identify one node, its files, or its place in replication. The TLS settings that limit who may connect do not. */
 const nodeSpecific = [
-  /_file$|^ssl|^primary_|^recovery_(target|min_apply_delay)/,
+  /(?<!^ssl_crl)_file$|^ssl$|^ssl_passphrase_|^primary_|^recovery_(target|min_apply_delay)/,
   /^(data_directory|stats_temp_directory|log_directory|unix_socket_directories)$/,
   /^(port|listen_addresses|cluster_name|synchronous_standby_names)$/,
   /^pg_replica\.(node_id|node_path|peers|bootstrap|advertise_dsn|state_dir|tags|site|listen_addresses|raft_port|http_.*)$/,

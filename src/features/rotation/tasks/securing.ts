@@ -22,6 +22,7 @@ import { roleOf } from "../../../postgres/access/session-settings.js";
 import { readAuthFile } from "../../../postgres/checks/syntax.js";
 import { findPassword, withParameters } from "../../../postgres/client/conninfo.js";
 import { replicationRoleSql } from "../../../postgres/client/replication-role.js";
+import { describeRules, dormantRules } from "../../../postgres/config/dormant-rules.js";
 import { includeLine, writeIncludedSettings } from "../../../postgres/config/settings.js";
 import { readStartSettings } from "../../../postgres/config/start-settings.js";
 import { changeSettings, editRawFile } from "../../../postgres/formats/config-file.js";
@@ -101,6 +102,12 @@ async function checkServer(node: SecuredNode): Promise<string[]> {
   const readOnly = [server.configFile, hbaFile].map(dirname).find((directory) => !isWritable(directory));
   if (readOnly !== undefined)
     throw refusal(node, `directory "${readOnly}" is not writable`, "Give it to the server's user.");
+  const opening = { toNetwork: false, toTls: settings.ssl === "on" };
+  const unsafe = dormantRules(readFileIfThere(hbaFile) ?? "", opening).filter(({ isUnsafe }) => isUnsafe);
+  if (unsafe.length > 0) {
+    const why = `with TLS, "${hbaFile}" would admit clients that cannot connect today: ${describeRules(unsafe)}`;
+    throw refusal(node, why, "Remove or correct those entries.");
+  }
   if (node.isStandbyCluster && findPassword(node.self.dsn) === undefined)
     throw refusal(node, `it has no password for role "${roleOf(node.self.dsn)}"`, "Add that to its password file.");
   const wanted = { ...agentSettings, ...settings, ...loginSettings(dsn, "the new role") };

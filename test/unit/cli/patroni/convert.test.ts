@@ -76,6 +76,12 @@ test("the dynamic configuration and the nodes' files are merged with Patroni's p
   });
 });
 
+test("a node with its own hba_file does not get the shared rules", () => {
+  const { document } = convert(dynamic, local("a"), local("b", "    hba_file: /etc/strict.conf"));
+  assert.deepEqual(document.nodes?.a?.pg_hba, ["host all all 10.0.0.0/8 md5"]);
+  assert.deepEqual([document.postgresql?.pg_hba, document.nodes?.b?.pg_hba], [undefined, undefined]);
+});
+
 test("every key that is not converted is listed, without its value", () => {
   const { unmapped, ...rest } = convert(
     dynamic,

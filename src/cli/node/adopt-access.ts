@@ -1,0 +1,53 @@
+/** Keeps an adoption from admitting clients that the server has refused so far. */
+import { join } from "node:path";
+import { describeRules, dormantRules } from "../../postgres/config/dormant-rules.js";
+import { type Configured, isLocalOnly } from "../../postgres/config/settings.js";
+import {
+  authFilePath,
+  commandLineSettings,
+  parseBoolean,
+  readStartSettings,
+  type StartSettings,
+} from "../../postgres/config/start-settings.js";
+import { readFileIfThere } from "../../storage/durable-file.js";
+import { CliError } from "../errors.js";
+
+const accessSetting = /^(ssl(_\w+)?|(hba|ident)_file|listen_addresses|unix_socket_(group|permissions)|krb_\w+)$/;
+
+/** The settings on the server's last command line that decide who may connect. The new service will not repeat that line. */
+export function accessOnCommandLine(pgdata: string): Record<string, string> {
+  const settings = commandLineSettings(readFileIfThere(join(pgdata, "postmaster.opts")) ?? "");
+  return Object.fromEntries(settings.filter(([name]) => accessSetting.test(name)));
+}
+
+/** Includes those of the server's last command line. */
+export async function readPresentSettings({ pgdata, configFile }: Configured): Promise<StartSettings["values"]> {
+  return (await readStartSettings({ pgdata, configFile: configFile ?? join(pgdata, "postgresql.conf") })).values;
+}
+
+/**
+ * @param chosen the settings that the adoption has been asked to make
+ * @returns a warning that names the entries of pg_hba.conf which begin to admit clients, if there are any
+ * @throws CliError if such a client would need no credentials, or is rejected today
+ */
+export async function checkDormantRules(
+  place: Configured,
+  chosen: Readonly<Record<string, string>>,
+): Promise<string[]> {
+  const { pgdata, configFile = join(pgdata, "postgresql.conf") } = place;
+  const values = await readPresentSettings(place);
+  const file = authFilePath("hba", { pgdata, configFile }, values);
+  const rules = dormantRules(readFileIfThere(file) ?? "", {
+    toNetwork: chosen.listen_addresses === undefined && isLocalOnly(values.get("listen_addresses") ?? ""),
+    toTls: parseBoolean(chosen.ssl ?? "") === true && parseBoolean(values.get("ssl") ?? "") !== true,
+  });
+  const unsafe = rules.filter(({ isUnsafe }) => isUnsafe);
+  if (unsafe.length > 0) {
+    throw new CliError(
+      "not-adoptable",
+      `once the server listens on the network or offers TLS, "${file}" would admit clients that cannot connect today: ${describeRules(unsafe)}`,
+      "Remove or correct those entries. If you intend that, set listen_addresses and ssl yourself first.",
+    );
+  }
+  return rules.length === 0 ? [] : [`warning: these entries of "${file}" begin to apply: ${describeRules(rules)}`];
+}
