@@ -1,11 +1,13 @@
 /** What an optional feature adds to the command line. */
 
 import type { Command } from "commander";
+import type pg from "pg";
 import type { ControlState } from "../control/state/control-state.js";
 import type { Finding } from "../control/values/findings.js";
 import { Seam } from "../control/values/seam.js";
 import type { NodeView } from "../control/view/node-view.js";
 import type { CloneOptions } from "../postgres/bootstrap/clone.js";
+import type { ConfigPaths } from "../postgres/config/start-settings.js";
 import type { AgentClient, TargetOptions } from "./client/agent-client.js";
 import type { Terminal } from "./output/terminal.js";
 
@@ -25,6 +27,18 @@ interface FeatureSetupFlags {
   readonly proxies?: boolean;
 }
 
+/** A feature's part in `leave`. `directory` is for the files that the server goes on using. Each step must be repeatable. */
+export interface LeavingFeature {
+  /** Returns rows for the plan, by their label. `node` is null on a machine without a server. */
+  describe(node: ConfigPaths | null, directory: string): Readonly<Record<string, string>>;
+  /** Ends the feature's services on this machine. */
+  stop?(): Promise<void>;
+  /** Runs as the server's user while the server is down, before the state directory is deleted. */
+  detach?(node: ConfigPaths, directory: string): Promise<void>;
+  /** Runs on the primary, after it has started without pg_replica. */
+  clean?(client: pg.Client): Promise<void>;
+}
+
 export interface CliFeature {
   readonly commands: { readonly [P in CommandPlace]?: (program: Command, terminal: Terminal) => void };
   readonly examples: Examples;
@@ -35,6 +49,7 @@ export interface CliFeature {
   previewSetup?(flags: FeatureSetupFlags, terminal: Terminal): Promise<boolean>;
   /** `setup` calls this once the node is running. Returns true if it has changed something. */
   afterSetup?(flags: FeatureSetupFlags, node: TargetOptions, terminal: Terminal): Promise<boolean>;
+  leaving?(): Promise<LeavingFeature>;
   list?(view: NodeView): Section | undefined;
   doctor?(view: NodeView): Section | undefined;
   /** For `doctor` on a machine without a node. Returns null if the feature does not run there either. */
@@ -55,3 +70,7 @@ export interface CliFeature {
 }
 
 export const cliFeatures = new Seam<CliFeature>();
+
+export function leavingFeatures(): Promise<LeavingFeature[]> {
+  return Promise.all(cliFeatures.parts.flatMap((feature) => feature.leaving?.() ?? []));
+}

@@ -190,7 +190,7 @@ function refuseHalfRejoined(stateDir: string): void {
 }
 
 /** Applies the whole log, committed or not, because the other nodes may have acted on it. */
-async function readState(stateDir: string): Promise<{ initial: PersistentState; state: ControlState }> {
+export async function readState(stateDir: string): Promise<{ initial: PersistentState; state: ControlState }> {
   const storage = await openRaftStorage(stateDir);
   const { initial } = storage;
   await storage.close();

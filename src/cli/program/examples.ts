@@ -55,6 +55,7 @@ const core: Examples = {
     "patronictl show-config | pg_replica config import-patroni - patroni.yml > cluster.yml",
   ],
   setup: ["setup/install.md", "pg_replica setup --name orders", "pg_replica setup --join TOKEN"],
+  leave: ["operating/leaving.md", "pg_replica leave --dry-run"],
   "token create": ["setup/install.md#join-tokens", "pg_replica token create --uses 2 --ttl 10min"],
   "token list": ["setup/install.md#join-tokens", "pg_replica token list"],
   "token revoke": ["setup/install.md#join-tokens", "pg_replica token revoke ID"],

@@ -1,4 +1,4 @@
-/** `setup`, and the commands for the tokens and certificates of a cluster that it created. */
+/** `setup` and `leave`, and the commands for the tokens and certificates of a cluster that it created. */
 
 import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
@@ -6,6 +6,7 @@ import { parseDocument } from "../../control/config/input.js";
 import { maxTokenLifetimeSeconds, maxTokenUses } from "../../control/membership/join-tokens.js";
 import { CliError, describeError } from "../errors.js";
 import { cliFeatures } from "../features.js";
+import type { LeaveFlags } from "../leave/leave.js";
 import { withInitdbOptions } from "../node/initdb-options.js";
 import { setting } from "../node/node-options.js";
 import { nodeId, siteName } from "../node/peers.js";
@@ -18,6 +19,7 @@ import type { SetupFlags } from "../setup/flags.js";
 
 export function addMachineCommands(program: Command, terminal: Terminal): void {
   addSetup(program, terminal);
+  addLeave(program, terminal);
   addTokenCommands(program.command("token").description("create, list and revoke join tokens"), terminal);
   const certificate = program.command("certificate").description("renew a certificate issued by setup");
   withTarget(certificate.command("renew").description("renew this node's certificate now, without a restart")).action(
@@ -136,6 +138,22 @@ function addSetup(program: Command, terminal: Terminal): void {
     .action(async (pgdata: string, staying: string[]) =>
       (await import("../container/stop.js")).runContainerStop(pgdata, staying, terminal),
     );
+}
+
+function addLeave(program: Command, terminal: Terminal): void {
+  const leave = program
+    .command("leave")
+    .description("turn this machine's node into an ordinary PostgreSQL server, and remove its proxies")
+    .option("-D, --pgdata <directory>", "data directory of a node that setup did not create", process.env.PGDATA)
+    .option("--bindir <directory>", "directory of the PostgreSQL executables (default: detected)", directory)
+    .option("--force", "leave as a read-only server even if the node is stopped, cut off or not streaming")
+    .option("--timeout <seconds>", "how long to wait for the removal, and for the server", seconds(1, 86_400), 120)
+    .addHelpText("after", "\nRun it as root on every machine, the primary last.");
+  withChange(leave).action(async (flags: LeaveFlags) => (await import("../leave/leave.js")).runLeave(flags, terminal));
+  program
+    .command("leave-step", { hidden: true })
+    .description("run one step as the server's user (started by leave)")
+    .action(async () => (await import("../leave/detach.js")).runLeaveStep(terminal));
 }
 
 function clusterName(name: string): string {

@@ -1,5 +1,5 @@
 /** Makes Debian's tools show this node, and either act on it safely or say what to use. Runs as the server's user. */
-import { appendFileSync, existsSync, lstatSync, mkdirSync, rmSync, symlinkSync } from "node:fs";
+import { appendFileSync, existsSync, lstatSync, mkdirSync, readlinkSync, rmSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import {
   debianConfigRoot,
@@ -10,7 +10,7 @@ import {
   refusalStart,
 } from "../../postgres/config/debian-listing.js";
 import { isThere } from "../../postgres/directory/entries.js";
-import { appendLines, changeSettingsFile, editRawFile } from "../../postgres/formats/config-file.js";
+import { appendLines, changeSettingsFile, editRawFile, splitLines } from "../../postgres/formats/config-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
 import type { Terminal } from "../output/terminal.js";
@@ -41,6 +41,25 @@ export async function writeDebianFiles(plan: Plan, advice: Advice, terminal: Ter
   // Unlike "disabled", this lets pg_ctlcluster reload the server, and pass a start or restart on to systemd.
   setStartMode(directory, "manual");
   if (plan.debianCluster !== undefined && !plan.adopt) setAside(plan.debianCluster, plan.port, terminal);
+}
+
+/** Undoes `writeDebianFiles` for a cluster that Debian's tools are going to run. */
+export function releaseDebianCluster(id: string): void {
+  const directory = join(debianConfigRoot, id);
+  const withoutRefusal = (text: string | null) =>
+    splitLines(text ?? "")
+      .filter((line) => !line.startsWith(refusalStart))
+      .join("");
+  for (const file of ["pg_ctl.conf", "environment"].map((name) => join(directory, name)).filter(existsSync))
+    editRawFile(file, withoutRefusal);
+  const log = join(directory, "log");
+  if (isLink(log) && readlinkSync(log) === logLink) rmSync(log);
+  if (isLink(logLink)) rmSync(logLink);
+  replaceFileDurably(debianFile(id, "start.conf"), "auto\n", 0o644);
+}
+
+function isLink(path: string): boolean {
+  return lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
 }
 
 async function createListing({ pgdata, configFile = join(pgdata, "postgresql.conf") }: Plan): Promise<string> {

@@ -1,5 +1,5 @@
 /** Points the habits of Debian's users at this node: pg_lsclusters, pg_ctlcluster, postgresql.service and /var/log/postgresql. */
-import { existsSync, mkdirSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { debianConfigRoot, listingName } from "../../postgres/config/debian-listing.js";
 import { dataMajor, newestMajor } from "../../postgres/formats/versions.js";
@@ -33,7 +33,7 @@ export async function connectDebianTools(plan: Plan, service: Service, terminal:
   }
 }
 
-const unitDirectory = "/etc/systemd/system";
+export const unitDirectory = "/etc/systemd/system";
 const notice = "# Written by pg_replica setup.";
 
 /**
@@ -81,6 +81,17 @@ WantedBy=postgresql.service
   runSystemCommand("systemctl", "daemon-reload");
   // The package's pattern matches a failed unit too. This fails for a unit that is not loaded.
   queryProgram("systemctl", "reset-failed", ...instances);
+}
+
+/** Undoes `connectUnits`, from systemd's next reload on. */
+export function disconnectUnits(): void {
+  const forwarders = readdirSync(unitDirectory).filter((name) => /^postgresql@.*\.service\.d$/.test(name));
+  for (const name of [...forwarders.map((one) => `${one}/pg_replica.conf`), "pg_replica.service.d/debian.conf"]) {
+    const path = `${unitDirectory}/${name}`;
+    if (!existsSync(path)) continue;
+    rmSync(path);
+    if (readdirSync(dirname(path)).length === 0) rmdirSync(dirname(path));
+  }
 }
 
 function writeDropIn(name: string, text: string): void {

@@ -128,12 +128,15 @@ export async function detachDatabase(
 }
 
 /** Deletes instead of setting aside, because these files hold the original's secrets and those of its repository. */
-export function deleteMembership({ pgdata, stateDir }: Pick<LocalNode, "pgdata" | "stateDir">): void {
+export function deleteMembership(
+  { pgdata, stateDir }: Pick<LocalNode, "pgdata" | "stateDir">,
+  kept: readonly string[] = ["detaching", "bindir"],
+): void {
   const saved = readSavedNode(pgdata);
   if (saved !== null) removeFileDurably(saved.file);
   for (const directory of [stateDir, join(pgdata, "pg_replica")].filter(existsSync)) {
     for (const name of readdirSync(directory)) {
-      if (!["detaching", "bindir", "lost+found"].includes(name)) rmSync(join(directory, name), { recursive: true });
+      if (![...kept, "lost+found"].includes(name)) rmSync(join(directory, name), { recursive: true });
     }
     fsyncDirectory(directory);
   }

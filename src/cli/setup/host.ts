@@ -27,7 +27,7 @@ export function runSystemCommand(program: string, ...args: string[]): void {
   const { status, stderr, error } = spawnSync(program, args, { encoding: "utf8", cwd: "/" });
   if (status === 0) return;
   const message = `command "${[program, ...args].join(" ")}" failed: ${error?.message ?? stderr.trim()}`;
-  throw new CliError("command-failed", message, "Correct the problem and run setup again.", exitCodes.failed);
+  throw new CliError("command-failed", message, "Correct the problem and run this command again.", exitCodes.failed);
 }
 
 export function serverAccount(): Account {

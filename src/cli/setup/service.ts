@@ -121,7 +121,7 @@ export function writeEnvironmentFile(plan: Plan, cluster: ClusterFacts): void {
   replaceFileDurably(environmentFile(plan), formatEnvironment(variables), 0o644);
 }
 
-const mountsFile = "/etc/systemd/system/pg_replica.service.d/mounts.conf";
+export const mountsFile = "/etc/systemd/system/pg_replica.service.d/mounts.conf";
 
 /** Makes pg_replica.service wait for the node's volumes. A standby that starts without one may have to be cloned again. */
 function requireMounts(pgdata: string): void {
@@ -134,12 +134,18 @@ function requireMounts(pgdata: string): void {
 
 /** Returns null while a directory is missing, because its volume must stay in the list. */
 export function mountsDropIn(pgdata: string): string | null {
+  const mounts = nodeMounts(pgdata);
+  if (mounts === null) return null;
+  return `# Written by pg_replica setup. Run it again after adding a tablespace.\n${unitText({ Unit: { RequiresMountsFor: mounts } })}`;
+}
+
+/** Returns the values for RequiresMountsFor, or null while a directory is missing. */
+export function nodeMounts(pgdata: string): string[] | null {
   const links = join(pgdata, "pg_tblspc");
   if (!existsSync(links)) return null;
   const directories = [pgdata, join(pgdata, "pg_wal"), ...readdirSync(links).map((name) => join(links, name))];
   if (!directories.every(existsSync)) return null;
   // systemd does not follow links. The server's user chooses their targets, so a line break must not reach the unit.
   const paths = new Set([pgdata, ...directories.map((path) => realpathSync(path))]);
-  const mounts = [...paths].filter((path) => !/\p{Cc}/u.test(path)).map(quoteUnitWord);
-  return `# Written by pg_replica setup. Run it again after adding a tablespace.\n${unitText({ Unit: { RequiresMountsFor: mounts } })}`;
+  return [...paths].filter((path) => !/\p{Cc}/u.test(path)).map(quoteUnitWord);
 }

@@ -125,11 +125,11 @@ async function launch(run: Run, changed: boolean): Promise<SetupResult> {
 }
 
 /** An abstract socket, which the kernel releases however this process ends. */
-async function lockMachine(): Promise<void> {
+export async function lockMachine(): Promise<void> {
   await once(createServer().listen("\0pg_replica.setup").unref(), "listening").catch(() => {
     throw new CliError(
       "locked",
-      "setup is already running on this machine",
+      "setup or leave is already running on this machine",
       "Wait for it to finish.",
       exitCodes.failed,
     );

@@ -55,9 +55,14 @@ interface Failure {
   readonly hint: string;
 }
 
-export async function runAsServerUser(step: Step): Promise<void> {
+export function runAsServerUser(step: Step): Promise<void> {
+  return runInChild("setup-step", step);
+}
+
+/** @param command a hidden command that calls `serveStep` */
+export async function runInChild(command: string, step: object): Promise<void> {
   const [program = "", ...args] = ownProgram();
-  const child = spawn(program, [...args, "setup-step"], {
+  const child = spawn(program, [...args, command], {
     cwd: "/",
     env: cleanEnvironment(),
     stdio: ["pipe", "pipe", "inherit"],
@@ -69,7 +74,7 @@ export async function runAsServerUser(step: Step): Promise<void> {
   if (status === exitCodes.done) return;
   const { message, hint }: Failure =
     output === ""
-      ? { message: `a setup step ended with ${signal ?? `status ${status}`}`, hint: "Run setup again to continue." }
+      ? { message: `a step ended with ${signal ?? `status ${status}`}`, hint: "Run this command again to continue." }
       : JSON.parse(output);
   throw new CliError(
     "setup-failed",
@@ -79,8 +84,16 @@ export async function runAsServerUser(step: Step): Promise<void> {
   );
 }
 
-/** The hidden command "setup-step". Reads a `Step` from standard input and writes any `Failure` to standard output. */
-export async function runStep(terminal: Terminal): Promise<void> {
+/** The hidden command "setup-step". */
+export function runStep(terminal: Terminal): Promise<void> {
+  return serveStep(terminal, performStep);
+}
+
+/** Reads a step from standard input and writes any `Failure` to standard output. */
+export async function serveStep<T>(
+  terminal: Terminal,
+  perform: (step: T, terminal: Terminal) => Promise<void>,
+): Promise<void> {
   becomeServerUser();
   const input = createInterface({ input: process.stdin });
   const [line] = await once(input, "line");
@@ -103,7 +116,7 @@ export async function runStep(terminal: Terminal): Promise<void> {
   }
 }
 
-async function perform(step: Step, terminal: Terminal): Promise<void> {
+async function performStep(step: Step, terminal: Terminal): Promise<void> {
   if (step.kind === "credentials") {
     const { plan, own, token } = step;
     return token === null ? generateCredentials(plan, own) : redeemToken(plan, own, token);

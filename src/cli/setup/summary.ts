@@ -62,9 +62,9 @@ export async function describePlan(plan: Plan, credentials: string, service: Ser
   return [headlines[plan.role], "", ...formatRows(rows), "", ...(isNewDatabase ? choices : [])].join("\n");
 }
 
-const nextLine = "\n".padEnd(20);
+export const nextLine = "\n".padEnd(20);
 
-function formatRows(rows: Readonly<Record<string, string | false | undefined>>): string[] {
+export function formatRows(rows: Readonly<Record<string, string | false | null | undefined>>): string[] {
   return Object.entries(rows).flatMap(([label, value]) => (value ? [`  ${label.padEnd(17)}${value}`] : []));
 }
 

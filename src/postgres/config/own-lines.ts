@@ -68,7 +68,7 @@ async function isRecent(path: string, withinMs: number): Promise<boolean> {
 }
 
 /** Kept beside postgresql.conf, because finding the state directory requires a valid configuration. */
-const hbaCopyName = "pg_replica.hba";
+export const hbaCopyName = "pg_replica.hba";
 const notice = "# Written by pg_replica, which restores this block in pg_hba.conf. Edit it there.\n";
 const comesFirst = "# It precedes all other rules.\n";
 

@@ -66,6 +66,15 @@ export function withRules(text: string, rules: readonly string[]): string {
   return lines.toSpliced(leadsWithMembers ? indexOf(lines, memberRulesEnd) + 1 : 0, 0, ...block).join("\n");
 }
 
+/** Turns the rules in pg_replica's blocks into the operator's own. */
+export function withoutMarkers(text: string): string {
+  const markers = [notice, blockBegin, blockEnd, memberRulesBegin, memberRulesEnd];
+  return text
+    .split("\n")
+    .filter((line) => !markers.includes(line.trim()))
+    .join("\n");
+}
+
 /** The cluster's rules in a file, and the line number of the first one. */
 export function blockOf(text: string): { readonly firstLine: number; readonly rules: readonly string[] } {
   const lines = text.split("\n");

@@ -44,9 +44,12 @@ const dataInState: Readonly<Record<string, string>> = {
   [formerMembersName]: "the state from before a removal",
 };
 
+/** Returns the entries of a state directory that hold data. */
+export function keptInState(stateDir: string): string[] {
+  return Object.keys(dataInState).filter((name) => namesIn(join(stateDir, name)).length > 0);
+}
+
 /** Names the data that would be deleted with a state directory. */
 export function lostWithState(stateDir: string): string[] {
-  return Object.entries(dataInState)
-    .filter(([name]) => namesIn(join(stateDir, name)).length > 0)
-    .map(([name, what]) => `${what} in "${join(stateDir, name)}"`);
+  return keptInState(stateDir).map((name) => `${dataInState[name]} in "${join(stateDir, name)}"`);
 }

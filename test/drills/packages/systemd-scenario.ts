@@ -33,7 +33,7 @@ export function testUnderSystemd({ release, adopt, witness, build, buildProxy }:
   const runtime = `/usr/lib/postgresql/${release.major}/lib/pg_replica_runtime/bin/node`;
   const thirdUnit = witness ? "pg_replica-witness" : "pg_replica";
   let template: Machine, a: Machine, b: Machine, c: Machine, app: Machine;
-  let networkOfA: ChildProcess, networkOfB: ChildProcess, networkOfApp: ChildProcess;
+  let networkOfA: ChildProcess, networkOfB: ChildProcess, networkOfC: ChildProcess, networkOfApp: ChildProcess;
   let url = "";
 
   let journals = "";
@@ -70,7 +70,8 @@ export function testUnderSystemd({ release, adopt, witness, build, buildProxy }:
     await a.boot("a", networkOfA);
     networkOfB = await connectHost(bridge, 2);
     await b.boot("b", networkOfB);
-    await c.boot("c", await connectHost(bridge, 3));
+    networkOfC = await connectHost(bridge, 3);
+    await c.boot("c", networkOfC);
     networkOfApp = await connectHost(bridge, 4);
     await app.boot("app", networkOfApp);
     for (const machine of [a, b, c, app]) await machine.run("systemctl is-system-running --wait || systemctl --failed");
@@ -334,5 +335,33 @@ export function testUnderSystemd({ release, adopt, witness, build, buildProxy }:
     assert.equal(await a.run("find /usr /etc/alternatives -name '*pg_replica*'"), "");
     // This drops every cluster that Debian lists.
     await b.run(`dpkg --purge ${name} postgresql-${release.major}; test -d ~postgres/pg_replica/base`);
+  });
+
+  it("after leave, the servers replicate and start at boot without the package, and no unit of pg_replica is enabled", async () => {
+    await a.run("dpkg --install /packages/*.deb; systemctl start pg_replica");
+    await c.run(`dpkg --install /packages/*.deb; systemctl start ${thirdUnit}`);
+    const servers = witness ? [a] : [a, c];
+    await write(servers, 7);
+    await whenAllowed(a, "remove b");
+    const [primary, other] = (await sql(a, "SELECT pg_is_in_recovery()")) === "f" ? [a, c] : [c, a];
+    const token = await primary.run("pg_replica proxy token --user app");
+    await app.run(`dpkg --install /proxy/*.deb; echo ${token} | pg_replica proxy setup --token-file -`);
+
+    for (const machine of [app, other, primary]) await whenAllowed(machine, "leave");
+    for (const machine of [a, c, app]) {
+      assert.equal(await machine.run("find /etc/systemd/system -name 'pg_replica*'"), "");
+      assert.equal(await machine.run("systemctl list-units --state=active --no-legend 'pg_replica*'"), "");
+    }
+    for (const machine of servers) {
+      await machine.run(`dpkg --purge ${name}`);
+      await machine.run(`openssl x509 -in /var/lib/pg_replica/node.crt -checkend ${10 * 365 * 86_400}`);
+      await machine.powerOff();
+      await (machine === a ? a.boot("a", networkOfA) : c.boot("c", networkOfC));
+    }
+    await write([primary], 8);
+    for (const machine of servers) await waitForRow(machine, 8);
+    assert.match(await primary.run("pg_lsclusters -h"), / 5432 online postgres /);
+    const direct = `postgresql://app@10.77.0.${primary === a ? 1 : 3}/shop?sslmode=require`;
+    assert.equal(await asApplication(networkOfApp, direct, "SELECT pg_is_in_recovery()"), "f");
   });
 }

@@ -35,6 +35,7 @@ export const cli: CliPart = {
         ? ['A standby cluster takes no backups. "pg_replica backup list" shows its earlier ones.']
         : describeBackups(backups),
     },
+  leaving: async () => (await import("./leaving.js")).leaving,
   repositoryFiller: async (...args) => (await import("./join.js")).repositoryFiller(...args),
   cloneRepository: { isSetUp: (pgdata) => nodeRepository(pgdata) !== null, open: () => import("./from-repository.js") },
 };

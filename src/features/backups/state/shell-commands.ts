@@ -6,7 +6,7 @@ import { type ConfigDocument, nodeConfig } from "../../../control/state/config.j
 /** In the data directory. A rewind or re-clone keeps it, and backups leave it out. */
 export const configFileName = "pg_replica/pgbackrest.conf";
 
-const configOption = `--config="$PWD/${configFileName}"`;
+export const configOption = `--config="$PWD/${configFileName}"`;
 
 /** Two promotions can leave partial segments of one name. pgBackRest rejects the second (45), which would block all later WAL. */
 export function archiveCommand(stanza: string): string {

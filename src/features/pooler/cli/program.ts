@@ -41,6 +41,7 @@ export const cli: CliPart = {
   },
   ...proxiesInSetup,
   checkWithoutNode,
+  leaving: async () => (await import("./leaving.js")).leaving,
   list: listProxies,
   describeForceQuorum: describePoolerKeys,
 };

@@ -13,10 +13,10 @@ import type { NodeView } from "../../../control/view/node-view.js";
 import type { ProxySetupFlags } from "./proxy-setup.js";
 import type { TokenOptions } from "./proxy-token.js";
 
-const directory = "/var/lib/pg_replica-proxy";
+export const proxyDirectory = "/var/lib/pg_replica-proxy";
 
 export const checkWithoutNode: NonNullable<CliFeature["checkWithoutNode"]> = async () =>
-  (await import("./proxy-doctor.js")).checkProxyHost(directory);
+  (await import("./proxy-doctor.js")).checkProxyHost(proxyDirectory);
 
 export const proxiesInSetup: Pick<CliFeature, "setupOptions" | "beforeSetup" | "previewSetup" | "afterSetup"> = {
   setupOptions(setup) {
@@ -27,14 +27,14 @@ export const proxiesInSetup: Pick<CliFeature, "setupOptions" | "beforeSetup" | "
     );
   },
   async beforeSetup({ proxies }) {
-    if (proxies) await (await import("./proxy-setup.js")).checkProxySetup(directory);
+    if (proxies) await (await import("./proxy-setup.js")).checkProxySetup(proxyDirectory);
   },
   async previewSetup({ proxies }, terminal) {
-    return proxies === true && (await import("./proxy-setup.js")).previewProxySetup(directory, terminal);
+    return proxies === true && (await import("./proxy-setup.js")).previewProxySetup(proxyDirectory, terminal);
   },
   async afterSetup({ proxies }, node, terminal) {
     if (!proxies) return false;
-    const flags = { ...node, directory, start: true, isPartOfSetup: true };
+    const flags = { ...node, directory: proxyDirectory, start: true, isPartOfSetup: true };
     return (await import("./proxy-setup.js")).runProxySetup(flags, terminal);
   },
 };
@@ -60,7 +60,7 @@ export function addProxyCommands(program: Command, terminal: Terminal): void {
     .addOption(admitOption())
     .option("-U, --user <roles...>", roles, collectList)
     .addOption(new Option("--all-users", "undo an earlier --user").conflicts("user"))
-    .option("--directory <directory>", "directory for the proxies' files", directory)
+    .option("--directory <directory>", "directory for the proxies' files", proxyDirectory)
     .option("--no-start", "only write the files and systemd units");
   withCertificateOptions(setup).action(async (flags: ProxySetupFlags) => {
     await (await import("./proxy-setup.js")).runProxySetup(flags, terminal);

@@ -120,8 +120,7 @@ export function serviceManager(): { readonly summary: string; readonly logComman
 
 /** Starts the services that are not running, and applies the pending changes to the others. */
 export async function runProxyServices(directory: string, port: number, pending: PendingChanges): Promise<void> {
-  for (const former of pending.formerPorts ?? [])
-    for (const service of Object.values(proxyServices(directory, former, serverUser))) await remove(service);
+  for (const former of pending.formerPorts ?? []) await removeProxyServices(directory, former);
   const services = proxyServices(directory, port, serverUser);
   if (hasSystemd()) {
     writeUnits(unitDirectory, Object.values(services));
@@ -135,6 +134,13 @@ export async function runProxyServices(directory: string, port: number, pending:
     await runner.start();
     if (mustReload) runner.reload();
   }
+}
+
+/** The follower goes last, because the units of the other two would start it again. */
+export async function removeProxyServices(directory: string, port: number): Promise<void> {
+  const { haproxy, pgbouncer, follower } = proxyServices(directory, port, serverUser);
+  for (const service of [haproxy, pgbouncer, follower]) await remove(service);
+  if (hasSystemd()) runSystemCommand("systemctl", "daemon-reload");
 }
 
 function runnerOf({ name, command }: ProxyService): Runner {

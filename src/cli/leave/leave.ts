@@ -1,0 +1,127 @@
+/** `pg_replica leave`: turns this machine's node into an ordinary server. Repeating it continues where an earlier run stopped. */
+import { rmSync, statSync } from "node:fs";
+import { resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import { isServerRunning } from "../../postgres/server/postmaster.js";
+import { requireDirectory } from "../client/agent-client.js";
+import { CliError, exitCodes } from "../errors.js";
+import { type LeavingFeature, leavingFeatures } from "../features.js";
+import { findNodeBindir } from "../node/bindir.js";
+import { isAgreed, type Terminal } from "../output/terminal.js";
+import { runSystemCommand, serverAccount } from "../setup/host.js";
+import { configDirectory, witnessEnvironmentFile } from "../setup/layout.js";
+import { type LocalNode, readEnvironment, readLocalNode } from "../setup/local-node.js";
+import { lockMachine } from "../setup/setup.js";
+import { runInChild } from "../setup/steps.js";
+import { formatRows } from "../setup/summary.js";
+import { type Departure, type PlainServer, readDeparture } from "./departure.js";
+import type { LeaveStep } from "./detach.js";
+import { decide, giveUpMembership } from "./membership.js";
+import { describeService, isRoot, planServer, startServer, stopNode } from "./services.js";
+import { describeDeparture } from "./summary.js";
+
+export interface LeaveFlags {
+  readonly pgdata?: string;
+  readonly bindir?: string;
+  readonly force?: boolean;
+  readonly timeout: number;
+  readonly yes?: boolean;
+  readonly dryRun?: boolean;
+}
+
+export async function runLeave(flags: LeaveFlags, terminal: Terminal): Promise<void> {
+  process.umask(0o022);
+  const node = await findNode(flags);
+  if (isRoot()) await lockMachine();
+  const features = await leavingFeatures();
+  const consent = { yes: flags.yes === true, dryRun: flags.dryRun === true };
+  if (node === null || (node.nodeId === "" && readDeparture(node.pgdata) === null)) {
+    // An application's host, or a node on which only this is left to do.
+    const rows = { ...describeFeatures(features, null), Files: node?.service && `${configDirectory} is deleted` };
+    if (formatRows(rows).length === 0)
+      return terminal.print("Nothing here uses pg_replica. For a node that setup did not create, add -D.");
+    terminal.print(["This machine will leave pg_replica.", "", ...formatRows(rows), ""].join("\n"));
+    if (!(await isAgreed(terminal, "leave pg_replica", consent))) return;
+    await stopFeatures(features);
+    return finish(node, terminal);
+  }
+
+  const isForced = flags.force === true;
+  const planned = await decide(node, isForced, terminal);
+  const server = node.isWitness ? null : planServer(node, findNodeBindir(node.pgdata, flags.bindir));
+  terminal.print(describeDeparture(node, planned, server, describeFeatures(features, server)));
+  if (!(await isAgreed(terminal, "leave pg_replica", consent))) return;
+  const { departure, agent } = await decide(node, isForced, terminal);
+  if (!isDeepStrictEqual(departure, planned.departure))
+    throw new CliError("not-ready", "the cluster has changed since the plan was made", "Run this command again.");
+
+  const timeoutMs = flags.timeout * 1000;
+  if (agent !== undefined) await giveUpMembership(node, agent, timeoutMs);
+  await stopFeatures(features);
+  if (server !== null) await replaceService(node, server, departure, timeoutMs, terminal);
+  else {
+    await stopNode(node);
+    // Unlike Node.js, rm cannot be led elsewhere by a link that the directories' owner swaps in.
+    runSystemCommand("rm", "-rf", "--one-file-system", "--", node.stateDir, credentialsDirectory);
+  }
+  finish(node, terminal);
+}
+
+/** @throws CliError if this user cannot change the node */
+async function findNode(flags: LeaveFlags): Promise<LocalNode | null> {
+  const given = flags.pgdata || readEnvironment(witnessEnvironmentFile).PG_REPLICA_STATE_DIR;
+  const needsRoot = () => new CliError("not-root", "leave must be run as root on this machine", "Use sudo.");
+  if (!given) {
+    if (isRoot()) return null;
+    throw needsRoot();
+  }
+  const pgdata = resolve(given);
+  if (flags.pgdata) await requireDirectory(pgdata);
+  const node = await readLocalNode(pgdata);
+  if (node.service !== null) {
+    if (isRoot()) return node;
+    throw needsRoot();
+  }
+  if (statSync(pgdata).uid === (process.geteuid?.() || serverAccount().uid)) return node;
+  throw new CliError("not-writable", `leave must be run as the owner of "${pgdata}"`, "Use sudo -u.");
+}
+
+function describeFeatures(features: readonly LeavingFeature[], server: PlainServer | null): Record<string, string> {
+  return Object.assign({}, ...features.map((feature) => feature.describe(server, server?.fileDirectory ?? "")));
+}
+
+async function stopFeatures(features: readonly LeavingFeature[]): Promise<void> {
+  for (const feature of features) await feature.stop?.();
+}
+
+async function replaceService(
+  node: LocalNode,
+  server: PlainServer,
+  departure: Departure,
+  timeoutMs: number,
+  terminal: Terminal,
+): Promise<void> {
+  const step = (phase: LeaveStep["phase"]) =>
+    runInChild("leave-step", { phase, server, departure } satisfies LeaveStep);
+  if (node.nodeId !== "") {
+    await step("record");
+    terminal.note(`stopping node "${node.nodeId}"`);
+    await stopNode(node);
+    if (isServerRunning(node.pgdata)) {
+      const hint = "Stop and disable its service, and run this command again.";
+      throw new CliError("running", "the server is not run by pg_replica's own service", hint, exitCodes.failed);
+    }
+  }
+  if (!isServerRunning(node.pgdata)) await step("detach");
+  terminal.note("starting the server without pg_replica");
+  await startServer(server, timeoutMs);
+  await step("clean");
+  terminal.print(`The ${departure.role} is running without pg_replica (${describeService(server)}).`);
+}
+
+/** The record goes last, because a repeated run finds the node through it. */
+function finish(node: LocalNode | null, terminal: Terminal): void {
+  if (node?.service) rmSync(configDirectory, { recursive: true });
+  terminal.print("This machine has left pg_replica, and you can remove its package.");
+}

@@ -1,0 +1,112 @@
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { foldOwnFiles, moveConfiguration, resetReplication } from "../../../../src/cli/leave/plain-config.js";
+import { accessOnCommandLine, checkDormantRules } from "../../../../src/cli/node/adopt-access.js";
+import { checkRevocationLists } from "../../../../src/postgres/checks/server-tls.js";
+import { dormantRules } from "../../../../src/postgres/config/dormant-rules.js";
+import { readStartSettings } from "../../../../src/postgres/config/start-settings.js";
+import { createAuthority, createRequest, generateKey, issueCertificate } from "../../../../src/transport/pki.js";
+
+function createNode(t: TestContext, files: Readonly<Record<string, string>>) {
+  const pgdata = mkdtempSync(join(tmpdir(), "pg_replica-leaving-"));
+  t.after(() => rmSync(pgdata, { recursive: true }));
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(pgdata, name)), { recursive: true });
+    writeFileSync(join(pgdata, name), text);
+  }
+  return { pgdata, bindir: "", configFile: join(pgdata, "postgresql.conf") };
+}
+
+test("every setting keeps its value without pg_replica's files, also after a repetition and a move", async (t) => {
+  const node = createNode(t, {
+    "postgresql.conf": `include_if_exists = 'pg_replica_memory.conf'\nwork_mem = 5MB\nsynchronous_standby_names = 'old'
+      archive_cleanup_command = 'clean secret'\ninclude_dir 'conf.d'
+      include_if_exists = 'pg_replica.conf'\ninclude_if_exists = 'pg_replica.cluster.conf'\n`,
+    "pg_replica_memory.conf": "work_mem = 4MB\nshared_buffers = 1GB\n",
+    "conf.d/own.conf": "port = 1\nshared_preload_libraries = 'pg_replica'\njit = off\n",
+    "pg_replica.conf": `port = 2\nsynchronous_standby_names = ''\npg_replica.node_id = a\ninclude 'more.conf'
+      shared_preload_libraries = 'auto_explain, pg_replica'\n`,
+    "more.conf": "cluster_name = 'Köln''s'\n",
+    "pg_replica.cluster.conf": "archive_command = 'push secret'\nrestore_command = 'get'\n",
+    "postgresql.auto.conf": `restore_command = 'mine'\nsynchronous_standby_names = 'ANY 1 (pg_replica_2)'
+      pg_replica.required_standbys = 1\nprimary_slot_name = 'pg_replica_1_2_3'
+      primary_conninfo = 'host=b application_name=pg_replica_1'\n`,
+    "pg_hba.conf": "# pg_replica: begin of managed lines\nlocal all all peer\n# pg_replica: end of managed lines\n",
+    "pg_ident.conf": "include 'maps'\n",
+    "etc/start.conf": "",
+  });
+  const { pgdata } = node;
+  for (let run = 0; run < 2; run++) {
+    resetReplication(pgdata, "a", { role: "standby", upstream: null, login: "" });
+    await foldOwnFiles(node);
+  }
+  const configFile = join(pgdata, "etc/postgresql.conf");
+  await moveConfiguration(node, configFile);
+  const { primary_conninfo, ...values } = Object.fromEntries((await readStartSettings({ pgdata, configFile })).values);
+  assert.match(primary_conninfo ?? "", /application_name='?a\b/);
+  assert.deepEqual(values, {
+    archive_cleanup_command: "clean secret",
+    archive_command: "push secret",
+    cluster_name: "Köln's",
+    data_directory: pgdata,
+    hba_file: join(pgdata, "etc/pg_hba.conf"),
+    ident_file: join(pgdata, "pg_ident.conf"),
+    jit: "off",
+    port: "2",
+    restore_command: "mine",
+    shared_buffers: "1GB",
+    shared_preload_libraries: "auto_explain",
+    synchronous_standby_names: "",
+    work_mem: "5MB",
+  });
+  assert.doesNotMatch(readFileSync(configFile, "utf8"), /secret/);
+  assert.equal(readFileSync(join(pgdata, "etc/pg_hba.conf"), "utf8"), "local all all peer\n");
+  assert.deepEqual(readdirSync(pgdata).sort(), ["conf.d", "etc", "more.conf", "pg_ident.conf", "postgresql.auto.conf"]);
+});
+
+test("access rules that the network or TLS brings into effect are found, without their options", () => {
+  const hba = `local all all trust\nhost all all 127.0.0.1/32 trust\nhost all "a b", c 10.0.0.0 255.0.0.0 trust
+    host all all samenet ldap ldapbindpasswd=secret\nhostssl all all ::1/128 trust\nhostnossl all bob all reject\n`;
+  assert.deepEqual(dormantRules(hba, { toNetwork: true, toTls: false }), [
+    { text: 'host all "a b",c 10.0.0.0 255.0.0.0 trust', isUnsafe: true },
+    { text: "host all all samenet ldap", isUnsafe: false },
+  ]);
+  assert.deepEqual(dormantRules(hba, { toNetwork: false, toTls: true }), [
+    { text: "hostssl all all ::1/128 trust", isUnsafe: true },
+    { text: "hostnossl all bob all reject", isUnsafe: true },
+  ]);
+});
+
+test("adoption takes the access settings of the server's command line into account", async (t) => {
+  const node = createNode(t, {
+    "postgresql.conf": "",
+    "postmaster.opts": 'postgres "-h" "10.0.0.1" "-c" "ssl_crl_file=list" "-c" "work_mem=1MB"\n',
+    "pg_hba.conf": "host all all all trust\n",
+  });
+  assert.deepEqual(accessOnCommandLine(node.pgdata), { listen_addresses: "10.0.0.1", ssl_crl_file: "list" });
+  assert.deepEqual(await checkDormantRules(node, {}), []);
+  rmSync(join(node.pgdata, "postmaster.opts"));
+  await assert.rejects(checkDormantRules(node, {}), /would admit clients/);
+  assert.deepEqual(await checkDormantRules(node, { listen_addresses: "10.0.0.1" }), []);
+});
+
+test("a revocation list that adoption has emptied is reported, unless setup created the CA", async (t) => {
+  const node = createNode(t, {
+    "postgresql.conf": "ssl_crl_file = 'list'\ninclude 'pg_replica.conf'\n",
+    "pg_replica.conf": "ssl = on\nssl_ca_file = 'ca.crt'\nssl_crl_file = ''\n",
+    "ca.key": generateKey(),
+  });
+  const authority = { ca: join(node.pgdata, "ca.crt"), caKey: join(node.pgdata, "ca.key") };
+  const check = async () =>
+    (await checkRevocationLists(node, await readStartSettings(node))).map(({ problem }) => problem);
+  writeFileSync(authority.ca, await createAuthority(authority.caKey));
+  assert.deepEqual(await check(), []);
+  const request = await createRequest(authority.caKey);
+  writeFileSync(authority.ca, await issueCertificate(authority, request, { name: "company", host: "company" }));
+  assert.match((await check()).join(), /empties ssl_crl_file, so the server accepts revoked certificates/);
+  writeFileSync(join(node.pgdata, "postgresql.auto.conf"), "ssl_crl_file = 'list'\n");
+  assert.deepEqual(await check(), []);
+});
