@@ -108,7 +108,7 @@ async function replaceGeneratedCredentials(node: LocalNode, next: NewNode, termi
   await generateCredentials(plan, { ca: null, caKey: null, cert: null, key: null });
   const facts = { ...(await readClusterFacts()), superuser: roleOf(advertiseDsn), database: databaseOf(advertiseDsn) };
   replaceFileDurably(credentialFiles.cluster, `${JSON.stringify(facts)}\n`);
-  await createDataDirectory(plan, {}, { ...terminal, print: () => undefined });
+  await createDataDirectory(plan, { hasNoFormerClients: true }, { ...terminal, print: () => undefined });
 }
 
 /** The operator's files may be shared with the original, or be restored by configuration management, so new ones are named. */
