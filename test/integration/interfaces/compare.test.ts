@@ -138,6 +138,7 @@ onOneVersion(scenario)("a lagging standby and a locked table are listed, and are
   await sql("a", `SELECT pg_terminate_backend(pid) ${holder}`);
   await locker;
   assert.deepEqual([locked.code, locked.equal_nodes, gapsOf(locked)[0]?.table], [1, [], "public.accounts"]);
+  assert.match(gapsOf(locked)[0]?.reason ?? "", /lock timeout on node "a"/);
 
   for (const option of ["--node", "--database", "--table"]) {
     const { code, err } = await pgReplica(cluster, "a", "compare", "-d", "postgres", option, "nowhere");

@@ -27,7 +27,7 @@ export async function readInOrder(member: Member, read: () => Promise<Result | s
   const unable = (why: string, isLasting = false): Reply => ({ kind: "unable", why, isLasting });
   const { epoch, role, timeline } = standingOf(member);
   const isPrimary = role === "primary";
-  if (timeline === null || (!isPrimary && role !== "standby")) return unable("its server is not running");
+  if (timeline === null || (!isPrimary && role !== "standby")) return unable("its server is down or does not answer");
   try {
     const lag = isPrimary || order?.after === undefined ? null : await awaitReplay(member, order.after);
     if (lag !== null) return unable(lag);

@@ -1,7 +1,7 @@
 /** The nodes of one comparison. Repeats the requests that a node cannot serve yet, and gives up a node that stays away. */
 
 import { describeError } from "../../../control/errors.js";
-import type { Answer, Order, Reply, Request } from "../state/reads.js";
+import type { Answer, Order, Outcome, Reply, Request } from "../state/reads.js";
 
 /** Ends the comparison. What it has found until then is still true. */
 export class Interruption extends Error {}
@@ -114,8 +114,14 @@ export class Nodes {
     if (node === this.primary) this.#epoch ??= answer.epoch;
     const hasChanged = node === this.primary ? answer.epoch !== this.#epoch : answer.isPrimary;
     if (hasChanged) throw new Interruption("the primary has changed");
-    return answer;
+    return { ...answer, outcomes: answer.outcomes.map((outcome) => naming(node, outcome)) };
   }
+}
+
+/** An omission is listed under a standby even if the obstacle is on the primary. */
+function naming(node: string, outcome: Outcome): Outcome {
+  const isObstacle = outcome.kind === "busy" || outcome.kind === "slow";
+  return isObstacle ? { ...outcome, message: `${outcome.message} on node "${node}"` } : outcome;
 }
 
 function unableBecause(error: unknown): Reply {

@@ -94,7 +94,7 @@ function verdictOf({ before, standby, after }: Round, settled: Set<number>): Ver
     if (after.isInternal && standby.kind !== "read") return { kind: "undecided", why: after.message };
     return { kind: "primary-unreadable", message: after.message };
   }
-  for (const outcome of [standby, after, before]) {
+  for (const outcome of [after, standby, before]) {
     if (outcome.kind === "busy" || outcome.kind === "slow") return { kind: "undecided", why: outcome.message };
   }
   if (before.kind === "absent" && after.kind === "absent") return { kind: "extra" };
