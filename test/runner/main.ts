@@ -56,7 +56,7 @@ async function runAll(jobs: readonly Job[], concurrency: number | undefined): Pr
   const versions = new Set(jobs.flatMap(({ major }) => major ?? []));
   const pgConfigs = new Map<number | null, string>([...versions].map((major) => [major, pgConfigOf(major)]));
   const outcomes: Outcome[] = [];
-  // The long simulations have no deadlines, so they can use the time in which the integration tests wait.
+  // The long simulations have no deadlines, so they can use the time in which the other tests wait.
   const isBackground = ({ major, tier, long }: Job) =>
     major === null && (tier === "release" || long) && versions.size > 0;
   const drain = (queue: Job[], least: number, most = least) => {
@@ -68,8 +68,8 @@ async function runAll(jobs: readonly Job[], concurrency: number | undefined): Pr
   const cores = availableParallelism();
   const foreground = jobs.filter((job) => !isBackground(job));
   const sharing = (isUnit: boolean) => foreground.filter(({ major, alone }) => !alone && (major === null) === isUnit);
-  await drain(sharing(true), concurrency ?? cores);
   const background = drain(jobs.filter(isBackground), concurrency ?? cores);
+  await drain(sharing(true), concurrency ?? cores);
   await drain(
     foreground.filter(({ alone }) => alone),
     1,
