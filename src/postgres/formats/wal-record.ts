@@ -84,10 +84,16 @@ export function copiedDatabase(record: DataView): number {
   return record.getUint32(mainDataOffset(record) + 2 * oidBytes, isLittleEndian);
 }
 
+/** Returns null if the record does neither. A move to another tablespace is logged as a copy and a drop of the same database. */
+export function createdOrDroppedDatabase(record: DataView): number | null {
+  if (record.getUint8(infoOffset + 1) !== databaseManager) return null;
+  return record.getUint32(mainDataOffset(record), isLittleEndian);
+}
+
 /** True if the record creates or drops the database, or may change one of its blocks. */
 export function mayChangeDatabase(record: DataView, database: number): boolean {
   const isAt = (offset: number) => record.getUint32(offset, isLittleEndian) === database;
-  if (record.getUint8(infoOffset + 1) === databaseManager) return isAt(mainDataOffset(record));
+  if (record.getUint8(infoOffset + 1) === databaseManager) return createdOrDroppedDatabase(record) === database;
   if (recordLength(record) === recordHeaderBytes || record.getUint8(recordHeaderBytes) in dataHeaderBytes) return false;
   // The first block's tablespace and database follow its header of 4 bytes, and any header of its image, of 5 or 7.
   const at = recordHeaderBytes + 4 + oidBytes;
