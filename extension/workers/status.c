@@ -97,6 +97,13 @@ append_receiver(StringInfo json)
 }
 
 /* Among the auxiliary processes, only the startup process has wait events with these names. */
+static bool
+is_startup_wait_event(const char *event)
+{
+	return strncmp(event, "Recovery", strlen("Recovery")) == 0 || strcmp(event, "RestoreCommand") == 0 ||
+		strcmp(event, "CheckpointStart") == 0 || strcmp(event, "CheckpointDone") == 0;
+}
+
 static void
 append_startup_wait_event(StringInfo json)
 {
@@ -104,7 +111,7 @@ append_startup_wait_event(StringInfo json)
 	{
 		const char *event = pgstat_get_wait_event(*(volatile uint32 *) &ProcGlobal->allProcs[i].wait_event_info);
 
-		if (event != NULL && (strncmp(event, "Recovery", strlen("Recovery")) == 0 || strcmp(event, "RestoreCommand") == 0))
+		if (event != NULL && is_startup_wait_event(event))
 		{
 			json_append_text(json, "startupWaitEvent", event);
 			return;

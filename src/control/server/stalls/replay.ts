@@ -12,7 +12,10 @@ import { compareLsn } from "../../values/lsn.js";
 import { localWalEnd, type StandbySample, waitsForWal } from "./standby-sample.js";
 import { forOver, StallTimer, stallLimitMs } from "./timer.js";
 
-/** For a startup process that uses CPU time. A single record can take minutes, as when it copies a database. */
+/**
+ * For a startup process that uses CPU time or waits for a restartpoint. A single record can take minutes, as when it copies a
+ * database, and so can the restartpoint that follows a copy (extension/wal/database_copies.c).
+ */
 export const busyLimitMs = 300_000;
 
 export interface ReplayStall {
@@ -37,7 +40,8 @@ export class ReplayWatch {
     const stalledMs = this.#replay.observe(hasWork ? replayLsn : null, nowMs);
     const idleMs = this.#cpu.observe(hasWork ? `${replayLsn} ${startup?.cpuTicks}` : null, nowMs);
     if (stalledMs < stallLimitMs) return null;
-    return { sample, isBusy: idleMs < stallLimitMs && stalledMs < busyLimitMs };
+    const waitsForRestartpoint = waitEvent === "CheckpointStart" || waitEvent === "CheckpointDone";
+    return { sample, isBusy: (idleMs < stallLimitMs || waitsForRestartpoint) && stalledMs < busyLimitMs };
   }
 }
 

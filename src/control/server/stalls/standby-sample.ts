@@ -22,7 +22,7 @@ export interface StandbySample {
   readonly hasRestoreCommand: boolean;
   /** wal_retrieve_retry_interval. */
   readonly retryIntervalMs: Millis;
-  /** The startup process's wait event. Shared memory shows only those that are specific to recovery. */
+  /** The startup process's wait event. Shared memory shows only those that no other auxiliary process has. */
   readonly waitEvent: string | null;
   /** Null if the operating system does not show the process. */
   readonly startup: ProcessSample | null;

@@ -60,6 +60,13 @@ test("a startup process that uses CPU time has five minutes for one record, unle
   assert.equal(firstAt(run(busy, { pid: null })), 40);
 });
 
+test("a startup process that waits for a restartpoint has five minutes, unless it is stopped", () => {
+  for (const waitEvent of ["CheckpointStart", "CheckpointDone"]) {
+    assert.equal(firstAt(run(() => ({ waitEvent }))), 300);
+    assert.equal(firstAt(run(() => ({ waitEvent, startup: stopped }))), 40);
+  }
+});
+
 for (const [what, changeAt] of [
   ["has nothing to replay", () => ({ receiveLsn: "0/200", isPaused: true })],
   ["is catching up", (nowMs) => ({ replayLsn: lsnAt(nowMs) })],
