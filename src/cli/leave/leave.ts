@@ -1,5 +1,5 @@
 /** `pg_replica leave`: turns this machine's node into an ordinary server. Repeating it continues where an earlier run stopped. */
-import { rmSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { credentialsDirectory } from "../../agent/process/provisioning/files.js";
@@ -18,6 +18,7 @@ import { formatRows } from "../setup/summary.js";
 import { type Departure, type PlainServer, readDeparture } from "./departure.js";
 import type { LeaveStep } from "./detach.js";
 import { decide, giveUpMembership } from "./membership.js";
+import { deleteSetupFiles } from "./own-files.js";
 import { describeService, isRoot, planServer, startServer, stopNode } from "./services.js";
 import { describeDeparture } from "./summary.js";
 
@@ -38,7 +39,10 @@ export async function runLeave(flags: LeaveFlags, terminal: Terminal): Promise<v
   const consent = { yes: flags.yes === true, dryRun: flags.dryRun === true };
   if (node === null || (node.nodeId === "" && readDeparture(node.pgdata) === null)) {
     // An application's host, or a node on which only this is left to do.
-    const rows = { ...describeFeatures(features, null), Files: node?.service && `${configDirectory} is deleted` };
+    const rows = {
+      ...describeFeatures(features, null),
+      Files: node?.service && `those that setup wrote in ${configDirectory} are deleted`,
+    };
     if (formatRows(rows).length === 0)
       return terminal.print("Nothing here uses pg_replica. For a node that setup did not create, add -D.");
     terminal.print(["This machine will leave pg_replica.", "", ...formatRows(rows), ""].join("\n"));
@@ -122,6 +126,6 @@ async function replaceService(
 
 /** The record goes last, because a repeated run finds the node through it. */
 function finish(node: LocalNode | null, terminal: Terminal): void {
-  if (node?.service) rmSync(configDirectory, { recursive: true });
+  if (node?.service) deleteSetupFiles(node.isWitness);
   terminal.print("This machine has left pg_replica, and you can remove its package.");
 }

@@ -7,11 +7,9 @@ import { replaceFileDurably } from "../../storage/durable-file.js";
 import { describeError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 import { queryProgram, runSystemCommand } from "./host.js";
-import { configDirectory, logFile, type Plan } from "./layout.js";
+import { logFile, logNote, type Plan } from "./layout.js";
 import type { Service } from "./service.js";
 import { runAsServerUser } from "./steps.js";
-
-const logNote = `${configDirectory}/log.txt`;
 
 /** True if Debian's tools manage the PostgreSQL that this node runs. */
 export function hasDebianTools({ bindir }: Pick<Plan, "bindir">): boolean {

@@ -7,6 +7,8 @@ export const configDirectory = "/etc/pg_replica";
 export const recordFile = `${configDirectory}/setup.json`;
 export const nodeEnvironmentFile = `${configDirectory}/node.env`;
 export const witnessEnvironmentFile = `${configDirectory}/witness.env`;
+/** Says where the log is, for those who look in /var/log/postgresql. */
+export const logNote = `${configDirectory}/log.txt`;
 export const witnessDirectory = "/var/lib/pg_replica-witness";
 /** Used only without systemd. */
 export const logFile = "/var/log/pg_replica.log";

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { deleteSetupFiles } from "../../../../src/cli/leave/own-files.js";
 import { foldOwnFiles, moveConfiguration, resetReplication } from "../../../../src/cli/leave/plain-config.js";
 import { accessOnCommandLine, checkDormantRules } from "../../../../src/cli/node/adopt-access.js";
 import { checkRevocationLists } from "../../../../src/postgres/checks/server-tls.js";
@@ -109,4 +110,15 @@ test("a revocation list that adoption has emptied is reported, unless setup crea
   assert.match((await check()).join(), /empties ssl_crl_file, so the server accepts revoked certificates/);
   writeFileSync(join(node.pgdata, "postgresql.auto.conf"), "ssl_crl_file = 'list'\n");
   assert.deepEqual(await check(), []);
+});
+
+test("only the files of setup are deleted from its directory, which goes if that leaves it empty", (t) => {
+  const names = ["setup.json", ".setup.json.tmp", "node.env", "log.txt", "pgpass", "witness.env"];
+  const { pgdata } = createNode(t, Object.fromEntries(names.map((name) => [`etc/${name}`, ""])));
+  const directory = join(pgdata, "etc");
+  deleteSetupFiles(false, directory);
+  assert.deepEqual(readdirSync(directory).sort(), ["pgpass", "witness.env"]);
+  rmSync(join(directory, "pgpass"));
+  deleteSetupFiles(true, directory);
+  assert.equal(existsSync(directory), false);
 });
