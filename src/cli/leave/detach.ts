@@ -13,6 +13,7 @@ import { readSlotFile } from "../../postgres/formats/slot-state.js";
 import { keptInState } from "../../postgres/prepare/consent.js";
 import { forgetChosenTimeline } from "../../postgres/wal/chosen-timeline.js";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { secretsDirectory } from "../../storage/secrets.js";
 import { createRequest, findIssuer, isOwnAuthority, issueCertificate } from "../../transport/pki.js";
 import { leavingFeatures } from "../features.js";
 import type { Terminal } from "../output/terminal.js";
@@ -110,12 +111,13 @@ async function retireCredentials(node: LocalNode): Promise<void> {
   for (const file of [credentialFiles.secret, credentialFiles.cluster, manualNodeFile]) removeFileDurably(file);
 }
 
-function deleteState(node: LocalNode): void {
-  const directories = [node.stateDir, join(node.pgdata, "pg_replica")];
+/** The operator may have chosen a state_dir that holds other files, so only the identity and the secrets are deleted there. */
+export function deleteState({ pgdata, stateDir }: Pick<LocalNode, "pgdata" | "stateDir">): void {
+  const inside = join(pgdata, "pg_replica");
   // Without its identity, the rest of the state is never read again.
-  removeFileDurably(join(node.stateDir, "meta"));
-  deleteMembership(node, directories.flatMap(keptInState));
-  const inside = join(node.pgdata, "pg_replica");
+  removeFileDurably(join(stateDir, "meta"));
+  rmSync(join(stateDir, secretsDirectory), { recursive: true, force: true });
+  deleteMembership({ pgdata, stateDir: inside }, keptInState(inside));
   try {
     rmdirSync(inside);
   } catch {
