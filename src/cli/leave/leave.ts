@@ -17,7 +17,7 @@ import { runInChild } from "../setup/steps.js";
 import { formatRows } from "../setup/summary.js";
 import { type Departure, type PlainServer, readDeparture } from "./departure.js";
 import type { LeaveStep } from "./detach.js";
-import { decide, giveUpMembership } from "./membership.js";
+import { decide, giveUpMembership, requireLeavable } from "./membership.js";
 import { deleteSetupFiles } from "./own-files.js";
 import { describeService, isRoot, planServer, startServer, stopNode } from "./services.js";
 import { describeDeparture } from "./summary.js";
@@ -34,6 +34,7 @@ export interface LeaveFlags {
 export async function runLeave(flags: LeaveFlags, terminal: Terminal): Promise<void> {
   process.umask(0o022);
   const node = await findNode(flags);
+  if (node !== null) requireLeavable(node, node.service !== null);
   if (isRoot()) await lockMachine();
   const features = await leavingFeatures();
   const consent = { yes: flags.yes === true, dryRun: flags.dryRun === true };

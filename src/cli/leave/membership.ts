@@ -94,13 +94,26 @@ function upstreamOf({ nodeId, settings }: LocalNode, view: NodeView): string | n
   return withParameters(leader.dsn, { ...(user && { user }), application_name: nodeId, target_session_attrs: null });
 }
 
+/** @throws CliError if `leave` would delete the files of a node that it cannot stop, or take an unmounted node for one that has left */
+export function requireLeavable(node: Pick<LocalNode, "pgdata" | "isWitness">, isSetUp: boolean): void {
+  if (node.isWitness && !isSetUp) {
+    const hint = 'Run "pg_replica remove NODE", and then stop and disable its service.';
+    throw new CliError("bad-usage", "this witness was not created by setup", hint);
+  }
+  if (!node.isWitness && isSetUp && !holdsServer(node.pgdata)) throw noUsableData(node.pgdata);
+}
+
 /** @throws CliError unless plain PostgreSQL could start the data directory without harm */
 export async function requireUsableData(node: LocalNode): Promise<void> {
   const { pgdata, stateDir } = node;
   const copy = await findCopy(node).catch(() => null);
   if (copy !== null) throw new CliError("not-ready", copy.problem, copy.fix);
   if (holdsServer(pgdata) && readJournal(stateDir) === null && !existsSync(join(stateDir, holdFile))) return;
-  throw new CliError(
+  throw noUsableData(pgdata);
+}
+
+function noUsableData(pgdata: string): CliError {
+  return new CliError(
     "half-rejoined",
     `"${pgdata}" is empty, or a rejoin, restore or upgrade has not finished there`,
     'Let the node finish that first. To discard the node instead, see "Starting over" in docs/setup/install.md.',

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { deleteState } from "../../../../src/cli/leave/detach.js";
+import { requireLeavable } from "../../../../src/cli/leave/membership.js";
 import { deleteSetupFiles } from "../../../../src/cli/leave/own-files.js";
 import { foldOwnFiles, moveConfiguration, resetReplication } from "../../../../src/cli/leave/plain-config.js";
 import { accessOnCommandLine, checkDormantRules } from "../../../../src/cli/node/adopt-access.js";
@@ -136,4 +137,11 @@ test("the default state directory keeps only its data", (t) => {
   const { pgdata } = createNode(t, Object.fromEntries(names.map((name) => [`pg_replica/${name}`, ""])));
   deleteState({ pgdata, stateDir: join(pgdata, "pg_replica") });
   assert.deepEqual(readdirSync(join(pgdata, "pg_replica")), ["pgsql_tmp.unarchived"]);
+});
+
+test("a witness that setup did not create cannot leave, and neither can a node whose volume is missing", (t) => {
+  const { pgdata } = createNode(t, {});
+  assert.throws(() => requireLeavable({ pgdata, isWitness: true }, false), /not created by setup/);
+  assert.throws(() => requireLeavable({ pgdata, isWitness: false }, true), /is empty/);
+  requireLeavable({ pgdata, isWitness: true }, true);
 });
