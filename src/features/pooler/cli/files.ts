@@ -26,6 +26,8 @@ export function poolerPaths(directory: string) {
   };
 }
 
+export const emptyLocalIni = "; Your own settings for the [pgbouncer] section.\n";
+
 const followerSchema = v.object({
   port: v.number(),
   key: v.pipe(v.string(), v.hexadecimal()),

@@ -18,6 +18,7 @@ import { type Credentials, obtainCredentials, servedRoles } from "./credentials.
 import {
   checkLayout,
   copiesSecrets,
+  emptyLocalIni,
   type FollowerSettings,
   type PoolerLayout,
   parseFollowerSettings,
@@ -84,7 +85,7 @@ export function writeDirectory(
   if (serverCa !== undefined) replaceFileDurably(paths.serverCa, serverCa);
   if (key !== before?.key || !existsSync(paths.primary)) replaceFileDurably(paths.primary, primaryIni(primary));
   if (!existsSync(paths.version)) replaceFileDurably(paths.version, versionIni());
-  if (!existsSync(paths.local)) replaceFileDurably(paths.local, "; Your own settings for the [pgbouncer] section.\n");
+  if (!existsSync(paths.local)) replaceFileDurably(paths.local, emptyLocalIni);
   saveSources(layout.directory, sources);
   if (layout.clientRules && !existsSync(paths.hba)) replaceFileDurably(paths.hba, poolerHba(null));
   replaceFileDurably(paths.config, pgbouncerIni(layout, lookupRole));

@@ -1,13 +1,17 @@
 /** Removes the proxies of a machine that leaves pg_replica, and their roles. */
 import { existsSync, readdirSync } from "node:fs";
 import type { LeavingFeature } from "../../../cli/features.js";
+import { deleteOwnFiles } from "../../../cli/leave/own-files.js";
 import { unitDirectory } from "../../../cli/setup/debian-habits.js";
-import { runSystemCommand } from "../../../cli/setup/host.js";
 import type { Row } from "../../../postgres/access/types.js";
+import { readFileIfThere } from "../../../storage/durable-file.js";
 import { PoolerRoles } from "../process/roles.js";
+import { emptyLocalIni, poolerPaths } from "./files.js";
+import { haproxyPaths, listeners } from "./haproxy-files.js";
+import { pendingChangesFile } from "./pending-changes.js";
 import { proxyDirectory } from "./proxy-program.js";
 import { removeProxyServices } from "./proxy-services.js";
-import { readProxySettings } from "./proxy-settings.js";
+import { proxySettingsFile, readProxySettings } from "./proxy-settings.js";
 
 /** The pooled ports of `proxy setup`, and of any other pooler whose units are installed. Only root can stop them. */
 function pooledPorts(): number[] {
@@ -18,6 +22,22 @@ function pooledPorts(): number[] {
   );
   const own = readProxySettings(proxyDirectory)?.pooledPort;
   return [...new Set([...ports.map(Number), ...(own === undefined ? [] : [own])])];
+}
+
+/** The operator's settings in local.ini stay, and so do the files that they may name. */
+export function deleteProxyFiles(directory: string): void {
+  if (!existsSync(directory)) return;
+  const { local, ...ofPooler } = poolerPaths(directory);
+  const { clients, ...ofHaproxy } = haproxyPaths(directory);
+  const files = [...Object.values(ofPooler), ...Object.values(ofHaproxy), ...listeners.map(clients)];
+  deleteOwnFiles(directory, [
+    ...files.flatMap((file) => [file, `${file}.new`]),
+    ...readdirSync(directory).filter((name) => /^\.s\.PGSQL\.|^pg_replica-.*\.service$/.test(name)),
+    ...(readFileIfThere(local) === emptyLocalIni ? [local] : []),
+    pendingChangesFile(directory),
+    // A repeated run finds the proxies through this file.
+    proxySettingsFile(directory),
+  ]);
 }
 
 export const leaving: LeavingFeature = {
@@ -31,7 +51,7 @@ export const leaving: LeavingFeature = {
   async stop() {
     const ports = pooledPorts();
     for (const port of ports) await removeProxyServices(proxyDirectory, port);
-    if (ports.length > 0) runSystemCommand("rm", "-rf", "--one-file-system", proxyDirectory);
+    if (ports.length > 0) deleteProxyFiles(proxyDirectory);
   },
 
   async clean(client) {

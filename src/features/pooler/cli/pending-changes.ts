@@ -18,7 +18,7 @@ const changesSchema = v.object({
 });
 export type PendingChanges = v.InferOutput<typeof changesSchema>;
 
-const fileIn = (directory: string) => join(directory, "pending.json");
+export const pendingChangesFile = (directory: string) => join(directory, "pending.json");
 
 /** A restart disconnects clients, so only a new key or a new listening address causes one. */
 export function withRestarts(
@@ -42,17 +42,17 @@ export function hasChanges(changes: PendingChanges): boolean {
 
 /** @throws CliError */
 export function readPendingChanges(directory: string): PendingChanges {
-  const file = fileIn(directory);
+  const file = pendingChangesFile(directory);
   const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), changesSchema), readFileIfThere(file) ?? "{}");
   if (parsed.success) return parsed.output;
   throw new CliError("no-pooler", `"${file}" is invalid`, "Delete it, repeat this command, and restart the proxies.");
 }
 
 export function savePendingChanges(directory: string, changes: PendingChanges): void {
-  if (hasChanges(changes)) replaceFileDurably(fileIn(directory), JSON.stringify(changes));
+  if (hasChanges(changes)) replaceFileDurably(pendingChangesFile(directory), JSON.stringify(changes));
   else clearPendingChanges(directory);
 }
 
 export function clearPendingChanges(directory: string): void {
-  rmSync(fileIn(directory), { force: true });
+  rmSync(pendingChangesFile(directory), { force: true });
 }

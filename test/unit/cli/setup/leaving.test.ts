@@ -8,6 +8,8 @@ import { requireLeavable } from "../../../../src/cli/leave/membership.js";
 import { deleteSetupFiles } from "../../../../src/cli/leave/own-files.js";
 import { foldOwnFiles, moveConfiguration, resetReplication } from "../../../../src/cli/leave/plain-config.js";
 import { accessOnCommandLine, checkDormantRules } from "../../../../src/cli/node/adopt-access.js";
+import { emptyLocalIni } from "../../../../src/features/pooler/cli/files.js";
+import { deleteProxyFiles } from "../../../../src/features/pooler/cli/leaving.js";
 import { checkRevocationLists } from "../../../../src/postgres/checks/server-tls.js";
 import { dormantRules } from "../../../../src/postgres/config/dormant-rules.js";
 import { readStartSettings } from "../../../../src/postgres/config/start-settings.js";
@@ -144,4 +146,16 @@ test("a witness that setup did not create cannot leave, and neither can a node w
   assert.throws(() => requireLeavable({ pgdata, isWitness: true }, false), /not created by setup/);
   assert.throws(() => requireLeavable({ pgdata, isWitness: false }, true), /is empty/);
   requireLeavable({ pgdata, isWitness: true }, true);
+});
+
+test("the proxies' directory keeps the operator's settings and keys, and goes if it has none", (t) => {
+  const names = ["proxy.json", "follow.json", "userlist.txt", "pooler.key", "read-clients.map", "local.ini", "my.key"];
+  const { pgdata } = createNode(t, Object.fromEntries(names.map((name) => [`proxy/${name}`, "text"])));
+  const directory = join(pgdata, "proxy");
+  deleteProxyFiles(directory);
+  assert.deepEqual(readdirSync(directory).sort(), ["local.ini", "my.key"]);
+  rmSync(join(directory, "my.key"));
+  writeFileSync(join(directory, "local.ini"), emptyLocalIni);
+  deleteProxyFiles(directory);
+  assert.equal(existsSync(directory), false);
 });
