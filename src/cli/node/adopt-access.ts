@@ -16,8 +16,13 @@ const accessSetting = /^(ssl(_\w+)?|(hba|ident)_file|listen_addresses|unix_socke
 
 /** The settings on the server's last command line that decide who may connect. The new service will not repeat that line. */
 export function accessOnCommandLine(pgdata: string): Record<string, string> {
-  const settings = commandLineSettings(readFileIfThere(join(pgdata, "postmaster.opts")) ?? "");
-  return Object.fromEntries(settings.filter(([name]) => accessSetting.test(name)));
+  const commandLine = readFileIfThere(join(pgdata, "postmaster.opts")) ?? "";
+  // Only pg_upgrade passes -b. It closes the socket to other users for as long as it runs.
+  if (commandLine.includes(' "-b"')) return {};
+  const settings = new Map(commandLineSettings(commandLine).filter(([name]) => accessSetting.test(name)));
+  // Adoption would replace such a value with "*", although the configuration may name fewer addresses.
+  if (isLocalOnly(settings.get("listen_addresses") ?? "")) settings.delete("listen_addresses");
+  return Object.fromEntries(settings);
 }
 
 /** Includes those of the server's last command line. */

@@ -98,6 +98,13 @@ test("adoption takes the access settings of the server's command line into accou
   assert.deepEqual(await checkDormantRules(node, { listen_addresses: "10.0.0.1" }), []);
 });
 
+test("adoption does not keep the options of a start by pg_upgrade or for maintenance", (t) => {
+  const carried = (options: string) =>
+    accessOnCommandLine(createNode(t, { "postmaster.opts": `postgres ${options}\n` }).pgdata);
+  assert.deepEqual(carried('"-p" "50432" "-b" "-c" "listen_addresses=" "-c" "unix_socket_permissions=0700"'), {});
+  assert.deepEqual(carried('"-c" "listen_addresses=" "-c" "hba_file=/etc/hba"'), { hba_file: "/etc/hba" });
+});
+
 test("a revocation list that adoption has emptied is reported, unless setup created the CA", async (t) => {
   const node = createNode(t, {
     "postgresql.conf": "ssl_crl_file = 'list'\ninclude 'pg_replica.conf'\n",
