@@ -48,7 +48,14 @@ export async function runRemove(
     return !members.some(({ id }) => id === member.id) || (self.id === member.id && self.state === "removed");
   };
   const { deadlineMs } = options;
-  terminal.note(String(await propose(agent, "remove", { node }, { deadlineMs, terminal, isDone: isGone })));
+  const answer = await propose(agent, "remove", { node }, { deadlineMs, terminal, isDone: isGone }).catch(
+    async (error: unknown) => {
+      // The leader may disconnect the removed node before that node has the answer to its own request.
+      if (error instanceof CliError && error.code === "timeout" && (await isGone().catch(() => false))) return null;
+      throw error;
+    },
+  );
+  if (answer !== null) terminal.note(String(answer));
   const missing = await missingAfter(deadlineMs, pollMs, async () => (await isGone()) || `${node} is still a member`);
   if (missing !== null) {
     const hint =

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterEach, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { askSocket, findAgent, onlySocket } from "../../../src/cli/client/agent-client.js";
-import { type CliError, errorLines, exitCodeOf } from "../../../src/cli/errors.js";
+import { CliError, errorLines, exitCodeOf } from "../../../src/cli/errors.js";
 import { runReport } from "../../../src/cli/inspect/report.js";
 import { runForceQuorum } from "../../../src/cli/manage/force-quorum.js";
 import { runMaintenance } from "../../../src/cli/manage/maintenance.js";
@@ -52,6 +52,23 @@ test("maintenance needs a known node that is not the primary", async () => {
   );
   await runMaintenance(client, "b", true, change, terminal);
   assert.deepEqual(agent.calls.at(-1), { command: "maintenance", args: { node: "b", on: true } });
+});
+
+test("a removal whose answer times out fails only if the node is still a member", async () => {
+  const view = primaryView();
+  let attempts = 0;
+  agent = await startFakeAgent((command) => {
+    if (command !== "remove")
+      return attempts < 2 ? view : { ...view, members: view.members.filter(({ name }) => name !== "b") };
+    attempts++;
+    throw new CliError("timeout", "the cluster did not commit the command");
+  });
+  const client = await findAgent({ socket: agent.path });
+  const terminal = fakeTerminal();
+  const remove = () => runRemove(client, "b", { ...change, force: false, deadlineMs: 1 }, terminal);
+  await assert.rejects(remove(), /did not commit/);
+  await remove();
+  assert.ok(terminal.lines.includes("b is no longer a member"));
 });
 
 test("a timeout exits with status 1 and reports the last state", async () => {
