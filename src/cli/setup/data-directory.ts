@@ -81,7 +81,11 @@ async function restore(plan: Plan, cluster: ClusterFacts, request: object, termi
   const { pgdata } = plan;
   const unfinished = join(pgdata, "setup.unfinished");
   await (await loadSetupRestore())?.restoreDatabase(plan, unfinished, request, terminal);
-  await runInit(nodeFlags({ ...plan, pgdata: unfinished }, cluster), terminal);
+  const restored = { ...plan, pgdata: unfinished };
+  const emptied = await obsoleteLists(restored);
+  for (const name of Object.keys(emptied))
+    terminal.note(`warning: turned off ${name}, because this machine has no current list for the new cluster's CA`);
+  await runInit(nodeFlags(restored, cluster, emptied), terminal);
   renameSync(unfinished, join(pgdata, "setup.finished"));
   fsyncDirectory(pgdata);
   moveUp(pgdata);

@@ -17,15 +17,18 @@ import type { Plan } from "./layout.js";
  * @returns the settings that turn them off
  * @throws CliError if the lists are needed, but would keep the nodes out
  */
-export async function obsoleteLists(plan: Plan): Promise<Record<string, string>> {
+export async function obsoleteLists(
+  plan: Pick<Plan, "pgdata" | "bindir" | "configFile" | "set">,
+  files: { readonly ca: string; readonly cert: string } = credentialFiles,
+): Promise<Record<string, string>> {
   const values = await readPresentSettings(plan);
   const paths = revocationSettings.map((name) => plan.set[name] ?? values.get(name) ?? "");
   const names = revocationSettings.filter((_, at) => paths[at] !== "");
   if (names.length === 0) return {};
   const [file = "", directory = ""] = paths.map((path) => path && resolve(plan.pgdata, path));
-  const ca = await readText(credentialFiles.ca);
+  const ca = await readText(files.ca);
   try {
-    await verifyNotRevoked(await readText(credentialFiles.cert), ca, { file, directory });
+    await verifyNotRevoked(await readText(files.cert), ca, { file, directory });
     return {};
   } catch (error) {
     const wereInForce = parseBoolean(values.get("ssl") ?? "") === true && Boolean(values.get("ssl_ca_file"));
@@ -35,7 +38,7 @@ export async function obsoleteLists(plan: Plan): Promise<Record<string, string>>
     throw new CliError(
       "bad-certificate",
       `with ${names.join(" and ")}, the server would reject the nodes' certificates: ${describeError(error)}`,
-      `Add a current revocation list for each CA in "${credentialFiles.ca}", and run setup again. To accept revoked certificates instead, add ${names.map((name) => `--set ${name}=`).join(" ")}.`,
+      `Add a current revocation list for each CA in "${files.ca}", and run setup again. To accept revoked certificates instead, add ${names.map((name) => `--set ${name}=`).join(" ")}.`,
     );
   }
 }

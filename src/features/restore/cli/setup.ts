@@ -58,7 +58,7 @@ interface RestoredConfig {
 const restoredConfigFile = `pg_replica/${secretsDirectory}/restored.json`;
 /** These named the original node, its files and its place in the old cluster. */
 const nodeSettings =
-  /^(pg_replica\.(node_id|peers|bootstrap|site|tags|state_dir|advertise_dsn|replication_user|listen_addresses|required_standbys|reload_generation|\w+_(port|file))|port|(data|stats_temp)_directory|(hba|ident|external_pid)_file|unix_socket_directories|primary_(conninfo|slot_name)|synchron(ous_standby_names|ized_standby_slots)|recovery_min_apply_delay|ssl_(cert|key|ca|crl)_file|ssl_crl_dir|archive_(mode|command|library))$/;
+  /^(pg_replica\.(node_id|peers|bootstrap|site|tags|state_dir|advertise_dsn|replication_user|listen_addresses|required_standbys|reload_generation|\w+_(port|file))|port|(data|stats_temp)_directory|(hba|ident|external_pid)_file|unix_socket_directories|primary_(conninfo|slot_name)|synchron(ous_standby_names|ized_standby_slots)|recovery_min_apply_delay|ssl_(cert|key|ca)_file|archive_(mode|command|library))$/;
 
 /** Returns null if this run restores nothing. @throws CliError */
 export async function readRestoreRequest(
@@ -202,13 +202,18 @@ async function configure({ bindir, port }: Plan, directory: string): Promise<voi
   for (const [name, text] of Object.entries(defaults)) {
     if (!existsSync(join(directory, name))) replaceFileDurably(join(directory, name), text);
   }
+  forgetNodeSettings(directory);
+  writeNodeConfiguration(directory, { port: String(port) });
+}
+
+/** Revocation lists stay, because the new cluster may trust the same CA. `setup` turns off those that do not fit. */
+export function forgetNodeSettings(directory: string): void {
   for (const path of ["postgresql.conf", "postgresql.auto.conf", "pg_replica.conf"].map((name) =>
     join(directory, name),
   )) {
     const names = [...parseSettings(readFileIfThere(path) ?? "").keys()].filter((name) => nodeSettings.test(name));
     if (names.length > 0) changeSettingsFile(path, Object.fromEntries(names.map((name) => [name, null])));
   }
-  writeNodeConfiguration(directory, { port: String(port) });
 }
 
 /** Runs once the node is the primary. The schedule then takes a full backup. */

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -8,8 +9,10 @@ import { requireLeavable } from "../../../../src/cli/leave/membership.js";
 import { deleteSetupFiles } from "../../../../src/cli/leave/own-files.js";
 import { foldOwnFiles, moveConfiguration, resetReplication } from "../../../../src/cli/leave/plain-config.js";
 import { accessOnCommandLine, checkDormantRules } from "../../../../src/cli/node/adopt-access.js";
+import { obsoleteLists } from "../../../../src/cli/setup/revocation.js";
 import { emptyLocalIni } from "../../../../src/features/pooler/cli/files.js";
 import { deleteProxyFiles } from "../../../../src/features/pooler/cli/leaving.js";
+import { forgetNodeSettings } from "../../../../src/features/restore/cli/setup.js";
 import { checkRevocationLists } from "../../../../src/postgres/checks/server-tls.js";
 import { dormantRules } from "../../../../src/postgres/config/dormant-rules.js";
 import { readStartSettings } from "../../../../src/postgres/config/start-settings.js";
@@ -165,4 +168,24 @@ test("the proxies' directory keeps the operator's settings and keys, and goes if
   writeFileSync(join(directory, "local.ini"), emptyLocalIni);
   deleteProxyFiles(directory);
   assert.equal(existsSync(directory), false);
+});
+
+test("a restored database keeps a revocation list that fits the new CA, and turns off one that is missing", async (t) => {
+  const node = createNode(t, {
+    "postgresql.conf": "ssl = on\nssl_ca_file = 'old.crt'\nssl_crl_file = 'list'\n",
+    "ca.key": generateKey(),
+    config: "[ca]\ndefault_ca = c\n[c]\ndatabase = index\ndefault_md = sha256\ndefault_crl_days = 30\n",
+    index: "",
+  });
+  const { pgdata } = node;
+  const files = { ca: join(pgdata, "ca.crt"), caKey: join(pgdata, "ca.key"), cert: join(pgdata, "node.crt") };
+  writeFileSync(files.ca, await createAuthority(files.caKey));
+  const request = await createRequest(files.caKey);
+  writeFileSync(files.cert, await issueCertificate(files, request, { name: "a", host: "a" }));
+  forgetNodeSettings(pgdata);
+  assert.deepEqual(await obsoleteLists({ ...node, set: {} }, files), { ssl_crl_file: "" });
+  const args = "ca -config config -cert ca.crt -keyfile ca.key -gencrl -out list".split(" ");
+  execFileSync("openssl", args, { cwd: pgdata, stdio: "pipe" });
+  assert.deepEqual(await obsoleteLists({ ...node, set: {} }, files), {});
+  assert.equal((await readStartSettings(node)).values.get("ssl_crl_file"), "list");
 });
