@@ -39,7 +39,7 @@ import { checkAdvertisedRole, socketDsn } from "./adopt-role.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
 import { isStandby, requirePromotable } from "./first-node.js";
 import { hbaLines, type NodeFlags, nodeSettings, requireSocketDirectory, stateDirectory } from "./node-options.js";
-import { requireValidSettings, requireWritableFile, serverMajor } from "./preconditions.js";
+import { requireSeparateState, requireValidSettings, requireWritableFile, serverMajor } from "./preconditions.js";
 import { addReplicationRole, makeReplicationRole, planReplicationRole } from "./replication-role.js";
 
 export interface Adoption {
@@ -312,6 +312,7 @@ async function refuseNode(flags: NodeFlags): Promise<void> {
 async function formerState(flags: NodeFlags): Promise<string[]> {
   const directory = stateDirectory(flags);
   if (!existsSync(directory)) return [];
+  requireSeparateState(directory, flags.pgdata);
   const staging = join(directory, "staging");
   if (existsSync(staging) && readdirSync(staging).length > 0) {
     throw new CliError(

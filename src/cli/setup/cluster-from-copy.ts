@@ -23,7 +23,7 @@ import { markDurably, readFileIfThere, removeFileDurably, replaceFileDurably } f
 import { describeCopy, lockStateDir, readMeta } from "../../storage/index.js";
 import { detachingFile } from "../../storage/location.js";
 import { CliError } from "../errors.js";
-import { holdsServer } from "../node/preconditions.js";
+import { holdsServer, requireSeparateState } from "../node/preconditions.js";
 import type { Terminal } from "../output/terminal.js";
 import { generateCredentials } from "./credentials.js";
 import { createDataDirectory } from "./data-directory.js";
@@ -46,6 +46,7 @@ export async function requireUsableCopy(node: LocalNode): Promise<void> {
     const message = `"${pgdata}" has no complete database: it was copied during a rejoin, restore or upgrade`;
     throw new CliError("half-rejoined", message, "Use the copy of another node.");
   }
+  requireSeparateState(stateDir, pgdata);
   const original = (await readVoteOnlyConfig(stateDir, "start").catch(() => null))?.server.pgdata ?? pgdata;
   if (!holdsServer(original) || realpathSync(original) === realpathSync(pgdata)) return;
   const { walDirectory, tablespaces } = surveyLayout(pgdata, 0);
