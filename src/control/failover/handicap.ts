@@ -68,6 +68,8 @@ function isOutOfReach(input: Input, { id }: Member): boolean {
     return other.id !== id && isRunning ? [reported] : [];
   });
   const operation = hasSet(state.durability) ? "replication" : "connection";
-  const able = others.filter(({ readiness }) => blockerOf(readiness?.findings, operation, id) === undefined);
-  return able.length < Math.min(Math.max(state.durability.acks, 1), others.length);
+  const unable = others.filter(({ readiness }) => blockerOf(readiness?.findings, operation, id) !== undefined);
+  // A standby does not test the port of a node that it does not hear, so it says nothing either way.
+  const able = others.filter((other) => !unable.includes(other) && other.unheard?.includes(id) !== true);
+  return able.length < Math.min(Math.max(state.durability.acks, 1), able.length + unable.length);
 }

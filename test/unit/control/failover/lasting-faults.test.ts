@@ -153,6 +153,16 @@ describe("a quorum election", () => {
     assert.equal(elect(cluster, { ...three, 5: at("0/100") }), "promote 2");
   });
 
+  test("does not take a standby that does not hear a node for one that can connect to it", () => {
+    const { cluster, at } = recruiting(five, 1);
+    const level = { 2: at("0/300"), 3: at("0/300"), 4: at("0/300"), 5: at("0/300") };
+    const winner = (unheard: number[]) => {
+      const gossip = heard({ 2: {}, 3: reporting(closed(2)), 4: reporting(closed(2)), 5: { unheard } });
+      return elect(cluster, level, { gossip });
+    };
+    assert.deepEqual([winner([]), winner([2])], ["promote 2", "promote 3"]);
+  });
+
   test("passes over an ineligible node that is ahead only if the others have every commit", () => {
     const { cluster, at } = recruiting(five, 2);
     retag(cluster, 2, { nofailover: true });
