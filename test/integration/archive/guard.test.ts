@@ -29,8 +29,8 @@ import { deadlineMs, roles, succeed, switchOver, waitUntilTrue } from "../../sup
 
 const needsModules = { skip: major < 15 && "PostgreSQL 13 and 14 have no archive modules" };
 const command = copyTo("../archive");
-/** No node needs a segment from the archive, so one that asks for it, such as a new clone, would hang. */
-const restore = "case %f in *.history) cp ../archive/%f %p;; *) sleep 600;; esac";
+/** A new clone needs no segment from the archive, and hangs if it asks for one. */
+const restore = "case %f in *.history) ;; *) test ! -e backup_label || sleep 600;; esac; cp ../archive/%f %p";
 const { scenario } = useCluster({
   failoverTimeoutMs: 6000,
   settings: { archive_mode: "on", archive_command: command, restore_command: restore },

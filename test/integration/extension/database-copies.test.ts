@@ -17,7 +17,12 @@ async function inDatabase(server: Server, database: string, sql: string): Promis
   return (await client.query(sql).finally(() => client.end())).rows;
 }
 
-const position = async () => String(await primary.value("SELECT pg_current_wal_flush_lsn()"));
+/** A move ends with a record that is not flushed, and whose replay ends the sessions in that database. */
+async function position(): Promise<string> {
+  await primary.query("SELECT pg_logical_emit_message(true, 'test', 'flushed by its commit')");
+  return String(await primary.value("SELECT pg_current_wal_flush_lsn()"));
+}
+
 const catchUp = async (server: Server) => server.waitForTrue(`pg_last_wal_replay_lsn() >= '${await position()}'`);
 
 async function crashStandby(): Promise<void> {
