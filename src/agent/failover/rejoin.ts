@@ -27,7 +27,7 @@ import { keepLostWal } from "./diverged-wal.js";
 
 export interface RejoinerOptions extends CopyGuardOptions {
   readonly server: Pick<LocalServer, "countCommits" | "divergedWal" | "unflushedToken">;
-  readonly network: Pick<Network, "whyNoPrimary" | "whyNotCopyable">;
+  readonly network: Pick<Network, "whyNoConnection" | "whyNoPrimary" | "whyNotCopyable">;
   /** True if the rejoin that `prepare` abandoned got as far as a full copy. */
   readonly hasCopyFailed?: boolean;
   readonly volumes?: Pick<VolumeMonitor, "whyNoRejoin">;
@@ -45,6 +45,8 @@ export interface RejoinerOptions extends CopyGuardOptions {
 
 /** Time allowed for counting the lost transactions, which delays the rejoin. */
 const countMs = 10_000;
+/** Time allowed for the source's port to accept a connection. */
+const connectMs = 5000;
 /** Delay after a rejoin that found no source, because each attempt stops the server. */
 const retryRejoinMs = 10_000;
 /** Interval between checks of the source. A shorter one would fill its log with rejected logins. */
@@ -85,8 +87,7 @@ export class Rejoiner {
 
   /** Returns without stopping the server if the rejoin cannot start yet. A later pass of the reconciler tries again. */
   async rejoin(action: Extract<NodeAction, { type: "rejoin" }>): Promise<void> {
-    const { rejoinGivenUp, hasCopyFailed, log, clock, network, state, record, serverMonitor, unlessUrgent } =
-      this.#options;
+    const { rejoinGivenUp, hasCopyFailed, log, clock, state, record, serverMonitor, unlessUrgent } = this.#options;
     const isRetry = rejoinGivenUp === formatToken(action.token) && !this.rebuildAsked;
     const uptimeMs = clock.now() - this.#startedAtMs;
     const source = action.primary.name;
@@ -108,11 +109,7 @@ export class Rejoiner {
       const isEarly = uptimeMs < Math.max(firstReportsMs, state().leaseMs);
       return isEarly ? log.debug(text) : this.#problems.warn(text);
     }
-    // A chosen node that never left recovery only restarts, so it must not wait for a primary that has no free connection.
-    const mayNeedNoSource = action.method === "rewind" && action.unpromotedOn !== undefined && !isRetry;
-    // Only a standby cluster sets `otherSources`. Its source has just been checked, and need not be a primary.
-    const mustCheckSource = !mayNeedNoSource && !action.otherSources;
-    if (mustCheckSource && !(await this.#canRejoinFrom(action.primary, network.whyNoPrimary))) return;
+    if (!(await this.#isSourceReady(action, isRetry))) return;
     // After a failed copy, keep serving readers until its cause is gone.
     const needsCopy = action.method === "rebuild" || (hasCopyFailed === true && uptimeMs < retryRewindMs);
     if (isRetry && needsCopy && !(await this.#canCopyAgain(action.primary))) return;
@@ -193,6 +190,18 @@ export class Rejoiner {
     const transactions = isIncomplete ? null : counted;
     if (rejoinUnder && !isEmpty && transactions !== 0) await keepLostWal(this.#options, rejoinUnder, claim);
     await this.#options.propose({ type: "loss", token, lost, node, fromLsn, endLsn, transactions });
+  }
+
+  /** Only a rewind or a copy logs in to the source. A restart must not wait for a primary that has no free connection. */
+  async #isSourceReady(action: Extract<NodeAction, { type: "rejoin" }>, isRetry: boolean): Promise<boolean> {
+    const { network } = this.#options;
+    // Only a standby cluster sets `otherSources`. Its source has just been checked, and need not be a primary.
+    if (action.otherSources) return true;
+    if (isRetry || action.unpromotedOn === undefined) return this.#canRejoinFrom(action.primary, network.whyNoPrimary);
+    // A chosen node that never left recovery only restarts.
+    if (action.method === "rewind") return true;
+    // While the primary is down, the server would be just as stuck after the restart, and would restart again.
+    return this.#canRejoinFrom(action.primary, (dsn) => network.whyNoConnection(dsn, connectMs));
   }
 
   async #canCopyAgain(source: Pick<Member, "name" | "dsn">): Promise<boolean> {

@@ -229,6 +229,7 @@ export class Node {
       network: {
         isAuthenticated: () => true,
         decodePayload: () => new Uint8Array(),
+        whyNoConnection: async () => null,
         whyNotCopyable: async () => null,
         whyNoPrimary: async () => {
           this.timesAskedForPrimary += 1;

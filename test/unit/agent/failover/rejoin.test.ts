@@ -22,6 +22,7 @@ class FormerPrimary extends ScriptedNode {
   readonly loss: LossClaim;
   readonly rejoiner: Rejoiner;
   intent: RejoinIntent | null = null;
+  whyNoConnection: string | null = null;
   whyNoPrimary: string | null = null;
   whyNotCopyable: string | null = null;
   whyNoRejoin: string | null = null;
@@ -56,7 +57,11 @@ class FormerPrimary extends ScriptedNode {
       isSourceDamaged,
       gossip,
       volumes: { whyNoRejoin: () => this.whyNoRejoin },
-      network: { whyNoPrimary: async () => this.whyNoPrimary, whyNotCopyable: async () => this.whyNotCopyable },
+      network: {
+        whyNoConnection: async () => this.whyNoConnection,
+        whyNoPrimary: async () => this.whyNoPrimary,
+        whyNotCopyable: async () => this.whyNotCopyable,
+      },
       server: {
         countCommits: () => this.step("count").then(() => this.lostCommits),
         divergedWal: {
@@ -103,6 +108,25 @@ test("a server keeps running while its source is not a primary, and the source i
   assert.deepEqual(node.steps, []);
   assert.ok(node.log.has('cannot rejoin from node "b" yet: it is in recovery'));
   assert.equal(node.postponedMs, 1000);
+});
+
+test("a restart waits for the primary's port, but not for a login", async () => {
+  const node = new FormerPrimary();
+  node.whyNoConnection = "connection refused";
+  node.whyNoPrimary = "sorry, too many clients already";
+  await node.rejoin({ method: "restart", unpromotedOn: 2 });
+  assert.deepEqual(node.steps, []);
+  node.whyNoConnection = null;
+  await node.rejoin({ method: "restart", unpromotedOn: 2 });
+  assert.deepEqual(node.steps, stopping);
+});
+
+test("a restart that prepare could not complete without a source waits for a login", async () => {
+  const node = new FormerPrimary({ wasGivenUp: true });
+  node.clock.nowMs = 10_000;
+  node.whyNoPrimary = "sorry, too many clients already";
+  await node.rejoin({ method: "restart", unpromotedOn: 2 });
+  assert.deepEqual(node.steps, []);
 });
 
 test("an urgent action ends the check of the source without stopping the server or delaying the next poll", async () => {
