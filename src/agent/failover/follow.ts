@@ -8,7 +8,7 @@ import { memberById, promotionOf } from "../../control/state/queries.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
-import { tokensEqual } from "../../control/values/token.js";
+import { compareTokens, tokensEqual } from "../../control/values/token.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { ServerError } from "../../postgres/errors.js";
 import { receiverConninfo } from "../../postgres/replication/follow.js";
@@ -138,7 +138,8 @@ export class Upstream {
     // The record is written first, so after a failed reload or an agent crash the server still uses an older primary's slot.
     const { selfId, state } = this.#options;
     const used = state().promotions.findLast(({ token }) => memberSlotName(selfId, token) === seen.primarySlotName);
-    return used?.token ?? pointedAt;
+    // A newer primary's slot means that the record was rolled back or the setting edited, so the position must be checked.
+    return used && compareTokens(used.token, pointedAt) < 0 ? used.token : pointedAt;
   }
 
   /** The name of the node that this agent has pointed the server at. */

@@ -258,3 +258,14 @@ test("a repeated change of upstream still depends on the receive position", asyn
   await node.upstream.follow(token, "host=c");
   assert.equal(node.targets[0]?.receivedLsn, "0/200");
 });
+
+test("a server that uses a newer primary's slot than the record names does not count as following it", async () => {
+  const before = await following();
+  const [old, token] = [current(before.cluster), before.failOver()];
+  await before.upstream.follow(token, "host=c");
+  const node = new Standby(before.cluster, old);
+  await node.observe(before.seen);
+  assert.deepEqual(node.upstream.token, old);
+  await node.upstream.follow(token, "host=c");
+  assert.deepEqual(node.steps, ["record", "point", "hook"]);
+});
