@@ -82,6 +82,7 @@ import {
   promotionDuringUpstreamFailover,
   reinitAfterDemotion,
   replacedUpstreams,
+  upstreamReturnsQuickly,
   upstreamReusesTimeline,
   witnessLeadsStandbyCluster,
 } from "./standby.js";
@@ -126,6 +127,7 @@ export const scenarios: readonly Scenario[] = [
   promotionDuringUpstreamFailover,
   streamsWaitForStandbys,
   restartEndsReader,
+  upstreamReturnsQuickly,
   upstreamReusesTimeline,
   offerUsedOnce,
   offerAfterForcedPromotion,

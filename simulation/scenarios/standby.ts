@@ -8,33 +8,43 @@ export const upstreamReusesTimeline: Scenario = {
   name: "upstream-reuses-timeline",
   text: "A standby leader does not resume streaming from a source that was rewound to another timeline with the same number.",
   knobs: { swaps: quiet },
-  async run(script) {
-    const { remote } = script.cluster;
-    const first = await script.until("a primary in the other cluster", () => remote.primary);
-    const second = remote.servers.find((server) => server !== first)!;
-    // The second server never learns of the first one's timeline.
-    remote.stop(second, 60_000);
-    const leader = await script.until("a standby leader on that timeline", () =>
-      script.hosts.find((host) => host.upstream?.upstream === first && host.timeline === first.timeline),
-    );
-    await script.sleep(500);
-
-    const lost = first.branch;
-    remote.stop(first, 500);
-    second.phase = "recovery";
-    remote.promote(1, true);
-    script.expect(second.timeline === lost.timeline, "the timeline number to be used again");
-    // Enough WAL for the leader's position to exist on the new history.
-    while (second.flushed <= leader.written) second.commit();
-    await script.sleep(1800);
-
-    remote.replicate();
-    script.expect(first.branch === second.branch, "the first server to have been rewound");
-    remote.stop(second, 500);
-    remote.promote(1);
-    await script.until("the leader to follow the new history", () => leader.branch === first.branch);
-  },
+  run: (script) => returnOnReusedTimeline(script, 500, 1800),
 };
+
+export const upstreamReturnsQuickly: Scenario = {
+  name: "upstream-returns-quickly",
+  text: "A standby leader compares its WAL again with a source that is rewound and promoted between two surveys.",
+  knobs: { swaps: quiet },
+  run: (script) => returnOnReusedTimeline(script, 300, 700),
+};
+
+/** The leader's source stops, is rewound to another timeline with the same number, and becomes the primary again. */
+async function returnOnReusedTimeline(script: Script, downMs: number, promotedAfterMs: number): Promise<void> {
+  const { remote } = script.cluster;
+  const first = await script.until("a primary in the other cluster", () => remote.primary);
+  const second = remote.servers.find((server) => server !== first)!;
+  // The second server never learns of the first one's timeline.
+  remote.stop(second, 60_000);
+  const leader = await script.until("a standby leader on that timeline", () =>
+    script.hosts.find((host) => host.upstream?.upstream === first && host.timeline === first.timeline),
+  );
+  await script.sleep(500);
+
+  const lost = first.branch;
+  remote.stop(first, downMs);
+  second.phase = "recovery";
+  remote.promote(1, true);
+  script.expect(second.timeline === lost.timeline, "the timeline number to be used again");
+  // Enough WAL for the leader's position to exist on the new history.
+  while (second.flushed <= leader.written) second.commit();
+  await script.sleep(promotedAfterMs);
+
+  remote.replicate();
+  script.expect(first.branch === second.branch, "the first server to have been rewound");
+  remote.stop(second, 500);
+  remote.promote(1);
+  await script.until("the leader to follow the new history", () => leader.branch === first.branch);
+}
 
 export const offerUsedOnce: Scenario = {
   name: "offer-used-once",

@@ -7,6 +7,7 @@ import {
   offerToThirdCluster,
   offerUsedOnce,
   reinitAfterDemotion,
+  upstreamReturnsQuickly,
   upstreamReusesTimeline,
   witnessLeadsStandbyCluster,
 } from "../scenarios/standby.js";
@@ -47,7 +48,17 @@ export const standby: readonly Mutant[] = [
       "16",
       "A standby leader that has stopped streaming checks its source no sooner than one that streams.",
       "src/agent/failover/tracker.js",
-      { "stage.source !== null && !serverMonitor.isStreaming": "false" },
+      { "stage.source !== null && !serverMonitor.isStreaming": "false", "stage.wasConnected = true": "void 0" },
+    ),
+  ),
+  exposedBy(
+    upstreamReturnsQuickly,
+    bug(
+      "standby-reconnects-unchecked",
+      "16",
+      "A standby leader lets its receiver reconnect until a survey finds that the source has changed.",
+      "src/agent/failover/tracker.js",
+      { "stage.wasConnected = true": "void 0" },
     ),
   ),
   exposedBy(

@@ -66,6 +66,8 @@ type Stage =
       readonly kind: "attached";
       source: RemoteServer | null;
       isOutdated: boolean;
+      /** True once the standby leader's receiver was seen with a connection to `source`. */
+      wasConnected: boolean;
       askAtMs: number;
       activeAtMs: number;
     };
@@ -77,6 +79,11 @@ const afterDemotion = `Run "pg_replica promote-cluster" on the other cluster. To
 const withoutSource = `Check the upstream. If it is lost or stopped, "pg_replica promote-cluster --allow-data-loss" keeps what this cluster has. ${toAccept}`;
 
 const retryMs = 1000;
+
+/** A receiver keeps its connection while it moves from one timeline to the next. */
+function isConnected({ receiver }: ServerObservation): boolean {
+  return ["streaming", "waiting", "restarting"].includes(receiver?.status ?? "");
+}
 
 export class Tracker {
   readonly #options: TrackerOptions;
@@ -145,7 +152,11 @@ export class Tracker {
     if (action.source !== null && stage.source?.dsn !== action.source.dsn) stage.isOutdated = true;
     if (stage.isOutdated || rejoiner.rebuildAsked || hasRejoined || stall) return this.#detach(action, seen);
     if (action.source !== null || !standby?.upstream.dsn) return;
-    // The receiver reconnects by itself, even if its source has been rewound and promoted again meanwhile.
+    // The receiver reconnects by itself, even if its source has been rewound and promoted again meanwhile. A survey
+    // can come too late to prevent that, so every lost connection leads to a new comparison.
+    if (isConnected(seen)) stage.wasConnected = true;
+    else if (stage.wasConnected) return this.#detach(action, seen);
+    // The first connection can take long, because the server replays its own WAL and the archive's first.
     if (stage.source !== null && !serverMonitor.isStreaming)
       stage.askAtMs = Math.min(stage.askAtMs, this.#options.clock.now() + retryMs);
     this.#ask(stage, () => this.#survey(access, stage, standby));
@@ -308,7 +319,15 @@ export class Tracker {
       forks: source === null || end === null ? [] : forksAfter(end.timeline, source.history),
     });
     const askAtMs = source === null ? clock.now() + surveyEveryMs : 0;
-    this.#stage = { kind: "attached", token, source, isOutdated: false, askAtMs, activeAtMs: clock.now() };
+    this.#stage = {
+      kind: "attached",
+      token,
+      source,
+      isOutdated: false,
+      wasConnected: false,
+      askAtMs,
+      activeAtMs: clock.now(),
+    };
   }
 
   /** Checks that the leader's source is still the right one, and advances the slot on it. */

@@ -289,7 +289,7 @@ describe("when WAL stops arriving", () => {
   });
 
   test("time spent waiting for the archive does not count", async () => {
-    const node = await leader({ e1: primary(longer) }, withArchive).attached();
+    const node = await leader({ e1: primary(longer) }, withArchive).attached(replaying);
     await node.run(3000, { ...replaying, waitsForArchive: true });
     await node.run(1750, { ...idle, waitsForArchive: false });
     assert.deepEqual(node.steps, []);
@@ -394,8 +394,29 @@ describe("the leader's checks of the upstream", () => {
     assert.match(node.problem, /synchronous_standby_names contains \*/);
   });
 
-  test("a leader that is not streaming notices within a second that its source was replaced", async () => {
-    const node = await leader().attached();
+  const lostConnections: Array<[string, Seen]> = [
+    ["has replayed its WAL", idle],
+    ["is still replaying", replaying],
+    ["is connecting again", receiver("starting")],
+  ];
+  for (const [what, seen] of lostConnections) {
+    test(`a leader that has lost its connection and ${what} compares its WAL again at once`, async () => {
+      const node = await leader().attached();
+      await node.pass(seen);
+      assert.deepEqual(node.steps, ["pledge"]);
+      await node.run(1000);
+      assert.deepEqual(node.steps, ["pledge", "record", "attach"]);
+    });
+  }
+
+  test("a leader that does not switch to its source's newer timeline is restarted", async () => {
+    const node = await leader({ e1: primary(forkedLater) }).attached();
+    await node.run(2500, receiver("waiting"));
+    assert.equal(node.rejoins[0]?.unpromotedOn, 2);
+  });
+
+  test("a leader that has not connected yet notices within a second that its source was replaced", async () => {
+    const node = await leader().attached(replaying);
     node.upstream.servers = { e1: standby(forkedEarlier), e2: primary(forkedEarlier) };
     await node.run(1250, replaying);
     assert.ok(node.steps.includes("pledge"));
@@ -407,8 +428,8 @@ describe("the leader's checks of the upstream", () => {
     ["has been promoted again", { e1: primary(forkedLater) }],
   ];
   for (const [what, servers] of changedSources) {
-    test(`a leader that is not streaming disconnects within a second from a source that ${what}`, async () => {
-      const node = await leader().attached();
+    test(`a leader that has not connected yet disconnects within a second from a source that ${what}`, async () => {
+      const node = await leader().attached(replaying);
       node.upstream.servers = servers;
       await node.run(1250, replaying);
       assert.equal(node.steps[0], "pledge");
@@ -434,8 +455,8 @@ describe("the leader's checks of the upstream", () => {
     });
   }
 
-  test("a leader that is not streaming stays connected to an unchanged source while it replays", async () => {
-    const node = await leader().attached();
+  test("a leader that has not connected yet keeps an unchanged source while it replays", async () => {
+    const node = await leader().attached(replaying);
     await node.run(5000, replaying);
     assert.deepEqual(node.steps, []);
   });
