@@ -7,7 +7,15 @@ import type { Millis, NodeId } from "../../raft/types.js";
 import { hasSet, neededPositions } from "../durability/rules.js";
 import type { Heard } from "../peers/heard.js";
 import type { Member } from "../state/member.js";
-import { currentHolder, isElectable, isReleased, memberById, nodeName, unopenedPromotions } from "../state/queries.js";
+import {
+  currentHolder,
+  isElectable,
+  isMarked,
+  isReleased,
+  memberById,
+  nodeName,
+  unopenedPromotions,
+} from "../state/queries.js";
 import { tokensEqual } from "../values/token.js";
 import type { LeaderInput } from "./decisions.js";
 import { plannedLimitMs } from "./election.js";
@@ -109,6 +117,9 @@ export function openTimeoutStartMs(input: LeaderInput): Millis {
 export function isBeingCopied(input: LeaderInput): boolean {
   const holder = currentHolder(input.state);
   if (holder === null || !isActive(input, holder)) return false;
+  // The holder needs no standby to write its marker, so a copy cannot explain that delay. Its storage may hang, and the
+  // standbys would then wait for it as well.
+  if (!isMarked(input.state)) return false;
   const isAwaited = ({ id }: Member) =>
     id !== holder && ((isActive(input, id) && isRejoining(input, id)) || isJustCopied(input, id));
   return aliveElectors(input).filter(isElectable).every(isAwaited) && input.state.members.some(isAwaited);

@@ -14,6 +14,7 @@ import {
   currentHolder,
   isElectable,
   isFormerMember,
+  isMarked,
   isReleased,
   memberById,
   nodeName,
@@ -454,13 +455,6 @@ export function isUrgent({ type }: NodeAction, before: NodeAction["type"], { pha
 }
 
 // Shared by the sections above.
-
-/**
- * Whether the promoted node has written its marker, so that its timeline switch point is known and it can be followed.
- */
-function isMarked(state: ControlState): boolean {
-  return (promotionOf(state, state.current)?.forkLsn ?? null) !== null;
-}
 
 /** True if this node can neither be promoted nor confirm commits. */
 function isSpare({ state, selfId }: NodeInput): boolean {

@@ -25,6 +25,13 @@ export function promotionOf(state: ControlState, token: Token | null): Promotion
   return state.promotions.find((promotion) => tokensEqual(promotion.token, token));
 }
 
+/**
+ * Whether the promoted node has written its marker, so that its timeline switch point is known and it can be followed.
+ */
+export function isMarked(state: ControlState): boolean {
+  return (promotionOf(state, state.current)?.forkLsn ?? null) !== null;
+}
+
 /** Returns the newest promotion up to `token` whose switch point is in the log, which a standby needs in order to follow. */
 export function lastFollowable(state: ControlState, token: Token): Token | null {
   const until = state.promotions.filter((promotion) => compareTokens(promotion.token, token) <= 0);

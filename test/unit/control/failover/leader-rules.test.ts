@@ -94,7 +94,8 @@ test("the open timeout applies to a chosen node although its predecessor has rel
 
 test("the open timeout is suspended only while another live node is being copied from a live holder", () => {
   const cluster = steadyCluster();
-  grantTo(cluster, 2, cluster.first);
+  const token = grantTo(cluster, 2, cluster.first);
+  cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
   const copied = (id: number, agoMs?: number) => heard({ [id]: { state: "rejoining" } }, agoMs);
   const late = (change: Change) => decide(cluster, { phaseSinceMs: 0, selfId: 2, raft: responding(), ...change });
   assert.match(late({ gossip: copied(1), raft: responding(1) }), /^waiting for b to accept writes/);
@@ -102,6 +103,16 @@ test("the open timeout is suspended only while another live node is being copied
   assert.equal(late({ gossip: copied(1, 10_001) }), "begin open-timeout", "the standby died during the copy");
   assert.equal(late({ gossip: copied(2) }), "begin open-timeout", "the holder itself is being copied");
   assert.equal(late({}), "begin open-timeout", "no node is being copied");
+});
+
+test("a holder that does not write its marker times out although every standby is rejoining", () => {
+  const cluster = quorumCluster();
+  const token = grantTo(cluster, 2, cluster.first);
+  const gossip = heard({ 1: { state: "rejoining" }, 3: { state: "rejoining" } });
+  const late = () => decide(cluster, { phaseSinceMs: 0, selfId: 2, raft: responding(1, 3), gossip });
+  assert.equal(late(), "begin open-timeout");
+  cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
+  assert.match(late(), /^waiting for b to accept writes/);
 });
 
 test("a holder's reason for not opening is shown only if it is recent and for the current token", () => {

@@ -222,11 +222,12 @@ test("F31: granted: a timed-out promotion is retried with twice the timeout, unl
   waits(at(79_999, 1), /to accept writes/);
 });
 
-test("granted: a node is not replaced while its only standbys are being copied from it", () => {
+test("granted: a node that has written its marker is not replaced while its only standbys are being copied from it", () => {
   const cluster = steadyCluster();
   cluster.begin();
-  cluster.promote(2, cluster.first);
+  const token = cluster.promote(2, cluster.first);
   cluster.grant();
+  cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
   const copied = [1, 3].map(
     (id) => [id, { receivedAtMs: 99_900, gossip: gossip(id, { state: "rejoining" }) }] as const,
   );
@@ -241,6 +242,7 @@ test("granted: the promotion timeout restarts when the awaited copy finishes", (
   cluster.begin();
   const token = cluster.promote(2, cluster.first);
   cluster.grant();
+  cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/200" });
   const progress = [{ id: 1, match: 1, recentActive: true }];
   const at = (copiedUntilMs: number, marker: Token | null) => {
     const all = new Map<number, Heard>();
