@@ -46,7 +46,12 @@ import {
   onlyStandbyIsDelayed,
 } from "./lag.js";
 import { failoverAfterRenewal, lateConfirmation, leaderChangeBeforeGrant } from "./leases.js";
-import { candidateRemovedDuringOperation, lateStepRequests, operationAfterCancellation } from "./operations.js";
+import {
+  candidateRemovedDuringOperation,
+  lateStepRequests,
+  lowerSettingsDuringOperation,
+  operationAfterCancellation,
+} from "./operations.js";
 import {
   confirmingStandbyIsCopied,
   confirmingStandbyIsDown,
@@ -140,6 +145,7 @@ export const scenarios: readonly Scenario[] = [
   lateStepRequests,
   operationAfterCancellation,
   candidateRemovedDuringOperation,
+  ...lowerSettingsDuringOperation,
   ...updates,
   restoreWithoutPrimary,
   restoredMarkerUnreadable,

@@ -6,6 +6,7 @@ import type { RestartPlan, RestartStep } from "../../src/control/state/operation
 import type { NodeView } from "../../src/control/view/node-view.js";
 import { planRollingRestart } from "../faults/cluster/operations.js";
 import type { AgentHost } from "../world/agent/host.js";
+import { endSession } from "../world/postgres/replication.js";
 import type { Scenario, Script } from "./script.js";
 
 const timeoutMs = 30_000;
@@ -142,6 +143,25 @@ export const candidateRemovedDuringOperation: Scenario = {
     await script.until("the operation to end", () => !isActive(newest(script)), timeoutMs / 2);
   },
 };
+
+/** A standby whose replay is paused starts no WAL receiver, and does not restart by itself during an operation. */
+export const lowerSettingsDuringOperation: readonly Scenario[] = (["waiting", "restarted"] as const).map((which) => ({
+  name: `lower-settings-on-${which}-standby`,
+  text: "A rolling restart ends at once if it waits for a standby that needs a restart in order to stream.",
+  async run(script) {
+    const plan = await planned(script, withSwitchover);
+    await start(script, plan);
+    const first = await reach(script, 0, "during");
+    const host = which === "restarted" ? first : hostNamed(script, plan.steps[1]?.node ?? "");
+    await script.until("the standby to stream", () => host.phase === "recovery" && host.upstream !== null);
+    host.beginStall("lowerSettings");
+    if (host.upstream !== null) endSession(script.cluster, host.upstream);
+    await script.until("the repair", () => host.stall === null && host.upstream !== null, timeoutMs / 2);
+    script.expect(newest(script).failure?.code === "not-streaming", "the operation to have failed");
+    await start(script, await planned(script, withSwitchover));
+    script.expect((await ended(script)).status === "succeeded", "the second operation to succeed");
+  },
+}));
 
 async function planned(script: Script, { plan, actions }: Sample): Promise<RestartPlan> {
   const primary = await script.steady();

@@ -257,6 +257,7 @@ function observe(host: AgentHost): ServerObservation {
     replayDelayMs: host.applyDelayMs,
     replayPaused: host.isReplayPaused,
     lowerThanPrimary: host.stall === "lowerSettings" ? ["max_connections"] : [],
+    pendingSettings: host.stall === "lowerSettings" ? ["max_connections"] : [],
     readsArchive: host.readsArchive,
     waitsForArchive: host.stall === "hangingArchive",
     receiver: upstream === null ? waiting : { status: "streaming", latestEndLsn: toLsn(host.written) },

@@ -33,6 +33,25 @@ function isUp({ self, standbyCluster }: NodeView): boolean {
   return isFollowing(self) || (self.writable && self.state !== "stopping");
 }
 
+/** PostgreSQL pauses replay if the primary has a higher limit, and only a restart resumes replay then. */
+export function isPausedForRestart({ self }: NodeView): boolean {
+  return self.replayPaused && self.pendingRestart;
+}
+
+/**
+ * Paused replay starts no WAL receiver, and a standby does not restart by itself during an operation. The operation must
+ * therefore end, or each would wait for the other.
+ * @throws OperationError if an operation would wait in vain for this server to stream
+ */
+function requireAbleToStream({ id }: StepContext, view: NodeView): void {
+  if (id === undefined || isUp(view) || view.self.state !== "in recovery" || !isPausedForRestart(view)) return;
+  throw new OperationError(
+    "not-streaming",
+    `node "${view.self.name}" cannot stream, because its replay is paused`,
+    "No further node was restarted. If the primary has a higher limit, that node now restarts by itself; otherwise resume its replay. Try again when it streams.",
+  );
+}
+
 export function baselineOf(view: NodeView): RestartBaseline {
   return { startedAt: view.self.postmasterStartTime, timeline: view.self.timeline, historyIndex: lastIndex(view) };
 }
@@ -66,6 +85,7 @@ export async function requireAllUp(context: StepContext, node: string, plan: Res
   requireAsPlanned(view, node, plan);
   const names = new Set(serversNeeded(view, node, plan).map(({ name }) => name));
   const views = await Promise.all([...names].map((name) => nodeView(context, name)));
+  for (const other of views) requireAbleToStream(context, other);
   for (const other of views) {
     const { name, state } = other.self;
     if (!isUp(other))
@@ -118,8 +138,10 @@ export async function awaitReturn(
   const seen = await poll(context, { ms: timeoutMs, node }, async () => {
     const view = await nodeView(context, node);
     const { state, postmasterStartTime } = view.self;
-    if (postmasterStartTime !== null && postmasterStartTime !== startedAt)
+    if (postmasterStartTime !== null && postmasterStartTime !== startedAt) {
+      requireAbleToStream(context, view);
       return isUp(view) ? view : `it has started and is ${state}`;
+    }
     const canceled = view.history.find((entry) => entry.index > historyIndex && reportsCanceledRestart(entry, node));
     if (canceled !== undefined)
       throw new OperationError("not-ready", canceled.text, "Try again with a longer --drain-timeout, or with --force.");

@@ -11,6 +11,7 @@ import { codeOf, type Kind, OperationError, poll, refusalOf, type StepContext, S
 import {
   awaitAllUp,
   awaitReturn,
+  isPausedForRestart,
   nodeView,
   otherPrimary,
   ownView,
@@ -48,11 +49,12 @@ const steps: Kind<RestartPlan, RestartBaseline>["steps"] = {
       const seen = await poll(context, { ms: timeoutMs, progress: () => replayed }, async () => {
         requireAsPlanned(await ownView(context), node, plan);
         target ??= (await nodeView(context, primary ?? node)).self.flushLsn ?? "0/0";
-        const { self } = await nodeView(context, node);
+        const view = await nodeView(context, node);
+        const { self } = view;
         replayed = self.replayLsn;
         if (replayed !== null && compareLsn(replayed, target) >= 0) return self;
         // PostgreSQL pauses replay at that record if another limit has risen, and only the restart resumes it.
-        if (self.replayPaused && self.pendingRestart) return self;
+        if (isPausedForRestart(view)) return self;
         const mayBeDelayed = self.tags.nofailover && context.clock.now() >= delayedUntilMs;
         return mayBeDelayed ? self : `it is at ${replayed ?? "an unknown position"}`;
       });
