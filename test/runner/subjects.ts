@@ -23,6 +23,10 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
   [/\/lease|silence/, "failover/agent failover/partition failover/minority failover/stall"],
   [/\/sites\//, "sites/sites sites/tags"],
   [
+    /\/standby\/|standby-leader|failover\/tracker|commands\/standby/,
+    "sites/standby-cluster sites/standby-failover sites/standby-sources sites/plain-upstream setup/standby-cluster",
+  ],
+  [
     /^src\/(control|agent)\/(failover|durability)\//,
     "simulation/smoke failover/kill quorum/three-nodes simulation/scenarios failover/eligibility failover/loss quorum/five-nodes quorum/lost failover/crash failover/partition switchover/switchover quorum failover",
   ],
@@ -54,10 +58,6 @@ export const subjects: ReadonlyArray<readonly [path: RegExp, tests: string]> = [
   [
     /\/retention\/|slot/,
     "slots/logical-slots slots/logical-failover slots/copies postgres/slots postgres/slot-access archive/inherited slots archive",
-  ],
-  [
-    /\/standby\/|standby-leader|commands\/standby/,
-    "sites/standby-cluster sites/standby-failover sites/standby-sources sites/plain-upstream setup/standby-cluster",
   ],
   [
     /^src\/(postgres\/(prepare|bootstrap|directory)|cli\/service)\/|supervise\.c/,

@@ -87,6 +87,7 @@ for (const [changed, expected] of [
     "quorum/three-nodes quorum/five-nodes quorum/lost simulation/scenarios",
   ],
   [["src/agent/failover/switchover.ts"], "switchover/switchover switchover/abort clients/pooler failover/kill"],
+  [["src/agent/failover/tracker.ts"], "sites/standby-cluster sites/standby-failover sites/standby-sources"],
   [["src/raft/election.ts"], "simulation/scenarios failover/partition membership/grow-and-shrink failover/kill"],
   [["src/control/consensus/codec.ts"], "upgrade/from-0.6.0 upgrade/mixed-protocols simulation/scenarios"],
   [["src/transport/handshake.ts"], "security/tls upgrade/from-0.1.0 upgrade/mixed-protocols failover/kill"],
