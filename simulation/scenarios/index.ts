@@ -60,7 +60,7 @@ import {
   standbyOutsideSet,
 } from "./quorum.js";
 import { interruptedReinit, reinitDuringClaim } from "./reinit.js";
-import { novoteTakenBack, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
+import { novoteTakenBack, removalIsUncommitted, removedVoterIsNeeded, verifierIsRemoved } from "./removals.js";
 import { repairs } from "./repairs.js";
 import { joinDuringRotation, machineLostDuringRotation, passwordTakenBack, repeatedCancellations } from "./rotation.js";
 import type { Scenario } from "./script.js";
@@ -141,6 +141,7 @@ export const scenarios: readonly Scenario[] = [
   backupOutlivesAgent,
   verifierIsRemoved,
   removedVoterIsNeeded,
+  removalIsUncommitted,
   novoteTakenBack,
   lateStepRequests,
   operationAfterCancellation,

@@ -32,6 +32,30 @@ export const removedVoterIsNeeded: Scenario = {
   },
 };
 
+export const removalIsUncommitted: Scenario = {
+  name: "removal-is-uncommitted",
+  text: "A node that is removed during a re-clone keeps running until the Raft configuration without it is committed.",
+  knobs: { copyMeanMs: 20_000 },
+  async run(script) {
+    const [primary, copying, other] = await script.trio();
+    await script.until("the primary to lead", () => primary.machine.leads);
+    script.agent(copying.id).command("reinit", { node: copying.config.nodeId });
+    await script.until("the copy to begin", () => copying.rejoin?.phase === "destroyed");
+    script.cutReplication(copying.id);
+    await script.sleep(script.leaseMs);
+    const voter = script.agent(copying.id);
+    // The leader still counts the other standby as active, so it appends a configuration that it cannot commit.
+    script.crashMachine(other.id, never);
+    script.agent(primary.id).propose({ type: "removeMember", id: copying.id });
+    const voters = () => copying.machine.status?.config.voters;
+    await script.until("the configuration to reach the removed node", () => voters()?.includes(copying.id) === false);
+    await script.sleep(3 * script.leaseMs);
+    script.expect(!voter.hasExited, "the removed node to wait for the commit");
+    script.switchOn(other.id);
+    await script.until("the vote-only agent to exit", () => voter.hasExited);
+  },
+};
+
 export const verifierIsRemoved: Scenario = {
   name: "verifier-is-removed",
   text: "A verification ends when its node is removed and keeps running, so that backups continue.",

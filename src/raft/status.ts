@@ -26,6 +26,7 @@ export function statusOf(s: NodeState): Status {
       learnersNext: [...learnersNext],
       autoLeave,
     },
+    hasVote: isVoter(log.config, s.id) || isVoter(log.committedConfig, s.id),
     progress: leads ? progressOf(s) : [],
     termCommitted: s.termCommitted(),
     electedAtMs: leads ? s.electedAtMs : 0,

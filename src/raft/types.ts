@@ -200,6 +200,8 @@ export interface Status {
     learnersNext: NodeId[];
     autoLeave: boolean;
   };
+  /** This node is a voter in `config`, or in the committed configuration, which returns if `config` is overwritten. */
+  hasVote: boolean;
   progress: Array<{
     id: NodeId;
     match: LogIndex;

@@ -2,7 +2,6 @@
 
 import { describeError } from "../../control/errors.js";
 import { isFormerMember } from "../../control/state/queries.js";
-import { isVoter } from "../../raft/index.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
@@ -48,11 +47,14 @@ export class QuorumStatus {
     return this.#isRemovalNoted || driver.status().removedAt > 0 || isFormerMember(driver.state, selfId);
   }
 
-  /** True once a removed node may stop. Until the leader has changed the Raft configuration, a majority may need its vote. */
+  /**
+   * True once a removed node may stop. Until a Raft configuration without its vote is committed, a majority may need
+   * that vote. The node also campaigns until then (R26), and stopping would waste each election that it wins.
+   */
   get isDismissed(): boolean {
     const { driver, selfId } = this.#options;
-    const { removedAt, config } = driver.status();
-    return removedAt > 0 || (isFormerMember(driver.state, selfId) && !isVoter(config, selfId));
+    const { removedAt, hasVote } = driver.status();
+    return removedAt > 0 || (isFormerMember(driver.state, selfId) && !hasVote);
   }
 
   /** Call on every tick. */

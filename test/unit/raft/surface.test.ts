@@ -202,7 +202,8 @@ test("status is a deep copy of plain data with the documented fields", () => {
       recentActive: true,
     })),
   };
-  const { termCommitted, electedAtMs, electionElapsedMs, removedAt, quorumContactMs, ...rest } = status;
+  const { termCommitted, electedAtMs, electionElapsedMs, removedAt, quorumContactMs, hasVote, ...rest } = status;
+  assert.equal(hasVote, true);
   assert.equal(quorumContactMs, net.now);
   assert.deepEqual(rest, documented);
   assert.deepEqual([termCommitted, electedAtMs, electionElapsedMs, removedAt], [true, net.now, 0, 0]);

@@ -89,20 +89,20 @@ test("a lost majority, its return and a removal are each logged once, naming the
 test("a removed node is told to stop only when it is no longer a voter", () => {
   const lines: string[] = [];
   const { state } = steadyCluster();
-  const config = { voters: [1, 2, 3], votersOutgoing: [] };
+  let hasVote = true;
   const quorumStatus = new QuorumStatus({
     ...nodeContext,
     selfId: 3,
     driver: {
       state: { ...state, members: state.members.filter(({ id }) => id !== 3) },
-      status: () => ({ leader: 1, removedAt: 0, config }) as never,
+      status: () => ({ leader: 1, removedAt: 0, hasVote }) as never,
     },
     gossipTable: { isAlive: () => true },
     log: new Logger((_level, message) => lines.push(message), "info"),
   });
   quorumStatus.poll();
   assert.deepEqual([quorumStatus.isRemoved, quorumStatus.isDismissed, lines.length], [true, false, 0]);
-  config.voters = [1, 2];
+  hasVote = false;
   quorumStatus.poll();
   assert.equal(quorumStatus.isDismissed, true);
   assert.match(lines.join(), /Stop its server/);
