@@ -15,7 +15,7 @@ export type WatchIdleCores = () => Promise<number>;
 /** A place stays empty for this long after each file, and a third of the files take less than ten seconds. */
 const watchMs = 1000;
 /** About what an average file uses. With less, every lull admits one more, and all clusters take longer and so cost more. */
-const neededCores = 0.7;
+const neededCores = { cluster: 0.7, light: 0.4 };
 
 export const watchIdleCores: WatchIdleCores = async () => {
   const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle + times.nice, 0);
@@ -27,8 +27,8 @@ export const watchIdleCores: WatchIdleCores = async () => {
 /**
  * Runs the jobs in order. Integration tests spend much of their time waiting, so more of them than cores can run at once. But a
  * cluster uses CPU time for as long as it exists, and on a saturated machine it misses its leases. One cluster too many can
- * therefore make all files several times slower. A light job uses nothing while it waits, so one may start out of turn, beyond
- * the limit.
+ * therefore make all files several times slower. A light job uses nothing while it waits, so the light jobs are the first to
+ * fill idle time, and they may exceed the limit by one. Left to the end, they could not keep the machine busy.
  */
 export async function runAdmitted<Job>(
   jobs: readonly Job[],
@@ -36,21 +36,22 @@ export async function runAdmitted<Job>(
   run: (job: Job) => Promise<void>,
   watch: WatchIdleCores = watchIdleCores,
 ): Promise<void> {
-  const waiting = [...jobs];
+  const [light, others] = [jobs.filter(isLight), jobs.filter((job) => !isLight(job))];
   const running = new Map<Promise<unknown>, Job>();
-  const nextIndex = (): number => {
-    if (running.size > most) return -1;
-    const isFull = [...running.values()].filter((job) => !isLight(job)).length >= most;
-    return isFull ? waiting.findIndex(isLight) : 0;
-  };
-  while (waiting.length > 0) {
-    if (running.size >= least) {
-      const idleCores = await Promise.race([...running.keys(), ...(nextIndex() < 0 ? [] : [watch()])]);
-      if (typeof idleCores !== "number" || idleCores < neededCores) continue;
-    }
-    const job = waiting.splice(nextIndex(), 1)[0] as Job;
+  const start = (queue: Job[]) => {
+    const job = queue.shift() as Job;
     const started: Promise<unknown> = run(job).finally(() => running.delete(started));
     running.set(started, job);
+  };
+  while (light.length + others.length > 0) {
+    if (others.length > 0 && [...running.values()].filter((job) => !isLight(job)).length < least) start(others);
+    else if (running.size < least) start(light);
+    else {
+      const [queue, limit, needed] =
+        light.length > 0 ? [light, most + 1, neededCores.light] : [others, most, neededCores.cluster];
+      const idleCores = await Promise.race([...running.keys(), ...(running.size < limit ? [watch()] : [])]);
+      if (typeof idleCores === "number" && idleCores >= needed) start(queue);
+    }
   }
   await Promise.all(running.keys());
 }

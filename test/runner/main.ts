@@ -75,7 +75,7 @@ async function runAll(jobs: readonly Job[], concurrency: number | undefined): Pr
   // must also end on a machine that has no such time.
   const isBackground = ({ major, tier }: Job) => major === null && tier === "release" && versions.size > 0;
   const drain = (queue: Job[], least: number, most = least) => {
-    queue.sort((a, b) => Number(isLight(a)) - Number(isLight(b)) || Number(b.long) - Number(a.long));
+    queue.sort((a, b) => Number(b.long) - Number(a.long));
     return runAdmitted(queue, { least, most, ...(most > least && { isLight }) }, async (job) => {
       outcomes.push(...(await run(job, pgConfigs.get(job.major), isBackground(job))));
     });

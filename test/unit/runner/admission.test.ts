@@ -25,10 +25,12 @@ test("an idle machine runs more files, up to the limit", async () => {
   assert.deepEqual(await observe(1), { started: [1, 2, 3, 4, 5, 6], greatest: 4, running: 0 });
 });
 
-test("one light file at a time starts out of turn while the others are at their limit", async () => {
-  const { started, greatest } = await observe(1, (job) => job > 4, 3);
-  assert.deepEqual({ first: started.slice(0, 4), greatest }, { first: [1, 2, 3, 5], greatest: 4 });
-  assert.deepEqual(started.toSorted(), [1, 2, 3, 4, 5, 6]);
+test("light files fill idle time before another cluster does, and may exceed the limit by one", async () => {
+  assert.deepEqual(await observe(1, (job) => job > 4, 3), { started: [1, 2, 5, 6, 3, 4], greatest: 4, running: 0 });
+});
+
+test("half an idle core admits a light file, but not another cluster", async () => {
+  assert.deepEqual(await observe(0.5, (job) => job === 6), { started: [1, 2, 6, 3, 4, 5], greatest: 3, running: 0 });
 });
 
 test("a light file waits for its turn on a busy machine", async () => {
