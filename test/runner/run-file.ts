@@ -11,6 +11,7 @@ import { withSourceLines } from "./source-lines.js";
 /** Several times the slowest file. It turns a hang into a failure that has a name. */
 const limitsMs = { foreground: 15 * 60_000, background: 80 * 60_000 };
 const reporter = new URL("./reporter.js", import.meta.url).href;
+const loader = fileURLToPath(new URL("./load.js", import.meta.url));
 /** Schedules create much short-lived garbage, and a test ends before inlining has repaid the time to compile it. */
 const simulatorFlags = ["--max-semi-space-size=40", "--no-turbo-inlining"];
 /** These tests mostly wait, and the optimizing compiler would take a sixth of their own processor time. */
@@ -83,7 +84,7 @@ export async function runFile(
   const log = openSync(logFile, "w");
   const lowered = isBackground ? ["setpriv", "--pdeathsig", "KILL", "nice", "-n", "19"] : [];
   const flags = [...flagsFor(program), `--test-reporter=${reporter}`];
-  const [command = "", ...args] = [...lowered, cpuCounter, runtime, ...flags, program];
+  const [command = "", ...args] = [...lowered, cpuCounter, runtime, ...flags, loader, program];
   const child = spawn(command, args, {
     env,
     detached: isBackground,

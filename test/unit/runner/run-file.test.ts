@@ -23,6 +23,12 @@ test("passed, failed and skipped tests are reported, and so are skipped suites",
   assert.deepEqual(await statuses(body), ["a passed", "b failed", "c skipped", "d skipped", "e skipped"]);
 });
 
+test("a file runs once and as the main program, with or without a top-level await", async () => {
+  const body = "test(process.argv.slice(1).join(), () => {});";
+  for (const head of ["", "await null;"])
+    assert.deepEqual(await statuses(head + body), [`${join(directory, "test.mjs")} passed`]);
+});
+
 test("only a repeat leaves out the tests that need one version", async () => {
   const body = `import { onOneVersion } from "${new URL("../../harness/versions.js", import.meta.url)}";
     onOneVersion(test)("a", () => {}); test("b", () => {});`;
