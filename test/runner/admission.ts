@@ -14,8 +14,11 @@ export type WatchIdleCores = () => Promise<number>;
 
 /** A place stays empty for this long after each file, and a third of the files take less than ten seconds. */
 const watchMs = 1000;
-/** About what an average file uses. With less, every lull admits one more, and all clusters take longer and so cost more. */
-const neededCores = { cluster: 0.7, light: 0.4 };
+/**
+ * A cluster needs about what it uses on average. With less, every lull admits one more, and all clusters take longer and so cost
+ * more. A light file needs little, so that the background work lasts until the light files have run out.
+ */
+const neededCores = { cluster: 0.7, light: 0.2 };
 
 export const watchIdleCores: WatchIdleCores = async () => {
   const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle + times.nice, 0);
