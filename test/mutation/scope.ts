@@ -37,7 +37,7 @@ export const guards: Readonly<Record<string, readonly string[]>> = {
   deletion: [
     ...names("control/server", "clone-source"),
     ...names("control/failover/lineage", "lineage"),
-    ...names("control/failover", "node catch-up"),
+    ...names("control/failover", "node catch-up rejoin-checks"),
     ...names("control/generation", "apply rules"),
     ...names("control/retention", "apply slot-rules"),
     ...names("agent/failover", "follow rejoin"),

@@ -4,8 +4,18 @@
  */
 
 import { describeError } from "../../control/errors.js";
-import type { NodeAction, RepairCause } from "../../control/failover/decisions.js";
+import type { RepairCause } from "../../control/failover/decisions.js";
 import type { LossClaim } from "../../control/failover/lineage/loss.js";
+import {
+  checksBeforeRejoin,
+  isRequested,
+  isRetry,
+  isSuperseded,
+  needsReclone,
+  type RejoinAction,
+  type RejoinCheck,
+  type RejoinInput,
+} from "../../control/failover/rejoin-checks.js";
 import type { CommandBody } from "../../control/state/entries.js";
 import type { Member } from "../../control/state/member.js";
 import { compareLsn } from "../../control/values/lsn.js";
@@ -47,17 +57,10 @@ export interface RejoinerOptions extends CopyGuardOptions {
 const countMs = 10_000;
 /** Time allowed for the source's port to accept a connection. */
 const connectMs = 5000;
-/** Delay after a rejoin that found no source, because each attempt stops the server. */
-const retryRejoinMs = 10_000;
 /** Interval between checks of the source. A shorter one would fill its log with rejected logins. */
 const checkSourceAgainMs = 1000;
 /** Interval between checks of whether a failed copy could now succeed. Each reads the directories of both nodes. */
 const checkCopyAgainMs = 5000;
-/**
- * If a rewind and the copy that replaced it both failed, the next attempt waits until a copy is possible. After this
- * long it runs anyway, because the cause of the failed rewind may have been fixed.
- */
-const retryRewindMs = 300_000;
 /**
  * For this long after the agent's start, an obstacle is not logged as a warning. It may only mean that the gossip about
  * the source's volumes has not arrived yet.
@@ -86,55 +89,69 @@ export class Rejoiner {
   }
 
   /** Returns without stopping the server if the rejoin cannot start yet. A later pass of the reconciler tries again. */
-  async rejoin(action: Extract<NodeAction, { type: "rejoin" }>): Promise<void> {
-    const { rejoinGivenUp, hasCopyFailed, log, clock, state, record, serverMonitor, unlessUrgent } = this.#options;
-    const isRetry = rejoinGivenUp === formatToken(action.token) && !this.rebuildAsked;
-    const uptimeMs = clock.now() - this.#startedAtMs;
+  async rejoin(action: RejoinAction): Promise<void> {
+    const { record, serverMonitor, unlessUrgent } = this.#options;
     const source = action.primary.name;
-    // An operator has also agreed to the loss of data from before a restore or upgrade.
-    const isRequested = this.rebuildAsked || action.hold !== undefined;
-    // A restart discards nothing, unless `prepare` finds the data damaged and turns to a copy.
-    const isGuarded = !isRequested && (action.method !== "restart" || (isRetry && hasCopyFailed === true));
-    // In quorum mode, a new primary may need this standby before it opens, and until then no command could release the node.
-    const isAwaited = action.method === "rewind" && state().phase.kind !== "steady";
-    if (isGuarded && !isAwaited && !this.copyGuard.trusts(action.token, source)) return;
-    if (isRetry && uptimeMs < retryRejoinMs) {
-      log.debug("the last rejoin found no source; waiting before the next attempt");
-      return;
-    }
-    const obstacle = this.rebuildAsked ? null : this.#options.volumes?.whyNoRejoin();
-    if (obstacle) {
-      this.copyGuard.withdraw();
-      const text = `cannot rejoin from node "${action.primary.name}": ${obstacle}`;
-      const isEarly = uptimeMs < Math.max(firstReportsMs, state().leaseMs);
-      return isEarly ? log.debug(text) : this.#problems.warn(text);
-    }
-    if (!(await this.#isSourceReady(action, isRetry))) return;
-    // After a failed copy, keep serving readers until its cause is gone.
-    const needsCopy = action.method === "rebuild" || (hasCopyFailed === true && uptimeMs < retryRewindMs);
-    if (isRetry && needsCopy && !(await this.#canCopyAgain(action.primary))) return;
-    const awaitsTurn = () => isGuarded && needsCopy && !this.copyGuard.takeTurn(source);
-    if (awaitsTurn()) return this.#options.postponePoll(checkSourceAgainMs);
+    const input = this.#input(action);
+    const checks = checksBeforeRejoin(input);
+    for (const check of checks) if (!(await this.#passes(check, action))) return;
+
     const unfinished = record.rejoinUnder(serverMonitor.last?.markerToken ?? null);
     // Count while the lost WAL still exists, but yield to a failover that needs this node's position.
     await unlessUrgent(this.reportLoss(action.loss ?? null, action.token));
     if (action.cause !== undefined) await unlessUrgent(Promise.resolve(this.#options.noteRepair?.(action.cause)));
-    if (action.method !== "restart" && !isRetry) await unlessUrgent(this.#reportLostDelay(action.token, source));
-    if (!tokensEqual(state().current, action.token)) return;
-    // A reinit has arrived meanwhile, and the next pass decides on a copy.
-    if (this.rebuildAsked && action.method !== "rebuild" && state().phase.kind === "steady") return;
+    if (action.method !== "restart" && !isRetry(input)) await unlessUrgent(this.#reportLostDelay(action.token, source));
+
+    // Nothing may be awaited from here until `isStarting` is set.
+    if (isSuperseded(this.#input(action))) return;
     // Another standby may have begun its copy during the count.
-    if (awaitsTurn()) return;
+    if (checks.includes("turn") && !this.copyGuard.takeTurn(source)) return;
     const terms = {
-      ...(isRequested && { isRequested }),
+      ...(isRequested(input) && { isRequested: true }),
       ...(this.rebuildAsked && this.rebuildSource !== undefined && { cloneSource: this.rebuildSource }),
-      ...(!isRequested && !needsCopy && !this.copyGuard.isTurnFree(source) && { copyNeedsTurn: true }),
+      ...(!isRequested(input) && !needsReclone(input) && !this.copyGuard.isTurnFree(source) && { copyNeedsTurn: true }),
     };
     this.isStarting = true;
     try {
       await this.#start(action, unfinished, terms);
     } finally {
       this.isStarting = false;
+    }
+  }
+
+  #input(action: RejoinAction): RejoinInput {
+    const { rejoinGivenUp, hasCopyFailed, clock, state } = this.#options;
+    return {
+      action,
+      state: state(),
+      isReinitAsked: this.rebuildAsked,
+      wasGivenUp: rejoinGivenUp === formatToken(action.token),
+      hasRecloneFailed: hasCopyFailed === true,
+      uptimeMs: clock.now() - this.#startedAtMs,
+    };
+  }
+
+  #passes(check: RejoinCheck, { token, primary }: RejoinAction): boolean | Promise<boolean> {
+    const { log, network, postponePoll } = this.#options;
+    switch (check) {
+      case "trusted-source":
+        return this.copyGuard.trusts(token, primary.name);
+      case "retry-delay":
+        log.debug("the last rejoin found no source; waiting before the next attempt");
+        return false;
+      case "volumes":
+        return this.#hasVolumes(primary.name);
+      case "source-is-primary":
+        return this.#canRejoinFrom(primary, network.whyNoPrimary);
+      case "source-listens":
+        return this.#canRejoinFrom(primary, (dsn) => network.whyNoConnection(dsn, connectMs));
+      case "source-can-be-cloned":
+        return this.#canCopyAgain(primary);
+      case "turn": {
+        const isTurn = this.copyGuard.takeTurn(primary.name);
+        if (!isTurn) postponePoll(checkSourceAgainMs);
+        return isTurn;
+      }
     }
   }
 
@@ -147,11 +164,7 @@ export class Rejoiner {
     );
   }
 
-  async #start(
-    action: Extract<NodeAction, { type: "rejoin" }>,
-    unfinished: Token | null,
-    terms: CopyTerms,
-  ): Promise<void> {
+  async #start(action: RejoinAction, unfinished: Token | null, terms: CopyTerms): Promise<void> {
     const { record, shutdown } = this.#options;
     // A rejoin can discard WAL that this node has confirmed, so no election may count its position until it has the new
     // primary's marker. Save that fact first, so that it survives a crash.
@@ -192,16 +205,15 @@ export class Rejoiner {
     await this.#options.propose({ type: "loss", token, lost, node, fromLsn, endLsn, transactions });
   }
 
-  /** Only a rewind or a copy logs in to the source. A restart must not wait for a primary that has no free connection. */
-  async #isSourceReady(action: Extract<NodeAction, { type: "rejoin" }>, isRetry: boolean): Promise<boolean> {
-    const { network } = this.#options;
-    // Only a standby cluster sets `otherSources`. Its source has just been checked, and need not be a primary.
-    if (action.otherSources) return true;
-    if (isRetry || action.unpromotedOn === undefined) return this.#canRejoinFrom(action.primary, network.whyNoPrimary);
-    // A chosen node that never left recovery only restarts.
-    if (action.method === "rewind") return true;
-    // While the primary is down, the server would be just as stuck after the restart, and would restart again.
-    return this.#canRejoinFrom(action.primary, (dsn) => network.whyNoConnection(dsn, connectMs));
+  #hasVolumes(source: string): boolean {
+    const { volumes, log, clock, state } = this.#options;
+    const obstacle = volumes?.whyNoRejoin();
+    if (!obstacle) return true;
+    this.copyGuard.withdraw();
+    const text = `cannot rejoin from node "${source}": ${obstacle}`;
+    if (clock.now() - this.#startedAtMs < Math.max(firstReportsMs, state().leaseMs)) log.debug(text);
+    else this.#problems.warn(text);
+    return false;
   }
 
   async #canCopyAgain(source: Pick<Member, "name" | "dsn">): Promise<boolean> {
@@ -212,7 +224,6 @@ export class Rejoiner {
     return canCopy;
   }
 
-  /** Without a source, stopping the server would only disconnect its readers. */
   async #canRejoinFrom(
     { name, dsn }: Pick<Member, "name" | "dsn">,
     whyNot: (dsn: string) => Promise<string | null>,

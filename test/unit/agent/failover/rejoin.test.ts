@@ -2,8 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Rejoiner } from "../../../../src/agent/failover/rejoin.js";
 import { Shutdown } from "../../../../src/agent/server/shutdown.js";
-import type { NodeAction } from "../../../../src/control/failover/decisions.js";
 import type { LossClaim } from "../../../../src/control/failover/lineage/loss.js";
+import {
+  checksBeforeRejoin,
+  isSuperseded,
+  type RejoinAction,
+  type RejoinCheck,
+  type RejoinInput,
+} from "../../../../src/control/failover/rejoin-checks.js";
 import { unresponsiveFinding } from "../../../../src/control/server/volumes/findings.js";
 import type { Finding } from "../../../../src/control/values/findings.js";
 import type { Token } from "../../../../src/control/values/token.js";
@@ -78,12 +84,66 @@ class FormerPrimary extends ScriptedNode {
     });
   }
 
-  rejoin(change: Partial<Extract<NodeAction, { type: "rejoin" }>> = {}): Promise<void> {
+  rejoin(change: Partial<RejoinAction> = {}): Promise<void> {
     const { token } = this;
     const primary = { id: 2, name: "b", dsn: "host=b" };
     return this.rejoiner.rejoin({ type: "rejoin", token, primary, method: "rewind", timeline: 3, text: "", ...change });
   }
 }
+
+const opening = { current: { term: 2, index: 9 }, phase: { kind: "granted", holder: 2 } } as const;
+
+function inputOf(action: Partial<RejoinAction>, change: Partial<RejoinInput> = {}): RejoinInput {
+  return {
+    action: { token: opening.current, method: "rewind", ...action },
+    state: { ...opening, phase: { kind: "steady" } },
+    isReinitAsked: false,
+    wasGivenUp: false,
+    hasRecloneFailed: false,
+    uptimeMs: 10_000,
+    ...change,
+  };
+}
+
+const restart = { method: "restart", unpromotedOn: 2 } as const;
+const reclone = { method: "rebuild" } as const;
+const failedReclone = { wasGivenUp: true, hasRecloneFailed: true };
+const ofRewind: RejoinCheck[] = ["trusted-source", "volumes", "source-is-primary"];
+const afterFailedReclone: RejoinCheck[] = [...ofRewind, "source-can-be-cloned", "turn"];
+
+for (const [subject, input, checks] of [
+  ["a restart", inputOf(restart), ["volumes", "source-listens"]],
+  ["a repeated restart", inputOf(restart, { wasGivenUp: true }), ["volumes", "source-is-primary"]],
+  ["a restart that had turned into a re-clone", inputOf(restart, failedReclone), afterFailedReclone],
+  ["a restart under a later token", inputOf(restart, { hasRecloneFailed: true }), ["volumes", "source-listens"]],
+  ["a restart in a standby cluster", inputOf({ ...restart, otherSources: [] }), ["volumes"]],
+  ["a rewind", inputOf({}), ofRewind],
+  ["a rewind of a node that was never promoted", inputOf({ unpromotedOn: 2 }), ["trusted-source", "volumes"]],
+  ["a rewind before the primary opens", inputOf({}, { state: opening }), ["volumes", "source-is-primary"]],
+  ["a repeated rewind", inputOf({}, { wasGivenUp: true }), ofRewind],
+  ["a rewind that had turned into a re-clone", inputOf({}, failedReclone), afterFailedReclone],
+  ["a rewind five minutes after a failed re-clone", inputOf({}, { ...failedReclone, uptimeMs: 300_000 }), ofRewind],
+  ["a re-clone", inputOf(reclone), [...ofRewind, "turn"]],
+  ["a re-clone before the primary opens", inputOf(reclone, { state: opening }), [...ofRewind, "turn"]],
+  ["a re-clone in a standby cluster", inputOf({ ...reclone, otherSources: [] }), ["trusted-source", "volumes", "turn"]],
+  ["a re-clone after a restore", inputOf({ ...reclone, hold: "restore" }), ["volumes", "source-is-primary"]],
+  [
+    "a re-clone within 10 s of a failed one",
+    inputOf(reclone, { ...failedReclone, uptimeMs: 9999 }),
+    ["trusted-source", "retry-delay", "volumes", "source-is-primary", "source-can-be-cloned", "turn"],
+  ],
+  ["a reinit", inputOf(reclone, { ...failedReclone, uptimeMs: 0, isReinitAsked: true }), ["source-is-primary"]],
+] satisfies Array<[string, RejoinInput, RejoinCheck[]]>) {
+  test(`${subject} checks ${checks.join(", ")}`, () => assert.deepEqual(checksBeforeRejoin(input), checks));
+}
+
+test("a failover supersedes a rejoin, and a reinit supersedes a rewind once the primary is open", () => {
+  assert.equal(isSuperseded(inputOf({})), false);
+  assert.equal(isSuperseded(inputOf({ token: { term: 1, index: 3 } })), true);
+  assert.equal(isSuperseded(inputOf({}, { isReinitAsked: true })), true);
+  assert.equal(isSuperseded(inputOf({}, { isReinitAsked: true, state: opening })), false);
+  assert.equal(isSuperseded(inputOf(reclone, { isReinitAsked: true })), false);
+});
 
 test("a delayed standby records that a rewind costs it its delay, and that a restart does not", async () => {
   for (const [method, expected] of [

@@ -1,0 +1,93 @@
+/**
+ * Decides what must hold before a server is stopped for a rejoin, which can delete its data. The agent makes the checks in
+ * the order of the rules. The first that fails ends the attempt, and a later pass of the reconciler tries again.
+ */
+
+import type { Millis } from "../../raft/types.js";
+import { tokensEqual } from "../values/token.js";
+import type { NodeAction, NodeInput } from "./decisions.js";
+
+export type RejoinAction = Extract<NodeAction, { type: "rejoin" }>;
+
+export interface RejoinInput {
+  readonly action: Pick<RejoinAction, "token" | "method" | "hold" | "unpromotedOn" | "otherSources">;
+  readonly state: Pick<NodeInput["state"], "current" | "phase">;
+  /** True if an operator's `reinit` is pending. */
+  readonly isReinitAsked: boolean;
+  /** True if `prepare` abandoned a rejoin under the same token before this agent started. */
+  readonly wasGivenUp: boolean;
+  /** True if the rejoin that `prepare` abandoned got as far as a re-clone. */
+  readonly hasRecloneFailed: boolean;
+  readonly uptimeMs: Millis;
+}
+
+/** Delay after a rejoin that found no source, because each attempt stops the server. */
+const retryRejoinMs = 10_000;
+/**
+ * If a rewind and the re-clone that replaced it both failed, the next attempt waits until a re-clone is possible. After this
+ * long it runs anyway, because the cause of the failed rewind may have been fixed.
+ */
+const retryRewindMs = 300_000;
+
+/** Each rule says whether its check is required. */
+const rules = {
+  // 1. This node may have the last good data (`../server/last-copy.ts`).
+  "trusted-source": (input) => isGuarded(input) && !isAwaited(input),
+  // 2. This check always fails.
+  "retry-delay": (input) => isRetry(input) && input.uptimeMs < retryRejoinMs,
+  // 3. Neither node lacks a volume.
+  volumes: ({ isReinitAsked }) => !isReinitAsked,
+
+  // 4. Without a source, stopping the server would only disconnect its readers. A standby cluster, which sets
+  // `otherSources`, has just checked its source, and that source need not be a primary.
+  "source-is-primary": (input) => !input.action.otherSources && logsIn(input),
+  // While the primary is down, the server would be just as stuck after a restart. A chosen node that never left recovery
+  // is told to rewind, and needs no source.
+  "source-listens": (input) => !input.action.otherSources && !logsIn(input) && input.action.method !== "rewind",
+  // After a failed re-clone, keep serving readers until its cause is gone.
+  "source-can-be-cloned": (input) => isRetry(input) && needsReclone(input),
+
+  // 5. Standbys re-clone one at a time.
+  turn: (input) => isGuarded(input) && needsReclone(input),
+} satisfies Record<string, (input: RejoinInput) => boolean>;
+
+export type RejoinCheck = keyof typeof rules;
+
+export function checksBeforeRejoin(input: RejoinInput): RejoinCheck[] {
+  return (Object.keys(rules) as RejoinCheck[]).filter((check) => rules[check](input));
+}
+
+/** True if a failover or a reinit has arrived since the action was decided, so that the next pass must decide again. */
+export function isSuperseded({ action, state, isReinitAsked }: RejoinInput): boolean {
+  if (!tokensEqual(state.current, action.token)) return true;
+  return isReinitAsked && action.method !== "rebuild" && state.phase.kind === "steady";
+}
+
+export function isRetry({ wasGivenUp, isReinitAsked }: RejoinInput): boolean {
+  return wasGivenUp && !isReinitAsked;
+}
+
+/** An operator has also agreed to the loss of data from before a restore or upgrade. */
+export function isRequested({ action, isReinitAsked }: RejoinInput): boolean {
+  return isReinitAsked || action.hold !== undefined;
+}
+
+export function needsReclone({ action, hasRecloneFailed, uptimeMs }: RejoinInput): boolean {
+  return action.method === "rebuild" || (hasRecloneFailed && uptimeMs < retryRewindMs);
+}
+
+/** A restart discards nothing, unless `prepare` finds the data damaged and turns to a re-clone. */
+function isGuarded(input: RejoinInput): boolean {
+  if (isRequested(input)) return false;
+  return input.action.method !== "restart" || (isRetry(input) && input.hasRecloneFailed);
+}
+
+/** In quorum mode, a new primary may need this standby before it opens, and until then no command could release the node. */
+function isAwaited({ action, state }: RejoinInput): boolean {
+  return action.method === "rewind" && state.phase.kind !== "steady";
+}
+
+/** Only a rewind or a re-clone logs in to the source. A restart must not wait for a primary that has no free connection. */
+function logsIn(input: RejoinInput): boolean {
+  return isRetry(input) || input.action.unpromotedOn === undefined;
+}
