@@ -51,7 +51,7 @@ export interface BusyResult extends Measured {
   readonly loadBefore: readonly number[];
 }
 
-export interface Verdict {
+export interface BusyVerdict {
   readonly target: string;
   readonly found: string;
   /** Null if a measurement that it needs was left out. */
@@ -77,7 +77,7 @@ export function roundsOf({ rounds }: Measured, system: SystemName, row: Row): Ro
   return rounds.filter((round) => round.system === system && round.row === row);
 }
 
-export function judge(measured: Measured): Verdict[] {
+export function judge(measured: Measured): BusyVerdict[] {
   const own = (row: Row) => roundsOf(measured, "pg_replica", row);
   const [crash, wal, host] = [own("crash"), own("wal"), own("host")];
   const [bare, patroni] = [roundsOf(measured, "bare", "crash"), roundsOf(measured, "patroni", "crash")];
@@ -108,7 +108,7 @@ export function judge(measured: Measured): Verdict[] {
 }
 
 /** @param needs the rounds that it compares, with pg_replica's first */
-function verdict(target: string, needs: readonly Round[][], compare: () => readonly [string, boolean]): Verdict {
+function verdict(target: string, needs: readonly Round[][], compare: () => readonly [string, boolean]): BusyVerdict {
   const failed = needs[0]?.filter(({ hasWritten }) => !hasWritten).length ?? 0;
   if (failed > 0) return { target, found: `no primary in ${failed} of ${needs[0]?.length} rounds`, isMet: false };
   if (needs.some((rounds) => rounds.length === 0)) return { target, found: "", isMet: null };

@@ -27,7 +27,7 @@ export interface ScaleResult {
   readonly loadBefore: readonly number[];
 }
 
-export interface Verdict {
+export interface ScaleVerdict {
   readonly name: string;
   readonly size: Size;
   readonly unit: string;
@@ -53,7 +53,7 @@ const idleTargets = [
 ] as const;
 const idleFactor = 1.5;
 
-export function timeVerdicts(sizes: readonly SizeResult[]): Verdict[] {
+export function timeVerdicts(sizes: readonly SizeResult[]): ScaleVerdict[] {
   return timeTargets.flatMap(({ key, name, factor, plusMs }) =>
     sizes.map(({ size, stock, managed }) => {
       const [value, baseline] = [percentile(managed[key], 50), percentile(stock[key], 50)];
@@ -62,7 +62,7 @@ export function timeVerdicts(sizes: readonly SizeResult[]): Verdict[] {
   );
 }
 
-export function idleVerdicts([first, ...others]: readonly SizeResult[]): Verdict[] {
+export function idleVerdicts([first, ...others]: readonly SizeResult[]): ScaleVerdict[] {
   if (first === undefined) return [];
   return idleTargets.flatMap(({ key, name, unit }) => {
     const baseline = first.idle[key];
@@ -77,14 +77,14 @@ export function idleVerdicts([first, ...others]: readonly SizeResult[]): Verdict
   });
 }
 
-export const isMet = ({ value, limit }: Verdict) => value <= limit;
+export const isMet = ({ value, limit }: ScaleVerdict) => value <= limit;
 
 export function describeSize({ gigabytes, files }: Size): string {
   return `${gigabytes} GB, ${files} files`;
 }
 
 /** A table with a head row. */
-export function rowsOf(verdicts: readonly Verdict[], baselineName: string): string[][] {
+export function rowsOf(verdicts: readonly ScaleVerdict[], baselineName: string): string[][] {
   const rows = verdicts.map((verdict) => {
     const { name, size, unit, value, rounds, baseline, limit } = verdict;
     const amount = (number: number) => `${number.toFixed(unit === "ms" ? 0 : 2)} ${unit}`;

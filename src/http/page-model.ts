@@ -2,7 +2,7 @@
 
 import { type Diagnosis, diagnose } from "../control/api/diagnosis.js";
 import { describeOutlook, failoverOutlook } from "../control/api/outlook.js";
-import { groupByCause, type Problem, type Verdict, verdictsOf } from "../control/api/problems.js";
+import { type DoctorVerdict, groupByCause, type Problem, verdictsOf } from "../control/api/problems.js";
 import type { HistoryEntry } from "../control/state/control-state.js";
 import { formatToken } from "../control/values/token.js";
 import type { MemberView, NodeView } from "../control/view/node-view.js";
@@ -54,7 +54,7 @@ export interface PageReadiness {
   readonly summary: string;
   readonly findings: readonly Diagnosis[];
   /** This field and the next are absent if the page has reconnected to a node before 0.7.0. */
-  readonly verdicts?: readonly Verdict[];
+  readonly verdicts?: readonly DoctorVerdict[];
   readonly problems?: readonly PageProblem[];
 }
 

@@ -11,7 +11,7 @@ import type { SlotListing } from "../../postgres/retention/slot-access-types.js"
 import { withTimeout } from "../runtime/clock.js";
 import type { LocalSlots } from "./local-slots.js";
 
-export type Verdict =
+export type AuditVerdict =
   | { readonly kind: "sound" | "damaged" }
   | { readonly kind: "pending"; readonly error: string | null };
 
@@ -37,7 +37,7 @@ export class CatalogAudit {
   }
 
   /** `slot` must have been read after the last `advance`, because an older state may have lost its rows in the normal way. */
-  verdict(slot: SlotState): Verdict {
+  verdict(slot: SlotState): AuditVerdict {
     if (!this.isSuspect(slot)) return { kind: "sound" };
     if (this.#removals.some((removal) => harms(removal, slot))) return { kind: "damaged" };
     const isSearched = this.#error === null && this.#reaches(slot.restartLsn ?? "0/0");

@@ -6,7 +6,7 @@ import type { Lsn } from "../../control/values/lsn.js";
 import { compareLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
-import type { Verdict } from "./catalog-audit.js";
+import type { AuditVerdict } from "./catalog-audit.js";
 
 /** Why this node cannot have a slot. */
 export interface Obstacle {
@@ -61,7 +61,7 @@ export interface CopyFacts {
   readonly mappings: ReadonlySet<string>;
   /** The content of `snapshotAt`: null if it is unreadable, undefined if there is none or it is not replayed yet. */
   readonly snapshot: string | null | undefined;
-  readonly audit: Verdict;
+  readonly audit: AuditVerdict;
   /** Why the catalog guard is not in force, in the server or in one of its sessions. */
   readonly guardProblem: string | null;
   /** Present if this node's history ends here, because it is about to be promoted. */

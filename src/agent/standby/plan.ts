@@ -11,7 +11,7 @@ import {
   whyNoSource,
   whyUnfit,
 } from "../../control/standby/upstream.js";
-import { judgeHistory, type Verdict } from "../../control/standby/verdict.js";
+import { type HistoryVerdict, judgeHistory } from "../../control/standby/verdict.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Member } from "../../control/state/member.js";
 import { promotionOf } from "../../control/state/queries.js";
@@ -117,7 +117,7 @@ export async function planFromPrimary(situation: Situation, primary: Member): Pr
 }
 
 interface Judged {
-  readonly verdict: Verdict;
+  readonly verdict: HistoryVerdict;
   /** Absent if no WAL was compared. */
   readonly parting?: Parting;
 }

@@ -18,14 +18,14 @@ export type Placement = {
   readonly plan: Pick<Container["plan"], "nodeId" | "address">;
   readonly peers: readonly Peer[];
 };
-export type Verdict = "same" | "moved" | "copied" | "unknown";
+export type VolumeVerdict = "same" | "moved" | "copied" | "unknown";
 
 /** Such a container means to join the volume's own cluster. */
 function listsOriginal({ otherHosts, host }: Origin, { peers }: Placement): boolean {
   return peers.some((peer) => peer.host === host || otherHosts.includes(peer.host));
 }
 
-export function judgeVolume(origin: Origin, container: Placement, environment: Environment): Verdict {
+export function judgeVolume(origin: Origin, container: Placement, environment: Environment): VolumeVerdict {
   const { nodeId, address } = container.plan;
   if (address.toLowerCase() === origin.host.toLowerCase()) return "same";
   // A value that also covers the old host was meant for an earlier change, and has been copied with the volume.

@@ -3,7 +3,7 @@
 import { examine, withFindings } from "../../agent/commands/examination.js";
 import { type Diagnosis, diagnose } from "../../control/api/diagnosis.js";
 import { describeOutlook, failoverOutlook } from "../../control/api/outlook.js";
-import { groupByCause, type Problem, type Verdict, verdictsOf } from "../../control/api/problems.js";
+import { type DoctorVerdict, groupByCause, type Problem, verdictsOf } from "../../control/api/problems.js";
 import { siteLosses } from "../../control/api/site-loss.js";
 import { promotionOutlook } from "../../control/standby/outlook.js";
 import { bySeverity, type Finding, skipped } from "../../control/values/findings.js";
@@ -94,9 +94,9 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
 
 /** A standby cluster exists to be promoted, so a promotion that would fail comes before any good news. */
 function withPromotion(
-  verdicts: readonly Verdict[],
+  verdicts: readonly DoctorVerdict[],
   promotion: { readonly ready: boolean; readonly summary: string } | undefined,
-): readonly Verdict[] {
+): readonly DoctorVerdict[] {
   if (promotion === undefined) return verdicts;
   const all = [...verdicts, { level: promotion.ready ? "ok" : "error", text: promotion.summary } as const];
   return all.sort((a, b) => Number(a.level === "ok") - Number(b.level === "ok"));
@@ -157,7 +157,7 @@ export async function recheck(agent: AgentClient, member: MemberView): Promise<M
   return withFindings(member, await freshFindings(agent, member.name));
 }
 
-function paintFor(level: Problem["level"] | Verdict["level"], { colors }: Terminal): (text: string) => string {
+function paintFor(level: Problem["level"] | DoctorVerdict["level"], { colors }: Terminal): (text: string) => string {
   return { error: colors.red, warning: colors.yellow, unknown: colors.dim, ok: colors.green }[level];
 }
 

@@ -66,7 +66,7 @@ export function failoverOutlook(view: ViewWithFacts): Outlook {
   const open = working.filter(({ role }) => role === "standby");
   const standbys = open.length > 0 ? open : working.filter(streamsWithoutConnections);
   const rehearsal = new Rehearsal(view);
-  const verdicts = standbys.map((member): Verdict => {
+  const verdicts = standbys.map((member): CandidateVerdict => {
     const own = groups.filter((group) => group.includes(member)).map((group) => judge(member, group, view, rehearsal));
     const cutOff = { obstacle: `${member.name} cannot reach a majority of the other agents` };
     return own.find(({ obstacle }) => obstacle === null) ?? own[0] ?? cutOff;
@@ -114,7 +114,7 @@ function notReady(problem: string, fix: string): Outlook {
   return { ready: false, problem, fix };
 }
 
-interface Verdict {
+interface CandidateVerdict {
   /** Why the standby would not become a writable primary, or null if it could. */
   readonly obstacle: string | null;
   /** True if the election would wait rather than choose it. */
@@ -122,7 +122,12 @@ interface Verdict {
 }
 
 /** Judges a standby with the help of `group` alone. */
-function judge(member: MemberView, group: readonly MemberView[], view: NodeView, rehearsal: Rehearsal): Verdict {
+function judge(
+  member: MemberView,
+  group: readonly MemberView[],
+  view: NodeView,
+  rehearsal: Rehearsal,
+): CandidateVerdict {
   const { name } = member;
   const flawOf = (one: MemberView) => whyUnfit(one, group, view, rehearsal.state);
   const flaw = flawOf(member);

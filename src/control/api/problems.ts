@@ -17,7 +17,7 @@ export interface Problem {
   readonly effects: readonly string[];
 }
 
-export interface Verdict {
+export interface DoctorVerdict {
   readonly level: "error" | "warning" | "ok";
   readonly text: string;
 }
@@ -65,14 +65,14 @@ function describeEffects(parts: readonly Diagnosis[]): string[] {
 }
 
 /** Returns the worst first. An error always has a verdict, so that good news never leads a report that fails. */
-export function verdictsOf(view: NodeView, outlook: Outlook, problems: readonly Problem[]): Verdict[] {
+export function verdictsOf(view: NodeView, outlook: Outlook, problems: readonly Problem[]): DoctorVerdict[] {
   const findings = problems.flatMap(({ cause, parts }) => [cause, ...parts]);
   const outage = findings.find(isOutage);
   const closed = findings.find(({ blocks }) => blocks.includes("writes"));
   const blocksRestore = ({ blocks }: Diagnosis) => blocks.includes("restore");
   const [unrestorable] = findings.filter(blocksRestore).sort(bySeverity);
-  const verdicts: Verdict[] = [];
-  const add = (level: Verdict["level"], text: string) => verdicts.push({ level, text });
+  const verdicts: DoctorVerdict[] = [];
+  const add = (level: DoctorVerdict["level"], text: string) => verdicts.push({ level, text });
 
   if (outage)
     add("error", `${mayBeCutOff(view) ? "Writes may have stopped" : "No node accepts writes"}: ${outage.problem}.`);

@@ -13,12 +13,12 @@ export interface Comparison {
 }
 
 /** `restart` removes the history files of abandoned timelines. */
-export type Verdict =
+export type HistoryVerdict =
   | { readonly kind: "follow" }
   | { readonly kind: "wait" | "restart" | "rewind" | "rebuild"; readonly why: string };
 
 /** @param hasArchive true if a restore_command can supply WAL that the source has removed */
-export function judgeHistory({ own, target, source, shared }: Comparison, hasArchive: boolean): Verdict {
+export function judgeHistory({ own, target, source, shared }: Comparison, hasArchive: boolean): HistoryVerdict {
   const { name, history, oldestLsn } = source;
   const relation = relationOf(own, history, shared);
   if (relation === "behind") {

@@ -2,10 +2,10 @@
 
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { pgReplica } from "../../support/commands.js";
-import type { Verdict } from "./verdicts.js";
+import type { ReadinessVerdict } from "./verdicts.js";
 
 /** Asks the first of these nodes that gives a verdict. @throws Error if none does */
-export async function askDoctor(cluster: DemoCluster, nodes: readonly string[]): Promise<Verdict> {
+export async function askDoctor(cluster: DemoCluster, nodes: readonly string[]): Promise<ReadinessVerdict> {
   const errors: string[] = [];
   for (const node of nodes) {
     // The exit status also reflects problems that do not prevent a failover.

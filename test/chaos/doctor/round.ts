@@ -19,7 +19,7 @@ import { type DoctorPlan, type LastingName, planDoctorRound } from "./plan.js";
 import { serverFaults } from "./server-faults.js";
 import { settle } from "./settle.js";
 import { awaitTakeover } from "./takeover.js";
-import { describeOutcome, type Verdict } from "./verdicts.js";
+import { describeOutcome, type ReadinessVerdict } from "./verdicts.js";
 import { pollMs, Views } from "./views.js";
 
 const lastingFaults: Record<LastingName, LastingFault> = { ...serverFaults, ...accidents, ...hostFaults };
@@ -134,7 +134,7 @@ async function diagnose(
   views: Views,
   caused: readonly Lasting[],
   asked: DemoNode,
-): Promise<Verdict> {
+): Promise<ReadinessVerdict> {
   const stalls = caused.flatMap(({ stall }) => stall ?? []);
   for (let attempt = 1; ; attempt++) {
     await settle(views, stalls, doctor);

@@ -1,7 +1,7 @@
 // Compares doctor's verdicts with what happened, and counts the four outcomes. Pure.
 import type { LastingName } from "./plan.js";
 
-export interface Verdict {
+export interface ReadinessVerdict {
   /** Where doctor ran. */
   readonly node: string;
   readonly ready: boolean;
@@ -29,7 +29,7 @@ export interface RoundRecord {
   readonly round: number;
   readonly faults: readonly LastingName[];
   readonly description: string;
-  readonly verdict: Verdict;
+  readonly verdict: ReadinessVerdict;
   readonly takeover: Takeover;
 }
 

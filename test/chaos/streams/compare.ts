@@ -64,13 +64,13 @@ export interface Delivery {
   readonly isOutbound: boolean;
 }
 
-export interface Verdict {
+export interface DeliveryVerdict {
   readonly errors: readonly string[];
   /** Why the receiver must start again from a new copy, or null. */
   readonly resynchronize: string | null;
 }
 
-export function judgeDelivery(delivery: Delivery, mode: ModeName): Verdict {
+export function judgeDelivery(delivery: Delivery, mode: ModeName): DeliveryVerdict {
   const { difference, stoppedBy, notice, mayRepeat, isOutbound } = delivery;
   if (stoppedBy !== null) {
     const told = demandsResynchronization(stoppedBy) ? stoppedBy : notice;
@@ -86,7 +86,7 @@ export function judgeDelivery(delivery: Delivery, mode: ModeName): Verdict {
   return { errors: errors.map((error) => `without an error or a notice, ${error}`), resynchronize: null };
 }
 
-export function judgeReportedGap(report: string, mode: ModeName): Verdict {
+export function judgeReportedGap(report: string, mode: ModeName): DeliveryVerdict {
   return mode === "async"
     ? { errors: [], resynchronize: report }
     : { errors: [`has a gap in quorum mode: ${report}`], resynchronize: null };

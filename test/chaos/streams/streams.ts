@@ -15,11 +15,11 @@ import type { Archive } from "./archive.js";
 import { archiveNotice } from "./archive-files.js";
 import {
   compareRows,
+  type DeliveryVerdict,
   describeDifference,
   judgeDelivery,
   judgeReportedGap,
   noticeAbout,
-  type Verdict,
 } from "./compare.js";
 import { LaggingConsumer } from "./lagging-consumer.js";
 import { PlainServer, runClusterTool } from "./plain-server.js";
@@ -171,7 +171,7 @@ export class Streams {
     }
   }
 
-  async #judge(receiver: Receiver, totals: StreamTotals): Promise<Verdict> {
+  async #judge(receiver: Receiver, totals: StreamTotals): Promise<DeliveryVerdict> {
     const { name, source, table, mayRepeat } = receiver;
     const isOutbound = table === "stream_rows";
     const required = isOutbound ? [...this.#kept] : await idsIn(source, table);
@@ -186,7 +186,7 @@ export class Streams {
     return judgeDelivery({ difference, stoppedBy, notice, mayRepeat, isOutbound }, this.options.mode);
   }
 
-  async #judgeArchive(): Promise<Verdict> {
+  async #judgeArchive(): Promise<DeliveryVerdict> {
     const { mode, resumeMs } = this.options;
     const history: string[] = [];
     const readNotice = async () => {
@@ -200,7 +200,7 @@ export class Streams {
     return { errors: [`without a notice, ${missing.join(", ")} never arrived`], resynchronize: null };
   }
 
-  async #settle(totals: StreamTotals, name: string, verdict: Verdict, resynchronize: () => Promise<void>) {
+  async #settle(totals: StreamTotals, name: string, verdict: DeliveryVerdict, resynchronize: () => Promise<void>) {
     totals.errors.push(...verdict.errors.map((error) => `${name}: ${error}`));
     if (verdict.resynchronize === null) return;
     console.error(`  resynchronizing ${name}: ${verdict.resynchronize}`);

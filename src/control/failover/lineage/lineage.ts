@@ -25,7 +25,9 @@ export interface Branch {
   readonly timeline: number | null;
 }
 
-export type Verdict = { readonly kind: "follow" } | { readonly kind: "rewind" | "rebuild"; readonly why: string };
+export type LineageVerdict =
+  | { readonly kind: "follow" }
+  | { readonly kind: "rewind" | "rebuild"; readonly why: string };
 
 /**
  * Returns why a rejoin requested under `ordered` must not use a primary whose data carries `marker`, or null. The node
@@ -106,10 +108,10 @@ export function sharesPromotion(
  *   primary, a standby that was ahead of the promoted one, and a server that was promoted by hand.
  * - rebuild: no common history is known from which pg_rewind could start, so the data is copied again.
  */
-export function judgeLineage(state: ControlState, target: Token, branch: Branch): Verdict {
+export function judgeLineage(state: ControlState, target: Token, branch: Branch): LineageVerdict {
   // `pointedAt` is recorded before the server is redirected, so the former primary may have sent more WAL in between.
   const stray = describeManualPromotion(state, branch) ?? overshot(state, target, branch);
-  const unlessDiverged: Verdict = stray === null ? { kind: "follow" } : rewind(stray);
+  const unlessDiverged: LineageVerdict = stray === null ? { kind: "follow" } : rewind(stray);
   if (tokensEqual(branch.marker, target) || tokensEqual(branch.pointedAt, target)) return unlessDiverged;
   const own = newestOf(branch);
   const targetChain = chainOf(state, target);
@@ -184,7 +186,7 @@ export function partingOf(state: ControlState, target: Token, own: Token): { tok
  * promotion. If any promotion ended without a marker, the data could instead be from that promotion, on a timeline
  * whose number also occurs in the target's history.
  */
-function judgeUnmarked(state: ControlState, targetChain: Chain, branch: Branch): Verdict {
+function judgeUnmarked(state: ControlState, targetChain: Chain, branch: Branch): LineageVerdict {
   const only = state.promotions.length === 1 ? state.promotions[0] : undefined;
   const isTarget = only !== undefined && targetChain.promotions.includes(only);
   if (isTarget && only.adoptedAt !== undefined && branch.timeline === only.timeline && branch.replayLsn !== null) {
@@ -255,10 +257,10 @@ function describePassed(child: Promotion, replayLsn: Lsn | null): string {
   return `this node has WAL up to ${replayLsn ?? "an unknown position"}, past ${child.forkLsn} where ${token} forks off`;
 }
 
-function rewind(why: string): Verdict {
+function rewind(why: string): LineageVerdict {
   return { kind: "rewind", why };
 }
 
-function rebuild(why: string): Verdict {
+function rebuild(why: string): LineageVerdict {
   return { kind: "rebuild", why };
 }

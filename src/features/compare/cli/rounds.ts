@@ -3,7 +3,7 @@
 import { compareLsn } from "../../../control/values/lsn.js";
 import type { Answer, Outcome, Position, Request } from "../state/reads.js";
 import type { Nodes } from "./nodes.js";
-import { isSame, Suspicion, type Undecided, type Verdict } from "./suspicion.js";
+import { isSame, type PartVerdict, Suspicion, type Undecided } from "./suspicion.js";
 
 export interface Question<Part> {
   readonly parts: readonly Part[];
@@ -12,7 +12,7 @@ export interface Question<Part> {
   standbysOf(part: Part): readonly string[];
   bytesOf(part: Part): number;
   /** Is called once for each part and standby, unless the standby is given up. */
-  onVerdict(part: Part, standby: string, verdict: Verdict | Undecided): void;
+  onVerdict(part: Part, standby: string, verdict: PartVerdict | Undecided): void;
 }
 
 interface Open<Part> {

@@ -31,7 +31,7 @@ export type Clue =
   | { readonly kind: "unchecked-rows" | "unchecked-page" };
 
 /** Without clues, the part is equal. */
-export type Verdict = { readonly kind: "decided"; readonly clues: readonly Clue[] };
+export type PartVerdict = { readonly kind: "decided"; readonly clues: readonly Clue[] };
 export type Undecided = { readonly kind: "undecided"; readonly why: string; readonly isBlocked?: boolean };
 
 export interface Round {
@@ -74,7 +74,7 @@ export class Suspicion {
   readonly #decided = new Map<number, readonly Clue[]>();
   #file = "";
 
-  judge({ before, standby, after }: Round): Verdict | Undecided {
+  judge({ before, standby, after }: Round): PartVerdict | Undecided {
     if (isSame(standby, before) || isSame(standby, after)) return { kind: "decided", clues: [] };
     if (standby.kind === "absent" && after.kind === "absent") return { kind: "decided", clues: [{ kind: "gone" }] };
     for (const outcome of [after, standby, before]) {
@@ -91,7 +91,7 @@ export class Suspicion {
     return clues === null ? changing : { kind: "decided", clues };
   }
 
-  #judgePages(before: Contents, standby: Contents, after: Contents): Verdict | Undecided {
+  #judgePages(before: Contents, standby: Contents, after: Contents): PartVerdict | Undecided {
     if (after.file !== this.#file) this.#doubts.clear();
     this.#file = after.file;
     for (const [index, page] of standby.pages.entries()) {

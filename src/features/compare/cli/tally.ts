@@ -1,7 +1,7 @@
 /** Collects the verdicts on one relation or database, and works out which nodes are wrong. No I/O. */
 
 import type { Subject } from "../state/record.js";
-import type { Clue, Fault, Undecided, Verdict } from "./suspicion.js";
+import type { Clue, Fault, PartVerdict, Undecided } from "./suspicion.js";
 
 /** As in the JSON output. */
 export interface ReportedDifference extends Subject {
@@ -62,7 +62,7 @@ export class Tally {
   }
 
   /** Accepts more than enough clues, so that standbys which agree end with the same ones. */
-  note(node: string, verdict: Verdict | Undecided): void {
+  note(node: string, verdict: PartVerdict | Undecided): void {
     if (this.#stopped.has(node)) return;
     if (verdict.kind === "undecided") {
       this.undecided.set(node, verdict.why);
