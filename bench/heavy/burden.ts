@@ -10,7 +10,7 @@ import { deadlineMs, query } from "../scale/load.js";
 import type { Conditions } from "./options.js";
 
 export const hostNames = ["a", "b", "c"];
-const copyEveryMs = 5000;
+const cloneCheckEveryMs = 5000;
 
 export class Burden {
   /** Of the client that copies databases. They are expected whenever a primary stops. */
@@ -47,7 +47,7 @@ export class Burden {
     return new ClusterWriter({
       table: "",
       servers,
-      pauseMs: copyEveryMs,
+      pauseMs: cloneCheckEveryMs,
       retryMs: 1000,
       attemptTimeoutMs: deadlineMs,
       perform: async (client, _, server) => {

@@ -10,7 +10,7 @@ const excluded = [
   /^src\/postgres\/generation\/(binaries|swap)\.ts/,
   /^src\/postgres\/checks\/archive\.ts/,
   /^src\/postgres\/client\/remote-server\.ts/,
-  /^src\/postgres\/prepare\/(archive|copy-check|copyable|prepare|reclone|recover|rejoin|restored-copy|rewind|rewind-\w+)\.ts/,
+  /^src\/postgres\/prepare\/(archive|clone-\w+|prepare|reclone|recover|rejoin|rewind|rewind-\w+)\.ts/,
 ];
 
 /** The packages that the agent's sources may import. Each one stays in memory on every node. */

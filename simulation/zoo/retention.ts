@@ -22,7 +22,7 @@ export const retention: readonly Mutant[] = [
       "retention-slot-ahead",
       "1",
       "The chosen node keeps a slot whose consumer has confirmed WAL that was lost.",
-      "src/agent/retention/copy-validity.js",
+      "src/agent/retention/slot-validity.js",
       { "isAhead(slot, promotion.marker, listing.lsn)": "false" },
     ),
   ),

@@ -43,7 +43,7 @@ export const guards: Readonly<Record<string, readonly string[]>> = {
     ...names("agent/failover", "follow rejoin"),
     ...names("agent/commands", "node remove"),
     ...names("agent/server", "slots"),
-    ...names("agent/retention", "archive-keeper copy-validity local-slots retention slot-copier slot-recorder"),
+    ...names("agent/retention", "archive-keeper local-slots retention slot-copier slot-recorder slot-validity"),
   ],
   durability: [
     ...names("control/durability", "rules mode"),

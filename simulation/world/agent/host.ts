@@ -279,8 +279,8 @@ export class AgentHost extends Server<HostCluster> {
             cluster.admitsLogin(this.id, one.id) &&
             (rejoin.token === null ? one.mayWrite() : unfitSource(rejoin.token, one.markerToken) === null),
         );
-    const needsAnyCopy = !isIntact && cluster.world.nowMs - sinceMs > anyCopyAfterMs;
-    const source = primary ?? (needsAnyCopy ? this.#standbySource(rejoin.token) : undefined);
+    const needsAnySource = !isIntact && cluster.world.nowMs - sinceMs > anyCopyAfterMs;
+    const source = primary ?? (needsAnySource ? this.#standbySource(rejoin.token) : undefined);
     if (isIntact && branchAt(this.branch, this.written).timeline <= (this.#intent?.unpromotedOn ?? 0)) {
       this.files?.forgetAfter(branchAt(this.branch, this.written));
       this.#finishRejoin("unchanged");

@@ -70,7 +70,7 @@ export function modelSlotAccess(cluster: Cluster, process: Process): SlotAccess 
           segments: segmentsBetween(retained.walStart, host.replayed).map(toLsn),
           segmentBytes: segmentSize,
           ownLsn: toLsn(host.replayed),
-          pendingCopies: [],
+          pendingSlotCopies: [],
         })),
       remove: ({ beforeLsn }) =>
         step("remove segments", () => {

@@ -2,7 +2,7 @@
 
 import type { ViewWithFacts } from "../../control/api/rehearsal.js";
 import { isStranded } from "../../control/failover/quorum/set-change.js";
-import { uncopiedFinding } from "../../control/server/last-copy.js";
+import { damagedSourceFinding } from "../../control/server/last-copy.js";
 import { damageAcceptedFile, damagedSourceFile } from "../../postgres/start-orders.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { AttachedServer } from "../attached-server.js";
@@ -116,15 +116,15 @@ function commandContext(env: TargetEnvironment, context: NodeContext, node: Targ
     replacedPrograms: () => node.updates.check().then(() => node.updates.replaced),
     reloadServer: () => env.postmaster.reload(),
     inspect: (text) => node.server().inspect(text),
-    rebuildServer: (source) => {
+    recloneServer: (source) => {
       log.info("an operator asked for a new copy of this server");
-      node.reconciler.rebuildServer(source);
+      node.reconciler.recloneServer(source);
     },
     damagedSource,
     acceptDamage: () => env.store.writeFile(damageAcceptedFile, ""),
     checkReadiness: async (loginsTo) => {
       const damaged = await damagedSource();
-      if (damaged !== null) return [uncopiedFinding(damaged, context.selfName)];
+      if (damaged !== null) return [damagedSourceFinding(damaged, context.selfName)];
       const startedAtMs = clock.now();
       await Promise.all([
         node.attached()?.files.check(),

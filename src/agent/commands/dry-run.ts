@@ -50,7 +50,7 @@ async function dryRun<Node>(
     },
     restartServer: stop,
     reloadServer: stop,
-    rebuildServer: stop,
+    recloneServer: stop,
     acceptDamage: stop,
     askMember: (member, asked, forwarded) =>
       asked === name

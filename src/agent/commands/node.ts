@@ -3,7 +3,7 @@
 import * as v from "valibot";
 import { hasRepository } from "../../control/features.js";
 import { cloneSourceHint, describeCloneSource, whyNotCloneSource } from "../../control/server/clone-source.js";
-import { whyLeaderNotCopyable } from "../../control/standby/upstream.js";
+import { whyLeaderNotClonable } from "../../control/standby/upstream.js";
 import type { ControlState } from "../../control/state/control-state.js";
 import type { Member } from "../../control/state/member.js";
 import { standbyLeaderOf } from "../../control/view/progress.js";
@@ -54,8 +54,8 @@ async function reinitNode(context: CommandContext, args: ReinitArgs): Promise<st
   await requireRestartable(context, member);
   const source = args.source === undefined ? undefined : String(args.source);
   if (source !== undefined) await requireCloneSource(context, member.name, source);
-  if (source === undefined || source === "primary" || source === context.view().primary) await requireCopyable(context);
-  context.rebuildServer(source);
+  if (source === undefined || source === "primary" || source === context.view().primary) await requireClonable(context);
+  context.recloneServer(source);
   const from = describeCloneSource(source, hasRepository(context.view()));
   return `node "${member.name}" is stopping and will be cloned from ${from}`;
 }
@@ -77,16 +77,16 @@ async function reinitInStandbyCluster(context: CommandContext, member: Member, a
   }
   const { name = "", timeline = null, lsn = null } = standbyLeaderOf(context.view()) ?? {};
   if (leader !== member.id && timeline !== null && lsn !== null) {
-    const refusal = whyLeaderNotCopyable(context.state(), name, { timeline, lsn });
+    const refusal = whyLeaderNotClonable(context.state(), name, { timeline, lsn });
     if (refusal !== null) throw new CommandError("not-copyable", refusal, "Promote the other cluster first.");
   }
   requireServer(context, member);
   await requireRestartable(context, member);
-  context.rebuildServer();
+  context.recloneServer();
   return `node "${member.name}" will be cloned from ${leader === member.id ? "the upstream" : "the standby leader"}`;
 }
 
-async function requireCopyable(context: CommandContext): Promise<void> {
+async function requireClonable(context: CommandContext): Promise<void> {
   const state = context.state();
   const primary = state.members.find(({ id }) => id === primaryId(state));
   const why = primary === undefined ? "the cluster has no primary" : await context.whyNotCopyable(primary);

@@ -1,8 +1,8 @@
 /** Applies the rules of `control/server/last-copy.ts` to this node's automatic rejoins, and reports why one waits. */
 
 import {
-  type CopyInput,
-  isTurnToCopy,
+  isTurnToReclone,
+  type RecloneInput,
   type Suspicion,
   suspectSource,
   suspicionFinding,
@@ -65,14 +65,14 @@ export class CopyGuard {
     const { clock, state, selfName } = this.#options;
     this.#wantedSinceMs ??= clock.now();
     const waitedMs = clock.now() - this.#wantedSinceMs;
-    const isTurn = isTurnToCopy(this.#input(source), waitedMs);
+    const isTurn = isTurnToReclone(this.#input(source), waitedMs);
     this.#report(isTurn || waitedMs < turnMs(state().leaseMs) ? null : turnFinding(selfName));
     return isTurn;
   }
 
   /** True if a copy could begin without an announcement. */
   isTurnFree(source: string): boolean {
-    return isTurnToCopy(this.#input(source), 0);
+    return isTurnToReclone(this.#input(source), 0);
   }
 
   /** Call this if the copy cannot begin for another reason, so that no standby waits for it. */
@@ -86,7 +86,7 @@ export class CopyGuard {
     return clock.now() - this.#askedAtMs <= 2 * turnMs(state().leaseMs);
   }
 
-  #input(source: string): CopyInput {
+  #input(source: string): RecloneInput {
     const { state, gossip, clock, selfId, selfName } = this.#options;
     return { state: state(), gossip, now: clock.now(), selfId, selfName, source };
   }

@@ -55,7 +55,7 @@ export interface ReconcilerOptions extends NodeContext {
   readonly driver: { status(): { readonly removedAt: LogIndex } };
   readonly readBarrier: Pick<ReadBarrier, "caughtUp">;
   readonly quorumStatus: Pick<QuorumStatus, "ledForMs">;
-  readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable" | "whyRebuild">;
+  readonly volumes?: Pick<VolumeMonitor, "whyNotPromotable" | "whyReclone">;
   /** Returns undefined without a server. */
   readonly stalls: () => Pick<StallMonitor, "sample" | "endReceiver" | "refetch"> | undefined;
   /** The token of the rejoin that `prepare` abandoned before this start, or "". */
@@ -176,7 +176,7 @@ export class Reconciler {
     this.#hasNewState = false;
     if (this.#status.serverGone) {
       const isOld = isOutdated(this.#options.state().generation?.token, this.#options.record);
-      if (this.#rejoiner.rebuildAsked && !this.#status.leaving && !isOld) await this.#rebuildAtNextStart();
+      if (this.#rejoiner.rebuildAsked && !this.#status.leaving && !isOld) await this.#recloneAtNextStart();
       this.pledger.reportNoPosition(
         this.#status.rejoining || isOld ? { kind: "rejoining" } : { kind: "unable", why: "the server is down" },
       );
@@ -313,7 +313,7 @@ export class Reconciler {
     return {
       rebuildAsked: this.#rejoiner.rebuildAsked,
       whyIncomplete: this.#options.volumes?.whyNotPromotable() ?? null,
-      whyRebuild: this.#options.volumes?.whyRebuild() ?? null,
+      whyReclone: this.#options.volumes?.whyReclone() ?? null,
       isTurnToRestart: isTurnToRestart({ selfId, gossip, state, now }, this.#serverMonitor.lowerThanPrimaryForMs),
       stalls: stalls()?.sample,
       now,
@@ -436,7 +436,7 @@ export class Reconciler {
   }
 
   /** Handles `reinit`. The next pass starts the re-clone, or cancels it if this node has no primary to copy. */
-  rebuildServer(source?: string): void {
+  recloneServer(source?: string): void {
     if (this.#status.leaving || this.#rejoiner.isStarting) {
       throw new CommandError("in-progress", "this node's server is being stopped", "Try again when it has started.");
     }
@@ -446,10 +446,10 @@ export class Reconciler {
   }
 
   /** Handles `reinit` while the server is down. Nothing else repairs a server whose damaged files make every start fail. */
-  async #rebuildAtNextStart(): Promise<void> {
+  async #recloneAtNextStart(): Promise<void> {
     const action = this.#decide();
     if (action.type === "rejoin") await this.#perform(action);
-    else if (action.type === "track") await this.tracker.rebuildStopped(action);
+    else if (action.type === "track") await this.tracker.recloneStopped(action);
     else this.#rejoiner.cancelRebuild();
   }
 
@@ -473,7 +473,7 @@ export class Reconciler {
     return this.#rejoiner.copyGuard;
   }
 
-  get isRebuildAsked(): boolean {
+  get isRecloneAsked(): boolean {
     return this.#rejoiner.rebuildAsked;
   }
 

@@ -163,7 +163,7 @@ export class Tracker {
   }
 
   /** Handles `reinit` while the server is down. */
-  async rebuildStopped(action: Track): Promise<void> {
+  async recloneStopped(action: Track): Promise<void> {
     const { rejoiner } = this.#options;
     const access = this.#options.server.upstreamAccess;
     const plan = access && (await this.#plan(access, action, null).catch(() => null));

@@ -30,7 +30,7 @@ export interface BlockedAgentOptions extends NodeContext {
   readonly inPlace: Pick<RestartInPlace, "claimAfterHold">;
   readonly record: NodeRecord;
   readonly serverStatus: Pick<ServerStatus, "rejoining">;
-  readonly reconciler: Pick<Reconciler, "rejoinOutdated" | "isRebuildAsked">;
+  readonly reconciler: Pick<Reconciler, "rejoinOutdated" | "isRecloneAsked">;
 }
 
 const pollMs = 200;
@@ -102,7 +102,7 @@ export class BlockedAgent {
     await staging.expectNewData();
     this.#tell(`${outdated}, and it is waiting to rejoin from the primary`);
     const isSameDatabase = config().server.systemIdentifier === state().systemIdentifier;
-    const mayRewind = isSameDatabase && record.rejoinUnder(null) === null && !reconciler.isRebuildAsked;
+    const mayRewind = isSameDatabase && record.rejoinUnder(null) === null && !reconciler.isRecloneAsked;
     await startBlocker.write();
     const action = state().stop ? null : catchUp({ state: state(), gossip, selfId, node: record, mayRewind });
     if (action !== null) await reconciler.rejoinOutdated(action);

@@ -63,7 +63,7 @@ export function createProbes(
         hasPriorityTag: /failover_priority/i.test(setting("tags")),
       };
     },
-    copy: () => runTask("checkCopying", installation),
+    copy: () => runTask("checkCloning", installation),
     login: checkLogins,
     upstream: async (request) => {
       const self = state()?.members.findLast(({ name }) => name === config().nodeId);

@@ -87,7 +87,7 @@ async function endUnlessNeeded(agent: Agent, onBusy: () => void): Promise<void> 
   const isNeeded = () => {
     // `prepare` begins the re-clone when this agent has exited.
     if (components.serverStatus.rejoining) return false;
-    if (agent.isMissed || components.reconciler.isRebuildAsked) return true;
+    if (agent.isMissed || components.reconciler.isRecloneAsked) return true;
     const view = agent.view();
     return (hasBackups && !healthyPrimary(view)) || (keepsFailing && leadingMember(view) !== undefined);
   };

@@ -67,7 +67,7 @@ export interface CommandContext {
   /** Signals the local server to reload its configuration. Returns false if it is not running. */
   readonly reloadServer: () => Promise<boolean>;
   /** Stops the local server so that it is re-cloned before its next start. */
-  readonly rebuildServer: (source?: string) => void;
+  readonly recloneServer: (source?: string) => void;
   /** The node whose damaged pages keep this node, which has no usable data, from being cloned; otherwise null. */
   readonly damagedSource?: () => Promise<string | null>;
   /** Lets `prepare` copy those pages. */

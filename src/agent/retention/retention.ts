@@ -30,13 +30,13 @@ import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import { ArchiveKeeper } from "./archive-keeper.js";
 import { CatalogAudit } from "./catalog-audit.js";
-import { type Obstacle, obstacles } from "./copy-validity.js";
 import { DeclaredSlots } from "./declared-slots.js";
 import { LeftoverArchiver } from "./leftover-archiver.js";
 import { LocalSlots, type RetentionContext } from "./local-slots.js";
 import { RoomKeeper, type RoomKeeperOptions } from "./room-keeper.js";
 import { SlotCopier } from "./slot-copier.js";
-import { isCopied, replicationDelayMs, SlotRecorder } from "./slot-recorder.js";
+import { isCarried, replicationDelayMs, SlotRecorder } from "./slot-recorder.js";
+import { type Obstacle, obstacles } from "./slot-validity.js";
 
 export interface RetentionOptions extends RetentionContext, RoomKeeperOptions {
   readonly archiveLeftovers?: ArchiveLeftovers | undefined;
@@ -226,7 +226,7 @@ export class Retention {
   /** Lists the slots after searching the WAL for those that need it. */
   async #auditedListing({ local, audit }: Parts): Promise<SlotListing> {
     const listing = await local.access.list();
-    const slots = listing.inRecovery ? (this.#options.state().slots?.slots ?? []) : listing.slots.filter(isCopied);
+    const slots = listing.inRecovery ? (this.#options.state().slots?.slots ?? []) : listing.slots.filter(isCarried);
     return (await audit.advance(listing, slots)) ? local.access.list() : listing;
   }
 

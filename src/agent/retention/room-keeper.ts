@@ -157,16 +157,16 @@ export class RoomKeeper {
     const { segmentBytes } = listing;
     const usage = await access.standbyWal.usage(segmentBytes);
     const held = await this.#heldForOthers(listing);
-    const claims = [...needs, ...[...held, ...usage.pendingCopies].flatMap(({ restartLsn }) => restartLsn ?? [])];
+    const claims = [...needs, ...[...held, ...usage.pendingSlotCopies].flatMap(({ restartLsn }) => restartLsn ?? [])];
     // Giving up a claim frees nothing beyond a slot that stays, or beyond the start of WAL that may have diverged.
-    const yielding = [...held, ...usage.pendingCopies].map(({ name }) => name);
+    const yielding = [...held, ...usage.pendingSlotCopies].map(({ name }) => name);
     const staying = (usage.slots ?? []).flatMap(({ name, restartLsn }) => (yielding.includes(name) ? [] : restartLsn));
     const ownLsn = [...staying, ...this.#forksAhead()].reduce(earlierLsn, usage.ownLsn);
     const floorLsn = laterLsn(floorFor({ ...usage, ownLsn }, missingBytes(space), claims), this.#floorLsn);
     const isOlder = ({ restartLsn }: Pick<SlotState, "restartLsn">) => compareLsn(restartLsn ?? floorLsn, floorLsn) < 0;
     this.#floorLsn = floorLsn;
     for (const slot of held.filter(isOlder)) await this.#giveUp(slot, listing, needs);
-    for (const { name } of usage.pendingCopies.filter(isOlder)) await access.evict(name);
+    for (const { name } of usage.pendingSlotCopies.filter(isOlder)) await access.evict(name);
     // Until another primary has opened, this node may be elected again, and would then archive its own queue.
     const keepsUnarchived = context.state().phase.kind !== "steady";
     const removed = await access.standbyWal.remove({ segmentBytes, beforeLsn: floorLsn, keepsUnarchived });

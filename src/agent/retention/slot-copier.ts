@@ -21,8 +21,8 @@ import { ServerError } from "../../postgres/errors.js";
 import type { SlotListing } from "../../postgres/retention/slot-access-types.js";
 import { warnAndRecord } from "../server/history-notes.js";
 import type { CatalogAudit } from "./catalog-audit.js";
-import { type CopyFacts, type Obstacle, obstacles, refused, whyInvalid, whyNotReady } from "./copy-validity.js";
 import type { LocalSlots } from "./local-slots.js";
+import { type Obstacle, obstacles, refused, type SlotCopyFacts, whyInvalid, whyNotReady } from "./slot-validity.js";
 
 /** One pass over the slots. */
 export class SlotCopier {
@@ -234,7 +234,7 @@ export class SlotCopier {
     return slotNamed(this.#record.slots, name) !== undefined && (isDeclared || restartLsn === null);
   }
 
-  async #facts(slot: RecordedSlot, isOwn: boolean, promotion: CopyFacts["promotion"]): Promise<CopyFacts> {
+  async #facts(slot: RecordedSlot, isOwn: boolean, promotion: SlotCopyFacts["promotion"]): Promise<SlotCopyFacts> {
     const listing = this.#listing;
     const logged = slot.logical?.snapshotAt;
     const isReplayed = logged !== undefined && compareLsn(logged.endLsn, listing.lsn) <= 0;
@@ -251,7 +251,7 @@ export class SlotCopier {
     };
   }
 
-  async #write(slot: RecordedSlot, { listing, present, snapshot }: CopyFacts): Promise<Obstacle | null> {
+  async #write(slot: RecordedSlot, { listing, present, snapshot }: SlotCopyFacts): Promise<Obstacle | null> {
     // A consumer is reading from this standby, and advances the copy itself.
     if (present?.isActive) return null;
     const restartLsn = slot.restartLsn && earlierLsn(slot.restartLsn, listing.lsn);

@@ -33,8 +33,8 @@ import type { SlotListing } from "../../postgres/retention/slot-access-types.js"
 import { sleep } from "../runtime/clock.js";
 import { warnAndRecord } from "../server/history-notes.js";
 import type { CatalogAudit } from "./catalog-audit.js";
-import { obstacles } from "./copy-validity.js";
 import type { LocalSlots } from "./local-slots.js";
+import { obstacles } from "./slot-validity.js";
 
 /** Time for the standbys to confirm WAL that has just been written. */
 export const replicationDelayMs = 100;
@@ -66,9 +66,9 @@ export class SlotRecorder {
     const local = this.#local;
     const { state, selfName } = local.context;
     const all = listing.slots.filter(({ name }) => isUserSlot(name));
-    const damaged = all.filter((slot) => isCopied(slot) && this.#audit.verdict(slot).kind === "damaged");
+    const damaged = all.filter((slot) => isCarried(slot) && this.#audit.verdict(slot).kind === "damaged");
     const usable = all.filter((slot) => !slot.isInvalid && !damaged.includes(slot));
-    const originals = usable.filter(isCopied).map(stateOf);
+    const originals = usable.filter(isCarried).map(stateOf);
     let previous = state().slots;
     if (previous === undefined) {
       if (all.length === 0) return [];
@@ -210,7 +210,7 @@ export class SlotRecorder {
   }
 }
 
-export function isCopied({ name, isInvalid, isNative }: LocalSlot): boolean {
+export function isCarried({ name, isInvalid, isNative }: LocalSlot): boolean {
   return isUserSlot(name) && !isInvalid && !isNative;
 }
 

@@ -35,9 +35,9 @@ export interface ReadinessOptions {
 const localEveryMs = 30_000;
 /** Covers what is not compared for changes: locales, binaries, and files included by pg_hba.conf. */
 const reparseEveryMs = 3_600_000;
-const copyEveryMs = 600_000;
+const cloneCheckEveryMs = 600_000;
 /** This check walks the whole data directory, which can wait until a server that has just started has warmed up. */
-const firstCopyMs = 20_000;
+const firstCloneCheckMs = 20_000;
 /** Each login may be written to the peer's log. */
 const loginEveryMs = 300_000;
 /** The first retry after a finding comes early, because the cause is often temporary. */
@@ -99,7 +99,7 @@ class Task {
 export class ReadinessMonitor {
   readonly #options: ReadinessOptions;
   readonly #local: Task;
-  readonly #copy: Task;
+  readonly #cloning: Task;
   #logins = new Map<NodeId, { readonly task: Task; readonly dsn: string; readonly hbaRevision: number }>();
   #upstream: Task[] = [];
   /** Requests waiting for fresh results, with their deadlines. */
@@ -119,8 +119,8 @@ export class ReadinessMonitor {
     this.#busyAtMs = options.now();
     this.#steadyAtMs = options.now();
     this.#local = new Task("restart", localEveryMs, options.now, () => this.#checkLocal());
-    this.#copy = new Task("copy", copyEveryMs, options.now, async () => options.probes?.copy() ?? []);
-    this.#copy.dueMs = options.now() + firstCopyMs;
+    this.#cloning = new Task("copy", cloneCheckEveryMs, options.now, async () => options.probes?.copy() ?? []);
+    this.#cloning.dueMs = options.now() + firstCloneCheckMs;
   }
 
   get probes(): ReadinessProbes | null {
@@ -139,7 +139,7 @@ export class ReadinessMonitor {
     this.#publish();
     if (this.#busy() !== null) this.#busyAtMs = nowMs;
     if (nowMs - this.#busyAtMs < settleMs) return;
-    const idleGroups = [[this.#local, this.#copy], this.#loginTasks(), this.#upstream].filter(
+    const idleGroups = [[this.#local, this.#cloning], this.#loginTasks(), this.#upstream].filter(
       (group) => !group.some((task) => task.isRunning),
     );
     const due = idleGroups.flat().find(({ dueMs }) => dueMs <= nowMs);
@@ -163,7 +163,7 @@ export class ReadinessMonitor {
     if (cause !== null) return [skipped("node", cause)];
     this.#trackPeers();
     this.#reparseAtMs = 0;
-    const files = loginsTo === undefined ? [this.#local, this.#copy] : [this.#local];
+    const files = loginsTo === undefined ? [this.#local, this.#cloning] : [this.#local];
     const logins = [...this.#loginTasks(loginsTo), ...(loginsTo === undefined ? this.#upstream : [])];
     const finished = new Set<Task>();
     const runInTurn = async (tasks: readonly Task[]) => {
@@ -215,7 +215,7 @@ export class ReadinessMonitor {
   }
 
   #tasks(): Task[] {
-    return [this.#local, this.#copy, ...this.#loginTasks(), ...this.#upstream];
+    return [this.#local, this.#cloning, ...this.#loginTasks(), ...this.#upstream];
   }
 
   /** Forgets the result for a peer that stopped or moved, so that it is checked again when it is back. */
@@ -228,7 +228,7 @@ export class ReadinessMonitor {
         const request = upstream();
         return (request && probes.upstream?.(request)) ?? [];
       });
-      task.dueMs = now() + firstCopyMs;
+      task.dueMs = now() + firstCloneCheckMs;
       this.#upstream = [task];
     }
     this.#logins = new Map(

@@ -133,7 +133,7 @@ export class VolumeMonitor {
   }
 
   /** Why this standby must be cloned again, or null. It waits until its own volumes are back and the primary has them. */
-  whyRebuild(): string | null {
+  whyReclone(): string | null {
     const stale = this.#records.find(({ id, condition }) => condition === "stale" && isTablespace(id));
     return stale === undefined || this.whyNoRejoin() !== null ? null : describeLoss(stale);
   }

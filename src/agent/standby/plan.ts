@@ -7,7 +7,7 @@ import type { WalPoint } from "../../control/standby/history.js";
 import {
   chooseSource,
   type RemoteServer,
-  whyLeaderNotCopyable,
+  whyLeaderNotClonable,
   whyNoSource,
   whyUnfit,
 } from "../../control/standby/upstream.js";
@@ -85,7 +85,7 @@ export async function planFromUpstream(situation: Situation, upstream: Upstream)
 export async function planFromLeader(situation: Situation, leader: Member, upstream: Upstream): Promise<Plan> {
   const source = { ...(await situation.access.inspect(leader.dsn)), name: leader.name };
   // The command has checked this too, but the leader may have changed since.
-  const refusal = situation.wantsCopy ? whyLeaderNotCopyable(situation.state, leader.name, source.history) : null;
+  const refusal = situation.wantsCopy ? whyLeaderNotClonable(situation.state, leader.name, source.history) : null;
   if (refusal !== null) return waiting(refusal, null);
   const judged = await judge(situation, source);
   const { verdict } = judged;
@@ -126,9 +126,9 @@ async function judge(situation: Situation, source: RemoteServer, hasArchive = fa
   const { access, end, wantsCopy, pointedAt, token } = situation;
   if (wantsCopy) return { verdict: { kind: "rebuild", why: "an operator asked for a new copy" } };
   if (end === null) {
-    const isCopyOfSource = pointedAt === null || compareTokens(pointedAt, token) === 0;
+    const isCloneOfSource = pointedAt === null || compareTokens(pointedAt, token) === 0;
     return {
-      verdict: isCopyOfSource ? { kind: "follow" } : { kind: "rebuild", why: "this node's copy is incomplete" },
+      verdict: isCloneOfSource ? { kind: "follow" } : { kind: "rebuild", why: "this node's copy is incomplete" },
     };
   }
   const comparison = await compareWith(access, end, source);

@@ -118,8 +118,8 @@ async function updateNode(container: Container, terminal: Terminal): Promise<voi
 async function joinCluster(container: Container, terminal: Terminal): Promise<boolean> {
   const { pgdata } = container.plan;
   const hasOwnDatabase = requireUsableVolume(container);
-  const hasCopy = !hasOwnDatabase && (holdsServer(pgdata) || isHalfClone(pgdata));
-  const token = await findCluster(container, hasCopy, terminal);
+  const hasClone = !hasOwnDatabase && (holdsServer(pgdata) || isHalfClone(pgdata));
+  const token = await findCluster(container, hasClone, terminal);
   if (token === null) return false;
   if (hasOwnDatabase) throw foreignDatabase(pgdata, "the other nodes already have a cluster");
   const plan = await enroll(container, token);

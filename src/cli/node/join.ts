@@ -15,8 +15,8 @@ import { firstWithReloadableArchive, leaveArchiveBeforeStart } from "../../postg
 import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { readControlFile } from "../../postgres/formats/control-file.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
+import type { CloneCommand } from "../../postgres/prepare/clone-command.js";
 import { isHalfClone } from "../../postgres/prepare/journal.js";
-import type { CloneCommand } from "../../postgres/prepare/restored-copy.js";
 import { splitHostPort } from "../client/address.js";
 import { findAgent, type TargetOptions } from "../client/agent-client.js";
 import { isMissingFile, readCredentials } from "../client/credentials.js";
@@ -26,12 +26,12 @@ import { cliFeatures } from "../features.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
 import { findBindir } from "./bindir.js";
+import { requireIncludes, useOwnPaths } from "./cloned-paths.js";
 import { secretBeside, withCopiedSecret } from "./cluster-secret.js";
-import { requireIncludes, useOwnPaths } from "./copied-paths.js";
 import { describeClosedNodes, findClosedNodes } from "./hba-check.js";
 import { inheritedSettings } from "./inherited-settings.js";
 import { nextSteps } from "./init.js";
-import { raiseLimits, requireUnusedState } from "./new-copy.js";
+import { raiseLimits, requireUnusedState } from "./new-clone.js";
 import {
   hbaLines,
   type NodeFlags,
@@ -164,7 +164,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
     return;
   }
   // An interrupted run may have copied an earlier primary.
-  const isNewCopy = flags.cloneCommand === undefined && !fill && !isHalfClone(flags.pgdata);
+  const isNewClone = flags.cloneCommand === undefined && !fill && !isHalfClone(flags.pgdata);
   terminal.note(`cloning ${source.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
   let primarySettings: ReadonlyMap<string, string> = new Map();
   // A directory created with mkdir usually has a mode that PostgreSQL refuses.
@@ -176,7 +176,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
     sourceDsn: source.dsn,
     maxRateKb: flags.maxRate,
     ...(fill && { fill }),
-    ...(flags.afterClone === undefined && { checkCopy: requireIncludes }),
+    ...(flags.afterClone === undefined && { checkClone: requireIncludes }),
     ...(flags.cloneCommand === undefined
       ? {}
       : { command: cloneCommand(flags, flags.cloneCommand, info, primary), fallback: flags.cloneFallback === true }),
@@ -206,14 +206,14 @@ async function joinOnce(given: JoinFlags, terminal: Terminal, bar: ProgressBar):
   await raiseLimits(flags.pgdata, bindir, [...left, ...Object.keys(flags.set)], terminal);
   await configureNewNode(flags, bindir, terminal);
   // A base backup has its WAL, so a hanging archive must not delay its start. PostgreSQL 13 could not turn the archive on again.
-  if (isNewCopy && (dataMajor(flags.pgdata) ?? 0) * 10_000 >= firstWithReloadableArchive)
+  if (isNewClone && (dataMajor(flags.pgdata) ?? 0) * 10_000 >= firstWithReloadableArchive)
     await leaveArchiveBeforeStart({
       pgdata: flags.pgdata,
       bindir,
       log: (_, text) => terminal.note(`warning: ${text}`),
     });
-  const copiedUnder = isNewCopy ? await tokenSince(flags, info) : null;
-  await formatState(flags, info, copiedUnder);
+  const clonedUnder = isNewClone ? await tokenSince(flags, info) : null;
+  await formatState(flags, info, clonedUnder);
   terminal.print(nextSteps(flags, bindir));
 }
 
@@ -320,10 +320,10 @@ async function tokenSince(flags: JoinFlags, { token }: ClusterInfo): Promise<str
 
 /**
  * Creates the state with which the node registers when it starts.
- * @param copiedUnder the token of the cloned primary. The node may follow that primary without a query to its own server, which
+ * @param clonedUnder the token of the cloned primary. The node may follow that primary without a query to its own server, which
  * rejects connections at first if a transaction with many subtransactions was open during the clone.
  */
-async function formatState(flags: JoinFlags, info: ClusterInfo, copiedUnder: string | null = null): Promise<void> {
+async function formatState(flags: JoinFlags, info: ClusterInfo, clonedUnder: string | null = null): Promise<void> {
   const { emptyNodeState, formatStateDir, writeNodeState } = await import("../../storage/index.js");
   const stateDir = stateDirectory(flags);
   await formatStateDir(stateDir, {
@@ -335,7 +335,7 @@ async function formatState(flags: JoinFlags, info: ClusterInfo, copiedUnder: str
     raftId: 0,
   });
   // In a standby cluster, the token shows that any marker in the data is the upstream's.
-  const pointedAt = info.isStandbyCluster ? info.token : copiedUnder;
+  const pointedAt = info.isStandbyCluster ? info.token : clonedUnder;
   if (pointedAt !== null) await writeNodeState(stateDir, { ...emptyNodeState, pointedAt });
 }
 

@@ -21,10 +21,10 @@ import { CliError, exitCodes } from "../errors.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
 import type { UpstreamFlags } from "../standby/flags.js";
+import { useOwnPaths } from "./cloned-paths.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
-import { useOwnPaths } from "./copied-paths.js";
 import { inheritedSettings } from "./inherited-settings.js";
-import { raiseLimits, requireUnusedState } from "./new-copy.js";
+import { raiseLimits, requireUnusedState } from "./new-clone.js";
 import { hbaLines, type NodeFlags, nodeSettings, stateDirectory } from "./node-options.js";
 import { holdsServer, requireEmpty, requireValidSettings, serverMajor } from "./preconditions.js";
 
@@ -51,18 +51,18 @@ export async function initStandbyCluster(
   const { pgdata, cloneCommand } = flags;
   const major = await serverMajor(bindir);
   const upstream = readUpstream(flags, major);
-  const isCopied = flags.afterClone !== undefined && holdsServer(pgdata) && !isHalfClone(pgdata);
-  if (!isCopied && !isHalfClone(pgdata)) await requireEmpty(flags);
+  const isCloned = flags.afterClone !== undefined && holdsServer(pgdata) && !isHalfClone(pgdata);
+  if (!isCloned && !isHalfClone(pgdata)) await requireEmpty(flags);
   await requireUnusedState(flags);
   // Without `bootstrap`, a node that loses its state directory cannot found a cluster that accepts writes.
   const settings = nodeSettings(flags, false);
   await requireValidSettings(flags, { bindir, settings }, terminal);
   const rules = await hbaLines(flags);
   const source = upstream.dsn === null ? null : await findPrimary(upstream.dsn, major);
-  if (isCopied && readControlFile(pgdata).systemIdentifier !== source?.systemIdentifier) await requireEmpty(flags);
+  if (isCloned && readControlFile(pgdata).systemIdentifier !== source?.systemIdentifier) await requireEmpty(flags);
   // The copy checks again, and gives the warnings then.
   const log = (message: string) => (flags.dryRun === true ? terminal.note(message) : undefined);
-  if (!isCopied) await requireRoomToClone({ pgdata, sourceDsn: source?.dsn ?? "", command: cloneCommand, log });
+  if (!isCloned) await requireRoomToClone({ pgdata, sourceDsn: source?.dsn ?? "", command: cloneCommand, log });
   const what = cloneCommand === undefined ? `copy ${source?.name}` : "run the clone command";
   if (flags.dryRun === true) {
     terminal.print(`would do: ${what} to create ${pgdata} as node ${flags.nodeId} of a new standby cluster`);
@@ -72,7 +72,7 @@ export async function initStandbyCluster(
   if (secret !== null) terminal.note(secret);
   makeSecret(flags);
   const inherited = await withSlot(source, upstream.slot, async () =>
-    isCopied ? new Map<string, string>() : copy(flags, { bindir, major, source, upstream }, terminal),
+    isCloned ? new Map<string, string>() : cloneUpstream(flags, { bindir, major, source, upstream }, terminal),
   );
   await flags.afterClone?.();
   // The upstream's standbys mean nothing to this cluster, whose commits would wait for them forever.
@@ -164,7 +164,7 @@ async function withSlot<T>(source: RemoteServer | null, slot: string, work: () =
 }
 
 /** Returns the settings in the upstream's pg_replica.conf, if it has one. */
-async function copy(
+async function cloneUpstream(
   flags: StandbyInitFlags,
   job: {
     readonly bindir: string;

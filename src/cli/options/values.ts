@@ -29,7 +29,7 @@ export function bytes(min: number, max: number): NumberParser {
 }
 
 /** Parses a transfer rate into kilobytes per second. */
-export function copyRate(text: string): number {
+export function transferRate(text: string): number {
   const rate = parseRate(text);
   if (rate !== null) return rate;
   throw new InvalidArgumentError(`Expected ${rateAdvice}.`);

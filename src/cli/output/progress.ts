@@ -3,7 +3,7 @@ import cliProgress from "cli-progress";
 import { formatBytes } from "./formats.js";
 import type { Terminal } from "./terminal.js";
 
-export interface CopyProgress {
+export interface TransferProgress {
   readonly doneBytes: number;
   readonly totalBytes: number;
 }
@@ -22,7 +22,7 @@ export class ProgressBar {
     this.#terminal = terminal;
   }
 
-  update(step: string, progress: CopyProgress): void {
+  update(step: string, progress: TransferProgress): void {
     if (step !== this.#step) this.end();
     this.#step = step;
     if (this.#terminal.interactive) this.#draw(step, progress);
@@ -35,7 +35,7 @@ export class ProgressBar {
     this.#lastTenth = -1;
   }
 
-  #draw(step: string, { doneBytes, totalBytes }: CopyProgress): void {
+  #draw(step: string, { doneBytes, totalBytes }: TransferProgress): void {
     const payload = { done: formatBytes(doneBytes), all: formatBytes(totalBytes) };
     if (this.#bar === null) {
       const format = `${step} {bar} {percentage}% {done} of {all}, {eta_formatted} left`;
@@ -50,7 +50,7 @@ export class ProgressBar {
     this.#bar.update(doneBytes, payload);
   }
 
-  #line(step: string, { doneBytes, totalBytes }: CopyProgress): void {
+  #line(step: string, { doneBytes, totalBytes }: TransferProgress): void {
     const tenth = totalBytes <= 0 ? 0 : Math.floor((10 * doneBytes) / totalBytes);
     if (tenth === this.#lastTenth) return;
     this.#lastTenth = tenth;

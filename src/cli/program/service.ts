@@ -8,7 +8,7 @@ import { exitCodes } from "../errors.js";
 import type { ForceQuorumFlags } from "../manage/force-quorum.js";
 import { nodeId, normalizePeers, siteName } from "../node/peers.js";
 import { configFileOption, type PrepareFlags, withChange, withDataDirectory } from "../options/options.js";
-import { bytes, copyRate, isEnabledInEnvironment, keyword, milliseconds, wholeNumber } from "../options/values.js";
+import { bytes, isEnabledInEnvironment, keyword, milliseconds, transferRate, wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
 import { ownProgram } from "../run.js";
 import type { WitnessFlags } from "../service/witness.js";
@@ -19,7 +19,11 @@ export function addServiceCommands(program: Command, terminal: Terminal): void {
   )
     .addOption(configFileOption)
     .option("--state-dir <directory>", "state directory (default: pg_replica.state_dir)")
-    .option("--max-rate <rate>", "maximum transfer rate per second (default: pg_replica.rebuild_max_rate)", copyRate)
+    .option(
+      "--max-rate <rate>",
+      "maximum transfer rate per second (default: pg_replica.rebuild_max_rate)",
+      transferRate,
+    )
     .addHelpText(
       "after",
       "\nExits with status 0 if the server can start, 1 if prepare should be run again," +

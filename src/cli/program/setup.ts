@@ -8,7 +8,7 @@ import type { JoinFlags } from "../node/join.js";
 import { addNodeOptions, authMethod, type NodeFlags } from "../node/node-options.js";
 import { nodeId } from "../node/peers.js";
 import { withDataDirectory } from "../options/options.js";
-import { copyRate, seconds, wholeNumber } from "../options/values.js";
+import { seconds, transferRate, wholeNumber } from "../options/values.js";
 import type { Terminal } from "../output/terminal.js";
 import { superviseNode } from "./service.js";
 import { withUpstream } from "./standby.js";
@@ -20,7 +20,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
       "--clone-command <command>",
       "for a standby cluster: shell command that restores a backup into $PG_REPLICA_TARGET",
     )
-    .option("--max-rate <rate>", "for a standby cluster: maximum transfer rate per second, such as 50MB", copyRate)
+    .option("--max-rate <rate>", "for a standby cluster: maximum transfer rate per second, such as 50MB", transferRate)
     .option("--superuser <name>", "name of the database superuser", "postgres")
     .option("--auth <method>", "authentication method for pg_hba.conf", authMethod, "scram-sha-256")
     .option("--pwfile <file>", "file containing the superuser's password")
@@ -37,7 +37,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
   )
     .requiredOption("--from <host[:raftport]>", "Raft address of any cluster member (default port: 7400)")
     .option("--auth <method>", "authentication method for new pg_hba.conf entries", authMethod, "scram-sha-256")
-    .option("--max-rate <rate>", "maximum transfer rate per second, such as 50MB (default: no limit)", copyRate)
+    .option("--max-rate <rate>", "maximum transfer rate per second, such as 50MB (default: no limit)", transferRate)
     .option(
       "--clone-command <command>",
       "shell command that restores a backup into $PG_REPLICA_TARGET (default: use pg_basebackup)",

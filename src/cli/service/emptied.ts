@@ -8,7 +8,7 @@ import { judgeReclone, type RecloneVerdict } from "../../control/server/reclone-
 import { formatToken } from "../../control/values/token.js";
 import { serversIn } from "../../postgres/os/processes.js";
 import { emptiedReason, lostByRefill } from "../../postgres/prepare/consent.js";
-import { createDataDirectory, isEmptied, requestCopy, requireMounts } from "../../postgres/prepare/emptied.js";
+import { createDataDirectory, isEmptied, requestReclone, requireMounts } from "../../postgres/prepare/emptied.js";
 import { restoreNodeFiles } from "../../postgres/prepare/node-files.js";
 import type { SavedNode } from "../../postgres/prepare/saved-node.js";
 import { voteOnlyFile } from "../../postgres/prepare/state.js";
@@ -20,7 +20,7 @@ import type { Terminal } from "../output/terminal.js";
 import { VoteOnlyAgent } from "./vote-only.js";
 
 type Node = SavedNode & { readonly file: string };
-type Copy = Extract<RecloneVerdict, { kind: "copy" }>;
+type Reclone = Extract<RecloneVerdict, { kind: "reclone" }>;
 
 const askTimeoutMs = 3000;
 const retryMs = 500;
@@ -31,7 +31,7 @@ const leftoverHint =
   "Move those files aside. If you have kept the old data directory, point its links at their new place.";
 
 /** Returns true if a copy was requested, or false if the directory has data. @throws CliError, PrepareError */
-export async function requestCopyIfEmptied(node: Node, terminal: Terminal): Promise<boolean> {
+export async function requestRecloneIfEmptied(node: Node, terminal: Terminal): Promise<boolean> {
   if (!isEmptied(node)) return false;
   await requireMounts(node);
   if (serversIn(node.pgdata).length > 0) {
@@ -43,24 +43,24 @@ export async function requestCopyIfEmptied(node: Node, terminal: Terminal): Prom
   const voter = existsSync(join(node.stateDir, voteOnlyFile))
     ? new VoteOnlyAgent({ stateDir: node.stateDir, warn: (text) => terminal.note(`warning: ${text}`) })
     : null;
-  const copy = await waitForSource(node, terminal).finally(() => voter?.end());
+  const reclone = await waitForSource(node, terminal).finally(() => voter?.end());
   // The operator may have mounted, unmounted or restored something meanwhile.
-  if (copy === null || !isEmptied(node)) return false;
+  if (reclone === null || !isEmptied(node)) return false;
   await requireMounts(node);
-  await requestCopy(node, intentOf(node, copy));
+  await requestReclone(node, intentOf(node, reclone));
   return true;
 }
 
 /** Returns null if the directory is no longer empty. */
-async function waitForSource(node: Node, terminal: Terminal): Promise<Copy | null> {
+async function waitForSource(node: Node, terminal: Terminal): Promise<Reclone | null> {
   const credentials = await credentialsOf(node);
   const untilMs = performance.now() + waitLimitMs;
   for (let logged = ""; isEmptied(node); await sleep(retryMs)) {
     const verdicts = await Promise.all(node.addresses.map((address) => askMember(node, address, credentials)));
-    const copy = verdicts.find((verdict) => verdict.kind === "copy");
-    if (copy !== undefined) {
+    const reclone = verdicts.find((verdict) => verdict.kind === "reclone");
+    if (reclone !== undefined) {
       const lost = lostByRefill(node.pgdata, node.layout);
-      if (lost.length === 0) return copy;
+      if (lost.length === 0) return reclone;
       const message = `cloning node "${node.name}" would delete ${lost.join(" and ")}`;
       if (performance.now() >= untilMs) throw new CliError("not-empty", message, leftoverHint, exitCodes.failed);
       if (message !== logged) terminal.note(`waiting: ${message}\nhint: ${leftoverHint}`);
@@ -111,7 +111,7 @@ export async function askMember(
   }
 }
 
-function intentOf({ name, clusterId }: Node, { view, source, token, systemIdentifier }: Copy): RejoinIntent {
+function intentOf({ name, clusterId }: Node, { view, source, token, systemIdentifier }: Reclone): RejoinIntent {
   const others = view.members.filter(
     (member) => member.role !== "witness" && member !== source && member.name !== name,
   );

@@ -50,7 +50,7 @@ import { configuredRate } from "../options/rate.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
 import { waitWhileCopy } from "./copy-wait.js";
-import { requestCopyIfEmptied } from "./emptied.js";
+import { requestRecloneIfEmptied } from "./emptied.js";
 import { fitAdopted, fitListing, fitMemory } from "./machine.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
 
@@ -135,7 +135,7 @@ class Preparation implements Record<StartStep, () => unknown> {
       if (this.facts.isHeld()) return;
       throw error;
     }
-    this.#isEmptied = this.#saved !== null && (await requestCopyIfEmptied(this.#saved, this.terminal));
+    this.#isEmptied = this.#saved !== null && (await requestRecloneIfEmptied(this.#saved, this.terminal));
   }
 
   async configure(): Promise<void> {

@@ -9,7 +9,7 @@ import { signalUnlessGone } from "../../postgres/os/processes.js";
 import type { Assistant } from "../../postgres/prepare/index.js";
 import { callHolder } from "../../storage/state-dir-lock.js";
 import { exitCodes } from "../errors.js";
-import type { CopyProgress } from "../output/progress.js";
+import type { TransferProgress } from "../output/progress.js";
 import { ownProgram } from "../run.js";
 
 export interface VoteOnlyAgentOptions {
@@ -45,7 +45,7 @@ export class VoteOnlyAgent implements Assistant {
   }
 
   /** Passes the progress to the agent, which gossips it. */
-  tell({ doneBytes, totalBytes }: CopyProgress): void {
+  tell({ doneBytes, totalBytes }: TransferProgress): void {
     const percent = totalBytes <= 0 ? 0 : Math.floor((100 * doneBytes) / totalBytes);
     if (percent === this.#percent) return;
     this.#percent = percent;

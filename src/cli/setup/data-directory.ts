@@ -43,7 +43,7 @@ export async function createDataDirectory(plan: Plan, source: DataSource, termin
   const cluster = await readClusterFacts();
   if (plan.waldir !== undefined && isMovingWal(plan.pgdata)) await moveWal(plan.pgdata, plan.waldir);
   if (plan.role === "standby") await joinCluster(plan, cluster, source, terminal);
-  else if (plan.role === "follower") await copyUpstream(plan, cluster, source, terminal);
+  else if (plan.role === "follower") await cloneUpstream(plan, cluster, source, terminal);
   else if (plan.adopt) await adopt(plan, cluster, source, terminal);
   else if (source.restore) await restore(plan, cluster, source.restore, terminal);
   else await initialize(plan, cluster, terminal);
@@ -130,7 +130,7 @@ async function joinCluster(
   await runJoin({ ...nodeFlags(plan, cluster, inherited.nodeSettings), ...options, afterClone }, terminal);
 }
 
-async function copyUpstream(plan: Plan, cluster: ClusterFacts, { maxRate }: DataSource, terminal: Terminal) {
+async function cloneUpstream(plan: Plan, cluster: ClusterFacts, { maxRate }: DataSource, terminal: Terminal) {
   if (cluster.upstream === undefined)
     throw new CliError(
       "bad-usage",

@@ -96,7 +96,7 @@ export interface NodeInput {
   /** The volume that this node lacks, if that rules out its promotion. */
   readonly whyIncomplete?: string | null;
   /** The damage to this standby's data that a new copy would repair. */
-  readonly whyRebuild?: string | null;
+  readonly whyReclone?: string | null;
   /** True if this standby's replay is paused for a setting, and the other nodes can spare it for a restart. */
   readonly isTurnToRestart?: boolean;
   /** Absent while the server is not up. */

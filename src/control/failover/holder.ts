@@ -114,14 +114,14 @@ export function openTimeoutStartMs(input: LeaderInput): Millis {
 }
 
 /** True if the only standbys are rejoining from the promoted node. Replacing it would make them start again. */
-export function isBeingCopied(input: LeaderInput): boolean {
+export function isAwaitingRejoins(input: LeaderInput): boolean {
   const holder = currentHolder(input.state);
   if (holder === null || !isActive(input, holder)) return false;
   // The holder needs no standby to write its marker, so a copy cannot explain that delay. Its storage may hang, and the
   // standbys would then wait for it as well.
   if (!isMarked(input.state)) return false;
   const isAwaited = ({ id }: Member) =>
-    id !== holder && ((isActive(input, id) && isRejoining(input, id)) || isJustCopied(input, id));
+    id !== holder && ((isActive(input, id) && isRejoining(input, id)) || hasJustRejoined(input, id));
   return aliveElectors(input).filter(isElectable).every(isAwaited) && input.state.members.some(isAwaited);
 }
 
@@ -129,7 +129,7 @@ export function isBeingCopied(input: LeaderInput): boolean {
  * A node that has just rejoined gets a full open timeout to start streaming, unless an older marker shows that the
  * rejoin failed.
  */
-function isJustCopied(input: LeaderInput, id: NodeId): boolean {
+function hasJustRejoined(input: LeaderInput, id: NodeId): boolean {
   const heard = input.gossip.get(id);
   if (heard?.rejoiningAtMs === undefined || input.now - heard.rejoiningAtMs > openTimeoutMs(input)) return false;
   return heard.gossip.token === null || tokensEqual(heard.gossip.token, input.state.current);

@@ -24,7 +24,7 @@ import {
   hasAlternative,
   hasDeclined,
   holderName,
-  isBeingCopied,
+  isAwaitingRejoins,
   isHolderBack,
   isJustGranted,
   isPromotedSilent,
@@ -211,7 +211,7 @@ export const failoverTable: readonly FailoverRow[] = [
     when: "not open within max(4 D, 10 s) of the grant or of its last reported wait, doubled for each attempt, unless it has written its marker and waits for a copy of itself",
     act: (input) => {
       const overdueMs = input.now - openTimeoutStartMs(input) - openTimeoutMs(input);
-      if (overdueMs <= 0 || hasDeclined(input) || isBeingCopied(input)) return null;
+      if (overdueMs <= 0 || hasDeclined(input) || isAwaitingRejoins(input)) return null;
       const text = `Node ${holderName(input)} was promoted but did not become writable in time. Choosing again.`;
       return giveWayAfterAttempts(input, overdueMs) ?? automatic(input, "open-timeout", text);
     },

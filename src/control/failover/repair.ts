@@ -99,8 +99,8 @@ const rules: Record<RepairCause, Rule> = {
 
   // 5. Re-clone, unless `../server/last-copy.ts` objects.
   "stale-volume": (input) => {
-    if (!input.whyRebuild || !isSettled(input)) return null;
-    return { remedy: "rebuild", text: `${input.whyRebuild}; rebuilding from ${primaryOf(input).name}` };
+    if (!input.whyReclone || !isSettled(input)) return null;
+    return { remedy: "rebuild", text: `${input.whyReclone}; rebuilding from ${primaryOf(input).name}` };
   },
   "damaged-wal": (input) => {
     // The re-clone skips the damaged record, after which only the history shows that no restore can pass it.

@@ -11,7 +11,7 @@ import { compareLsn } from "../values/lsn.js";
 import { tokensEqual } from "../values/token.js";
 import { turnMs } from "./restart-turn.js";
 
-export interface CopyInput {
+export interface RecloneInput {
   readonly state: ControlState;
   readonly gossip: HeardGossip;
   readonly now: Millis;
@@ -35,7 +35,7 @@ export type Suspicion =
  * Returns the reason to doubt the source's storage, or null.
  * @param before the previous result under the same primary
  */
-export function suspectSource(input: CopyInput, before: Suspicion | null): Suspicion | null {
+export function suspectSource(input: RecloneInput, before: Suspicion | null): Suspicion | null {
   if (before?.cause === "pages") return before;
   const others = otherStandbys(input);
   const own = input.gossip.get(input.selfId)?.gossip;
@@ -57,7 +57,7 @@ export function suspectSource(input: CopyInput, before: Suspicion | null): Suspi
 /** Only first-hand evidence is an error. Two nodes would otherwise keep confirming each other's suspicion. */
 export function suspicionFinding(
   suspicion: Suspicion,
-  { source, selfName }: Pick<CopyInput, "source" | "selfName">,
+  { source, selfName }: Pick<RecloneInput, "source" | "selfName">,
 ): Finding {
   const keeps = (why: string, fix: string) =>
     warning("reclone", source, `it keeps its data instead of copying ${source}, ${why}`, fix);
@@ -83,7 +83,7 @@ export function suspicionFinding(
 }
 
 /** For a node that has no data to keep, and whose copy has failed on a checksum. */
-export function uncopiedFinding(source: string, selfName: string): Finding {
+export function damagedSourceFinding(source: string, selfName: string): Finding {
   const problem = `it has no usable data, and does not copy ${source}, which has pages with bad checksums`;
   const fix = `This node's log names the pages. Switch over to a sound standby and reinit ${source}, or repair the pages and restart this node. To copy them as they are, run "pg_replica reinit ${selfName}".`;
   return { ...warning("reclone", source, problem, fix), level: "error" };
@@ -94,7 +94,7 @@ export function uncopiedFinding(source: string, selfName: string): Finding {
  * a copy announce that in their gossip, and the one with the highest ID goes last.
  * @param announcedForMs how long this node has gossiped `wantsCopy`
  */
-export function isTurnToCopy(input: CopyInput, announcedForMs: Millis): boolean {
+export function isTurnToReclone(input: RecloneInput, announcedForMs: Millis): boolean {
   const others = otherStandbys(input);
   if (others.length === 0 || others.some((other) => isSound(input, other))) return true;
   if (announcedForMs < turnMs(input.state.leaseMs)) return false;
@@ -108,7 +108,7 @@ export function turnFinding(selfName: string): Finding {
 }
 
 /** The latest gossip of the data nodes that are up, apart from this node and the source. */
-function otherStandbys({ state, gossip, now, selfId, source }: CopyInput): Gossip[] {
+function otherStandbys({ state, gossip, now, selfId, source }: RecloneInput): Gossip[] {
   return state.members.flatMap(({ id, kind, name }) => {
     const heard = gossip.get(id);
     const isOther = kind === "data" && id !== selfId && name !== source;
@@ -119,7 +119,7 @@ function otherStandbys({ state, gossip, now, selfId, source }: CopyInput): Gossi
   });
 }
 
-function isSound({ state }: CopyInput, other: Gossip): boolean {
+function isSound({ state }: RecloneInput, other: Gossip): boolean {
   const hasMarker = state.standby !== undefined || tokensEqual(other.token, state.current);
   return other.state === "streaming" && hasMarker && !other.wantsCopy && !other.facts?.cannotBePromoted;
 }

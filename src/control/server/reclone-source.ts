@@ -7,7 +7,7 @@ import { describeIncompleteSource } from "./volumes/findings.js";
 
 export type RecloneVerdict =
   | {
-      readonly kind: "copy";
+      readonly kind: "reclone";
       readonly view: NodeView;
       readonly source: MemberView;
       readonly token: Token;
@@ -40,5 +40,5 @@ export function judgeReclone(
   if (source.facts?.differs && view.members.some(isCorrectStandby)) {
     return wait(`"pg_replica compare" found that the primary "${source.name}" differs; switch over to a standby`);
   }
-  return { kind: "copy", view, source, token: view.token, systemIdentifier };
+  return { kind: "reclone", view, source, token: view.token, systemIdentifier };
 }

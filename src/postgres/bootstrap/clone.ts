@@ -10,11 +10,11 @@ import { join, resolve } from "node:path";
 import { readNodeSettings } from "../config/settings.js";
 import { emptyDirectory, moveOut, ownEntries } from "../directory/entries.js";
 import { type ControlFileDetails, readControlFile } from "../formats/control-file.js";
+import { type CloneCommand, CloneCommandError, cloneByCommand } from "../prepare/clone-command.js";
 import { findDoubtful, recordDoubtful } from "../prepare/doubtful-databases.js";
 import { installData } from "../prepare/install.js";
 import { readClonePhase, removeJournal, writeJournal } from "../prepare/journal.js";
 import { acquireToolLock, type ToolLock } from "../prepare/lock.js";
-import { type CloneCommand, RestoredCopyError, restoreCopy } from "../prepare/restored-copy.js";
 import { type Destination, NoRoomError, Room } from "../prepare/room.js";
 import { copyWalGuard } from "../prepare/wal-guard.js";
 import { type Bytes, runBaseBackup } from "../server/tools.js";
@@ -52,7 +52,7 @@ export interface CloneOptions {
   /** Receives the settings in the source's `pg_replica.conf` by lower-case name, since that file is not copied. */
   readonly onLeftSettings?: (settings: ReadonlyMap<string, string>) => void;
   /** Runs when the files are in place. If it throws, the clone stays unfinished, and the next call does not copy again. */
-  readonly checkCopy?: (pgdata: string) => Promise<void>;
+  readonly checkClone?: (pgdata: string) => Promise<void>;
   /** Called with the name of each durable step. Tests kill the process here. */
   readonly onStep?: (name: string) => void;
 }
@@ -77,7 +77,7 @@ const left: ReadonlySet<string> = new Set([
 /**
  * Leaves a standby that is ready to start, with the source's configuration (except `pg_replica.conf`) and no
  * primary_conninfo. Can be called again after a kill at any point.
- * @throws CloneError, NoRoomError, ToolError (with pg_basebackup's output), RestoredCopyError, PrepareError `PREPARE_LOCKED`
+ * @throws CloneError, NoRoomError, ToolError (with pg_basebackup's output), CloneCommandError, PrepareError `PREPARE_LOCKED`
  */
 export async function clone(options: CloneOptions): Promise<ControlFileDetails> {
   const pgdata = resolve(options.pgdata);
@@ -91,7 +91,7 @@ export async function clone(options: CloneOptions): Promise<ControlFileDetails> 
     const step = options.onStep ?? (() => {});
     if (readClonePhase(pgdata) !== "move-in") {
       writeJournal(state, { format: 1, kind: "clone", phase: "copy" }, step);
-      await copy(options, pgdata, lock);
+      await fetchData(options, pgdata, lock);
       writeJournal(state, { format: 1, kind: "clone", phase: "move-in" }, step);
     }
     options.onLeftSettings?.(readNodeSettings(join(stagingPlace(pgdata), "staging")));
@@ -140,7 +140,7 @@ function linkedTablespaces(staging: string): string[] {
   return paths.filter((path) => lstatSync(path).isSymbolicLink() && existsSync(path)).map((path) => realpathSync(path));
 }
 
-async function copy(options: CloneOptions, pgdata: string, lock: ToolLock): Promise<void> {
+async function fetchData(options: CloneOptions, pgdata: string, lock: ToolLock): Promise<void> {
   const staging = join(stagingPlace(pgdata), "staging");
   if (options.fill === undefined) rmSync(staging, { recursive: true, force: true });
   if (options.fill !== undefined) await options.fill(staging, options, lock.fd);
@@ -163,13 +163,13 @@ async function restored(
 ): Promise<boolean> {
   const { bindir, log = () => {}, fallback } = options;
   try {
-    await restoreCopy({ command, target: staging, bindir, lockFd: lock.fd, log });
+    await cloneByCommand({ command, target: staging, bindir, lockFd: lock.fd, log });
     // A file system snapshot also contains the source's slots and its archiver's queue.
     emptyDirectory(join(staging, "pg_replslot"));
     emptyDirectory(join(staging, "pg_wal", "archive_status"));
     return true;
   } catch (error) {
-    if (!(error instanceof RestoredCopyError) || fallback !== true) throw error;
+    if (!(error instanceof CloneCommandError) || fallback !== true) throw error;
     log(`${error.message}; copying the primary with pg_basebackup instead`);
     rmSync(staging, { recursive: true, force: true });
     await requireRoomToClone({ ...options, command: undefined });
@@ -204,7 +204,7 @@ async function takeOver(options: CloneOptions, pgdata: string, step: (name: stri
   );
   installData(pgdata, staging, names, step);
   // The next call needs the source's pg_replica.conf, which is still in the staging directory.
-  await options.checkCopy?.(pgdata);
+  await options.checkClone?.(pgdata);
   rmSync(staging, { recursive: true, force: true });
   step("staging-removed");
 }

@@ -39,7 +39,7 @@ export interface ControlFileDetails extends ControlFile {
   readonly minRecoveryPoint: string;
   readonly minRecoveryPointTimeline: number;
   /** True for a base backup whose end has not been replayed yet. */
-  readonly isUnfinishedCopy: boolean;
+  readonly isUnfinishedBackup: boolean;
   /** The minimum values that this server can start with. */
   readonly limits: StandbyLimits;
 }
@@ -143,7 +143,7 @@ export function parseControlFile(bytes: Buffer, path: string): ControlFileDetail
     timeline: int32(48),
     minRecoveryPoint: formatLsn(int64(at.minRecoveryPoint)),
     minRecoveryPointTimeline: int32(at.minRecoveryPointTimeline),
-    isUnfinishedCopy: int64(at.backupStartPoint) !== 0n || bytes[at.backupEndRequired] === 1,
+    isUnfinishedBackup: int64(at.backupStartPoint) !== 0n || bytes[at.backupEndRequired] === 1,
     walLogHints: bytes[at.walLogHints] === 1,
     limits: {
       max_connections: int32(at.limits),
@@ -196,7 +196,7 @@ export function recordedLimits(pgdata: string): StandbyLimits | null {
 /** Whether a running standby is consistent after replaying to `lsn`. Returns null while the file is being written. */
 export function isConsistentAt(pgdata: string, lsn: Lsn): boolean | null {
   const control = readWhileRunning(pgdata);
-  return control && !control.isUnfinishedCopy && compareLsn(lsn, control.minRecoveryPoint) >= 0;
+  return control && !control.isUnfinishedBackup && compareLsn(lsn, control.minRecoveryPoint) >= 0;
 }
 
 /** True if the server last exited without a clean shutdown. False if its directory is missing or damaged. */

@@ -52,7 +52,7 @@ export function createDataDirectory(pgdata: string): void {
  * because it still has every vote. Otherwise the node registers as a new member, and can never create a cluster.
  * @throws PrepareError, StorageError
  */
-export async function requestCopy(node: SavedNode, intent: RejoinIntent): Promise<void> {
+export async function requestReclone(node: SavedNode, intent: RejoinIntent): Promise<void> {
   const { pgdata, stateDir, name: nodeName, clusterId } = node;
   const identity = { nodeName, clusterId, systemIdentifier: intent.systemIdentifier };
   createDataDirectory(pgdata);

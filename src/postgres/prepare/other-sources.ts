@@ -12,8 +12,8 @@ import { isSegmentName, segmentNames, segmentOf, startOfBackupLabel } from "../f
 import { syncDataDirectory } from "../server/tools.js";
 import type { RejoinIntent } from "../start-orders.js";
 import { writeHistories } from "../wal/timeline-history.js";
+import { cloneByCommand } from "./clone-command.js";
 import type { Rejoin } from "./rejoin.js";
-import { restoreCopy } from "./restored-copy.js";
 import { findGap } from "./rewind-wal.js";
 import { readSourceWal, readTablespaces, type Source } from "./source.js";
 import { incoming } from "./spaces.js";
@@ -56,7 +56,7 @@ export async function restoreBackup(
   const { stagingNew: target, tool } = rejoin;
   const { node = "", clusterId = "", systemIdentifier } = intent;
   rejoin.info("running pg_replica.clone_command");
-  await restoreCopy({
+  await cloneByCommand({
     ...tool,
     target,
     command: { text, source: primary, node, clusterId, systemIdentifier, major: intent.major ?? layout.major },

@@ -16,7 +16,7 @@ export interface NodeDirectories {
 /** An operator's command may be waiting for the answer. */
 const askTimeoutMs = 3000;
 
-export function replacedByCopy({ pgdata, stateDir }: NodeDirectories, layout: Layout): string[] {
+export function replacedByReclone({ pgdata, stateDir }: NodeDirectories, layout: Layout): string[] {
   return [
     ...ownEntries.map((name) => join(pgdata, name)),
     ...(layout.walDirectory === null ? [] : [layout.walDirectory]),
@@ -38,7 +38,7 @@ export async function whyNoRoom(sourceDsn: string, node: NodeDirectories): Promi
     const layout = surveyLayout(node.pgdata, major);
     const destination = { ...layout, pgdata: node.pgdata, skipsOtherTablespaces: true };
     const room = await Room.measure(sourceDsn, destination, askTimeoutMs);
-    return room.findShortage(replacedByCopy(node, layout), deadline)?.message ?? null;
+    return room.findShortage(replacedByReclone(node, layout), deadline)?.message ?? null;
   } catch {
     return null;
   }

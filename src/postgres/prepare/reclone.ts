@@ -24,12 +24,12 @@ import { removeDataIn } from "../directory/strays.js";
 import { DamagedPagesError, runBaseBackup, ToolError } from "../server/tools.js";
 import { damageAcceptedFile, type RejoinIntent } from "../start-orders.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
-import { runTrialBackup, whyNotCopyable } from "./copy-check.js";
+import { runTrialBackup, whyNotCopyable } from "./clone-check.js";
 import { findDoubtful, recordDoubtful } from "./doubtful-databases.js";
 import { PrepareError } from "./errors.js";
 import { keepDivergedWal } from "./keep-wal.js";
 import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
-import { replacedByCopy } from "./reclone-room.js";
+import { replacedByReclone } from "./reclone-room.js";
 import type { Rejoin } from "./rejoin.js";
 import { cloneRepository } from "./repository.js";
 import { NoRoomError, Room } from "./room.js";
@@ -67,7 +67,7 @@ interface Method {
 }
 
 /** A method that has succeeded, and the databases that its copy may have wrong. */
-type Copied = Method & { readonly doubtful: readonly string[] };
+type Cloned = Method & { readonly doubtful: readonly string[] };
 
 export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: string): Promise<PrepareOutcome> {
   let intent = asked;
@@ -90,7 +90,7 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
   };
   let isRefused = false;
   const whyNot = async ({ node, dsn }: Pick<Source, "node" | "dsn">) => {
-    const why = copiesOnlyPrimary({ ...preferences, primary: node }) ? await whyNotCopyable(dsn, check) : null;
+    const why = clonesOnlyPrimary({ ...preferences, primary: node }) ? await whyNotCopyable(dsn, check) : null;
     isRefused = why !== null;
     return isRefused ? `it cannot be copied: ${why}` : null;
   };
@@ -109,9 +109,9 @@ export async function reclone(rejoin: Rejoin, asked: RejoinIntent, reason: strin
   const methods = chooseCloneSources(request, standbys).map((choice) =>
     methodOf(choice, { rejoin, intent, primary: source, layout, command }),
   );
-  let used: Copied;
+  let used: Cloned;
   try {
-    used = await copyFromFirst(rejoin, intent, methods, layout);
+    used = await cloneFromFirst(rejoin, intent, methods, layout);
   } catch (error) {
     if (error instanceof PrepareError || errorCode(error) === "TOOL_NOT_FOUND") throw error;
     rejoin.removeScratch();
@@ -171,7 +171,7 @@ async function requireTurn(rejoin: Rejoin, intent: RejoinIntent, source: Source,
   throw new PrepareError("PREPARE_SOURCE_NOT_READY", message);
 }
 
-function copiesOnlyPrimary(request: CloneRequest): boolean {
+function clonesOnlyPrimary(request: CloneRequest): boolean {
   return !considersStandbys(request) && chooseCloneSources(request, [])[0]?.kind === "primary";
 }
 
@@ -201,15 +201,15 @@ function methodOf(
 }
 
 /** @throws the error of the last method */
-async function copyFromFirst(
+async function cloneFromFirst(
   rejoin: Rejoin,
   intent: RejoinIntent,
   [method, ...others]: readonly Method[],
   layout: Layout,
-): Promise<Copied> {
+): Promise<Cloned> {
   if (method === undefined) throw new Error("that source is not available");
   try {
-    return { ...method, doubtful: await copy(rejoin, intent, method, layout) };
+    return { ...method, doubtful: await cloneWith(rejoin, intent, method, layout) };
   } catch (error) {
     if (others[0] === undefined) throw error;
     rejoin.options.log(
@@ -217,7 +217,7 @@ async function copyFromFirst(
       `could not copy from ${method.name}, trying ${others[0].name}: ${describeError(error)}`,
     );
     rejoin.removeScratch();
-    return copyFromFirst(rejoin, intent, others, layout);
+    return cloneFromFirst(rejoin, intent, others, layout);
   }
 }
 
@@ -232,13 +232,13 @@ async function planLayout(rejoin: Rejoin, source: Source): Promise<Layout> {
 }
 
 /** On success the copy is complete and the old data is gone. Returns the doubtful databases. */
-async function copy(rejoin: Rejoin, intent: RejoinIntent, method: Method, layout: Layout): Promise<string[]> {
+async function cloneWith(rejoin: Rejoin, intent: RejoinIntent, method: Method, layout: Layout): Promise<string[]> {
   const source = method.server;
   const examine = () => findDoubtful(rejoin.stagingNew, source.dsn, (text) => rejoin.options.log("warning", text));
   if (!method.isResumable) rejoin.removeResumable();
   const room = await measureRoom(rejoin, method, layout);
   const fitsBeside = rejoin.isRecoverable() && !method.isInPlace && room.isAmple;
-  if (fitsBeside && (await copyBesideOldData(rejoin, method))) {
+  if (fitsBeside && (await cloneBesideOldData(rejoin, method))) {
     const doubtful = await examine();
     deleteOldData(rejoin, layout);
     return doubtful;
@@ -271,7 +271,7 @@ async function measureRoom(rejoin: Rejoin, method: Method, layout: Layout): Prom
 }
 
 /** Returns false if there is not enough space. */
-async function copyBesideOldData(rejoin: Rejoin, method: Method): Promise<boolean> {
+async function cloneBesideOldData(rejoin: Rejoin, method: Method): Promise<boolean> {
   try {
     await method.run();
     return true;
@@ -285,7 +285,7 @@ async function copyBesideOldData(rejoin: Rejoin, method: Method): Promise<boolea
 /** A node that cannot start anyway waits for space, because its vote-only agent runs only as long as `prepare` does. */
 async function requireRoom(rejoin: Rejoin, method: Method, layout: Layout, room: Room): Promise<void> {
   const staged = [...ownEntries.map((name) => join(rejoin.staging, name)), rejoin.resumable];
-  const replaced = [...replacedByCopy(rejoin, layout), ...staged];
+  const replaced = [...replacedByReclone(rejoin, layout), ...staged];
   const deadline = performance.now() + (rejoin.isIntact() ? 0 : (rejoin.options.sourceDeadlineMs ?? 60_000));
   for (let isFirst = true; ; isFirst = false) {
     const shortage = room.findShortage(replaced);

@@ -122,7 +122,7 @@ export class Rejoin {
       check,
       major: intent.major ?? this.major(),
       startedAt: this.isIntact() ? intent.sourceStartedAt : undefined,
-      needsAnyCopy: !this.isIntact(),
+      needsAnySource: !this.isIntact(),
       deadlineMs: this.isIntact() ? (this.options.giveUpAfterMs ?? 5000) : (this.options.sourceDeadlineMs ?? 60_000),
       log: (message) => this.info(message),
     });

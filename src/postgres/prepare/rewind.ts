@@ -97,7 +97,7 @@ async function planRewind(rejoin: Rejoin, intent: RejoinIntent, source: Source):
   }
   const control = rejoin.readControl(rejoin.staging);
   if (typeof control === "string") return control;
-  if (control.isUnfinishedCopy) return "this node has not reached consistency since it was last copied or rewound";
+  if (control.isUnfinishedBackup) return "this node has not reached consistency since it was last copied or rewound";
   if (!control.dataChecksums && !control.walLogHints) return "neither data checksums nor wal_log_hints are on";
   const timeline = Math.max(control.timeline, control.minRecoveryPointTimeline);
   if (intent.sharedTimeline === undefined && timeline >= source.timeline) {

@@ -49,7 +49,7 @@ const measureTimeoutMs = 600_000;
 const roughSizesSql = "SELECT oid::text AS oid, pg_tablespace_size(oid)::text AS bytes FROM pg_tablespace";
 
 /** 1663 and 1664 are pg_default and pg_global. The files of temporary relations begin with "t". */
-const copiedSizesSql = `
+const clonedSizesSql = `
 WITH roots AS (
   SELECT oid, CASE oid WHEN 1663 THEN 'base' ELSE 'pg_tblspc/' || oid || '/' || ${versionDirectorySql} END AS path
     FROM pg_tablespace WHERE oid <> 1664
@@ -88,7 +88,7 @@ export class Room {
       const isAmple = (needs: readonly Need[]) =>
         volumesOf(needs).every(({ bytes, freeBytes }) => freeBytes >= bytes * growthFactor + reserveBytes);
       if (rough !== null && isAmple(rough)) return new Room(rough, true, true);
-      const needs = await read(copiedSizesSql).catch((error: unknown) => rough ?? Promise.reject(error));
+      const needs = await read(clonedSizesSql).catch((error: unknown) => rough ?? Promise.reject(error));
       return new Room(needs, isAmple(needs), needs === rough);
     });
   }

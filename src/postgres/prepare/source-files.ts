@@ -4,7 +4,7 @@ import { errorCode } from "../../storage/errors.js";
 import { oneRow } from "../client/connection.js";
 import { ownEntries } from "../directory/entries.js";
 import { isPostgresName, postgresNamePattern } from "../directory/strays.js";
-import { isReadByBaseBackup } from "./copyable.js";
+import { isReadByBaseBackup } from "./clone-obstacles.js";
 
 /** Entries that PostgreSQL itself did not name, relative to the data directory. Readable ones may be an extension's. */
 export interface ExtraFiles {

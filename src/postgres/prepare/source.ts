@@ -36,7 +36,7 @@ export interface SourceWish {
   readonly major: number;
   readonly deadlineMs: number;
   /** True if the node has no usable data. A standby cluster may never have a primary for it to wait for. */
-  readonly needsAnyCopy?: boolean;
+  readonly needsAnySource?: boolean;
   /** If set, only the server with this start time is accepted. */
   readonly startedAt?: string | undefined;
   /** A further condition. Returns why the server does not meet it, or null. */
@@ -63,10 +63,10 @@ export async function findSource(wish: SourceWish): Promise<Source> {
     const reasons: string[] = [];
     const found: Source[] = [];
     // A primary gets half of the time to appear, because it may allow a rewind.
-    const needsAnyCopy = wish.needsAnyCopy === true && performance.now() > deadline - wish.deadlineMs / 2;
+    const needsAnySource = wish.needsAnySource === true && performance.now() > deadline - wish.deadlineMs / 2;
     for (const candidate of [wish.intent.source, ...(wish.intent.candidates ?? [])]) {
       for (const dsn of expandHosts(candidate.dsn)) {
-        const answer = await examine(candidate.node, dsn, { ...wish, needsAnyCopy });
+        const answer = await examine(candidate.node, dsn, { ...wish, needsAnySource });
         if (typeof answer === "string") reasons.push(`${candidate.node} (${describeConninfo(dsn)}): ${answer}`);
         else found.push(answer);
       }
@@ -143,7 +143,7 @@ async function examineConnected(
     return "its WAL has not been compared with this node's since it started";
   if (facts.recovery) {
     const isNamed = intent.inStandbyCluster === true && intent.method === "rebuild" && node === intent.source.node;
-    if (!isNamed && !(wish.needsAnyCopy && (await isInStandbyCluster(client, intent)))) return inRecovery;
+    if (!isNamed && !(wish.needsAnySource && (await isInStandbyCluster(client, intent)))) return inRecovery;
     const superseded = isNamed ? null : "this standby cluster has no primary to rejoin from";
     return { node, dsn, timeline: 0, tablespaces: await readTablespaces(client), superseded, isStandby: true };
   }

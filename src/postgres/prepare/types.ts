@@ -18,7 +18,7 @@ export interface PrepareOptions {
   readonly stateDir?: string;
   /** postgresql.conf when it is outside PGDATA; default: what the server was last started with. */
   readonly configFile?: string | undefined;
-  /** True if `requestCopy` has just left the intent, in a directory without data. */
+  /** True if `requestReclone` has just left the intent, in a directory without data. */
   readonly isEmptied?: boolean;
   /** Rate limit for a full copy in kB/s, or 0 for none. */
   readonly maxRateKb?: number;

@@ -46,7 +46,7 @@ export interface StandbyWalUsage extends WalUsage {
   /** The temporary slots with which PostgreSQL waits until it can synchronize a failover slot. They retain WAL meanwhile. */
   /** Every slot that retains WAL, including temporary ones. */
   readonly slots?: ReadonlyArray<{ readonly name: string; readonly restartLsn: Lsn }>;
-  readonly pendingCopies: ReadonlyArray<{ readonly name: string; readonly restartLsn: Lsn }>;
+  readonly pendingSlotCopies: ReadonlyArray<{ readonly name: string; readonly restartLsn: Lsn }>;
 }
 
 export interface StandbyWal {

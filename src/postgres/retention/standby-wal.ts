@@ -14,7 +14,7 @@ interface Needs extends Row {
   keep_bytes: string;
   is_summarizing: boolean;
   archives_always: boolean;
-  slots: Array<{ name: string; restartLsn: Lsn; isPendingCopy: boolean }>;
+  slots: Array<{ name: string; restartLsn: Lsn; isPendingSlotCopy: boolean }>;
 }
 
 /** Includes temporary slots, such as a base backup's. Columns and settings that an older server lacks read as false. */
@@ -25,7 +25,7 @@ SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()::text END AS 
   coalesce(current_setting('summarize_wal', true), 'off') = 'on' AS is_summarizing,
   current_setting('archive_mode') = 'always' AS archives_always,
   coalesce(jsonb_agg(jsonb_build_object('name', slot_name, 'restartLsn', restart_lsn,
-    'isPendingCopy', temporary AND to_jsonb(s) @> '{"synced": true}')), '[]') AS slots
+    'isPendingSlotCopy', temporary AND to_jsonb(s) @> '{"synced": true}')), '[]') AS slots
 FROM pg_replication_slots s
 WHERE restart_lsn IS NOT NULL AND to_jsonb(s) ->> 'invalidation_reason' IS NULL
   AND NOT to_jsonb(s) @> '{"conflicting": true}'`;
@@ -42,7 +42,7 @@ export function createStandbyWal(access: Pick<ServerAccess, "sql" | "checkpoint"
         segmentBytes,
         ownLsn,
         slots,
-        pendingCopies: slots.filter(({ isPendingCopy }) => isPendingCopy),
+        pendingSlotCopies: slots.filter(({ isPendingSlotCopy }) => isPendingSlotCopy),
       };
     },
     remove: async (removal) => {

@@ -45,7 +45,7 @@ scenario("strict overcommit charges the agent, its tasks and the command less th
   assert.equal(events.status, 200);
   await events.body?.cancel();
   await pgReplica(cluster, "a", "doctor");
-  for (const name of ["init", "supervise", "prepare", "agent", "checkCopying"]) {
+  for (const name of ["init", "supervise", "prepare", "agent", "checkCloning"]) {
     const started = () => readFileSync(records, "utf8").match(new RegExp(`^.* ${name} VmData.*`, "gm")) ?? [];
     await waitFor(`a process for "${name}"`, () => started().length > 0);
     for (const record of started()) expectSmall(record);

@@ -17,7 +17,7 @@ import { join } from "node:path";
 import { after, before, it } from "node:test";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { readControlFile } from "../../../src/postgres/formats/control-file.js";
-import { runTrialBackup, whyNotCopyable } from "../../../src/postgres/prepare/copy-check.js";
+import { runTrialBackup, whyNotCopyable } from "../../../src/postgres/prepare/clone-check.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { fetchSegment } from "../../../src/postgres/prepare/wal-fetch.js";
 import { bindir, major, own, runTool, temporaryDirectory } from "../../harness/installation.js";

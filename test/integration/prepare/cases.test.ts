@@ -9,7 +9,7 @@ import { withConnection } from "../../../src/postgres/client/connection.js";
 import { withParameters } from "../../../src/postgres/client/conninfo.js";
 import { readControlFile } from "../../../src/postgres/formats/control-file.js";
 import { forkOf, segmentName, startOfBackupLabel } from "../../../src/postgres/formats/wal-chain.js";
-import { runTrialBackup } from "../../../src/postgres/prepare/copy-check.js";
+import { runTrialBackup } from "../../../src/postgres/prepare/clone-check.js";
 import { whyNoRoom } from "../../../src/postgres/prepare/reclone-room.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { damageAcceptedFile, damagedSourceFile } from "../../../src/postgres/start-orders.js";

@@ -55,7 +55,7 @@ describe("the pg_control reader", () => {
     assert.equal(String(control.timeline), fields.get("Latest checkpoint's TimeLineID"));
     assert.equal(control.minRecoveryPoint, fields.get("Minimum recovery ending location"));
     assert.equal(String(control.minRecoveryPointTimeline), fields.get("Min recovery ending loc's timeline"));
-    assert.equal(control.isUnfinishedCopy, fields.get("Backup start location") !== "0/0");
+    assert.equal(control.isUnfinishedBackup, fields.get("Backup start location") !== "0/0");
     assert.equal(String(control.walSegmentBytes), fields.get("Bytes per WAL segment"));
     assert.equal(control.walLogHints ? "on" : "off", fields.get("wal_log_hints setting"));
     assert.equal(control.dataChecksums, fields.get("Data page checksum version") !== "0");

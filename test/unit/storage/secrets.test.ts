@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { installNodeConfig, nodeRepository } from "../../../src/features/backups/process/config-file.js";
 import { StartFallback } from "../../../src/postgres/cluster-config/fallback.js";
-import { isReadByBaseBackup } from "../../../src/postgres/prepare/copyable.js";
+import { isReadByBaseBackup } from "../../../src/postgres/prepare/clone-obstacles.js";
 import { migrateSecrets } from "../../../src/storage/index.js";
 import { temporaryDir } from "./helpers.js";
 

@@ -9,10 +9,10 @@ import type { Configured } from "../../../postgres/config/settings.js";
 import { switchBinaries } from "../../../postgres/generation/binaries.js";
 import { removeRemains, type SwapOptions, swapData } from "../../../postgres/generation/swap.js";
 import { archiveLeftovers } from "../../../postgres/prepare/archive.js";
-import { whyNotCopyable } from "../../../postgres/prepare/copy-check.js";
+import { whyNotCopyable } from "../../../postgres/prepare/clone-check.js";
 import { type NodeDirectories, whyNoRoom } from "../../../postgres/prepare/reclone-room.js";
 import type { LeftoverRequest } from "../../../postgres/wal/leftover-wal.js";
-import { checkCopying } from "./copying.js";
+import { checkCloning } from "./cloning.js";
 import type { Task, TaskContext } from "./features.js";
 import { loadFeatureTasks } from "./features.js";
 import { operationTask } from "./operation.js";
@@ -23,7 +23,7 @@ const tasks = {
     archiveLeftovers(server, request, context.signal, () => context.progress(null)),
   askCandidate: ({ dsn, command, args }: { dsn: string; command: string; args: object }) =>
     askCandidate(dsn, command, args),
-  checkCopying,
+  checkCloning,
   checkUpstream,
   findArchivedTimelines,
   findUnfetchedWal,

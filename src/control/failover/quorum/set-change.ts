@@ -80,11 +80,11 @@ function wantedSet(input: LeaderInput, holder: NodeId): SyncSet {
   const without = setOf(input, holder, staying);
   // A node that is being removed leaves only when the others can acknowledge without it.
   if (livingOf(input, staying, true).length >= without.acks) {
-    return withoutCopied(input, holder, staying, without);
+    return withoutRecloning(input, holder, staying, without);
   }
   const withAll = setOf(input, holder, standbys);
   const living = livingOf(input, standbys, withAll.acks === able.length);
-  if (living.length >= withAll.acks) return withoutCopied(input, holder, standbys, withAll);
+  if (living.length >= withAll.acks) return withoutRecloning(input, holder, standbys, withAll);
   const smaller = setOf(input, holder, living);
   return hasWorkingMajority(input) && isProvable(input, holder, smaller) ? smaller : withAll;
 }
@@ -138,18 +138,18 @@ function withoutLeaving(policy: QuorumPolicy, input: LeaderInput, primary: Membe
 }
 
 /** Measured in leases. A rewind finishes within this time, whereas a copy may take hours. */
-const longCopy = 20;
+const longReclone = 20;
 
 /**
  * Drops nodes that are being copied, which have no position to report. In the set they would block the election of a
  * complete standby, and dropping them does not reduce the number of acknowledgements.
  */
-function withoutCopied(input: LeaderInput, holder: NodeId, standbys: readonly NodeId[], set: SyncSet): SyncSet {
-  const isCopied = (id: NodeId) => isLate(input, id, longCopy) && onlyVotes(input, id);
+function withoutRecloning(input: LeaderInput, holder: NodeId, standbys: readonly NodeId[], set: SyncSet): SyncSet {
+  const isRecloning = (id: NodeId) => isLate(input, id, longReclone) && onlyVotes(input, id);
   const smaller = setOf(
     input,
     holder,
-    standbys.filter((id) => !isCopied(id)),
+    standbys.filter((id) => !isRecloning(id)),
   );
   return smaller.acks === set.acks && hasWorkingMajority(input) ? smaller : set;
 }

@@ -31,7 +31,7 @@ export interface RepositoryClone extends Omit<RestoreOptions, "tablespaces" | "p
   readonly log: (message: string) => void;
 }
 
-const copyHint = "Take a new backup, or copy the primary.";
+const cloneHint = "Take a new backup, or copy the primary.";
 
 /** Leaves the newest backup on the primary's history, with the archived WAL since. Returns where replay begins. @throws BackupError */
 export async function cloneFromRepository(repository: Repository, options: RepositoryClone): Promise<bigint> {
@@ -72,7 +72,7 @@ export async function walSinceBackup(repository: Repository, primary: Primary): 
 function newestBackup(history: History): RestorePlan["backup"] {
   const backup = backupsOn(history).at(-1);
   if (backup !== undefined) return backup;
-  throw new BackupError("unreachable-target", "no backup is on the primary's history", copyHint);
+  throw new BackupError("unreachable-target", "no backup is on the primary's history", cloneHint);
 }
 
 async function survey(repository: Repository, { sourceDsn, systemIdentifier }: Primary) {
@@ -115,7 +115,7 @@ async function fetchArchivedWal(repository: Repository, plan: RestorePlan, optio
       throw new BackupError(
         "unreachable-target",
         `neither the archive nor the primary has WAL segment ${missing}`,
-        copyHint,
+        cloneHint,
       );
     log(`fetching ${names.length} WAL segments from the archive`);
     for (const name of names) {

@@ -2,7 +2,7 @@
 
 import { type Command, Option } from "commander";
 import { agentOf, type TargetFlags, withFormat, withTarget } from "../../../cli/options/options.js";
-import { collect, collectList, copyRate, seconds } from "../../../cli/options/values.js";
+import { collect, collectList, seconds, transferRate } from "../../../cli/options/values.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
 import type { CliPart } from "../../feature.js";
 
@@ -40,7 +40,7 @@ function addCompareCommand(program: Command, terminal: Terminal): void {
       "leave out this table, with its partitions and indexes; can be repeated",
       repeated,
     )
-    .option("--max-rate <rate>", "limit on what each node reads per second, such as 50MB (default: none)", copyRate)
+    .option("--max-rate <rate>", "limit on what each node reads per second, such as 50MB (default: none)", transferRate)
     .option("--timeout <seconds>", "how long to wait for a standby or a locked table", seconds(1, 86_400), 60)
     .addOption(
       new Option(

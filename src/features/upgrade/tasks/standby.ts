@@ -83,7 +83,8 @@ export async function stageStandby({
 function requireSameCheckpoint(pgdata: string, source: Manifest["source"]): void {
   const own = readControlFile(pgdata);
   if (own.systemIdentifier !== source.systemIdentifier) throw notIdentical("it has another database");
-  if (own.state !== "shut down in recovery" || own.isUnfinishedCopy) throw notIdentical("it did not shut down cleanly");
+  if (own.state !== "shut down in recovery" || own.isUnfinishedBackup)
+    throw notIdentical("it did not shut down cleanly");
   // pg_checksums changes one node at a time. With the primary's pg_control, every page of this one would count as damaged.
   if (source.dataChecksums && !own.dataChecksums) throw notIdentical("it lacks the primary's data checksums");
   if (own.timeline === source.timeline && own.checkpointLsn === source.checkpointLsn) return;

@@ -56,7 +56,7 @@ export function fakeContext(cluster: Cluster, { members = {}, ...overrides }: Co
     inPlace: { whyNot: () => null, plan: async () => true, cancel: () => undefined },
     restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },
     reloadServer: async () => true,
-    rebuildServer: (source) => void rebuilds.push(source),
+    recloneServer: (source) => void rebuilds.push(source),
     inspect: async () => [],
     checkReadiness: async () => [],
     ...overrides,

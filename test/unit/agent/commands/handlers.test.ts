@@ -91,7 +91,7 @@ function context(options: {
       reloadServer: async () => options.isRunning ?? true,
       whyNotCopyable: async () => null,
       inspect: async () => [],
-      rebuildServer: () => options.rebuilds?.push("a"),
+      recloneServer: () => options.rebuilds?.push("a"),
       askMember: async (one, command) => `${one.name} was asked for ${command}`,
       submit: async (command) => {
         submitted.push(command);

@@ -395,7 +395,7 @@ for (const [name, lowerThanPrimary, othersUp, restarts] of [
 async function awaitingCopy(): Promise<SteppedNode> {
   const node = await followingNode(detached);
   node.whyNoPrimary = "connection refused";
-  node.reconciler.rebuildServer("c");
+  node.reconciler.recloneServer("c");
   await node.idle();
   node.whyNoPrimary = null;
   assert.deepEqual(node.stops, []);
@@ -426,7 +426,7 @@ test("a failover cancels a pending reinit, even one that needs nothing from this
 test("a reinit is refused while the server is being stopped for a restart", async () => {
   const node = await followingNode();
   node.reconciler.restartServer();
-  assert.throws(() => node.reconciler.rebuildServer(), { code: "in-progress" });
+  assert.throws(() => node.reconciler.recloneServer(), { code: "in-progress" });
 });
 
 test("a reinit is refused while a rejoin is being written to disk", async () => {
@@ -434,14 +434,14 @@ test("a reinit is refused while a rejoin is being written to disk", async () => 
   node.disk = new Promise(() => undefined);
   await node.pass();
   assert.deepEqual(node.stops, []);
-  assert.throws(() => node.reconciler.rebuildServer(), { code: "in-progress" });
+  assert.throws(() => node.reconciler.recloneServer(), { code: "in-progress" });
 });
 
 test("the reinit of a dead server is canceled during a failover", async () => {
   const node = await followingNode();
   node.reconciler.serverDied();
   await node.commit((cluster) => cluster.begin());
-  node.reconciler.rebuildServer();
+  node.reconciler.recloneServer();
   await node.idle();
   assert.deepEqual([node.intents, node.logged("reinit canceled")], [[], 1]);
 });
@@ -471,7 +471,7 @@ for (const condition of ["running", "dead"]) {
   test(`a reinit in a standby cluster re-clones a ${condition} server from the leader`, async () => {
     const node = await tracking();
     if (condition === "dead") node.reconciler.serverDied();
-    node.reconciler.rebuildServer();
+    node.reconciler.recloneServer();
     await node.idle();
     assert.deepEqual([node.intents[0]?.method, node.intents[0]?.source.node], ["rebuild", "a"]);
   });

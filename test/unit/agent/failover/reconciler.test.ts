@@ -976,7 +976,7 @@ test("a server that fails at every start is re-cloned on request before the next
   const cluster = steadyCluster();
   const node = new Node(cluster, 2, { pointedAt: formatToken(cluster.first) });
   node.reconciler.serverDied();
-  node.reconciler.rebuildServer();
+  node.reconciler.recloneServer();
   await waitForAgent("the node to ask for the copy", () => node.intents.length > 0);
   assert.equal(node.intents[0]?.method, "rebuild");
   assert.equal(node.serverStatus.rejoining, true);

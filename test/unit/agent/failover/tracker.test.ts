@@ -596,7 +596,7 @@ describe("reinit", () => {
     test(name, async () => {
       const node = create();
       node.rejoiner.rebuildAsked = true;
-      await node.tracker.rebuildStopped(node.action);
+      await node.tracker.recloneStopped(node.action);
       assert.deepEqual(node.steps, steps);
       assert.match(node.cancellations.map((why) => why ?? "canceled").join(), cancellation);
     });

@@ -48,7 +48,7 @@ export class Node {
   /** How far the last restartpoint is behind replay. */
   restartpointLag = 0;
   /** The positions of PostgreSQL's temporary copies of failover slots. */
-  readonly pendingCopies = new Map<string, number>();
+  readonly pendingSlotCopies = new Map<string, number>();
   readonly gossip = new Map<number, { readonly gossip: Gossip; readonly receivedAtMs: number }>();
   /** Overrides the slot keeper's view, which can be several seconds old. */
   found: Partial<SlotsFound> = {};
@@ -145,7 +145,7 @@ export class Node {
     const own = () => this.data.position - this.restartpointLag;
     const kept = () => {
       const reserved = [...this.slots.values()].flatMap((slot) => (slot.isInvalid ? [] : (slot.restartLsn ?? [])));
-      return Math.min(own(), ...reserved.map(fromLsn), ...this.pendingCopies.values());
+      return Math.min(own(), ...reserved.map(fromLsn), ...this.pendingSlotCopies.values());
     };
     const segmentsUpTo = (end: number) => {
       const first = Math.floor(fromLsn(this.walStart ?? lsn(kept())) / segmentBytes);
@@ -157,7 +157,7 @@ export class Node {
         segments: segmentsUpTo(this.data.position + segmentBytes).map(lsn),
         segmentBytes,
         ownLsn: lsn(own()),
-        pendingCopies: [...this.pendingCopies].map(([name, position]) => ({ name, restartLsn: lsn(position) })),
+        pendingSlotCopies: [...this.pendingSlotCopies].map(([name, position]) => ({ name, restartLsn: lsn(position) })),
       }),
       remove: async ({ beforeLsn, keepsUnarchived }) => {
         this.calls.push(keepsUnarchived ? "remove archived WAL" : "remove WAL");
@@ -177,7 +177,7 @@ export class Node {
       evict: async (name) => {
         this.calls.push(`evict ${name}`);
         this.slots.delete(name);
-        this.pendingCopies.delete(name);
+        this.pendingSlotCopies.delete(name);
       },
       list: async () => {
         this.calls.push("list");

@@ -237,11 +237,11 @@ test("the slot that a standby keeps for the primary is given up without a report
 test("PostgreSQL's copies of failover slots are given up, including the temporary ones", async () => {
   const { b } = await lagging(({ a, b }) => {
     for (const node of [a, b]) node.put(logicalSlot("synced", 160), { isNative: true });
-    b.pendingCopies.set("pending", 160).set("young", 1600);
+    b.pendingSlotCopies.set("pending", 160).set("young", 1600);
   });
   setFree(b, 199);
   await b.round();
-  assert.deepEqual([b.slots.has("synced"), [...b.pendingCopies.keys()], b.walStart], [false, ["young"], lsn(800)]);
+  assert.deepEqual([b.slots.has("synced"), [...b.pendingSlotCopies.keys()], b.walStart], [false, ["young"], lsn(800)]);
 });
 
 test("a copy that shows the loss of catalog rows is not given up", async () => {

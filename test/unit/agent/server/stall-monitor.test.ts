@@ -76,7 +76,7 @@ class Node {
     return repairOf(this.monitor.sample, { replayLsn, hasUpstream }, this.cluster.state);
   }
 
-  get whyRebuild(): string | null {
+  get whyReclone(): string | null {
     return this.#repair?.remedy === "rebuild" ? this.#repair.text : null;
   }
 
@@ -185,7 +185,7 @@ test("damaged WAL is fetched again, and blocks promotion and reads until replay 
   assert.deepEqual(node.monitor.findings[0]?.blocks, ["promotion", "reads"]);
   // The server has forgotten what it received, and its upstream does not answer.
   node.sample = { ...stuck, receiveLsn: "0/0" };
-  assert.deepEqual([await node.run(120), node.refetched, node.whyRebuild], [["replay"], ["0/900"], null]);
+  assert.deepEqual([await node.run(120), node.refetched, node.whyReclone], [["replay"], ["0/900"], null]);
   node.sample = standby({ receiveLsn: "0/900", replayLsn: "0/900" });
   assert.deepEqual(await node.run(3), []);
 });
@@ -193,27 +193,27 @@ test("damaged WAL is fetched again, and blocks promotion and reads until replay 
 test("a standby is rebuilt only if its WAL is still damaged after three more copies of it", async () => {
   const node = damagedNode();
   await node.run(21);
-  assert.deepEqual([node.refetched.length, node.whyRebuild], [3, null]);
+  assert.deepEqual([node.refetched.length, node.whyReclone], [3, null]);
   await node.run(3);
-  assert.match(node.whyRebuild ?? "", /after 0\/200 is still damaged/);
+  assert.match(node.whyReclone ?? "", /after 0\/200 is still damaged/);
   assert.match(node.cluster.state.history.at(-1)?.text ?? "", /^Node b keeps receiving damaged WAL after 0\/200/);
   node.sample = { ...stuck, replayLsn: "0/300" };
   await node.run(3);
-  assert.equal(node.whyRebuild, null);
+  assert.equal(node.whyReclone, null);
 });
 
 test("damaged WAL that cannot be fetched again is reported, and causes no rebuild", async () => {
   const pledged = damagedNode({ ...stuck, hasUpstream: false });
   const withOldLibrary = Object.assign(damagedNode(), { refetch: () => Promise.reject(new Error("unknown command")) });
   for (const node of [pledged, withOldLibrary]) {
-    assert.deepEqual([await node.run(120), node.refetched, node.whyRebuild], [["replay"], [], null]);
+    assert.deepEqual([await node.run(120), node.refetched, node.whyReclone], [["replay"], [], null]);
   }
 });
 
 test("WAL that ends inside a record is fetched again without a finding", async () => {
   const node = Object.assign(new Node(), { sample: stuck });
   assert.deepEqual([await node.run(6), node.refetched], [[], [null]]);
-  assert.deepEqual([await node.run(120), node.whyRebuild, node.log.lines], [[], null, []]);
+  assert.deepEqual([await node.run(120), node.whyReclone, node.log.lines], [[], null, []]);
 });
 
 test("WAL that replay has not tried to read yet is not taken for damaged", async () => {

@@ -142,15 +142,15 @@ test("accepting data loss lifts the refusal for one election, unless a complete 
 test("a standby is cloned again only when its volume is back, also after a restart", async () => {
   const node = await withoutVolume();
   retag(node.cluster, 2, { nofailover: true });
-  assert.equal(node.monitor.whyRebuild(), null);
+  assert.equal(node.monitor.whyReclone(), null);
   assert.match(node.monitor.whyNoRejoin() ?? "", /would fill its mount point/);
   node.observe = async () => [mounted];
   await node.start();
   node.hear(1, {});
-  assert.match(node.monitor.whyRebuild() ?? "", /may lack changes/);
+  assert.match(node.monitor.whyReclone() ?? "", /may lack changes/);
   assert.equal(node.monitor.needsTags, true);
   node.hear(1, lacking);
-  assert.equal(node.monitor.whyRebuild(), null);
+  assert.equal(node.monitor.whyReclone(), null);
 });
 
 test("a standby does not rejoin from a primary that lacks a tablespace which it has", async () => {

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Gossip } from "../../../../src/control/peers/gossip.js";
 import {
-  type CopyInput,
-  isTurnToCopy,
+  isTurnToReclone,
+  type RecloneInput,
   type Suspicion,
   suspectSource,
   suspicionFinding,
@@ -14,7 +14,7 @@ import { gossip, steadyCluster } from "../fixtures.js";
 const { state, first } = steadyCluster();
 
 /** Node a is the primary. Returns the input of b (2) or c (3), which last heard the other `agoMs` ago. */
-function inputOf(selfId: 2 | 3, own: Partial<Gossip>, other: Partial<Gossip>, agoMs = 0): CopyInput {
+function inputOf(selfId: 2 | 3, own: Partial<Gossip>, other: Partial<Gossip>, agoMs = 0): RecloneInput {
   const entry = (id: number, change: Partial<Gossip>, receivedAtMs: number) =>
     [id, { gossip: gossip(id, { token: first, ...change }), receivedAtMs }] as const;
   const heard = new Map([entry(1, { role: "primary" }, 0), entry(selfId, own, 0), entry(5 - selfId, other, -agoMs)]);
@@ -25,7 +25,7 @@ const reporting = (finding: Finding) => ({ readiness: { findings: [finding], hba
 const damage = { ...warning("replay", "WAL replay", "", ""), blocks: ["promotion", "reads"] };
 const damaged = { state: "in recovery", ...reporting(damage) } as const;
 const past = { replayLsn: "0/900" };
-const causeOf = (input: CopyInput, before: Suspicion | null = null) => suspectSource(input, before)?.cause ?? null;
+const causeOf = (input: RecloneInput, before: Suspicion | null = null) => suspectSource(input, before)?.cause ?? null;
 
 test("damaged WAL puts the primary under suspicion unless another standby has replayed that record", () => {
   assert.equal(causeOf(inputOf(2, damaged, past)), null);
@@ -58,14 +58,14 @@ test("a recorded difference puts the source under suspicion until it is cleared"
 });
 
 test("a re-clone begins at once beside a sound standby, or if no other is running", () => {
-  assert.ok(isTurnToCopy(inputOf(3, {}, {}), 0));
-  assert.ok(isTurnToCopy(inputOf(3, {}, { state: "rejoining" }, 60_000), 0));
+  assert.ok(isTurnToReclone(inputOf(3, {}, {}), 0));
+  assert.ok(isTurnToReclone(inputOf(3, {}, { state: "rejoining" }, 60_000), 0));
 });
 
 // Tests invariant last-copy-is-kept.
 test("of two standbys that need a re-clone, one begins and the other waits until it has finished", () => {
   const turns = (other: Partial<Gossip>, announcedForMs: number) =>
-    ([2, 3] as const).map((id) => isTurnToCopy(inputOf(id, {}, other), announcedForMs));
+    ([2, 3] as const).map((id) => isTurnToReclone(inputOf(id, {}, other), announcedForMs));
   assert.deepEqual(turns({ state: "in recovery" }, 2999), [false, false]);
   assert.deepEqual(turns({ state: "in recovery" }, 3000), [true, true]);
   assert.deepEqual(turns({ wantsCopy: true }, 3000), [true, false]);

@@ -12,7 +12,7 @@ const clusterId = view.clusterId ?? "";
 const kind = (change: Partial<NodeView>, name = "b") => judgeReclone({ ...view, ...change }, { name, clusterId }).kind;
 
 test("an emptied node copies only an open primary of its own cluster, and never its former self", () => {
-  assert.equal(kind({}), "copy");
+  assert.equal(kind({}), "reclone");
   assert.equal(kind({ clusterId: "another" }), "wait");
   assert.equal(kind({ quorum: false }), "wait");
   assert.equal(kind({ phase: "granted" }), "wait");
@@ -38,6 +38,6 @@ test("an emptied node does not copy a primary with a recorded difference while a
     members: view.members.map((member) => (names.includes(member.name) ? { ...member, facts } : member)),
   });
   assert.equal(kind(differing("a")), "wait");
-  assert.equal(kind(differing("a", "c")), "copy");
-  assert.equal(kind(differing("c")), "copy");
+  assert.equal(kind(differing("a", "c")), "reclone");
+  assert.equal(kind(differing("c")), "reclone");
 });

@@ -91,6 +91,6 @@ test("a chosen node that has lost a volume since does not leave recovery", () =>
 });
 
 test("a standby with a stale tablespace is cloned again, not rewound", () => {
-  const action = decideNode(nodeInput(steadyCluster().state, { whyRebuild: "tablespace 7 is stale" }));
+  const action = decideNode(nodeInput(steadyCluster().state, { whyReclone: "tablespace 7 is stale" }));
   assert.equal(action.type === "rejoin" && action.method, "rebuild");
 });

@@ -15,7 +15,7 @@ import {
   chooseSource,
   judgePromotion,
   slotPosition,
-  whyLeaderNotCopyable,
+  whyLeaderNotClonable,
   whyNoSource,
 } from "../../../../src/control/standby/upstream.js";
 import { judgeHistory } from "../../../../src/control/standby/verdict.js";
@@ -57,7 +57,7 @@ describe("the log", () => {
           cluster.apply({ type: "upstreamTimeline", since: cluster.state.standby?.since as Token, timeline: step });
       }
       assert.deepEqual(decodeState(encodeState(cluster.state)), cluster.state);
-      return whyLeaderNotCopyable(cluster.state, "a", { timeline: 1, lsn: "0/100" }) !== null;
+      return whyLeaderNotClonable(cluster.state, "a", { timeline: 1, lsn: "0/100" }) !== null;
     };
     assert(keepsHandover("set-upstream"), "the successor's address was corrected");
     assert(keepsHandover("set-upstream", 3), "the successor was promoted");
@@ -332,7 +332,7 @@ describe("a planned promotion", () => {
   test("keeps its WAL safe from a reinit until the standby leader has it", () => {
     const { state } = standbyCluster();
     const lacks = (timeline: number, lsn: string) =>
-      whyLeaderNotCopyable({ ...state, standby: { ...state.standby!, handedOver } }, "a", { timeline, lsn }) !== null;
+      whyLeaderNotClonable({ ...state, standby: { ...state.standby!, handedOver } }, "a", { timeline, lsn }) !== null;
     assert.deepEqual([lacks(2, "0/2FF"), lacks(2, "0/300"), lacks(3, "0/400")], [true, false, false]);
   });
 

@@ -9,7 +9,7 @@ import {
   lostWithState,
   refuseReturnedData,
 } from "../../../../src/postgres/prepare/consent.js";
-import { isEmptied, requestCopy, requireMounts } from "../../../../src/postgres/prepare/emptied.js";
+import { isEmptied, requestReclone, requireMounts } from "../../../../src/postgres/prepare/emptied.js";
 import { readPhase, writeJournal } from "../../../../src/postgres/prepare/journal.js";
 import { readNodeFiles, restoreNodeFiles } from "../../../../src/postgres/prepare/node-files.js";
 import {
@@ -89,7 +89,7 @@ test("an unfinished rejoin continues unless its directory was emptied too", asyn
   assert.equal(isEmptied(node), false);
   fs.rmSync(pgdata, { recursive: true });
   assert.equal(isEmptied(node), true);
-  await requestCopy(node, intent);
+  await requestReclone(node, intent);
   assert.equal(readPhase(node.stateDir), null);
 });
 
@@ -101,7 +101,7 @@ test("a directory whose volume is no longer mounted is refused", async (context)
 
 test("a node that has lost its state directory gets a new identity in the same cluster, without a vote", async (context) => {
   const { node } = emptiedNode(context);
-  await requestCopy(node, intent);
+  await requestReclone(node, intent);
   const found = await readMeta(node.stateDir);
   assert.deepEqual([found?.clusterId, found?.raftId], ["c", 0]);
   assert.deepEqual(readIntent(node.stateDir), intent);
@@ -111,9 +111,9 @@ test("a surviving state directory keeps its identity, gives up its position, and
   const { node } = emptiedNode(context, "state");
   await formatStateDir(node.stateDir, meta);
   await writeNodeState(node.stateDir, { ...emptyNodeState, pledge: "3.9" });
-  await assert.rejects(requestCopy(node, { ...intent, token: "2.5" }), { code: "PREPARE_SOURCE_NOT_READY" });
+  await assert.rejects(requestReclone(node, { ...intent, token: "2.5" }), { code: "PREPARE_SOURCE_NOT_READY" });
   assert.equal(readIntent(node.stateDir), null);
-  await requestCopy(node, intent);
+  await requestReclone(node, intent);
   assert.deepEqual(await readMeta(node.stateDir), meta);
   assert.deepEqual(await readNodeState(node.stateDir), { ...emptyNodeState, pledge: "3.9", rejoin: "3.9" });
 });

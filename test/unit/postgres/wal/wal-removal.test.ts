@@ -93,7 +93,7 @@ for (const [what, needs, oldest] of [
   ["its last restartpoint", {}, 20],
   ["wal_keep_size", { keep_bytes: String(15 * segmentBytes) }, 15],
   ["a wal_keep_size that exceeds all WAL", { keep_bytes: String(99 * segmentBytes) }, 1],
-  ["a slot", { slots: [{ name: "backup", restartLsn: lsnIn(7), isPendingCopy: false }] }, 7],
+  ["a slot", { slots: [{ name: "backup", restartLsn: lsnIn(7), isPendingSlotCopy: false }] }, 7],
   ["the WAL summarizer", { is_summarizing: true }, 5],
   ["its own archiver", { archives_always: true }, 9],
 ] as const) {

@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { endianness } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { ownPaths, requireIncludes } from "../../../../src/cli/node/copied-paths.js";
+import { ownPaths, requireIncludes } from "../../../../src/cli/node/cloned-paths.js";
 import { clone } from "../../../../src/postgres/bootstrap/clone.js";
 import { isHalfClone } from "../../../../src/postgres/prepare/journal.js";
 import { crc32c } from "../../../../src/storage/crc32c.js";
@@ -61,7 +61,7 @@ test("a clone names its missing includes, and finishes without another copy once
   });
   const walLevels: unknown[] = [];
   const onLeftSettings = (settings: ReadonlyMap<string, string>) => walLevels.push(settings.get("wal_level"));
-  const run = () => clone({ pgdata, bindir: "", sourceDsn: "", fill, onLeftSettings, checkCopy: requireIncludes });
+  const run = () => clone({ pgdata, bindir: "", sourceDsn: "", fill, onLeftSettings, checkClone: requireIncludes });
 
   await assert.rejects(run(), {
     message: `the copied configuration includes "${root}/tuning.conf" (file "${main}" line 1), "${pgdata}/conf.d" (file "${main}" line 4), which could not be found on this machine`,

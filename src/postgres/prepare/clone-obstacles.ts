@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { errorCode } from "../../storage/errors.js";
 import { readText } from "../../storage/limited-read.js";
 
-export interface Uncopyable {
+export interface CloneObstacle {
   /** Relative to the data directory. */
   readonly path: string;
   /** Completes the sentence that begins with the path, as in "is not readable by the server's user". */
@@ -68,8 +68,8 @@ async function* entriesOf(directory: string, absolute: string): AsyncGenerator<r
  * Relation files are not checked individually, because the server created them and there can be millions. Only one
  * request is in the thread pool at a time, so a stalled disk does not exhaust the pool.
  */
-export async function findUncopyable(pgdata: string, limit = 20): Promise<Uncopyable[]> {
-  const found: Uncopyable[] = [];
+export async function findCloneObstacles(pgdata: string, limit = 20): Promise<CloneObstacle[]> {
+  const found: CloneObstacle[] = [];
 
   async function attempt(path: string, read: (absolute: string) => Promise<void>): Promise<void> {
     try {

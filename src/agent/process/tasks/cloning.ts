@@ -2,14 +2,14 @@
 import { type Finding, skipped, warning } from "../../../control/values/findings.js";
 import { checkArchive } from "../../../postgres/checks/archive.js";
 import type { Installation } from "../../../postgres/config/start-settings.js";
-import { findUncopyable } from "../../../postgres/prepare/copyable.js";
+import { findCloneObstacles } from "../../../postgres/prepare/clone-obstacles.js";
 
-const maxUncopyable = 5;
+const maxObstacles = 5;
 
-export async function checkCopying(installation: Installation): Promise<Finding[]> {
+export async function checkCloning(installation: Installation): Promise<Finding[]> {
   return [
     ...(await checkArchive(installation).catch((error: unknown) => [skipped("archive", error)])),
-    ...(await findUncopyable(installation.pgdata, maxUncopyable)).map(({ path, cause }) =>
+    ...(await findCloneObstacles(installation.pgdata, maxObstacles)).map(({ path, cause }) =>
       warning(
         "copy",
         path,

@@ -50,7 +50,7 @@ export function refused(cause: string | null): Obstacle | null {
 }
 
 /** What this node knows about one slot. */
-export interface CopyFacts {
+export interface SlotCopyFacts {
   readonly listing: SlotListing;
   /** The local slot of that name. */
   readonly present: LocalSlot | undefined;
@@ -69,7 +69,7 @@ export interface CopyFacts {
 }
 
 /** A slot for which this returns an obstacle is not written, and an earlier copy is made unavailable. */
-export function whyInvalid(slot: RecordedSlot, facts: CopyFacts): Obstacle | null {
+export function whyInvalid(slot: RecordedSlot, facts: SlotCopyFacts): Obstacle | null {
   const { restartLsn, catalogXmin, logical, mapping } = slot;
   const { listing, present, promotion } = facts;
   if (promotion !== null && isAhead(slot, promotion.marker, listing.lsn)) return obstacles.ahead;
@@ -87,7 +87,7 @@ export function whyInvalid(slot: RecordedSlot, facts: CopyFacts): Obstacle | nul
 }
 
 /** Why a switchover must wait although the copy is kept. A failover does not wait. */
-export function whyNotReady({ logical }: RecordedSlot, { listing, audit }: CopyFacts): Obstacle | null {
+export function whyNotReady({ logical }: RecordedSlot, { listing, audit }: SlotCopyFacts): Obstacle | null {
   if (logical === undefined) return null;
   if (audit.kind === "pending") {
     const cause = `its catalog rows have not been checked yet${audit.error === null ? "" : `: ${audit.error}`}`;

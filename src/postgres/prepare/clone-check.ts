@@ -14,7 +14,7 @@ import { findExtraFiles } from "./source-files.js";
 const sqlOptions = { application_name: "pg_replica prepare", query_timeout: 5000 };
 const replicationOptions = { ...sqlOptions, replication: "true" };
 
-export interface CopyCheck {
+export interface CloneCheck {
   /** False while this node may still be streaming: stopping it frees one of the two walsenders that a copy uses. */
   readonly isStopped: boolean;
   /** Also look for unreadable files. This reports a link to an unreadable file too, which a base backup would skip. */
@@ -22,7 +22,7 @@ export interface CopyCheck {
 }
 
 /** A quick check of the replication login, free walsenders and a free slot. Returns the first obstacle, or null. */
-export async function whyNotCopyable(dsn: string, check: CopyCheck): Promise<string | null> {
+export async function whyNotCopyable(dsn: string, check: CloneCheck): Promise<string | null> {
   try {
     await withConnection(dsn, replicationOptions, (client) =>
       check.isStopped ? withConnection(dsn, replicationOptions, trySlot) : trySlot(client),

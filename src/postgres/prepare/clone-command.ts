@@ -18,8 +18,8 @@ import { expandCommand, runTool, ToolError } from "../server/tools.js";
 import { readWalOf } from "./source.js";
 
 /** Describes why a restored copy is unusable, and how to fix it. */
-export class RestoredCopyError extends Error {
-  override readonly name = "RestoredCopyError";
+export class CloneCommandError extends Error {
+  override readonly name = "CloneCommandError";
   constructor(
     message: string,
     readonly hint: string,
@@ -57,11 +57,11 @@ interface Restore {
 const commandStallLimitMs = 3_600_000;
 const answerTimeoutMs = 30_000;
 
-/** @throws RestoredCopyError */
-export async function restoreCopy(restore: Restore): Promise<void> {
+/** @throws CloneCommandError */
+export async function cloneByCommand(restore: Restore): Promise<void> {
   await runCommand(restore);
   restore.beforeCheck?.();
-  await checkCopy(restore);
+  await checkClone(restore);
 }
 
 async function runCommand({ command, target, bindir, lockFd, log }: Restore): Promise<void> {
@@ -82,7 +82,7 @@ async function runCommand({ command, target, bindir, lockFd, log }: Restore): Pr
     await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], environment, lockFd, ...limits });
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;
-    throw new RestoredCopyError(
+    throw new CloneCommandError(
       `the clone command failed: ${error.message}`,
       "Correct the command and run join again, or omit --clone-command to copy the primary with pg_basebackup.",
       { cause: error },
@@ -99,7 +99,7 @@ async function sizeOf(directory: string): Promise<string | null> {
   return `${names.length} ${blocks}`;
 }
 
-async function checkCopy(restore: Restore): Promise<void> {
+async function checkClone(restore: Restore): Promise<void> {
   const { command, target } = restore;
   const again = "Correct the clone command and run join again.";
   const major = dataMajor(target);
@@ -131,8 +131,8 @@ async function checkCopy(restore: Restore): Promise<void> {
   withoutRecoverySettings(target);
 }
 
-function refusal(what: string, hint: string): RestoredCopyError {
-  return new RestoredCopyError(`the clone command ${what}`, hint);
+function refusal(what: string, hint: string): CloneCommandError {
+  return new CloneCommandError(`the clone command ${what}`, hint);
 }
 
 function readControl(target: string, hint: string): ControlFileDetails {
@@ -201,7 +201,7 @@ export function divergence(
 async function bringMissingWal(
   restore: Restore,
   chain: () => WalChain,
-  failure: (segment: string) => RestoredCopyError,
+  failure: (segment: string) => CloneCommandError,
 ): Promise<void> {
   let command: string | null = null;
   useOwnArchive(restore.target);

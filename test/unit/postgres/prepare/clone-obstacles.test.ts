@@ -3,12 +3,12 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { findUncopyable } from "../../../../src/postgres/prepare/copyable.js";
+import { findCloneObstacles } from "../../../../src/postgres/prepare/clone-obstacles.js";
 
 // Root can read everything. Each test file has its own process.
 if (process.getuid?.() === 0) process.setuid?.(65534);
 
-test("findUncopyable reports what a base backup fails on, and nothing that it skips", async (t) => {
+test("findCloneObstacles reports what a base backup fails on, and nothing that it skips", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "pg_replica-copyable-"));
   t.after(() => rmSync(root, { recursive: true }));
   const pgdata = join(root, "data");
@@ -24,7 +24,7 @@ test("findUncopyable reports what a base backup fails on, and nothing that it sk
   mkdirSync(join(pgdata, "lost+found"), { mode: 0 });
   symlinkSync(join(root, "space"), join(pgdata, "pg_tblspc/7"));
   symlinkSync(join(root, "space"), join(pgdata, "log"));
-  const paths = (await findUncopyable(pgdata)).map(({ path }) => path);
+  const paths = (await findCloneObstacles(pgdata)).map(({ path }) => path);
   assert.deepEqual(paths, ["base/1/1259.bak", "lost+found", "pg_tblspc/7/PG_15_1/a", longName]);
-  assert.equal((await findUncopyable(pgdata, 2)).length, 2);
+  assert.equal((await findCloneObstacles(pgdata, 2)).length, 2);
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { forkOf } from "../../../../src/postgres/formats/wal-chain.js";
-import { divergence } from "../../../../src/postgres/prepare/restored-copy.js";
+import { divergence } from "../../../../src/postgres/prepare/clone-command.js";
 
 /** Of timeline 4: it came from 3, which came from 1. Timeline 2 was another's. */
 const history = "1\t0/5000000\tno recovery target specified\n\n3\t0/8000000\tno recovery target specified\n";
