@@ -54,12 +54,23 @@ int			pg_replica_failover_delay_ms = 4000;
 int			pg_replica_unresponsive_timeout_ms = 15000;
 int			pg_replica_crash_recovery_timeout_ms = 30000;
 int			pg_replica_pre_promote_timeout_ms = 30000;
-char	   *pg_replica_on_role_change = NULL;
-char	   *pg_replica_pre_promote = NULL;
-char	   *pg_replica_pre_switchover = NULL;
 int			pg_replica_drain_timeout_ms = -1;
 static int	pg_replica_restart_after_update = 0;
 int			pg_replica_reload_generation = 0;
+
+/* A unit test compares this table with src/control/config/hooks.ts. */
+PgReplicaShellHook pg_replica_shell_hooks[] = {
+	{"prePromote", "pg_replica.pre_promote",
+	 "Shell command that must succeed before this node is promoted.",
+	 "If it fails, times out or cannot be run, the node is not promoted. Empty: none."},
+	{"preSwitchover", "pg_replica.pre_switchover",
+	 "Shell command that must succeed before this primary stops for a switchover.",
+	 "If it fails or runs for more than a minute, the switchover is canceled unless forced. Empty: none."},
+	{"onRoleChange", "pg_replica.on_role_change",
+	 "Shell command that the agent runs after this node's role has changed.",
+	 "A failure is logged and changes nothing. Empty: none."},
+	{NULL}
+};
 
 static const struct config_enum_entry synchronous_options[] = {
 	{"async", SYNCHRONOUS_ASYNC, false},
@@ -647,14 +658,8 @@ define_failover(void)
 							"After this time they get a read-only session. 0 disables the wait. A number without a unit is "
 							"in milliseconds.",
 							&pg_replica_connection_wait_ms, 1000, 0, 60000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
-	define_string("pg_replica.on_role_change",
-				  "Shell command that the agent runs after this node's role has changed.",
-				  "A failure is logged and changes nothing. Empty: none.",
-				  &pg_replica_on_role_change, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
-	define_string("pg_replica.pre_switchover",
-				  "Shell command that must succeed before this primary stops for a switchover.",
-				  "If it fails or runs for more than a minute, the switchover is canceled unless forced. Empty: none.",
-				  &pg_replica_pre_switchover, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
+	for (PgReplicaShellHook *hook = pg_replica_shell_hooks; hook->field != NULL; hook++)
+		define_string(hook->setting, hook->description, hook->details, &hook->command, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
 	DefineCustomIntVariable("pg_replica.drain_timeout",
 							"How long a switchover waits for running transactions.",
 							"After this time the switchover is canceled unless forced. 0 disables draining. -1 means 5 s "
@@ -666,10 +671,6 @@ define_failover(void)
 							 "The nodes take turns. auto: only where Debian's package would have restarted the server.",
 							 &pg_replica_restart_after_update, 0, restart_after_update_options,
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);
-	define_string("pg_replica.pre_promote",
-				  "Shell command that must succeed before this node is promoted.",
-				  "If it fails, times out or cannot be run, the node is not promoted. Empty: none.",
-				  &pg_replica_pre_promote, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
 	DefineCustomIntVariable("pg_replica.pre_promote_timeout",
 							"How long pg_replica.pre_promote may run.",
 							"After this time the command is killed and the node is not promoted. A number without a unit "
@@ -708,7 +709,7 @@ define_agent(void)
 							HIDDEN_FLAGS, NULL, pg_replica_assign_required_standbys, NULL);
 }
 
-/* Until these settings are defined, PostgreSQL keeps their configured values as unchecked text. */
+/* Until these settings are defined, PostgreSQL keeps their configured values as unchecked text. A hook takes any text. */
 static const char *const all_settings[] = {
 	"pg_replica.enabled", "pg_replica.node_id", "pg_replica.peers", "pg_replica.bootstrap", "pg_replica.advertise_dsn",
 	"pg_replica.replication_user",
@@ -719,8 +720,7 @@ static const char *const all_settings[] = {
 	"pg_replica.failover_delay", "pg_replica.lease_wait", "pg_replica.clone_command", "pg_replica.clone_from",
 	"pg_replica.maximum_lag_on_failover", "pg_replica.maximum_lag_time_on_failover",
 	"pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
-	"pg_replica.connection_wait", "pg_replica.on_role_change", "pg_replica.pre_promote",
-	"pg_replica.pre_switchover", "pg_replica.drain_timeout", "pg_replica.restart_after_update",
+	"pg_replica.connection_wait", "pg_replica.drain_timeout", "pg_replica.restart_after_update",
 	"pg_replica.pre_promote_timeout", "pg_replica.unresponsive_timeout", "pg_replica.crash_recovery_timeout",
 	"pg_replica.node_path", "pg_replica.log_level", "pg_replica.reload_generation",
 	"pg_replica.required_standbys"

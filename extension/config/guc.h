@@ -27,6 +27,15 @@ typedef struct PgReplicaTags
 	List	   *custom;			/* names and values, alternating */
 } PgReplicaTags;
 
+typedef struct PgReplicaShellHook
+{
+	const char *field;			/* in the agent's configuration */
+	const char *setting;
+	const char *description;
+	const char *details;
+	char	   *command;		/* the setting's value */
+} PgReplicaShellHook;
+
 extern char *pg_replica_node_id;
 extern char *pg_replica_peers;
 extern int	pg_replica_raft_port;
@@ -55,9 +64,7 @@ extern int	pg_replica_failover_delay_ms;
 extern int	pg_replica_unresponsive_timeout_ms;
 extern int	pg_replica_crash_recovery_timeout_ms;
 extern int	pg_replica_pre_promote_timeout_ms;
-extern char *pg_replica_on_role_change;
-extern char *pg_replica_pre_promote;
-extern char *pg_replica_pre_switchover;
+extern PgReplicaShellHook pg_replica_shell_hooks[];	/* ends with a NULL field */
 extern int	pg_replica_drain_timeout_ms;
 extern int	pg_replica_reload_generation;
 

@@ -412,11 +412,10 @@ agent_message_config(const char *marker_key)
 	json_append_number(&json, "walSpaceReserve", (int64) pg_replica_wal_space_reserve_mb * 1024 * 1024);
 	json_append_number(&json, "connectionWaitMs", pg_replica_connection_wait_ms);
 	json_append_flag(&json, "takesSuccessors", true);
-	json_append_text(&json, "onRoleChange", pg_replica_on_role_change);
-	json_append_text(&json, "preSwitchover", pg_replica_pre_switchover);
+	for (const PgReplicaShellHook *hook = pg_replica_shell_hooks; hook->field != NULL; hook++)
+		json_append_text(&json, hook->field, hook->command);
 	json_append_number(&json, "drainTimeoutMs", pg_replica_drain_timeout_ms);
 	json_append_text(&json, "restartAfterUpdate", pg_replica_restart_after_update_name());
-	json_append_text(&json, "prePromote", pg_replica_pre_promote);
 	json_append_number(&json, "prePromoteTimeoutMs", pg_replica_pre_promote_timeout_ms);
 	json_append_number(&json, "unresponsiveTimeoutMs", pg_replica_unresponsive_timeout_ms);
 	json_append_number(&json, "failoverDelayMs", pg_replica_failover_delay_ms);

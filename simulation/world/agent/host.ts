@@ -2,6 +2,7 @@
 
 import type { VoteOnlyPurpose } from "../../../src/agent/runtime/mode.js";
 import type { AgentConfig } from "../../../src/control/config/agent-config.js";
+import { noHooks } from "../../../src/control/config/hooks.js";
 import { unfitSource } from "../../../src/control/failover/lineage/lineage.js";
 import { exitTurnTimeoutMs } from "../../../src/control/membership/exit-turn.js";
 import { type StartStep, stepsBeforeStart } from "../../../src/control/server/before-start.js";
@@ -214,6 +215,7 @@ export class AgentHost extends Server<HostCluster> {
       restartAfterUpdate: "auto",
       connectionWaitMs: 1000,
       takesSuccessors: cluster.knobs.retention,
+      ...noHooks,
       onRoleChange: "notify",
       prePromote: vetoChance + slowHookChance > 0 ? "fence" : "",
       prePromoteTimeoutMs: 60_000,

@@ -7,6 +7,7 @@ import { Socket } from "node:net";
 import { StringDecoder } from "node:string_decoder";
 import * as v from "valibot";
 import type { AgentConfig } from "../../control/config/agent-config.js";
+import { mapHooks } from "../../control/config/hooks.js";
 import type { LogicalStreams, Successors } from "../../control/server/successors.js";
 import { effectiveTags } from "../../control/state/queries.js";
 import type { Token } from "../../control/values/token.js";
@@ -59,7 +60,6 @@ export const configSchema = v.object({
   replicationUser: v.exactOptional(v.string()),
   connectionWaitMs: v.exactOptional(v.number()),
   takesSuccessors: v.exactOptional(v.boolean()),
-  preSwitchover: v.exactOptional(v.string()),
   drainTimeoutMs: v.exactOptional(v.number()),
   prePromoteTimeoutMs: v.exactOptional(v.number()),
   unresponsiveTimeoutMs: v.exactOptional(v.number()),
@@ -87,8 +87,7 @@ export const configSchema = v.object({
   hasDefaultLagSize: v.exactOptional(v.boolean()),
   maximumLagTimeMs: v.exactOptional(v.number()),
   walSpaceReserve: v.number(),
-  onRoleChange: v.string(),
-  prePromote: v.string(),
+  ...mapHooks(() => v.optional(v.string(), "")),
   server: v.object({
     pgdata: v.string(),
     bindir: v.string(),

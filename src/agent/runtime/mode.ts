@@ -2,7 +2,9 @@
  * Every agent is a member: it runs Raft, the transport and HTTP. Its mode says what else it has. The mode changes at most
  * once, when an agent that has outlived its server becomes the vote-only agent for `prepare`.
  */
+
 import type { AgentConfig } from "../../control/config/agent-config.js";
+import { noHooks } from "../../control/config/hooks.js";
 
 /** What `prepare` is waiting for while the agent keeps this node's vote. */
 export type VoteOnlyPurpose = NonNullable<AgentConfig["standsInFor"]>;
@@ -42,9 +44,7 @@ export function withoutServer(config: AgentConfig): AgentConfig {
     advertiseDsn: "",
     replicationUser: "",
     markerKey: "",
-    onRoleChange: "",
-    prePromote: "",
-    preSwitchover: "",
+    ...noHooks,
     server: { ...config.server, postmasterPid: 0 },
   };
 }

@@ -94,7 +94,7 @@ export class Hooks {
   /** Returns why the hook failed, or null. It is queued with `on_role_change`, which may undo its work. */
   preSwitchover(token: Token, signal: AbortSignal): Promise<string | null> {
     const { config, runHook, log, selfName: nodeName } = this.#options;
-    const call = { command: config().preSwitchover ?? "", nodeName, token, timeoutMs: preSwitchoverTimeoutMs, signal };
+    const call = { command: config().preSwitchover, nodeName, token, timeoutMs: preSwitchoverTimeoutMs, signal };
     const result = this.#queue.then(() => (signal.aborted ? "was canceled" : runHook({ ...call, role: "switchover" })));
     this.#queue = result.then(() => undefined);
     return result.then((failure) => {

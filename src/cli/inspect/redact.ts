@@ -1,5 +1,5 @@
 /** Removes secrets from text before it leaves the machine. */
-import { shellSettings } from "../../control/config/secrets.js";
+import { shellSettings } from "../../control/config/hooks.js";
 
 export const removed = "[removed]";
 

@@ -2,6 +2,7 @@
 
 import { resolve } from "node:path";
 import type { AgentConfig } from "../../control/config/agent-config.js";
+import { noHooks } from "../../control/config/hooks.js";
 import { defaultLagBytes } from "../../control/failover/lag.js";
 import { CliError } from "../errors.js";
 import { parsePeers } from "../node/peers.js";
@@ -89,8 +90,7 @@ export function witnessConfig(flags: WitnessFlags): AgentConfig {
     hasDefaultLagSize: flags.maximumLagOnFailover === undefined,
     ...(flags.maximumLagTimeOnFailover !== undefined && { maximumLagTimeMs: flags.maximumLagTimeOnFailover }),
     walSpaceReserve: 0,
-    onRoleChange: "",
-    prePromote: "",
+    ...noHooks,
     server: {
       pgdata: stateDir,
       bindir: "",

@@ -3,6 +3,7 @@ import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import pg from "pg";
+import { shellSettings } from "../../control/config/hooks.js";
 import { databaseOf } from "../../postgres/client/conninfo.js";
 import { parameterFile } from "../../postgres/config/render.js";
 import { writeNodeConfiguration } from "../../postgres/config/settings.js";
@@ -24,10 +25,7 @@ const commands: Readonly<Record<string, string>> = {
   archive_cleanup_command: "",
   recovery_end_command: "",
   restore_command: "",
-  "pg_replica.clone_command": "",
-  "pg_replica.on_role_change": "",
-  "pg_replica.pre_promote": "",
-  "pg_replica.pre_switchover": "",
+  ...Object.fromEntries(shellSettings.map((name) => [name, ""])),
 };
 
 /** The entries of the state directory that describe the copy itself. */

@@ -2,9 +2,10 @@
 
 import type { Millis } from "../../raft/types.js";
 import type { Member, Tags } from "../state/member.js";
+import type { HookCommands } from "./hooks.js";
 
 /** Settings of one node, as the supervisor hands them over (names follow the GUCs). */
-export interface AgentConfig {
+export interface AgentConfig extends HookCommands {
   /** Defaults to a data node. A witness has no server, so its `server` fields are empty. */
   readonly kind?: Member["kind"];
   /** Set for a vote-only agent, which runs while the server is being rewound or copied, fails to start, or is held. */
@@ -32,8 +33,7 @@ export interface AgentConfig {
   readonly takesSuccessors?: boolean;
   /** `pg_replica.pre_promote_timeout`; undefined if the server still runs the 0.1.0 library. */
   readonly prePromoteTimeoutMs?: Millis;
-  /** `pg_replica.pre_switchover` and `pg_replica.drain_timeout`; likewise. */
-  readonly preSwitchover?: string;
+  /** `pg_replica.drain_timeout`; likewise. */
   readonly drainTimeoutMs?: Millis;
   /** `pg_replica.unresponsive_timeout`; undefined if the server still runs the 0.1.0 library. */
   readonly unresponsiveTimeoutMs?: Millis;
@@ -65,8 +65,6 @@ export interface AgentConfig {
   readonly maximumLagTimeMs?: Millis;
   /** Bytes to keep free on the WAL volume; 0 disables the check. */
   readonly walSpaceReserve: number;
-  readonly onRoleChange: string;
-  readonly prePromote: string;
   /** Facts about the server the supervisor runs in. */
   readonly server: {
     readonly pgdata: string;

@@ -1,12 +1,8 @@
 /** Which parts of the cluster configuration may hold a secret. */
 import type { ConfigDocument, ServerConfig } from "../state/config.js";
+import { shellSettings } from "./hooks.js";
 
 export const hidden = "[hidden]";
-
-/** The settings of pg_replica that hold shell commands. */
-export const shellSettings = ["on_role_change", "pre_promote", "pre_switchover", "clone_command"].map(
-  (name) => `pg_replica.${name}`,
-);
 
 const extensionsWithoutSecrets = /^(auto_explain|pg_prewarm|pg_stat_statements|pg_trgm|pgaudit|plpgsql)\./;
 

@@ -1,12 +1,7 @@
 /** Checks that the program of each hook exists. Hooks are never run, and their arguments are never reported. */
+import { type HookCommands, hookNames, hooks } from "../../control/config/hooks.js";
 import { type Finding, warning } from "../../control/values/findings.js";
 import { programProblem, runProgram } from "../os/system.js";
-
-export interface HookCommands {
-  readonly prePromote: string;
-  readonly preSwitchover?: string;
-  readonly onRoleChange: string;
-}
 
 /** A shell word without expansions. */
 const literalWord = String.raw`(?:[\p{L}\p{N}_./+@%:,-]|\\.|'[^']*'|"[^"$\x60\\]*")+`;
@@ -21,16 +16,14 @@ export function programOf(command: string): string | null {
   return word?.replace(/\\(.)|'([^']*)'|"([^"]*)"/g, "$1$2$3") ?? null;
 }
 
-export async function checkHooks(
-  { prePromote, preSwitchover = "", onRoleChange }: HookCommands,
-  pgdata: string,
-): Promise<Finding[]> {
-  const vetoes = await checkHook("pg_replica.pre_promote", prePromote, pgdata);
-  return [
-    ...vetoes.map((finding): Finding => ({ ...finding, level: "error", blocks: ["promotion"] })),
-    ...(await checkHook("pg_replica.pre_switchover", preSwitchover, pgdata)),
-    ...(await checkHook("pg_replica.on_role_change", onRoleChange, pgdata)),
-  ];
+export async function checkHooks(commands: HookCommands, pgdata: string): Promise<Finding[]> {
+  const findings: Finding[] = [];
+  for (const name of hookNames) {
+    const { setting, blocksPromotion } = hooks[name];
+    for (const finding of await checkHook(setting, commands[name], pgdata))
+      findings.push(blocksPromotion ? { ...finding, level: "error", blocks: ["promotion"] } : finding);
+  }
+  return findings;
 }
 
 async function checkHook(setting: string, command: string, pgdata: string): Promise<Finding[]> {

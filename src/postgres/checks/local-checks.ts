@@ -1,6 +1,7 @@
 /** Runs the checks of one node's configuration and files, for both the agent and `config check`. */
 
 import { join } from "node:path";
+import { type HookCommands, mapHooks } from "../../control/config/hooks.js";
 import { type CheckName, type Finding, skipped, warning } from "../../control/values/findings.js";
 import type { Inspect } from "../access/types.js";
 import { checkPastRepairs } from "../config/past-repairs.js";
@@ -9,7 +10,7 @@ import { readConfigTree } from "../config/tree.js";
 import { memoryLimit } from "../os/memory.js";
 import { runProgram } from "../os/system.js";
 import { checkDebianFiles } from "./debian.js";
-import { checkHooks, type HookCommands } from "./hooks.js";
+import { checkHooks } from "./hooks.js";
 import { checkRevocationLists, checkServerTls } from "./server-tls.js";
 import { checkStaleIndexes } from "./stale-indexes.js";
 import * as startup from "./startup.js";
@@ -53,11 +54,7 @@ export class LocalChecks {
     const { values, fingerprint } = settings;
     const hba = await readAuthFile("hba", installation, settings);
     const ident = await readAuthFile("ident", installation, settings);
-    const hooks = server?.hooks() ?? {
-      prePromote: values.get("pg_replica.pre_promote") ?? "",
-      preSwitchover: values.get("pg_replica.pre_switchover") ?? "",
-      onRoleChange: values.get("pg_replica.on_role_change") ?? "",
-    };
+    const hooks = server?.hooks() ?? mapHooks(({ setting }) => values.get(setting) ?? "");
     const parse = (key: string, input: string | null, check: Check) => () => this.#parse(key, input, reparse, check);
     const checks: ReadonlyArray<readonly [CheckName, Check]> = [
       ["configuration", parse("core", fingerprint, () => checkConfigurationSyntax(installation, settings))],

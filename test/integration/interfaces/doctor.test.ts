@@ -1,6 +1,7 @@
 // Readiness checks on real servers: what they find, where it is shown, and which operations they refuse.
 // @long
 
+import { noHooks } from "../../../src/control/config/hooks.js";
 import "../../support/features.js";
 import assert from "node:assert/strict";
 import { chmod, mkdir, readFile, rm, writeFile } from "node:fs/promises";
@@ -157,7 +158,7 @@ scenario("a query that fails leaves its check unknown", async ({ bindir }) => {
     {
       inspect: () => Promise.reject(new Error("lock timeout")),
       versionNum: major * 10_000,
-      hooks: () => ({ prePromote: "exit 0", onRoleChange: "" }),
+      hooks: () => ({ ...noHooks, prePromote: "exit 0" }),
     },
   );
   assert.deepEqual(new Set((await checks.run(true)).findings.map(({ level }) => level)), new Set(["unknown"]));

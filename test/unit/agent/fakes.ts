@@ -1,5 +1,6 @@
 /** Small stand-ins at the edges that the agent's parts are given: a supervisor, a server, a Raft node of one voter. */
 
+import { noHooks } from "../../../src/control/config/hooks.js";
 import "../../support/features.js";
 import { type DriverOptions, RaftDriver } from "../../../src/agent/consensus/raft-driver.js";
 import { compactEvery } from "../../../src/agent/consensus/raft-settings.js";
@@ -205,8 +206,7 @@ export function configOf(settings: Partial<AgentConfig> = {}): AgentConfig {
     markerKey: "key",
     stateDir: "/state",
     maximumLagOnFailover: -1,
-    prePromote: "",
-    onRoleChange: "",
+    ...noHooks,
     ...settings,
   } as AgentConfig;
 }

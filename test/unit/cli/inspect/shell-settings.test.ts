@@ -3,13 +3,23 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { redact } from "../../../../src/cli/inspect/redact.js";
 import { diffDocuments } from "../../../../src/control/config/diff.js";
+import { mapHooks } from "../../../../src/control/config/hooks.js";
 import { publicDocument } from "../../../../src/control/config/secrets.js";
 
 const command = "notify /services/hunter2";
+const guc = readFileSync("extension/config/guc.c", "utf8");
+
+test("the library and the agent declare the same hooks", () => {
+  const table = /pg_replica_shell_hooks\[\] = \{(.*?)\n\};/s.exec(guc)?.[1] ?? "";
+  const inLibrary = [...table.matchAll(/\{"(\w+)", "([\w.]+)"/g)].map(([, field, setting]) => [field, setting]);
+  assert.deepEqual(
+    Object.fromEntries(inLibrary),
+    mapHooks(({ setting }) => setting),
+  );
+});
 
 test("every shell command that the extension defines is hidden in public reads, diffs and reports", () => {
-  const names =
-    readFileSync("extension/config/guc.c", "utf8").match(/pg_replica\.\w+(?=",\s+"[^"]*shell command)/gi) ?? [];
+  const names = guc.match(/pg_replica\.\w+(?=",\s+"[^"]*shell command)/gi) ?? [];
   assert(names.length >= 4);
   for (const name of names) {
     const document = { postgresql: { parameters: { [name]: command } } };
