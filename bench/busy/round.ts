@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
-import { missingAfter } from "../../src/cli/client/wait-until.js";
+import { waitUntil } from "../../src/cli/client/wait-until.js";
 import { type Acknowledgement, ClusterWriter, withClient } from "../../src/cli/demo/cluster-writer.js";
 import { readFileIfThere } from "../../src/storage/durable-file.js";
 import { waitFor } from "../../test/harness/wait.js";
@@ -204,7 +204,7 @@ class Probe {
         .sort((a, b) => a.ackedMs - b.ackedMs);
       return first;
     };
-    await missingAfter(timeoutMs, 20, () => find() !== undefined);
+    await waitUntil(timeoutMs, 20, () => find() !== undefined);
     return find();
   }
 

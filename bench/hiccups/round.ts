@@ -1,6 +1,6 @@
 /** One round: start the clients, inject a fault, and count what it has cost them. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { missingAfter } from "../../src/cli/client/wait-until.js";
+import { waitUntil } from "../../src/cli/client/wait-until.js";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { waitFor } from "../../test/harness/wait.js";
 import { leaseMs } from "../busy/managed.js";
@@ -84,11 +84,11 @@ export class RoundRunner {
 
   /** Ends all clients once those that are measured have written after `untilMs`. Their times count from `fromMs`. */
   async #finishClients(measured: readonly Client[], fromMs: number, untilMs: number): Promise<Outcome["routes"]> {
-    await missingAfter(giveUpMs, pollMs, () => measured.every((client) => client.hasWrittenSince(untilMs)));
+    await waitUntil(giveUpMs, pollMs, () => measured.every((client) => client.hasWrittenSince(untilMs)));
     const waitedMs = performance.now() - fromMs;
     const timeOf = (client: Client) => (client.hasWrittenSince(untilMs) ? resumeMs(client.writes, fromMs) : waitedMs);
     for (const client of measured) client.finish();
-    await missingAfter(giveUpMs, pollMs, () => measured.every(({ hasFinished }) => hasFinished));
+    await waitUntil(giveUpMs, pollMs, () => measured.every(({ hasFinished }) => hasFinished));
     for (const client of measured) {
       if (!client.hasFinished) client.errors.push("it never got an answer");
       this.log([`${client.route}, ${client.kind}: ${timeOf(client).toFixed(0)} ms`, ...client.errors].join("\n  "));

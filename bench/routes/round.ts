@@ -1,7 +1,7 @@
 /** One round: connect the application, cause an event, and count what it has cost the application. */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { missingAfter } from "../../src/cli/client/wait-until.js";
+import { waitUntil } from "../../src/cli/client/wait-until.js";
 import { waitFor } from "../../test/harness/wait.js";
 import { signal } from "../../test/signal.js";
 import { freezeAll } from "../../test/support/freeze.js";
@@ -39,7 +39,7 @@ export async function runRound(
     const repair = await cause(system, event, primary);
     const watchUntilMs = Math.max(performance.now() + smoothMs, repair === null ? 0 : eventMs + lossWatchMs);
     const hasRecovered = () => performance.now() >= watchUntilMs && application.smoothMs >= smoothMs;
-    await missingAfter(eventMs + limitMs - performance.now(), pollMs, hasRecovered);
+    await waitUntil(eventMs + limitMs - performance.now(), pollMs, hasRecovered);
     const pauseMs = Math.round(longestPauseMs(application.commitsMs, eventMs, performance.now()));
     const errors = application.errors.filter(({ atMs }) => atMs >= eventMs);
     const outcome = { errors: errors.length, pauseMs: application.smoothMs > 0 ? pauseMs : null };

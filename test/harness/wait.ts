@@ -1,5 +1,5 @@
 // The only polling loop of the tests, the chaos runs and the benchmarks.
-import { missingAfter, type Pause } from "../../src/cli/client/wait-until.js";
+import { type Pause, waitUntil } from "../../src/cli/client/wait-until.js";
 
 /** What a probe returns while its condition does not hold. A string describes what it found instead. */
 type NotYet = false | null | undefined | string;
@@ -34,7 +34,7 @@ export async function waitFor<T>(
   let probedMs = 0;
   const defaultPause = (waitedMs: number) =>
     backOff === undefined ? 25 : Math.max(backOff(waitedMs), Math.min(performance.now() - probedMs, longestPauseMs));
-  const missing = await missingAfter(timeoutMs, pause ?? defaultPause, async () => {
+  const wait = await waitUntil(timeoutMs, pause ?? defaultPause, async () => {
     probedMs = performance.now();
     try {
       found = await probe();
@@ -45,8 +45,8 @@ export async function waitFor<T>(
     return typeof found === "string" ? found : found !== false && found !== null && found !== undefined;
   });
   if (found instanceof Hopeless) throw new Error(`gave up waiting for ${what}: ${found.message}`);
-  if (missing === null) return found as Exclude<T, NotYet>;
-  throw new Error(`timed out after ${timeoutMs} ms waiting for ${what}${missing && `; last seen: ${missing}`}`);
+  if (wait.kind === "met") return found as Exclude<T, NotYet>;
+  throw new Error(`timed out after ${timeoutMs} ms waiting for ${what}${wait.why && `; last seen: ${wait.why}`}`);
 }
 
 /** Waits until a text matches. Use it for logs, which pass through a relay, and for whatever a node learns from another. */

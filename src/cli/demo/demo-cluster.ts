@@ -16,7 +16,7 @@ import { privateRuntime, runtimeOptions } from "../../postgres/server/runtime.js
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { maxLargeFileBytes, readBytes, readTextSync } from "../../storage/limited-read.js";
 import { findAgent, readView } from "../client/agent-client.js";
-import { missingAfter, type Pause, type Predicate } from "../client/wait-until.js";
+import { type Pause, type Predicate, waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { findBindir } from "../node/bindir.js";
 import { ownProgram, standalone } from "../run.js";
@@ -166,7 +166,7 @@ export class DemoNode {
   /** Shuts the host down. Its agent has time to release the primary role, and is gone when this resolves. */
   async stopHost(): Promise<void> {
     await this.stopService();
-    await missingAfter(agentExitMs, pollMs, () => this.agentPid() === null);
+    await waitUntil(agentExitMs, pollMs, () => this.agentPid() === null);
     await this.killHost();
   }
 
@@ -399,11 +399,11 @@ export class DemoCluster {
 
   /** Waits until `predicate` returns true. @throws Error with the description and the last unmet condition */
   async waitFor(description: string, predicate: Predicate, deadlineMs: number): Promise<void> {
-    const missing = await missingAfter(deadlineMs, this.#options.pause ?? pollMs, predicate);
-    if (missing === null) return;
+    const wait = await waitUntil(deadlineMs, this.#options.pause ?? pollMs, predicate);
+    if (wait.kind === "met") return;
     throw new CliError(
       "timeout",
-      `timed out after ${deadlineMs} ms waiting for ${description}${missing === "" ? "" : `; last seen: ${missing}`}`,
+      `timed out after ${deadlineMs} ms waiting for ${description}${wait.why === "" ? "" : `; last seen: ${wait.why}`}`,
       `The servers' logs are ${join(this.directory, "*.log")}.`,
       exitCodes.failed,
     );

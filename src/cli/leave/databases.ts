@@ -5,7 +5,7 @@ import { withParameters } from "../../postgres/client/conninfo.js";
 import { parseList, readStartSettings } from "../../postgres/config/start-settings.js";
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { parkingPlace } from "../../postgres/replication/marker.js";
-import { missingAfter } from "../client/wait-until.js";
+import { waitUntil } from "../client/wait-until.js";
 import { describeError } from "../errors.js";
 import { leavingFeatures } from "../features.js";
 import { socketDsn } from "../node/adopt-role.js";
@@ -31,12 +31,12 @@ export async function cleanDatabases(server: PlainServer, departure: Departure, 
   if (departure.role === "standby") {
     const streams = (client: pg.Client) => client.query("SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'");
     const timeoutMs = values.get("primary_conninfo") ? streamingTimeoutMs : 0;
-    const problem = await missingAfter(timeoutMs, 200, async () => (await connect(streams)).rowCount === 1);
-    if (problem !== null)
+    const wait = await waitUntil(timeoutMs, 200, async () => (await connect(streams)).rowCount === 1);
+    if (wait.kind === "timed-out")
       warn(
         "see the standby stream",
         "Check its log and primary_conninfo.",
-      )(problem || "it has no connection to a primary");
+      )(wait.why || "it has no connection to a primary");
     return;
   }
   const hint = "Drop it there yourself, with any objects that depend on it, or a dump will need the extension.";

@@ -17,7 +17,7 @@ import { lockStateDir, readMeta, readSuperseded } from "../../storage/index.js";
 import { isNotedAsRemoved } from "../../storage/removal.js";
 import { type AgentClient, findAgent, readInformedView } from "../client/agent-client.js";
 import { dryRun } from "../client/preflight.js";
-import { missingAfter } from "../client/wait-until.js";
+import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodeOf, exitCodes } from "../errors.js";
 import { readState } from "../manage/force-quorum.js";
 import { holdsServer } from "../node/preconditions.js";
@@ -130,7 +130,7 @@ export async function giveUpMembership(
   // A removed node may never learn that its request was committed, so only a refusal is taken from the answer.
   agent.call("remove", { node: nodeId }).catch((error: unknown) => failures.push(error));
   const refusal = () => failures.find((error) => exitCodeOf(error) === exitCodes.refused);
-  await missingAfter(deadlineMs, 100, () => isNotedAsRemoved(stateDir) || refusal() !== undefined);
+  await waitUntil(deadlineMs, 100, () => isNotedAsRemoved(stateDir) || refusal() !== undefined);
   if (isNotedAsRemoved(stateDir)) return;
   const message = `node "${nodeId}" was not removed within ${deadlineMs / 1000} s`;
   const hint = 'Commits may still need it. See "pg_replica list" on the primary, and run this command again.';

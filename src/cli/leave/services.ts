@@ -6,7 +6,7 @@ import { debianConfigRoot, isListing, listingDirectory, listingName } from "../.
 import { dataMajor } from "../../postgres/formats/versions.js";
 import { isReady, isServerRunning } from "../../postgres/server/postmaster.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
-import { missingAfter } from "../client/wait-until.js";
+import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { configOption } from "../node/node-options.js";
 import { shellCommand } from "../output/shell.js";
@@ -85,7 +85,7 @@ export async function startServer(server: PlainServer, timeoutMs: number): Promi
       debianCluster === null ? startCommand(server) : ["pg_ctlcluster", ...debianCluster.split("/"), "start"];
     runSystemCommand(program, ...args);
   }
-  if ((await missingAfter(timeoutMs, 100, () => isReady(pgdata))) === null) return;
+  if ((await waitUntil(timeoutMs, 100, () => isReady(pgdata))).kind === "met") return;
   const message = `the server did not accept connections within ${timeoutMs / 1000} s`;
   throw new CliError("timeout", message, "See its log, and run this command again.", exitCodes.failed);
 }

@@ -2,7 +2,7 @@
 
 import { streamsWithoutConnections, withoutConnectionsText } from "../../control/view/progress.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
-import { missingAfter } from "../client/wait-until.js";
+import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 
@@ -27,16 +27,16 @@ export async function runAdd(agent: AgentClient, dsn: string, options: AddOption
 }
 
 async function waitUntilVoter(agent: AgentClient, node: string, id: number | null, deadlineMs: number): Promise<void> {
-  const missing = await missingAfter(deadlineMs, pollMs, async () => {
+  const wait = await waitUntil(deadlineMs, pollMs, async () => {
     const member = (await readView(agent)).members.find((one) => one.id === id);
     if (member === undefined) return "it is not a member";
     if (member.raftRole === "learner" && streamsWithoutConnections(member)) return `it ${withoutConnectionsText}`;
     return ["voter", "leader"].includes(member.raftRole) || `it is ${member.raftRole}, ${member.state}`;
   });
-  if (missing === null) return;
+  if (wait.kind === "met") return;
   throw new CliError(
     "timeout",
-    `${node} did not become a voter within ${deadlineMs} ms: ${missing}`,
+    `${node} did not become a voter within ${deadlineMs} ms: ${wait.why}`,
     "It may still be catching up. See pg_replica list and that server's log.",
     exitCodes.failed,
   );

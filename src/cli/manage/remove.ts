@@ -5,7 +5,7 @@ import { healthyPrimary } from "../../control/view/progress.js";
 import { type AgentClient, memberNamed, readInformedView, readView } from "../client/agent-client.js";
 import { dryRun } from "../client/preflight.js";
 import { propose } from "../client/propose.js";
-import { missingAfter } from "../client/wait-until.js";
+import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
@@ -56,13 +56,13 @@ export async function runRemove(
     },
   );
   if (answer !== null) terminal.note(String(answer));
-  const missing = await missingAfter(deadlineMs, pollMs, async () => (await isGone()) || `${node} is still a member`);
-  if (missing !== null) {
+  const wait = await waitUntil(deadlineMs, pollMs, async () => (await isGone()) || `${node} is still a member`);
+  if (wait.kind === "timed-out") {
     const hint =
       "The removal continues: commits may still need the node until other standbys stream. See pg_replica list.";
     throw new CliError(
       "timeout",
-      `the removal did not finish within ${deadlineMs} ms: ${missing}`,
+      `the removal did not finish within ${deadlineMs} ms: ${wait.why}`,
       hint,
       exitCodes.failed,
     );

@@ -1,7 +1,7 @@
 /** `setup --peers`: if several nodes have new addresses, each must be told where the others are, because none can ask them. */
 import { lookup } from "node:dns/promises";
 import type { NodeView } from "../../control/view/node-view.js";
-import { missingAfter } from "../client/wait-until.js";
+import { waitUntil } from "../client/wait-until.js";
 import { CliError } from "../errors.js";
 import type { Peer } from "../node/peers.js";
 import type { SetupFlags } from "./flags.js";
@@ -41,7 +41,7 @@ export async function findAwaitedNodes(
   readView: () => Promise<NodeView | null>,
 ): Promise<string[]> {
   let awaited: string[] = [];
-  await missingAfter(announcementMs, 250, async () => {
+  await waitUntil(announcementMs, 250, async () => {
     const view = await readView();
     if (view === null) return false;
     const unmoved = view.members.filter((member) =>

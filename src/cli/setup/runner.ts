@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, existsSync, fchownSync, openSync, writeFileSync } from "node:fs";
 import { readFileIfThere } from "../../storage/durable-file.js";
-import { missingAfter } from "../client/wait-until.js";
+import { waitUntil } from "../client/wait-until.js";
 import { cleanEnvironment, queryProgram, runSystemCommand, serverAccount } from "./host.js";
 
 export interface Runner {
@@ -57,7 +57,7 @@ export function processRunner(options: ProcessOptions): Runner {
     async stop() {
       for (const signal of ["SIGTERM", "SIGKILL"] as const) {
         send(signal);
-        await missingAfter(options.stopTimeoutMs, 50, () => runningPid() === null);
+        await waitUntil(options.stopTimeoutMs, 50, () => runningPid() === null);
       }
     },
     reload: () => send("SIGHUP"),

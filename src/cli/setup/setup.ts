@@ -13,7 +13,7 @@ import { ServerProgress } from "../../control/view/server-progress.js";
 import { isNotedAsRemoved } from "../../storage/removal.js";
 import { sha256 } from "../../transport/join-token.js";
 import { type AgentClient, findAgent, readView } from "../client/agent-client.js";
-import { missingAfter } from "../client/wait-until.js";
+import { waitUntil } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { cliFeatures } from "../features.js";
 import { freshFindings, runDoctor } from "../inspect/doctor.js";
@@ -222,15 +222,15 @@ async function waitForNode({ flags, plan, service }: Run): Promise<void> {
     if (member.role === "witness" || self.writable || member.state === "streaming") return true;
     return waitingFor ?? `its server is ${member.state}`;
   };
-  const problem = await missingAfter(flags.timeout * 1000, 250, isReady, progress.advancedAtMs);
+  const wait = await waitUntil(flags.timeout * 1000, 250, isReady, progress.advancedAtMs);
   const condition = await conditionOf(node);
   if (condition?.kind === "removed") throw new CliError("removed", condition.problem, condition.fix);
-  if (problem === null) return;
+  if (wait.kind === "met") return;
   const view = await readOwnView(plan);
   const cause = (view && lockoutHint(view)) ?? (condition && describeCondition(condition));
   throw new CliError(
     "timeout",
-    `node "${plan.nodeId}" was not ready after ${flags.timeout} s: ${problem}`,
+    `node "${plan.nodeId}" was not ready after ${flags.timeout} s: ${wait.why}`,
     cause ??
       `It keeps trying. See "${service.logCommand}", check that it can reach the addresses in pg_replica.peers, and run setup again. If other nodes have new addresses, give them with --peers.`,
     exitCodes.failed,
@@ -256,7 +256,7 @@ async function finish({ flags, plan, service, terminal }: Run, changed: boolean)
     savePlan({ ...plan, isCreated: true, name: undefined });
   }
   // A new agent reports the other members as unreachable until their first gossip arrives.
-  await missingAfter((await readView(agent)).leaseMs, 100, async () => {
+  await waitUntil((await readView(agent)).leaseMs, 100, async () => {
     const current = await readView(agent);
     return leadingMember(current) !== undefined && current.members.every((member) => isAgentAlive(member, current));
   });

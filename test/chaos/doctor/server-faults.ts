@@ -2,7 +2,7 @@
 
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { missingAfter } from "../../../src/cli/client/wait-until.js";
+import { waitUntil } from "../../../src/cli/client/wait-until.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names } from "../../support/checks.js";
 import { freeze, freezeServer } from "../../support/freeze.js";
@@ -128,7 +128,7 @@ async function tablespaceMissing({ node, lab, random, leaseMs }: Hit): Promise<L
     await reboot(() => volume.unmount());
     // Doctor must not be asked while the node is merely starting. The node may also refuse to start.
     const isUp = async () => node.supervisorPid === null || (await node.view()).self.state === "streaming";
-    await missingAfter(rebootLeases * leaseMs, pollMs, isUp);
+    await waitUntil(rebootLeases * leaseMs, pollMs, isUp);
   } else volume.unmount();
   return {
     description: `${node.name} ${reboots ? "reboots without" : "loses"} the volume of its tablespace`,

@@ -1,6 +1,6 @@
 // Decides how long the cluster gets to notice its faults before doctor is asked.
 
-import { missingAfter } from "../../../src/cli/client/wait-until.js";
+import { waitUntil } from "../../../src/cli/client/wait-until.js";
 import { failoverOutlook } from "../../../src/control/api/outlook.js";
 import type { NodeView } from "../../../src/control/view/node-view.js";
 import type { DoctorOptions } from "../options.js";
@@ -23,7 +23,7 @@ export async function settle(views: Views, stalls: readonly Stall[], options: Do
   };
   const hasSettled = () => isQuiet() && stalls.every((stall) => stall.isOver() || isNoticed(stall.node, views.all));
   const limitMs = Math.max(restlessFactor * settleMs, stalls.length === 0 ? 0 : noticeMs, 2 * pollMs);
-  await missingAfter(limitMs, pollMs, hasSettled);
+  await waitUntil(limitMs, pollMs, hasSettled);
 }
 
 /** Everything in the views that a failover depends on, except positions. */

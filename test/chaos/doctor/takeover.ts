@@ -1,7 +1,7 @@
 // Finds out whether a failover has worked, as an application would.
 
 import { setTimeout as delay } from "node:timers/promises";
-import { missingAfter } from "../../../src/cli/client/wait-until.js";
+import { waitUntil } from "../../../src/cli/client/wait-until.js";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
@@ -45,8 +45,13 @@ export async function awaitTakeover(aftermath: Aftermath, limitMs: number): Prom
     takeover = { worked: missing === null, detail: missing === null ? committed : `${committed}, but ${missing}` };
     return true;
   };
-  const last = await missingAfter(limitMs, 100, hasTakenOver);
-  return takeover ?? { worked: false, detail: `after ${limitMs} ms, ${last}` };
+  const wait = await waitUntil(limitMs, 100, hasTakenOver);
+  return (
+    takeover ?? {
+      worked: false,
+      detail: `after ${limitMs} ms, ${wait.kind === "timed-out" ? wait.why : "no takeover was recorded"}`,
+    }
+  );
 }
 
 function clientOf({ cluster, sessions }: Aftermath, name: string): Ask {

@@ -1,7 +1,7 @@
 /** Waits until the nodes have applied a change of the cluster configuration. The change itself waits only a few seconds. */
 import type { ChangeResult } from "../../../agent/config/messages.js";
 import { type AgentClient, memberNamed, readView } from "../../../cli/client/agent-client.js";
-import { missingAfter } from "../../../cli/client/wait-until.js";
+import { waitUntil } from "../../../cli/client/wait-until.js";
 import { CliError, exitCodes } from "../../../cli/errors.js";
 import { isAgentAlive } from "../../../control/api/outlook.js";
 
@@ -26,7 +26,7 @@ export async function requireApplied(
 /** Returns null once the node has applied that version. */
 async function whyNotApplied(agent: AgentClient, node: string, version: number): Promise<string | null> {
   let cause: string | null = null;
-  const timeout = await missingAfter(limitMs, pollMs, async () => {
+  const wait = await waitUntil(limitMs, pollMs, async () => {
     const view = await readView(agent);
     const member = memberNamed(view, node);
     if ((member.config?.version ?? 0) >= version) return true;
@@ -34,5 +34,5 @@ async function whyNotApplied(agent: AgentClient, node: string, version: number):
     cause = isAgentAlive(member, view) ? (failure?.problem ?? null) : "it is unreachable";
     return cause !== null || `it has not finished within ${limitMs / 1000} s`;
   });
-  return timeout ?? cause;
+  return wait.kind === "timed-out" ? wait.why : cause;
 }

@@ -1,5 +1,5 @@
 /** Brings one HAProxy to the wanted state from any state, including one left by a controller that was killed. */
-import { missingAfter } from "../../../../cli/client/wait-until.js";
+import { waitUntil } from "../../../../cli/client/wait-until.js";
 import {
   awaitsRules,
   connectAttemptMs,
@@ -128,8 +128,8 @@ export class Haproxy {
     if (errors.some((error) => error !== null)) return;
     if (performance.now() >= this.#reloadAfterMs) {
       await this.#console.reload();
-      const failure = await missingAfter(reloadTimeoutMs, 10, async () => (await this.#console.worker()).pid !== pid);
-      if (failure === null) {
+      const wait = await waitUntil(reloadTimeoutMs, 10, async () => (await this.#console.worker()).pid !== pid);
+      if (wait.kind === "met") {
         this.#log(`reloaded HAProxy, because ${reason}`);
         return this.#apply(goal, (await this.#console.worker()).pid);
       }

@@ -3,7 +3,7 @@ import { isIP } from "node:net";
 import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { findAgent, readView, type TargetOptions } from "../../../../cli/client/agent-client.js";
-import { missingAfter } from "../../../../cli/client/wait-until.js";
+import { waitUntil } from "../../../../cli/client/wait-until.js";
 import { CliError, exitCodes } from "../../../../cli/errors.js";
 import type { Terminal } from "../../../../cli/output/terminal.js";
 import { runSystemCommand, serverAccount } from "../../../../cli/setup/host.js";
@@ -241,11 +241,12 @@ async function requireReady(settings: ProxySettings): Promise<void> {
 }
 
 /** Returns null, or the reason why they are not. */
-function waitUntilReady(settings: ProxySettings, timeoutMs: number): Promise<string | null> {
-  return missingAfter(timeoutMs, 100, async () => {
+async function waitUntilReady(settings: ProxySettings, timeoutMs: number): Promise<string | null> {
+  const wait = await waitUntil(timeoutMs, 100, async () => {
     const [closed] = await checkOwnAddresses(settings, "");
     return closed === undefined || `this proxy ${closed.problem}`;
   });
+  return wait.kind === "met" ? null : wait.why;
 }
 
 /**
@@ -256,7 +257,7 @@ async function waitUntilListed(
   node: TargetOptions,
   { primaryPort, readPort, pooledPort }: ProxySettings,
 ): Promise<void> {
-  await missingAfter(listedTimeoutMs, 100, async () => {
+  await waitUntil(listedTimeoutMs, 100, async () => {
     const { proxies } = await readView(await findAgent(node));
     const own = proxies?.find(({ name }) => name === poolerName(pooledPort));
     return own?.isConnected === true && own.primaryPort === primaryPort && own.readPort === readPort;
