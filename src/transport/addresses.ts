@@ -1,5 +1,6 @@
 /** Parses node names, Raft addresses and peer lists. */
 import { isIP } from "node:net";
+import { isUnable, type Unable, unable } from "../control/values/unable.js";
 
 export interface Address {
   readonly host: string;
@@ -10,19 +11,19 @@ export interface Peer extends Address {
   readonly name: string;
 }
 
-/** Parses HOST[:PORT]. Returns the cause, as a clause, if the text is invalid. A null `defaultPort` requires a port. */
-export function parseAddress(given: string, defaultPort: number | null): Address | string {
+/** Parses HOST[:PORT]. A null `defaultPort` requires a port. */
+export function parseAddress(given: string, defaultPort: number | null): Address | Unable {
   const text = given.trim();
-  if (text.includes("://")) return "expected a host and its Raft port, not a URL";
+  if (text.includes("://")) return unable("expected a host and its Raft port, not a URL");
   // In fd00::2:7400, the last group could be a port or part of the address.
-  if (/^[^[]*:.*:/.test(text)) return "an IPv6 address must be in brackets, as in [fd00::2]:7400";
+  if (/^[^[]*:.*:/.test(text)) return unable("an IPv6 address must be in brackets, as in [fd00::2]:7400");
   const [, bracketed, bare = "", portText] = /^(?:\[([^\]]*)\]|([^:]*))(?::(.*))?$/s.exec(text) ?? [];
   const host = bracketed ?? bare;
-  if (host === "") return "the host is missing";
-  if (isIP(host) === 0 && /[\s:[\]=,;@"'/\\]/.test(host)) return `"${host}" is not a host name or IP address`;
-  if (portText === undefined) return defaultPort === null ? "the port is missing" : { host, port: defaultPort };
+  if (host === "") return unable("the host is missing");
+  if (isIP(host) === 0 && /[\s:[\]=,;@"'/\\]/.test(host)) return unable(`"${host}" is not a host name or IP address`);
+  if (portText === undefined) return defaultPort === null ? unable("the port is missing") : { host, port: defaultPort };
   const port = /^\d+$/.test(portText) ? Number(portText) : 0;
-  return port >= 1 && port <= 65535 ? { host, port } : "the port must be a number from 1 to 65535";
+  return port >= 1 && port <= 65535 ? { host, port } : unable("the port must be a number from 1 to 65535");
 }
 
 /** Case is not folded, because the name must also match certificates and the other nodes' settings. */
@@ -43,7 +44,7 @@ export function parsePeers(text: string, defaultPort: number | null = null): Pee
     if (problem !== null) throw invalid(`a ${problem}`);
     if (peers.some((peer) => peer.name === name)) throw invalid(`node "${name}" is listed twice`);
     const address = parseAddress(rest, defaultPort);
-    if (typeof address === "string") throw invalid(address);
+    if (isUnable(address)) throw invalid(address.why);
     peers.push({ name, ...address });
   }
   return peers;

@@ -6,6 +6,7 @@
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
 import * as v from "valibot";
+import { type Unable, unable } from "../control/values/unable.js";
 import { exchange } from "./enrollment.js";
 import { TransportError } from "./errors.js";
 import { parseJoinToken, type TokenContents } from "./join-token.js";
@@ -39,13 +40,13 @@ export function signInvitation(token: string, secret: string, session: Buffer): 
  * @returns a join token, or the reason for a refusal, which anyone at that address could have sent
  * @throws TransportError if no member answers, or the answer does not come from a holder of the secret
  */
-export async function requestInvitation(address: string, secret: string): Promise<TokenContents | string> {
+export async function requestInvitation(address: string, secret: string): Promise<TokenContents | Unable> {
   let session: Buffer = Buffer.alloc(0);
   const response = await exchange(address, null, (material) => {
     session = material;
     return { kind: "enroll", args: { joinProof: prove(secret, session, "request") } };
   });
-  if (!response.ok) return [response.message, response.hint].filter(Boolean).join(". ");
+  if (!response.ok) return unable([response.message, response.hint].filter(Boolean).join(". "));
   const { success, output } = v.safeParse(invitationSchema, response.result);
   const isSigned = success && isProof(output.proof, signInvitation(output.token, secret, session).proof);
   const token = isSigned ? parseJoinToken(output.token) : null;

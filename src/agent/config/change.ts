@@ -7,10 +7,10 @@ import { ConfigError, type Path, parseDocument, patchDocument } from "../../cont
 import { declaredSettings } from "../../control/config/parameters.js";
 import { policyProblems } from "../../control/config/policy-problems.js";
 import { managesFiles, revisionsOf } from "../../control/config/revisions.js";
-import { describeError } from "../../control/errors.js";
 import { stateFeatures } from "../../control/features.js";
 import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/state/config.js";
 import type { Member } from "../../control/state/member.js";
+import { isUnable, type Unable, unable, unableBecause } from "../../control/values/unable.js";
 import type { Objection, Validation } from "../../postgres/cluster-config/types.js";
 import { CommandError } from "../errors.js";
 import { agentFeatures } from "../features.js";
@@ -178,13 +178,13 @@ async function validate(
     const message = "parameters and access rules cannot be replicated in a cluster without a secret";
     throw new CommandError("not-authenticated", message, "Set pg_replica.secret_file on every node first.");
   }
-  /** Resolves with a string if `member` could not check the configuration of `node`. */
-  const check = async (member: Member, node: string): Promise<Validation | string> => {
+  /** Has `member` check the configuration of `node`. */
+  const check = async (member: Member, node: string): Promise<Validation | Unable> => {
     const reply = await ask(context, member, "configValidate", { document, node }, validateTimeoutMs)
       .then(parseValidation)
-      .catch(describeError);
-    if (typeof reply === "string") return reply;
-    if (reply.objection === null) return reply.isComplete ? reply : "its agent has no background workers";
+      .catch(unableBecause);
+    if (isUnable(reply)) return reply;
+    if (reply.objection === null) return reply.isComplete ? reply : unable("its agent has no background workers");
     if (node === member.name && !differs((of) => nodeConfig(of, node))) return reply;
     const { cause } = reply.objection;
     throw new ConfigError(
@@ -195,10 +195,10 @@ async function validate(
   };
   const members = dataNodes(context);
   const replies = await Promise.all(members.map((member) => check(member, member.name)));
-  const checkers = members.filter((_, index) => typeof replies[index] !== "string");
+  const checkers = members.filter((_, index) => !isUnable(replies[index]));
   const warnings = replies.flatMap((reply, index) => {
     const node = `node "${members[index]?.name}"`;
-    if (typeof reply === "string") return [`${node} could not check the change: ${reply}`];
+    if (isUnable(reply)) return [`${node} could not check the change: ${reply.why}`];
     return reply.warnings.map((text) => `${node}: ${text}`);
   });
   const [checker] = checkers;
@@ -213,8 +213,8 @@ async function validate(
   const hidesCommon = checkers.every(({ name }) => document.nodes?.[name]?.parameters !== undefined);
   for (const node of hidesCommon ? ["", ...absent] : absent) {
     const reply = await check(checker, node);
-    if (typeof reply === "string")
-      throw new CommandError("not-validated", `node "${checker.name}" could not check the change: ${reply}`);
+    if (isUnable(reply))
+      throw new CommandError("not-validated", `node "${checker.name}" could not check the change: ${reply.why}`);
   }
   const unknown = absent.filter((node) => !members.some(({ name }) => name === node));
   return [...warnings, ...unknown.map((node) => `there is no data node "${node}"; its overrides apply if it joins`)];

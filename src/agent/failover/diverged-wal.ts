@@ -5,6 +5,7 @@ import type { LossClaim } from "../../control/failover/lineage/loss.js";
 import { describeKeptWal } from "../../control/state/history-texts.js";
 import type { Token } from "../../control/values/token.js";
 import { formatToken } from "../../control/values/token.js";
+import { unableBecause } from "../../control/values/unable.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import { Problems } from "../runtime/logger.js";
@@ -23,7 +24,7 @@ export async function keepLostWal(
 ): Promise<void> {
   const what = await options.server.divergedWal?.keep({ token: formatToken(rejoinUnder), timeline, fromLsn }).then(
     (kept) => kept && describeKeptWal(fromLsn, kept),
-    (error: unknown) => describeKeptWal(fromLsn, describeError(error)),
+    (error: unknown) => describeKeptWal(fromLsn, unableBecause(error)),
   );
   if (what) await warnAndRecord(options, what, { kind: "keptWal", node: options.selfName, fromLsn });
 }

@@ -17,6 +17,7 @@ import { describeDrainTimeout } from "../../control/state/history-texts.js";
 import type { DrainOptions } from "../../control/state/planned.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import { tokensEqual } from "../../control/values/token.js";
+import { isUnable, unableBecause } from "../../control/values/unable.js";
 import type { OpenTransaction } from "../../postgres/access/open-transactions.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
@@ -250,10 +251,10 @@ export class Switchover {
       const open = await server
         .holdTransactions(transactionHoldMs)
         .then(() => server.openTransactions())
-        .catch(describeError);
-      if (typeof open !== "string" && open.length + late.length === 0) return null;
+        .catch(unableBecause);
+      if (!isUnable(open) && open.length + late.length === 0) return null;
       if (clock.now() < untilMs) continue;
-      if (typeof open === "string") return new Error(`running transactions could not be listed: ${open}`);
+      if (isUnable(open)) return new Error(`running transactions could not be listed: ${open.why}`);
       return new DrainTimeout(describeDrainTimeout(timeoutMs, describeBlockers(open, late)));
     }
   }

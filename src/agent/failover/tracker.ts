@@ -22,6 +22,7 @@ import { type Finding, warning } from "../../control/values/findings.js";
 import type { Lsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { tokensEqual, ZERO_TOKEN } from "../../control/values/token.js";
+import { isUnable } from "../../control/values/unable.js";
 import { LoginError } from "../../postgres/client/login-error.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import { memberName, memberSlotName } from "../../postgres/replication/slots.js";
@@ -352,12 +353,12 @@ export class Tracker {
     const { timeline, replayLsn: lsn } = serverMonitor.last ?? {};
     const end = timeline && lsn ? { timeline, lsn } : null;
     const best = isStillRight ? present : await findSource(access, state(), dsn, end);
-    this.#hasAnswered = typeof best !== "string";
+    this.#hasAnswered = !isUnable(best);
     stage.askAtMs = clock.now() + (isStillRight || stage.source === null ? surveyEveryMs : retryMs);
-    if (typeof best === "string") {
+    if (isUnable(best)) {
       stage.isOutdated =
         present !== null && (present.waitsForAnyStandby || whyReplaced(state().standby, present.cluster) !== null);
-      return this.#report(best);
+      return this.#report(best.why);
     }
     this.#upstreamLsn = best.history.lsn;
     stage.isOutdated = best.dsn !== stage.source?.dsn;

@@ -18,6 +18,7 @@ import { promotionOf } from "../../control/state/queries.js";
 import type { Upstream } from "../../control/state/standby.js";
 import type { Token } from "../../control/values/token.js";
 import { compareTokens } from "../../control/values/token.js";
+import { isUnable, type Unable, unable } from "../../control/values/unable.js";
 import { expandHosts } from "../../postgres/client/conninfo.js";
 import { serverName } from "../../postgres/standby/remote.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
@@ -51,7 +52,7 @@ export async function findSource(
   state: ControlState,
   dsn: string | null,
   end: WalPoint | null,
-): Promise<RemoteServer | string> {
+): Promise<RemoteServer | Unable> {
   const { servers, failures } = await survey(dsn, access.inspect);
   const source = chooseSource(state, servers);
   if (source !== undefined) return source;
@@ -60,14 +61,15 @@ export async function findSource(
     const loss = needsConsent && (await compareWith(access, end, server).then(describeLoss, () => null));
     return `${server.name}: ${whyNoSource(state, server)}${loss ? `, and it lacks ${loss}` : ""}`;
   });
-  return `no server of the upstream can be followed (${[...(await Promise.all(others)), ...failures].join("; ")})`;
+  const reasons = [...(await Promise.all(others)), ...failures];
+  return unable(`no server of the upstream can be followed (${reasons.join("; ")})`);
 }
 
 /** For the standby leader, and for a node that has diverged from it. */
 export async function planFromUpstream(situation: Situation, upstream: Upstream): Promise<Plan> {
   const { access, state } = situation;
   const source = await findSource(access, state, upstream.dsn, situation.end);
-  if (typeof source === "string") return waiting(source);
+  if (isUnable(source)) return waiting(source.why);
   if (situation.wantsCopy && !source.isWritable) return waiting("the upstream has no writable primary to copy");
   const judged = await judge(situation, source, upstream.restoreCommand !== null);
   // Only a writable primary shows which history counts.

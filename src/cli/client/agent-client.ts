@@ -12,6 +12,7 @@ import { upgradeHint } from "../../agent/requests/command.js";
 import type { Args } from "../../agent/requests/context.js";
 import { completeView } from "../../control/api/older-releases.js";
 import { describeError, describeIssues } from "../../control/errors.js";
+import { isUnable, type Unable, unable, unableBecause } from "../../control/values/unable.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { errorCode } from "../../storage/errors.js";
 import { readText } from "../../storage/limited-read.js";
@@ -326,7 +327,7 @@ export function memberNamed(view: NodeView, node: string): MemberView {
 }
 
 /** Returns a view that is no older than `before`, or says why there is none. A restarted agent replays earlier states. */
-export async function readLaterView(agent: AgentClient, before: NodeView): Promise<NodeView | string> {
-  const view = await readView(agent).catch(describeError);
-  return typeof view !== "string" && view.applied < before.applied ? "the agent is starting" : view;
+export async function readLaterView(agent: AgentClient, before: NodeView): Promise<NodeView | Unable> {
+  const view = await readView(agent).catch(unableBecause);
+  return !isUnable(view) && view.applied < before.applied ? unable("the agent is starting") : view;
 }

@@ -1,6 +1,7 @@
 /** Decides whether a container without a node joins a cluster or creates one. Its volume may be new, or may have been lost. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { bracketed } from "../../control/api/view.js";
+import { isUnable } from "../../control/values/unable.js";
 import { requestInvitation } from "../../transport/invitation.js";
 import type { TokenContents } from "../../transport/join-token.js";
 import { describeWait, emptyNodeListener } from "../node/discover.js";
@@ -32,7 +33,7 @@ export async function findCluster(
   const ask = async (peer: Peer): Promise<TokenContents | Pick<PeerAnswer, "name" | "kind" | "detail">[]> => {
     const answer = await requestInvitation(`${bracketed(peer.host)}:${peer.port}`, joinSecret ?? "").catch(() => null);
     if (answer === null) return askPeers([peer], credentials, plan.nodeId);
-    return typeof answer === "string" ? [{ name: peer.name, kind: "member", detail: answer }] : answer;
+    return isUnable(answer) ? [{ name: peer.name, kind: "member", detail: answer.why }] : answer;
   };
   await listener?.start();
   try {

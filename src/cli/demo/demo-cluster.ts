@@ -9,6 +9,7 @@ import { existsSync, readdirSync, readlinkSync, realpathSync } from "node:fs";
 import { appendFile, chown, mkdir, realpath, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
+import { isUnable, unableBecause } from "../../control/values/unable.js";
 import type { MemberView, NodeView } from "../../control/view/node-view.js";
 import { scramVerifier } from "../../postgres/client/scram.js";
 import { endAtOnce, runningPids } from "../../postgres/os/processes.js";
@@ -357,8 +358,8 @@ export class DemoCluster {
         const problems: string[] = [];
         for (const name of among) {
           const node = this.node(name);
-          const view = await node.view().catch(describeError);
-          if (typeof view === "string") problems.push(`${name}: ${view}`);
+          const view = await node.view().catch(unableBecause);
+          if (isUnable(view)) problems.push(`${name}: ${view.why}`);
           else if (view.self.writable) {
             found = node;
             return true;

@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeUnfinishedSwitchover, switchoverTimeline } from "../../control/api/switchover-timeline.js";
 import type { ForeignSlot } from "../../control/peers/gossip.js";
+import { isUnable } from "../../control/values/unable.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import {
   cancellation,
@@ -122,14 +123,14 @@ async function waitForPrimary(
   for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
     const view = await readLaterView(agent, before);
     const now = performance.now();
-    if (typeof view !== "string") {
+    if (!isUnable(view)) {
       if (hasNewPrimary(before, view)) return view;
       throwIfCanceled(before, view);
       if (isRoleChangeAdvancing(view)) untilMs = now + timeoutMs;
       showProgress(view);
     }
     if (now < untilMs) continue;
-    const seen = typeof view === "string" ? view : describeUnfinishedSwitchover(view);
+    const seen = isUnable(view) ? view.why : describeUnfinishedSwitchover(view);
     throw new CliError(
       "timeout",
       `no new primary accepted writes within ${timeoutMs} ms; last seen: ${seen}`,

@@ -1,8 +1,8 @@
 /** Follows an operation that the agents run. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { describeError } from "../../control/errors.js";
 import { isActive } from "../../control/operations/progress.js";
 import type { Operation } from "../../control/state/operations/record.js";
+import { isUnable, unableBecause } from "../../control/values/unable.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { switchoverProgress } from "../output/switchover-progress.js";
@@ -28,9 +28,9 @@ export async function follow(
   const showSwitchover = switchoverProgress(terminal);
   const showTasks = taskProgress(terminal);
   for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
-    const view = await readView(agent).catch(describeError);
-    let problem = typeof view === "string" ? view : "the node has no contact with a majority";
-    if (typeof view !== "string") {
+    const view = await readView(agent).catch(unableBecause);
+    let problem = isUnable(view) ? view.why : "the node has no contact with a majority";
+    if (!isUnable(view)) {
       const operation = view.operations?.find((one) => one.id === id);
       if (operation === undefined) problem = "the node does not know it";
       else {

@@ -5,6 +5,7 @@ import type { ArgsOf } from "../../agent/api/table.js";
 import type { RoleChange } from "../../agent/commands/standby.js";
 import { hasRepository } from "../../control/features.js";
 import { tokensEqual } from "../../control/values/token.js";
+import { isUnable } from "../../control/values/unable.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import {
   cancellation,
@@ -174,9 +175,9 @@ async function waitFor(
 ): Promise<NodeView> {
   for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
     const view = await readLaterView(agent, before);
-    const missing = typeof view === "string" ? view : progress(view);
-    if (typeof view !== "string" && missing === true) return view;
-    if (typeof view !== "string" && isRoleChangeAdvancing(view)) untilMs = performance.now() + timeoutMs;
+    const missing = isUnable(view) ? view.why : progress(view);
+    if (!isUnable(view) && missing === true) return view;
+    if (!isUnable(view) && isRoleChangeAdvancing(view)) untilMs = performance.now() + timeoutMs;
     if (performance.now() < untilMs) continue;
     const message = `the change did not finish within ${timeoutMs / 1000} s: ${missing}`;
     throw new CliError("timeout", message, "It may still be in progress. See pg_replica list.", exitCodes.failed);

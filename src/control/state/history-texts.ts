@@ -6,6 +6,7 @@
  */
 import type { Lsn } from "../values/lsn.js";
 import type { Token } from "../values/token.js";
+import { isUnable, type Unable } from "../values/unable.js";
 import type { ControlState, HistoryEntry, HistoryFact } from "./control-state.js";
 import type { Origin } from "./standby.js";
 
@@ -33,9 +34,9 @@ export interface KeptWal {
   readonly isComplete: boolean;
 }
 
-/** Completes a notice that begins with the node's name. A string is the reason why nothing was kept. */
-export function describeKeptWal(fromLsn: Lsn, kept: KeptWal | string): string {
-  if (typeof kept === "string") return `could not keep its WAL past ${fromLsn} because of this error: ${kept}`;
+/** Completes a notice that begins with the node's name. */
+export function describeKeptWal(fromLsn: Lsn, kept: KeptWal | Unable): string {
+  if (isUnable(kept)) return `could not keep its WAL past ${fromLsn} because of this error: ${kept.why}`;
   return `keeps ${kept.isComplete ? "" : "part of "}its WAL past ${fromLsn} in "${kept.path}"`;
 }
 

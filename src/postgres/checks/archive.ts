@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { type Finding, warning } from "../../control/values/findings.js";
 import { type Lsn, parseLsn } from "../../control/values/lsn.js";
+import { isUnable, type Unable, unable } from "../../control/values/unable.js";
 import { readBytes } from "../../storage/limited-read.js";
 import { upstreamArchivePrefix } from "../config/restore-command.js";
 import { type Installation, parseBoolean, readStartSettings } from "../config/start-settings.js";
@@ -107,7 +108,7 @@ export async function findArchivedTimelines({
   const answer = { found, foreign, isLikeArchiver };
   for (let timeline = from; timeline < to + mostTimelines; timeline += 1) {
     const file = await fetch(`${timelineName(timeline)}.history`);
-    if (typeof file === "string") return { ...answer, failure: file };
+    if (isUnable(file)) return { ...answer, failure: file.why };
     const history = file?.toString("latin1") ?? "";
     if (historyForks(history).length === 0) {
       if (timeline >= to) break;
@@ -115,7 +116,7 @@ export async function findArchivedTimelines({
     }
     found.push(timeline);
     const verdict = range !== null && (await isForeign({ pgdata, own: to, fetch }, timeline, history));
-    if (typeof verdict === "string") return { ...answer, failure: verdict };
+    if (isUnable(verdict)) return { ...answer, failure: verdict.why };
     if (verdict) foreign.push(timeline);
   }
   return { ...answer, failure: null };
@@ -124,19 +125,19 @@ export async function findArchivedTimelines({
 interface Primary {
   readonly pgdata: string;
   readonly own: number;
-  readonly fetch: (name: string) => Promise<Buffer | string | null>;
+  readonly fetch: (name: string) => Promise<Buffer | Unable | null>;
 }
 
 /**
  * True if `timeline` is in the primary's history, and the archive has other WAL under that number. A predecessor, a standby or
- * pg_receivewal may have archived the primary's own. Returns a string if the archive fails.
+ * pg_receivewal may have archived the primary's own.
  * @param archived the archive's history file of that timeline
  */
 async function isForeign(
   { pgdata, own, fetch }: Primary,
   timeline: number,
   archived: string,
-): Promise<boolean | string> {
+): Promise<boolean | Unable> {
   const forks = historyForks(withoutUnreached(readHistory(pgdata, own)));
   const end = forks.find((fork) => fork.timeline === timeline);
   if (timeline !== own && end === undefined) return false;
@@ -185,7 +186,7 @@ export async function findUnfetchedWal(request: ArchiveRequest & { readonly pgda
   const lookFor = async (names: readonly string[]): Promise<ArchiveState | "fetched"> => {
     for (const name of names) {
       const file = await fetchFile(pgdata, command, name, { stallLimitMs });
-      if (typeof file === "string") return { kind: "unreadable", why: `restore_command failed for ${name}: ${file}` };
+      if (isUnable(file)) return { kind: "unreadable", why: `restore_command failed for ${name}: ${file.why}` };
       if (file === null) continue;
       const own = await readBytes(join(pgdata, "pg_wal", name), maxSegmentBytes).catch(() => null);
       return isSegmentName(name) && own?.equals(file) ? "fetched" : { kind: "waiting", name };
@@ -219,13 +220,13 @@ export async function findUnfetchedWal(request: ArchiveRequest & { readonly pgda
   };
 }
 
-/** Returns the content, the cause of a failure, or null if the archive lacks the file. */
+/** Returns null if the archive lacks the file. */
 async function fetchFile(
   pgdata: string,
   command: string,
   name: string,
   limit: { readonly limitMs: number } | { readonly stallLimitMs: number },
-): Promise<Buffer | string | null> {
+): Promise<Buffer | Unable | null> {
   const directory = await mkdtemp(join(tmpdir(), "pg_replica-"));
   const path = join(directory, name);
   try {
@@ -235,7 +236,8 @@ async function fetchFile(
     return content?.length ? content : null;
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;
-    return error.code === "TOOL_KILLED" ? "it hung or was killed" : (failure.exec(error.message)?.[0] ?? null);
+    const why = error.code === "TOOL_KILLED" ? "it hung or was killed" : failure.exec(error.message)?.[0];
+    return why === undefined ? null : unable(why);
   } finally {
     await rm(directory, { recursive: true, force: true });
   }

@@ -3,12 +3,12 @@ import { realpath } from "node:fs/promises";
 import { dirname } from "node:path";
 import { adjustedByAgent } from "../../control/config/drift.js";
 import { hideRuleSecrets, isSensitive } from "../../control/config/secrets.js";
-import { describeError } from "../../control/errors.js";
 import { type Client, decidingRules, isLockedOut } from "../../control/hba/clients.js";
 import type { HbaRule } from "../../control/hba/rules.js";
 import { normalizeRule } from "../../control/hba/syntax.js";
 import type { NodeConfig } from "../../control/state/config.js";
 import { type Finding, restartBlocker } from "../../control/values/findings.js";
+import { isUnable, unableBecause } from "../../control/values/unable.js";
 import type { ConfigParser, Inspect } from "../access/types.js";
 import { checkServerTls } from "../checks/server-tls.js";
 import * as startup from "../checks/startup.js";
@@ -49,8 +49,8 @@ export async function validate(
 ): Promise<Validation> {
   const { installation, parser } = server;
   const isComplete = parser !== undefined;
-  const files = await planFiles(installation, config).catch(describeError);
-  if (typeof files === "string") return { isComplete, objection: { cause: files }, warnings: [] };
+  const files = await planFiles(installation, config).catch(unableBecause);
+  if (isUnable(files)) return { isComplete, objection: { cause: files.why }, warnings: [] };
   const replaced = new Map(changesOf(files).map(({ path, after }) => [path, Buffer.from(after, "latin1").toString()]));
   const proposal = {
     files,

@@ -18,6 +18,7 @@ import { accessSync, constants, existsSync, readdirSync, statSync } from "node:f
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isUserSlot } from "../../control/retention/slot-rules.js";
+import { isUnable } from "../../control/values/unable.js";
 import { readFileIfThere, removeFileDurably } from "../../storage/durable-file.js";
 import { isFullDisk } from "../../storage/errors.js";
 import { leaveArchiveBeforeStart, readsUpstreamArchive } from "../config/restore-command.js";
@@ -228,7 +229,7 @@ function giveUp(rejoin: Rejoin, why: string): PrepareOutcome {
 function wasNeverPromoted(rejoin: Rejoin, { unpromotedOn }: RejoinIntent): boolean {
   if (unpromotedOn === undefined) return false;
   const control = rejoin.readControl(rejoin.pgdata);
-  if (typeof control === "string") return false;
+  if (isUnable(control)) return false;
   const wasInRecovery = control.state === "shut down in recovery" || control.state === "in archive recovery";
   return wasInRecovery && removeLaterHistories(rejoin.pgdata, unpromotedOn);
 }
@@ -263,8 +264,7 @@ async function converge(rejoin: Rejoin, intent: RejoinIntent, found: PhaseName |
     if (problem !== null) return reclone(rejoin, intent, problem);
   }
   const result = await rewind(rejoin, intent);
-  if (typeof result !== "string") return result;
-  return reclone(rejoin, intent, result);
+  return isUnable(result) ? reclone(rejoin, intent, result.why) : result;
 }
 
 async function waitForServerToEnd(rejoin: Rejoin): Promise<void> {

@@ -17,6 +17,7 @@ import {
   considersStandbys,
   describeCloneSource,
 } from "../../control/server/clone-source.js";
+import { isUnable } from "../../control/values/unable.js";
 import { errorCode } from "../../storage/errors.js";
 import { deleteEntries, makeDirectory, moveIn, ownEntries } from "../directory/entries.js";
 import { type Layout, surveyLayout } from "../directory/layout.js";
@@ -325,6 +326,6 @@ async function takeBackup(rejoin: Rejoin, intent: RejoinIntent, source: Source, 
     onProgress: rejoin.progress("rebuild"),
   });
   const control = rejoin.readControl(rejoin.stagingNew);
-  if (typeof control === "string") throw new PrepareError("PREPARE_REBUILD_FAILED", `the copy is unusable: ${control}`);
+  if (isUnable(control)) throw new PrepareError("PREPARE_REBUILD_FAILED", `the copy is unusable: ${control.why}`);
   rejoin.step("copied");
 }

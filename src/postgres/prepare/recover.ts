@@ -3,6 +3,7 @@
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { isUnable } from "../../control/values/unable.js";
 import { markDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { lastConfigFile } from "../config/settings.js";
 import { isThere, makeDirectory, makeLinksAbsolute, moveOut } from "../directory/entries.js";
@@ -31,7 +32,7 @@ export async function recoverAndMoveOut(rejoin: Rejoin, intent: RejoinIntent): P
 
 async function recover(rejoin: Rejoin, intent: RejoinIntent): Promise<string | null> {
   const before = rejoin.readControl(rejoin.pgdata);
-  if (typeof before === "string") return before;
+  if (isUnable(before)) return before.why;
   if (before.state === "shut down in recovery") return null;
   if (before.state === "shut down" && !isThere(join(rejoin.pgdata, "postmaster.pid"))) return null;
   // Until its first checkpoint, a promoted server replays again what it has replayed as a standby. That needs the library
@@ -51,7 +52,7 @@ async function recover(rejoin: Rejoin, intent: RejoinIntent): Promise<string | n
   rmSync(join(rejoin.pgdata, "recovery.signal"), { force: true });
   const failure = await runRecovery(rejoin).finally(() => markDurably(join(rejoin.pgdata, "standby.signal")));
   const after = rejoin.readControl(rejoin.pgdata);
-  if (typeof after === "string") return after;
+  if (isUnable(after)) return after.why;
   // Recovery is complete even if the session that follows it could not start.
   if (after.state === "shut down") return null;
   if (failure === null) return `after crash recovery the server is "${after.state}"`;

@@ -2,6 +2,7 @@
 
 import { existsSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
+import { type Unable, unable } from "../../control/values/unable.js";
 import { ownEntries } from "../directory/entries.js";
 import type { Layout } from "../directory/layout.js";
 import { removeDataIn } from "../directory/strays.js";
@@ -140,12 +141,12 @@ export class Rejoin {
     throw new PrepareError("PREPARE_BAD_PHASE", message);
   }
 
-  /** Returns the error message if the file is unreadable or damaged, which is a reason for a full copy. */
-  readControl(directory: string): ControlFileDetails | string {
+  /** An unreadable or damaged file is a reason for a re-clone. */
+  readControl(directory: string): ControlFileDetails | Unable {
     try {
       return readControlFile(directory);
     } catch (error) {
-      if (error instanceof ControlFileError) return error.message;
+      if (error instanceof ControlFileError) return unable(error.message);
       throw error;
     }
   }

@@ -5,6 +5,7 @@
  */
 import { mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { type Unable, unable } from "../../control/values/unable.js";
 import { isThere } from "../directory/entries.js";
 import { LineagePages, type Pages, visitRecords } from "../formats/record-scan.js";
 import { isSegmentName, segmentNames, segmentOf, type WalRange } from "../formats/wal-chain.js";
@@ -46,7 +47,7 @@ export class ReplayWal {
   }
 
   /** Collects segments backwards from the divergence, until one has a checkpoint record. */
-  async findCommonCheckpoint(): Promise<Checkpoint | string> {
+  async findCommonCheckpoint(): Promise<Checkpoint | Unable> {
     const { source, sourceWal, divergence } = this.#plan;
     const files = [...sourceWal.files, ...readdirSync(join(this.#rejoin.staging, "pg_wal"))].filter(isSegmentName);
     const [oldest = divergence] = files.map((name) => this.#rangeOf(name).startLsn).sort((a, b) => Number(a - b));
@@ -61,7 +62,7 @@ export class ReplayWal {
       return found !== null;
     };
     const gap = await this.#fetch("checkpoint search", { names, endLsn: sourceWal.currentLsn - 1n, isEnough });
-    return found ?? gap ?? `the last common checkpoint is in WAL that is neither here nor on ${source.node}`;
+    return found ?? unable(gap ?? `the last common checkpoint is in WAL that is neither here nor on ${source.node}`);
   }
 
   /** Collects what is still missing of a range that the source has written. */

@@ -2,6 +2,7 @@
 import { readdirSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
+import { type Unable, unable } from "../../control/values/unable.js";
 import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
 import { readBytesSync } from "../../storage/limited-read.js";
@@ -71,11 +72,11 @@ export async function checkUnchangedWal(
 }
 
 /** Puts all the WAL that the rewound node needs to become consistent into the shadow directory, and returns its range. */
-export async function completeRewoundWal(rejoin: Rejoin, source: Source, wal: ReplayWal): Promise<WalRange | string> {
+export async function completeRewoundWal(rejoin: Rejoin, source: Source, wal: ReplayWal): Promise<WalRange | Unable> {
   const { shadow } = rejoin;
   const control = readControlFile(shadow.path);
   const start = startOfBackupLabel(readFileIfThere(join(shadow.path, "backup_label")) ?? "");
-  if (start === null) return "the rewind left no backup_label";
+  if (start === null) return unable("the rewind left no backup_label");
   const consistentLsn = await makeConsistencyReachable(rejoin, source, control);
   const chain = chainFrom(source, await readSourceWal(source), control, start);
   // The source may not have written its WAL that far yet.
@@ -89,7 +90,7 @@ export async function completeRewoundWal(rejoin: Rejoin, source: Source, wal: Re
     removeSegments(rejoin.staging);
     return wal.collect(range);
   });
-  if (gap !== null) return gap;
+  if (gap !== null) return unable(gap);
   wal.addToShadow("all");
   keepGuardedSegments(rejoin, chain, await readGuardedLsn(source));
   leaveCopiedWalToItsSource(shadow.path);

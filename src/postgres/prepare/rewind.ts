@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
 import { formatLsn, parseLsn } from "../../control/values/lsn.js";
+import { isUnable, type Unable, unable } from "../../control/values/unable.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
 import { surveyLayout } from "../directory/layout.js";
@@ -37,36 +38,38 @@ interface Plan {
   readonly divergence: bigint;
 }
 
+type RewindResult = "rewound" | "unchanged" | Unable;
+
 /**
- * @returns the outcome, or the reason why only a full copy can help
+ * @returns the outcome, or the reason why only a re-clone can help
  * @throws PrepareError `PREPARE_SOURCE_NOT_READY` after repeated failures that may still be temporary
  */
-export async function rewind(rejoin: Rejoin, intent: RejoinIntent): Promise<PrepareOutcome | string> {
+export async function rewind(rejoin: Rejoin, intent: RejoinIntent): Promise<PrepareOutcome | Unable> {
   let isPermanent = true;
   for (let attempt = 1; ; attempt += 1) {
-    if (!rejoin.isRecoverable()) return "a rewind was interrupted and cannot be repeated";
+    if (!rejoin.isRecoverable()) return unable("a rewind was interrupted and cannot be repeated");
     const source = await rejoin.findSource(intent);
-    if (source.isStandby) return "no primary is available to complete the rewind";
-    let result: boolean | string;
+    if (source.isStandby) return unable("no primary is available to complete the rewind");
+    let result: RewindResult;
     try {
       const plan = await planRewind(rejoin, intent, source);
-      result = typeof plan === "string" ? plan : await rewindShadow(rejoin, plan);
+      result = isUnable(plan) ? plan : await rewindShadow(rejoin, plan);
     } catch (error) {
       if (error instanceof PrepareError || errorCode(error) === "TOOL_NOT_FOUND") throw error;
       isPermanent &&= !mayBeTemporary(error);
       const message = `the rewind failed: ${describeError(error)}`;
-      if (attempt === maxAttempts && isPermanent) return message;
+      if (attempt === maxAttempts && isPermanent) return unable(message);
       if (attempt === maxAttempts) throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause: error });
       rejoin.options.log("warning", `retrying because ${message}`);
       await sleep(retryMs);
       continue;
     }
-    if (typeof result === "string") return result;
-    if (result) {
+    if (isUnable(result)) return result;
+    if (result === "rewound") {
       rejoin.enter("apply");
       applyRewind(rejoin);
     } else rejoin.keepData("unchanged");
-    return { action: result ? "rewound" : "unchanged", why: rejoin.why, sourceNode: source.node };
+    return { action: result, why: rejoin.why, sourceNode: source.node };
   }
 }
 
@@ -87,34 +90,39 @@ function mayBeTemporary(error: unknown): boolean {
   return error.code === "TOOL_KILLED" || error.lastLines.some((line) => symptoms.test(line));
 }
 
-/** Makes the checks that read no WAL. A string is the reason for a full copy. */
-async function planRewind(rejoin: Rejoin, intent: RejoinIntent, source: Source): Promise<Plan | string> {
+/** Makes the checks that read no WAL. */
+async function planRewind(rejoin: Rejoin, intent: RejoinIntent, source: Source): Promise<Plan | Unable> {
   const record = rejoin.isIntact() ? null : readRewindRecord(rejoin.stateDir);
   if (record === null && source.superseded !== null) {
     // Only the agent can tell from the replicated log how this node's data relates to a newer primary.
     rejoin.postponeOnce(intent, "superseded", source.superseded);
-    return source.superseded;
+    return unable(source.superseded);
   }
   const control = rejoin.readControl(rejoin.staging);
-  if (typeof control === "string") return control;
-  if (control.isUnfinishedBackup) return "this node has not reached consistency since it was last copied or rewound";
-  if (!control.dataChecksums && !control.walLogHints) return "neither data checksums nor wal_log_hints are on";
+  if (isUnable(control)) return control;
+  if (control.isUnfinishedBackup)
+    return unable("this node has not reached consistency since it was last copied or rewound");
+  if (!control.dataChecksums && !control.walLogHints) return unable("neither data checksums nor wal_log_hints are on");
   const timeline = Math.max(control.timeline, control.minRecoveryPointTimeline);
   if (intent.sharedTimeline === undefined && timeline >= source.timeline) {
-    return `this node is on timeline ${timeline} and the primary on ${source.timeline}, and their common history is unknown`;
+    return unable(
+      `this node is on timeline ${timeline} and the primary on ${source.timeline}, and their common history is unknown`,
+    );
   }
   const { sharedTimeline = timeline } = intent;
   const wal = await readSourceWal(source);
   const target = { timeline, history: targetHistory(rejoin, timeline, timeline <= sharedTimeline ? wal.history : "") };
   const divergence = findDivergence(target, { timeline: source.timeline, history: wal.history }, sharedTimeline);
-  if (divergence === null) return `timeline ${timeline} has no known point of divergence from ${source.node}`;
+  if (divergence === null) return unable(`timeline ${timeline} has no known point of divergence from ${source.node}`);
   // The blocks that the interrupted run wrote are all fetched again only if this one goes back at least as far.
   const isSuccessor = isInHistory(wal.history, source.timeline, intent.timeline);
   if (record !== null && (!isSuccessor || divergence > parseLsn(record.divergence))) {
-    return `a rewind was interrupted, and the history of ${source.node} does not continue that of ${intent.source.node}`;
+    return unable(
+      `a rewind was interrupted, and the history of ${source.node} does not continue that of ${intent.source.node}`,
+    );
   }
   const problem = findGap(source, wal, control, divergence) ?? (await checkTablespaces(rejoin, source));
-  return problem ?? { source, sourceWal: wal, control, target, sharedTimeline, divergence };
+  return problem === null ? { source, sourceWal: wal, control, target, sharedTimeline, divergence } : unable(problem);
 }
 
 /** A restored backup can lack its history file, which is then a prefix of the history of any descendant. */
@@ -141,7 +149,7 @@ async function checkTablespaces(rejoin: Rejoin, source: Source): Promise<string 
 /** Collects and checks the WAL that exists so far, while the data is unchanged. Returns the reason for a full copy, or null. */
 async function checkWal(rejoin: Rejoin, plan: Plan, wal: ReplayWal, discarded: DiscardedWal): Promise<string | null> {
   const common = await wal.findCommonCheckpoint();
-  if (typeof common === "string") return common;
+  if (isUnable(common)) return common.why;
   const hazard = findHintHazard(rejoin, plan.target, discarded, common);
   if (hazard !== null) return hazard;
   // pg_rewind may need space on the same volume, and the node's own WAL can be removed only after it has run.
@@ -153,13 +161,12 @@ async function checkWal(rejoin: Rejoin, plan: Plan, wal: ReplayWal, discarded: D
   return (await wal.collect(range)) ?? findReplayHazard(plan.source, wal.pages(), range);
 }
 
-/** Returns whether anything was rewound, or the reason for a full copy. */
-async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<boolean | string> {
+async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<RewindResult> {
   const { source, control, divergence } = plan;
   const wal = new ReplayWal(rejoin, plan);
   const discarded = await readDiscardedWal(rejoin, plan);
   const problem = discarded && (await checkWal(rejoin, plan, wal, discarded));
-  if (problem !== null) return problem;
+  if (problem !== null) return unable(problem);
   const earlier = rejoin.isIntact() ? null : readRewindRecord(rejoin.stateDir);
   const sizes = rejoin.shadow.create(
     plan.target,
@@ -184,15 +191,18 @@ async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<boolean | strin
     if (rejoin.major() < 14) await restoreVersionFiles(rejoin.shadow.path, source);
     // One login serves all the short queries.
     const replayed = await connected(source, (client) => completeRewoundWal(rejoin, { ...source, client }, wal));
+    if (isUnable(replayed)) return replayed;
     // The source has written more meanwhile.
-    const hazard = typeof replayed === "string" ? replayed : await findReplayHazard(source, wal.pages(), replayed);
-    if (hazard === null) await syncDataDirectory(rejoin.tool, rejoin.shadow.path);
-    return hazard ?? true;
+    const hazard = await findReplayHazard(source, wal.pages(), replayed);
+    if (hazard !== null) return unable(hazard);
+    await syncDataDirectory(rejoin.tool, rejoin.shadow.path);
+    return "rewound";
   }
   rejoin.enter("ready");
   // The primary's WAL cannot follow the checkpoint that crash recovery wrote here.
-  if (rejoin.phase.recovered) return "pg_rewind saw no divergence although crash recovery wrote WAL here";
-  return (await checkUnchangedWal(rejoin, source, control)) ?? false;
+  if (rejoin.phase.recovered) return unable("pg_rewind saw no divergence although crash recovery wrote WAL here");
+  const gap = await checkUnchangedWal(rejoin, source, control);
+  return gap === null ? "unchanged" : unable(gap);
 }
 
 async function runOnShadow(rejoin: Rejoin, source: Source, relay: RewindRelay | null): Promise<boolean> {

@@ -7,6 +7,7 @@ import { unfitSource } from "../../control/failover/lineage/lineage.js";
 import { parseLsn } from "../../control/values/lsn.js";
 import type { Token } from "../../control/values/token.js";
 import { compareTokens, parseToken } from "../../control/values/token.js";
+import { isUnable, type Unable, unable, unableBecause } from "../../control/values/unable.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { ConninfoError, describeConninfo, expandHosts } from "../client/conninfo.js";
 import { timelineName } from "../formats/wal-chain.js";
@@ -67,7 +68,7 @@ export async function findSource(wish: SourceWish): Promise<Source> {
     for (const candidate of [wish.intent.source, ...(wish.intent.candidates ?? [])]) {
       for (const dsn of expandHosts(candidate.dsn)) {
         const answer = await examine(candidate.node, dsn, { ...wish, needsAnySource });
-        if (typeof answer === "string") reasons.push(`${candidate.node} (${describeConninfo(dsn)}): ${answer}`);
+        if (isUnable(answer)) reasons.push(`${candidate.node} (${describeConninfo(dsn)}): ${answer.why}`);
         else found.push(answer);
       }
       // The server that the intent names needs no comparison with others.
@@ -108,14 +109,15 @@ export async function whyNoPrimary(dsn: string): Promise<string | null> {
   return why;
 }
 
-/** Returns the source, or the reason why this server is unusable. */
-async function examine(node: string, dsn: string, wish: SourceWish): Promise<Source | string> {
+async function examine(node: string, dsn: string, wish: SourceWish): Promise<Source | Unable> {
   try {
     const found = await connected({ dsn }, (client) => examineConnected(client, node, dsn, wish));
-    return typeof found === "string" ? found : ((await wish.check?.(found)) ?? found);
+    if (isUnable(found)) return found;
+    const why = (await wish.check?.(found)) ?? null;
+    return why === null ? found : unable(why);
   } catch (error) {
     if (error instanceof ConninfoError) throw error;
-    return describeError(error);
+    return unableBecause(error);
   }
 }
 
@@ -124,7 +126,7 @@ async function examineConnected(
   node: string,
   dsn: string,
   wish: SourceWish,
-): Promise<Source | string> {
+): Promise<Source | Unable> {
   const { intent } = wish;
   // Report a locked catalog instead of waiting for it with the local server down.
   await client.query(`SET lock_timeout = ${lockTimeoutMs}`);
@@ -135,20 +137,23 @@ async function examineConnected(
             current_setting('server_version_num') AS version FROM pg_control_system()`,
   );
   if (facts.system !== intent.systemIdentifier) {
-    return `it belongs to another cluster: its system identifier is ${facts.system}, not ${intent.systemIdentifier}`;
+    return unable(
+      `it belongs to another cluster: its system identifier is ${facts.system}, not ${intent.systemIdentifier}`,
+    );
   }
   const major = Math.floor(Number(facts.version) / 10_000);
-  if (major !== wish.major) return `it runs PostgreSQL ${major}, but this data directory is for version ${wish.major}`;
+  if (major !== wish.major)
+    return unable(`it runs PostgreSQL ${major}, but this data directory is for version ${wish.major}`);
   if ((wish.startedAt ?? facts.started) !== facts.started)
-    return "its WAL has not been compared with this node's since it started";
+    return unable("its WAL has not been compared with this node's since it started");
   if (facts.recovery) {
     const isNamed = intent.inStandbyCluster === true && intent.method === "rebuild" && node === intent.source.node;
-    if (!isNamed && !(wish.needsAnySource && (await isInStandbyCluster(client, intent)))) return inRecovery;
+    if (!isNamed && !(wish.needsAnySource && (await isInStandbyCluster(client, intent)))) return unable(inRecovery);
     const superseded = isNamed ? null : "this standby cluster has no primary to rejoin from";
     return { node, dsn, timeline: 0, tablespaces: await readTablespaces(client), superseded, isStandby: true };
   }
   const unfit = intent.inStandbyCluster ? null : unfitSource(parseToken(intent.token), await readMarker(client));
-  if (unfit !== null) return unfit;
+  if (unfit !== null) return unable(unfit);
   if (!(await hasCheckpointed(client))) {
     wish.log(`waiting for the first checkpoint of ${node} since its promotion`);
     await forceCheckpoint(client, dsn, () => hasCheckpointed(client));
@@ -157,7 +162,8 @@ async function examineConnected(
     client,
     "SELECT timeline_id AS timeline FROM pg_control_checkpoint()",
   );
-  if (timeline < intent.timeline) return `its checkpoint is on timeline ${timeline}, not yet on ${intent.timeline}`;
+  if (timeline < intent.timeline)
+    return unable(`its checkpoint is on timeline ${timeline}, not yet on ${intent.timeline}`);
   return {
     node,
     dsn,

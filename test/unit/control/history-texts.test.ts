@@ -7,6 +7,7 @@ import { decodeCommand, decodeState, encodeCommand, encodeState } from "../../..
 import type { ControlState, HistoryFact } from "../../../src/control/state/control-state.js";
 import type { CommandBody } from "../../../src/control/state/entries.js";
 import * as texts from "../../../src/control/state/history-texts.js";
+import { unable } from "../../../src/control/values/unable.js";
 import { primaryView } from "../http/fake-view.js";
 import { type Cluster, steadyCluster } from "./fixtures.js";
 import { current, standbyCluster } from "./standby/builders.js";
@@ -64,7 +65,7 @@ test("the sentences are those that older members read", () => {
     "any commits that the upstream made after 0/100 are lost (at least 8 bytes of WAL)",
   );
   assert.deepEqual(
-    [{ path: "/w", isComplete: true }, { path: "/w", isComplete: false }, "full"].map((one) =>
+    [{ path: "/w", isComplete: true }, { path: "/w", isComplete: false }, unable("full")].map((one) =>
       texts.describeKeptWal("0/100", one),
     ),
     [

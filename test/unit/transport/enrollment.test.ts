@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import fc from "fast-check";
 import { checkExpiry } from "../../../src/agent/process/readiness-probes.js";
+import { unable } from "../../../src/control/values/unable.js";
 import { requestEnrollment } from "../../../src/transport/enrollment.js";
 import { rpcRequest, type TlsFiles } from "../../../src/transport/index.js";
 import { knowsJoinSecret, requestInvitation, signInvitation } from "../../../src/transport/invitation.js";
@@ -126,7 +127,7 @@ test("an invitation needs the join secret on both sides, and its proofs hold for
   });
   const address = `127.0.0.1:${node.port}`;
   assert.deepEqual(await requestInvitation(address, "right"), contents);
-  assert.equal(await requestInvitation(address, "wrong"), "no");
+  assert.deepEqual(await requestInvitation(address, "wrong"), unable("no"));
   signsWith = "wrong";
   await assert.rejects(requestInvitation(address, "right"), /does not know the join secret/);
   const [first = assert.fail(), second = assert.fail()] = requests;

@@ -1,11 +1,12 @@
 /** `backup now`, `backup verify` and `backup cancel`. The cluster runs a job; these only start it and watch. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type AgentClient, readInformedView, readView } from "../../../cli/client/agent-client.js";
-import { CliError, describeError, exitCodes } from "../../../cli/errors.js";
+import { CliError, exitCodes } from "../../../cli/errors.js";
 import { userName } from "../../../cli/operations/run.js";
 import { agentOf, type TargetFlags } from "../../../cli/options/options.js";
 import { formatBytes, printable } from "../../../cli/output/formats.js";
 import type { Terminal } from "../../../cli/output/terminal.js";
+import { isUnable, unableBecause } from "../../../control/values/unable.js";
 import type { NodeView } from "../../../control/view/node-view.js";
 import { describeJob, type JobKind } from "../state/record.js";
 import type { BackupsView } from "../state/view-types.js";
@@ -102,8 +103,8 @@ async function report(agent: AgentClient, id: number, kind: JobKind, terminal: T
 async function follow(agent: AgentClient, id: number, terminal: Terminal): Promise<BackupsView> {
   let [shown, aliveAtMs, missingPolls] = ["", performance.now(), 0];
   for (; ; await sleep(pollMs)) {
-    const view = await readView(agent).catch((error: unknown) => describeError(error));
-    if (typeof view !== "string" && view.quorum) {
+    const view = await readView(agent).catch(unableBecause);
+    if (!isUnable(view) && view.quorum) {
       missingPolls = view.backups === undefined ? missingPolls + 1 : 0;
       if (missingPolls * pollMs > catchUpMs) throw notSetUp();
       const { running = null, jobs = 0 } = view.backups ?? {};
@@ -116,7 +117,7 @@ async function follow(agent: AgentClient, id: number, terminal: Terminal): Promi
       shown = line;
     }
     if (performance.now() - aliveAtMs < outageLimitMs) continue;
-    const cause = typeof view === "string" ? view : "no node is running the job";
+    const cause = isUnable(view) ? view.why : "no node is running the job";
     const hint = 'The job continues when the cluster does. See "pg_replica backup list".';
     throw new CliError("timeout", `gave up waiting after ${outageLimitMs / 1000} s: ${cause}`, hint, exitCodes.failed);
   }

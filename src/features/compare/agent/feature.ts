@@ -1,12 +1,13 @@
 /** The part of the feature that every agent has loaded. */
 
 import { type AgentFeature, once } from "../../../agent/features.js";
+import type { Unable } from "../../../control/values/unable.js";
 import type { Request, Result } from "../state/reads.js";
 import type { Subject } from "../state/record.js";
 
 export interface ComparisonAccess {
   /** Resolves with the reason if the server cannot be compared at all. */
-  read(request: Request): Promise<Result | string>;
+  read(request: Request): Promise<Result | Unable>;
   loadRecord(): Promise<readonly Subject[]>;
   saveRecord(record: readonly Subject[]): Promise<void>;
 }

@@ -4,6 +4,7 @@ import type { FeatureMember } from "../../../agent/features.js";
 import { sleep } from "../../../agent/runtime/clock.js";
 import { describeError } from "../../../control/errors.js";
 import { compareLsn, type Lsn } from "../../../control/values/lsn.js";
+import { isUnable, type Unable } from "../../../control/values/unable.js";
 import { method, type Order, type Position, type Reply, type Result } from "../state/reads.js";
 
 type Member = Pick<FeatureMember, "clock" | "server" | "view">;
@@ -11,23 +12,23 @@ type Member = Pick<FeatureMember, "clock" | "server" | "view">;
 const replayWaitMs = 1000;
 const replayPollMs = 20;
 
-export async function readInOrder(member: Member, read: () => Promise<Result | string>, order?: Order): Promise<Reply> {
-  const unable = (why: string, isLasting = false): Reply => ({ kind: "unable", why, isLasting });
+export async function readInOrder(member: Member, read: () => Promise<Result | Unable>, order?: Order): Promise<Reply> {
+  const refusal = (why: string, isLasting = false): Reply => ({ kind: "unable", why, isLasting });
   const { epoch, role, timeline } = standingOf(member);
   const isPrimary = role === "primary";
-  if (timeline === null || (!isPrimary && role !== "standby")) return unable("its server is down or does not answer");
+  if (timeline === null || (!isPrimary && role !== "standby")) return refusal("its server is down or does not answer");
   try {
     const lag = isPrimary || order?.after === undefined ? null : await awaitReplay(member, order.after);
-    if (lag !== null) return unable(lag);
+    if (lag !== null) return refusal(lag);
     const result = await read();
-    if (typeof result === "string") return unable(result, true);
+    if (isUnable(result)) return refusal(result.why, true);
     // The record flushes asynchronous commits. Only the holder of the lease can write it, so no successor exists yet.
     const lsn = order && (await (isPrimary ? member.server.writeRecord() : replayedBy(member)));
-    if (standingOf(member).epoch !== epoch) return unable("its role has changed");
-    if (isPrimary && !member.view().self.writable) return unable("it does not hold the lease");
+    if (standingOf(member).epoch !== epoch) return refusal("its role has changed");
+    if (isPrimary && !member.view().self.writable) return refusal("it does not hold the lease");
     return { kind: "answer", method, ...result, isPrimary, epoch, position: lsn ? { timeline, lsn } : null };
   } catch (error) {
-    return unable(describeError(error));
+    return refusal(describeError(error));
   }
 }
 

@@ -1,6 +1,7 @@
 /** The nodes of one comparison. Repeats the requests that a node cannot serve yet, and gives up a node that stays away. */
 
 import { describeError } from "../../../control/errors.js";
+import { isUnable, type Unable, unable } from "../../../control/values/unable.js";
 import { type Answer, method, type Order, type Outcome, type Reply, type Request } from "../state/reads.js";
 
 /** Ends the comparison. What it has found until then is still true. */
@@ -70,7 +71,7 @@ export class Nodes {
   /** @throws Interruption */
   async askPrimary(request: Request, order?: Order): Promise<Answer> {
     const answer = await this.#askFully(this.primary, request, order);
-    if (typeof answer === "string") throw new Interruption(`node "${this.primary}" could not be read: ${answer}`);
+    if (isUnable(answer)) throw new Interruption(`node "${this.primary}" could not be read: ${answer.why}`);
     return answer;
   }
 
@@ -80,9 +81,9 @@ export class Nodes {
     const answers = await Promise.all(asked.map((node) => this.#askFully(node, request, order)));
     const answered = new Map<string, Answer>();
     for (const [index, node] of asked.entries()) {
-      const answer = answers[index] as Answer | string;
-      if (typeof answer !== "string") answered.set(node, answer);
-      else this.giveUp(node, answer);
+      const answer = answers[index] as Answer | Unable;
+      if (!isUnable(answer)) answered.set(node, answer);
+      else this.giveUp(node, answer.why);
     }
     return answered;
   }
@@ -95,23 +96,23 @@ export class Nodes {
   }
 
   /** The position is the one after the last read. */
-  async #askFully(node: string, request: Request, order: Order | undefined): Promise<Answer | string> {
+  async #askFully(node: string, request: Request, order: Order | undefined): Promise<Answer | Unable> {
     let answer = await this.#ask(node, request, order);
-    while (typeof answer !== "string" && "tables" in request && answer.outcomes.length < request.tables.length) {
+    while (!isUnable(answer) && "tables" in request && answer.outcomes.length < request.tables.length) {
       const rest = await this.#ask(node, { ...request, tables: request.tables.slice(answer.outcomes.length) }, order);
-      if (typeof rest === "string") return rest;
+      if (isUnable(rest)) return rest;
       answer = { ...answer, position: rest.position, outcomes: [...answer.outcomes, ...rest.outcomes] };
     }
     return answer;
   }
 
   /** Resolves with the reason if the node does not answer in time. */
-  async #ask(node: string, request: Request, order: Order | undefined): Promise<Answer | string> {
+  async #ask(node: string, request: Request, order: Order | undefined): Promise<Answer | Unable> {
     const mayRetry = this.retries();
     for (;;) {
-      const reply = await this.#options.send(node, request, order).catch(unableBecause);
-      if (reply.kind === "answer") return reply.method === method ? this.#checked(node, reply) : oldAgent;
-      if (reply.isLasting || !(await mayRetry(true))) return reply.why;
+      const reply = await this.#options.send(node, request, order).catch(replyFor);
+      if (reply.kind === "answer") return reply.method === method ? this.#checked(node, reply) : unable(oldAgent);
+      if (reply.isLasting || !(await mayRetry(true))) return reply;
     }
   }
 
@@ -130,7 +131,7 @@ function naming(node: string, outcome: Outcome): Outcome {
   return isObstacle ? { ...outcome, message: `${outcome.message} on node "${node}"` } : outcome;
 }
 
-function unableBecause(error: unknown): Reply {
+function replyFor(error: unknown): Reply {
   const isOld = (error as { code?: unknown } | null)?.code === "unknown-command";
   return { kind: "unable", why: isOld ? oldAgent : describeError(error), isLasting: isOld };
 }

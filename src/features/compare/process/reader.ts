@@ -3,6 +3,7 @@
 import { isUtf8 } from "node:buffer";
 import type pg from "pg";
 import { describeError } from "../../../control/errors.js";
+import { isUnable, type Unable, unable } from "../../../control/values/unable.js";
 import { oneRow } from "../../../postgres/client/connection.js";
 import type {
   Contents,
@@ -35,21 +36,21 @@ const opened: Contents = { kind: "read", size: 0, file: "", digests: [], pages: 
  * Resolves with the reason if this server cannot be compared at all.
  * @throws if it cannot list its databases at present
  */
-export async function read(sessions: Sessions, request: Request): Promise<Result | string> {
+export async function read(sessions: Sessions, request: Request): Promise<Result | Unable> {
   const result = await readOrFail(sessions, request).catch((error: unknown) => {
     if (!isFault(error)) throw error;
     return failureOf(error);
   });
-  if (typeof result === "string") return result;
+  if (isUnable(result)) return result;
   const hasFailed = ("outcomes" in result ? result.outcomes : [result]).some(({ kind }) => kind === "failed");
   const answer = hasFailed && (await sessions.hasLostPrivileges()) ? demoted : result;
   if ("outcomes" in answer) return answer;
   return { outcomes: "tables" in request ? request.tables.map(() => answer) : [answer] };
 }
 
-async function readOrFail(sessions: Sessions, request: Request): Promise<Result | Failure | string> {
+async function readOrFail(sessions: Sessions, request: Request): Promise<Result | Failure | Unable> {
   const obstacle = await sessions.whyUnusable();
-  if (obstacle !== null) return obstacle;
+  if (obstacle !== null) return unable(obstacle);
   if (request.kind === "databases") return { outcomes: [opened], databases: await listDatabases(sessions) };
   const first = await readIn(sessions, request.database.nameInHex, request);
   return "outcomes" in first ? first : readAgain(sessions, request, first);

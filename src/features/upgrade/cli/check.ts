@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import type { AgentClient } from "../../../cli/client/agent-client.js";
 import { CliError, describeError, hintOf } from "../../../cli/errors.js";
 import { type Finding, isProblem } from "../../../control/values/findings.js";
+import { isUnable, unableBecause } from "../../../control/values/unable.js";
 import type { MemberView, NodeView } from "../../../control/view/node-view.js";
 import { reportsOldPooler } from "../../proxy/state/older-releases.js";
 import type { Holdings, LostSlot, NodeCheck, Problem } from "../tasks/types.js";
@@ -113,11 +114,11 @@ async function checkMember(
   primary: string,
   options: CheckOptions,
 ): Promise<CheckedMember> {
-  const self = await agent.call("nodeView", { node }).then(({ self }) => self, describeError);
-  if (node !== primary && typeof self === "string") return { node, reason: "it cannot be reached", check: null };
-  const reason = node === primary || typeof self === "string" ? null : whyLeftBehind(self);
+  const self = await agent.call("nodeView", { node }).then(({ self }) => self, unableBecause);
+  if (node !== primary && isUnable(self)) return { node, reason: "it cannot be reached", check: null };
+  const reason = node === primary || isUnable(self) ? null : whyLeftBehind(self);
   // Only a running server can be checked.
-  if (reason !== null && typeof self !== "string" && self.state !== "streaming") return { node, reason, check: null };
+  if (reason !== null && !isUnable(self) && self.state !== "streaming") return { node, reason, check: null };
   return { node, reason, check: await checkNode(agent, node, options) };
 }
 

@@ -14,6 +14,7 @@ import type { Terminal } from "../../../../cli/output/terminal.js";
 import { redeemToken } from "../../../../cli/setup/credentials.js";
 import { credentialFlags } from "../../../../cli/setup/node-flags.js";
 import { bracketed } from "../../../../control/api/view.js";
+import { isUnable, unable } from "../../../../control/values/unable.js";
 import { LoginError } from "../../../../postgres/client/login-error.js";
 import { replaceFileDurably } from "../../../../storage/durable-file.js";
 import { requestInvitation } from "../../../../transport/invitation.js";
@@ -156,9 +157,9 @@ async function enroll({ peers, joinSecret }: Visitor): Promise<AgentClient> {
   let refusal = "no node is ready yet";
   for (const peer of peers) {
     const host = `${bracketed(peer.host)}:${peer.port}`;
-    const answer = await requestInvitation(host, joinSecret).catch(() => refusal);
-    if (typeof answer === "string") {
-      refusal = answer;
+    const answer = await requestInvitation(host, joinSecret).catch(() => unable(refusal));
+    if (isUnable(answer)) {
+      refusal = answer.why;
       continue;
     }
     const unused = { port: 0, raftPort: 0, httpPort: 0, pgdata: "", bindir: "", set: {}, adopt: false };

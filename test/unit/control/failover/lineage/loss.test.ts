@@ -10,6 +10,7 @@ import type { Loss, Report } from "../../../../../src/control/state/promotion.js
 import { promotionOf } from "../../../../../src/control/state/queries.js";
 import type { Token } from "../../../../../src/control/values/token.js";
 import { formatToken } from "../../../../../src/control/values/token.js";
+import { type Unable, unable } from "../../../../../src/control/values/unable.js";
 import { lossFindings, lossViews, recentlyLostTransactions } from "../../../../../src/control/view/losses.js";
 import {
   type Cluster,
@@ -102,7 +103,7 @@ test("the old primary reports the end of its WAL before it is rewound", () => {
 });
 
 test("the loss event names where the old primary keeps the WAL, or the usual place if it could not report that", () => {
-  const lossAfter = (kept: KeptWal | string | null) => {
+  const lossAfter = (kept: KeptWal | Unable | null) => {
     const cluster = steadyCluster();
     const token = failedOver(cluster);
     if (kept !== null) cluster.apply({ type: "notice", text: `Node a ${describeKeptWal("0/200", kept)}.` });
@@ -119,7 +120,7 @@ test("the loss event names where the old primary keeps the WAL, or the usual pla
   };
   assert.match(lossAfter({ path: "/x", isComplete: true }), /successor\. Node a keeps its WAL past 0\/200 in "\/x"\.$/);
   assert.match(lossAfter({ path: "/x", isComplete: false }), /keeps part of its WAL/);
-  assert.match(lossAfter("no space"), /could not keep its WAL past 0\/200 .*no space\.$/);
+  assert.match(lossAfter(unable("no space")), /could not keep its WAL past 0\/200 .*no space\.$/);
   assert.match(lossAfter(null), /it is in pgsql_tmp\.diverged in its state directory\.$/);
 });
 
