@@ -15,6 +15,7 @@
 #include "utils/guc_tables.h"
 #include "utils/memutils.h"
 
+#include "base/json_writer.h"
 #include "base/lease.h"
 #include "base/settings.h"
 #include "config/guc.h"
@@ -30,8 +31,8 @@ int			pg_replica_http_port = 8008;
 bool		pg_replica_bootstrap = false;
 int			pg_replica_failover_timeout_ms = 3000;
 char	   *pg_replica_advertise_dsn = NULL;
-char	   *pg_replica_tags = NULL;
-char	   *pg_replica_site = NULL;
+static char *pg_replica_tags = NULL;
+static char *pg_replica_site = NULL;
 char	   *pg_replica_secret_file = NULL;
 char	   *pg_replica_tls_cert_file = NULL;
 char	   *pg_replica_tls_key_file = NULL;
@@ -303,8 +304,20 @@ is_tag_word(const char *word, const char *punctuation)
 	return word[0] != '\0' && strlen(word) <= NODE_ID_MAX;
 }
 
-bool
-pg_replica_parse_tags(const char *text, PgReplicaTags *tags, char **problem, char **advice)
+/* A unit test compares the two functions below with src/control/state/tags.ts. */
+typedef struct PgReplicaTags
+{
+	bool		nofailover;
+	bool		nosync;
+	bool		noloadbalance;
+	bool		novote;
+	int			failover_priority;
+	char	   *replicatefrom;	/* or NULL */
+	List	   *custom;			/* names and values, alternating */
+} PgReplicaTags;
+
+static bool
+parse_tags(const char *text, PgReplicaTags *tags, char **problem, char **advice)
 {
 	ListCell   *cell;
 	bool		ok;
@@ -371,6 +384,37 @@ pg_replica_parse_tags(const char *text, PgReplicaTags *tags, char **problem, cha
 		}
 	}
 	return true;
+}
+
+void
+pg_replica_append_tags(StringInfo json)
+{
+	PgReplicaTags tags;
+	char	   *problem;
+	char	   *advice;
+
+	(void) parse_tags(pg_replica_tags, &tags, &problem, &advice);
+	json_begin_field(json, "tags");
+	appendStringInfoChar(json, '{');
+	json_append_flag(json, "nofailover", tags.nofailover);
+	json_append_number(json, "failoverPriority", tags.failover_priority);
+	json_append_flag(json, "nosync", tags.nosync);
+	json_append_flag(json, "noloadbalance", tags.noloadbalance);
+	if (pg_replica_site[0] != '\0')
+		json_append_text(json, "site", pg_replica_site);
+	if (tags.novote)
+		json_append_flag(json, "novote", true);
+	if (tags.replicatefrom != NULL)
+		json_append_text(json, "replicatefrom", tags.replicatefrom);
+	if (tags.custom != NIL)
+	{
+		json_begin_field(json, "custom");
+		appendStringInfoChar(json, '{');
+		for (int i = 0; i < list_length(tags.custom); i += 2)
+			json_append_text(json, list_nth(tags.custom, i), list_nth(tags.custom, i + 1));
+		appendStringInfoChar(json, '}');
+	}
+	appendStringInfoChar(json, '}');
 }
 
 /*
@@ -441,7 +485,7 @@ check_tags(char **value, void **extra, GucSource source)
 	PgReplicaTags tags;
 	char	   *problem = NULL;
 	char	   *advice = NULL;
-	bool		ok = pg_replica_parse_tags(*value, &tags, &problem, &advice);
+	bool		ok = parse_tags(*value, &tags, &problem, &advice);
 
 	return finish_check(context, old, ok, problem, advice);
 }

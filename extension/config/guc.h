@@ -5,6 +5,7 @@
 #ifndef PG_REPLICA_GUC_H
 #define PG_REPLICA_GUC_H
 
+#include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
 
 #pragma GCC visibility push(hidden)
@@ -15,17 +16,6 @@ typedef struct PgReplicaPeer
 	char	   *host;			/* without the brackets of an IPv6 address */
 	int			port;
 } PgReplicaPeer;
-
-typedef struct PgReplicaTags
-{
-	bool		nofailover;
-	bool		nosync;
-	bool		noloadbalance;
-	bool		novote;
-	int			failover_priority;
-	char	   *replicatefrom;	/* or NULL */
-	List	   *custom;			/* names and values, alternating */
-} PgReplicaTags;
 
 typedef struct PgReplicaShellHook
 {
@@ -44,8 +34,6 @@ extern int	pg_replica_http_port;
 extern bool pg_replica_bootstrap;
 extern int	pg_replica_failover_timeout_ms;
 extern char *pg_replica_advertise_dsn;
-extern char *pg_replica_tags;
-extern char *pg_replica_site;
 extern char *pg_replica_secret_file;
 extern char *pg_replica_tls_cert_file;
 extern char *pg_replica_tls_key_file;
@@ -83,9 +71,11 @@ extern const char *pg_replica_synchronous_name(void);
 extern const char *pg_replica_restart_after_update_name(void);
 extern bool pg_replica_is_set(const char *name);
 
-/* These parse a setting's value. On failure they return false and set *problem and *advice. */
+/* On failure, returns false and sets *problem and *advice. */
 extern bool pg_replica_parse_peers(const char *text, List **peers, char **problem, char **advice);
-extern bool pg_replica_parse_tags(const char *text, PgReplicaTags *tags, char **problem, char **advice);
+
+/* Appends the field "tags" of the agent's configuration. */
+extern void pg_replica_append_tags(StringInfo json);
 
 #pragma GCC visibility pop
 

@@ -309,37 +309,6 @@ append_peers(StringInfo json)
 }
 
 static void
-append_tags(StringInfo json)
-{
-	PgReplicaTags tags;
-	char	   *problem;
-	char	   *advice;
-
-	(void) pg_replica_parse_tags(pg_replica_tags, &tags, &problem, &advice);
-	json_begin_field(json, "tags");
-	appendStringInfoChar(json, '{');
-	json_append_flag(json, "nofailover", tags.nofailover);
-	json_append_number(json, "failoverPriority", tags.failover_priority);
-	json_append_flag(json, "nosync", tags.nosync);
-	json_append_flag(json, "noloadbalance", tags.noloadbalance);
-	if (pg_replica_site[0] != '\0')
-		json_append_text(json, "site", pg_replica_site);
-	if (tags.novote)
-		json_append_flag(json, "novote", true);
-	if (tags.replicatefrom != NULL)
-		json_append_text(json, "replicatefrom", tags.replicatefrom);
-	if (tags.custom != NIL)
-	{
-		json_begin_field(json, "custom");
-		appendStringInfoChar(json, '{');
-		for (int i = 0; i < list_length(tags.custom); i += 2)
-			json_append_text(json, list_nth(tags.custom, i), list_nth(tags.custom, i + 1));
-		appendStringInfoChar(json, '}');
-	}
-	appendStringInfoChar(json, '}');
-}
-
-static void
 append_server(StringInfo json)
 {
 	char		bindir[MAXPGPATH];
@@ -392,7 +361,7 @@ agent_message_config(const char *marker_key)
 	json_append_text(&json, "advertiseDsn", pg_replica_advertise_dsn);
 	json_append_text(&json, "replicationUser", pg_replica_replication_user);
 	json_append_text(&json, "stateDir", pg_replica_state_directory());
-	append_tags(&json);
+	pg_replica_append_tags(&json);
 	json_append_text(&json, "secretFile", pg_replica_secret_file);
 	json_append_text(&json, "tlsCertFile", pg_replica_tls_cert_file);
 	json_append_text(&json, "tlsKeyFile", pg_replica_tls_key_file);

@@ -5,8 +5,8 @@
  */
 
 import type { ControlState } from "../../src/control/state/control-state.js";
-import type { Tags } from "../../src/control/state/member.js";
 import { effectiveTags, memberById } from "../../src/control/state/queries.js";
+import type { Tags } from "../../src/control/state/tags.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Checker } from "../checks/cluster/checker.js";
 import { Violation } from "../engine/violation.js";

@@ -200,20 +200,15 @@ function roleText(member: MemberView): string {
   }
 }
 
-function tagText(member: MemberView): string {
-  const { nofailover, nosync, noloadbalance, failoverPriority, novote, replicatefrom, custom = {} } = member.tags;
+function tagText({ maintenance, tags }: MemberView): string {
+  const { nofailover, delayed, nosync, noloadbalance, failoverPriority, site: _, custom = {}, ...others } = tags;
+  const flags = { maintenance: maintenance !== undefined, nofailover, delayed, nosync, noloadbalance };
   return [
-    member.maintenance === undefined ? "" : "maintenance",
-    nofailover ? "nofailover" : "",
-    member.tags.delayed ? "delayed" : "",
-    nosync ? "nosync" : "",
-    noloadbalance ? "noloadbalance" : "",
-    failoverPriority === 100 ? "" : `failover_priority=${failoverPriority}`,
-    novote ? "novote" : "",
-    replicatefrom === undefined ? "" : `replicatefrom=${replicatefrom}`,
-    ...Object.entries(custom).map(([name, value]) => `tag_${name}=${value}`),
+    ...Object.entries({ ...flags, failover_priority: failoverPriority !== 100 && failoverPriority, ...others }),
+    ...Object.entries(custom).map(([name, value]) => [`tag_${name}`, value]),
   ]
-    .filter((tag) => tag !== "")
+    .filter(([, value]) => value !== false && value !== undefined)
+    .map(([name, value]) => (value === true ? name : `${name}=${value}`))
     .join(", ");
 }
 

@@ -160,15 +160,6 @@ export function tagsMatch(view: NodeView, wanted: HealthQuery["tags"]): boolean 
 
 /** Returns the tags under the names that operators configure. */
 export function patroniTags(tags: NodeView["self"]["tags"]): Record<string, boolean | number | string> {
-  const { site, novote, replicatefrom } = tags;
-  return {
-    ...tags.custom,
-    ...(site && { site }),
-    ...(novote && { novote }),
-    ...(replicatefrom && { replicatefrom }),
-    nofailover: tags.nofailover,
-    failover_priority: tags.failoverPriority,
-    nosync: tags.nosync,
-    noloadbalance: tags.noloadbalance,
-  };
+  const { custom, delayed: _, nofailover, failoverPriority, nosync, noloadbalance, ...others } = tags;
+  return { ...custom, ...others, nofailover, failover_priority: failoverPriority, nosync, noloadbalance };
 }

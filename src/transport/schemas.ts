@@ -8,11 +8,10 @@ import type { Gossip } from "../control/peers/gossip.js";
 import type { Outcome } from "../control/state/entries.js";
 import type { Member } from "../control/state/member.js";
 import type { Report } from "../control/state/promotion.js";
-import { type Check, Mismatch } from "../control/values/check.js";
 import type { Finding } from "../control/values/findings.js";
 import { flagNames } from "../control/values/node-facts.js";
 import type { Token } from "../control/values/token.js";
-import { gossipFields, integer, millis } from "./fields.js";
+import { checkedBy, gossipFields, integer, millis } from "./fields.js";
 import { scheduledRestartSchema } from "./restart-schemas.js";
 import type { AppMessage, RpcRequest, RpcResponse, StreamRequest } from "./types.js";
 
@@ -24,22 +23,6 @@ const lsn = v.pipe(v.string(), v.regex(/^[0-9A-Fa-f]{1,8}\/[0-9A-Fa-f]{1,8}$/));
 const stampNs = v.pipe(v.string(), v.regex(/^\d{1,20}$/));
 
 const token: Schema<Token> = v.object({ term: integer, index: integer });
-
-/** Adapts a check of the control layer, which defines everything that can enter the Raft log. */
-function checkedBy<T>(check: Check<T>): Schema<T> {
-  return v.pipe(
-    v.unknown(),
-    v.rawTransform(({ dataset, addIssue, NEVER }) => {
-      try {
-        return check(dataset.value, "");
-      } catch (error) {
-        if (!(error instanceof Mismatch)) throw error;
-        addIssue({ message: error.message });
-        return NEVER;
-      }
-    }),
-  );
-}
 
 /** Applies the server's rule for pg_replica.node_id, because names appear in the logs and pages of all nodes. */
 const hasValidName = ({ name }: Pick<Member, "name">): boolean => /^[a-z0-9_.-]{1,63}$/.test(name);

@@ -5,8 +5,9 @@ import { asStandbyCluster } from "../../../src/control/standby/apply.js";
 import type { ControlState } from "../../../src/control/state/control-state.js";
 import { emptyControlState } from "../../../src/control/state/control-state.js";
 import type { CommandBody } from "../../../src/control/state/entries.js";
-import type { Member, Tags } from "../../../src/control/state/member.js";
+import type { Member } from "../../../src/control/state/member.js";
 import { effectiveTags } from "../../../src/control/state/queries.js";
+import type { Tags } from "../../../src/control/state/tags.js";
 import { remoteDsn, withSite } from "./addresses.js";
 import type { ClusterKnobs } from "./knobs.js";
 

@@ -2,12 +2,12 @@
 
 import type { AgentConfig } from "../../control/config/agent-config.js";
 import { declaredSettings } from "../../control/config/parameters.js";
-import { checkTags } from "../../control/consensus/codec.js";
 import { modeDisagreement, wantedMode } from "../../control/durability/mode.js";
 import { isDelayedStandby } from "../../control/membership/delay.js";
 import type { CommandBody } from "../../control/state/entries.js";
-import type { Member, Tags } from "../../control/state/member.js";
+import type { Member } from "../../control/state/member.js";
 import { currentHolder } from "../../control/state/queries.js";
+import { checkTags, type Tags } from "../../control/state/tags.js";
 import type { ServerObservation } from "../../postgres/observation.js";
 import type { ChangedSettings } from "../config/changed-settings.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";

@@ -10,10 +10,12 @@ import type { AgentConfig } from "../../control/config/agent-config.js";
 import { mapHooks } from "../../control/config/hooks.js";
 import type { LogicalStreams, Successors } from "../../control/server/successors.js";
 import { effectiveTags } from "../../control/state/queries.js";
+import { checkTags, knownTags } from "../../control/state/tags.js";
 import type { Token } from "../../control/values/token.js";
 import { formatToken, parseToken } from "../../control/values/token.js";
 import type { SharedStatus } from "../../postgres/access/worker-access.js";
 import type { ReplayEnd } from "../../postgres/server/startup-process.js";
+import { checkedBy } from "../../transport/fields.js";
 import { AgentError } from "../errors.js";
 import type { Link, SharedLease } from "../link.js";
 import { DrainingSocket } from "./draining-socket.js";
@@ -34,17 +36,6 @@ export interface SupervisorEvents {
   /** The supervisor sent an unrecognized message, which indicates a version mismatch. */
   onProtocolError(text: string): void;
 }
-
-const tagsSchema = v.object({
-  nofailover: v.boolean(),
-  failoverPriority: v.number(),
-  nosync: v.boolean(),
-  noloadbalance: v.boolean(),
-  site: v.exactOptional(v.string()),
-  novote: v.exactOptional(v.boolean()),
-  replicatefrom: v.exactOptional(v.string()),
-  custom: v.exactOptional(v.record(v.string(), v.string())),
-});
 
 export const configSchema = v.object({
   nodeId: v.string(),
@@ -68,10 +59,7 @@ export const configSchema = v.object({
   restartAfterUpdate: v.exactOptional(v.picklist(["auto", "on", "off"])),
   crashRecoveryTimeoutMs: v.exactOptional(v.number()),
   stateDir: v.string(),
-  tags: v.pipe(
-    tagsSchema,
-    v.transform((tags) => effectiveTags(tags)),
-  ),
+  tags: v.pipe(v.looseObject({}), v.transform(knownTags), checkedBy(checkTags), v.transform(effectiveTags)),
   secretFile: v.string(),
   tlsCertFile: v.string(),
   tlsKeyFile: v.string(),

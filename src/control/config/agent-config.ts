@@ -1,7 +1,8 @@
 /** A node's own settings, as opposed to the cluster configuration. */
 
 import type { Millis } from "../../raft/types.js";
-import type { Member, Tags } from "../state/member.js";
+import type { Member } from "../state/member.js";
+import type { Tags } from "../state/tags.js";
 import type { HookCommands } from "./hooks.js";
 
 /** Settings of one node, as the supervisor hands them over (names follow the GUCs). */

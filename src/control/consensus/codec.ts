@@ -12,7 +12,7 @@ import { noDurability } from "../state/durability.js";
 import type { Command, CoreEntry } from "../state/entries.js";
 import type { ClusterStop, Generation } from "../state/generation.js";
 import { forOlderMembers, withFact } from "../state/history-texts.js";
-import type { JoinToken, Maintenance, Member, Tags } from "../state/member.js";
+import type { JoinToken, Maintenance, Member } from "../state/member.js";
 import { checkDrain } from "../state/operations/definition.js";
 import {
   checkBaseline,
@@ -27,6 +27,7 @@ import type { DrainOptions, RestartPermit, Scheduled } from "../state/planned.js
 import type { FailoverReason, Loss, Phase, Promotion } from "../state/promotion.js";
 import { checkArchiveRecord, checkSlotRecord } from "../state/retention.js";
 import type { Demotion, HandedOver, Origin, StandbyCluster, Upstream, UpstreamFailover } from "../state/standby.js";
+import { checkTags } from "../state/tags.js";
 import type { UpstreamIdentity } from "../types.js";
 import * as c from "../values/check.js";
 import { parseLsn } from "../values/lsn.js";
@@ -85,17 +86,6 @@ const fact = c.optional(
     }),
   }),
 );
-export const checkTags = c.object<Tags>({
-  nofailover: c.boolean,
-  failoverPriority: c.integer(Number.MIN_SAFE_INTEGER),
-  nosync: c.boolean,
-  noloadbalance: c.boolean,
-  site: c.optional(c.name),
-  novote: c.optional(c.boolean),
-  replicatefrom: c.optional(c.name),
-  delayed: c.optional(c.boolean),
-  custom: c.optional(c.record(c.text)),
-});
 const followed = c.optional(c.object<UpstreamIdentity>({ clusterId: c.name, generation: c.optional(c.integer(1)) }));
 export const checkFailover = c.object<UpstreamFailover>({ timeline: c.integer(1), lsn, to: c.integer(1) });
 

@@ -8,6 +8,7 @@ import { featureEntry } from "../features.js";
 import type { ControlState } from "../state/control-state.js";
 import type { CommandBody, CoreEntry } from "../state/entries.js";
 import { type CommandOf, type Refusal, refusal } from "../state/outcome.js";
+import { declaredTags } from "../state/tags.js";
 
 /** Only optional fields can be newer than their command, because older log entries lack them. */
 type OptionalFields<T> = { [F in keyof T]-?: Record<never, never> extends Pick<T, F> ? F : never }[keyof T];
@@ -22,13 +23,7 @@ export type CommandVersions = {
     : Versions<K>;
 };
 
-const memberVersions = {
-  "member.tags.site": 2,
-  "member.tags.novote": 2,
-  "member.tags.replicatefrom": 2,
-  "member.tags.custom": 2,
-  "member.tags.delayed": 4,
-};
+const memberVersions = Object.fromEntries(declaredTags.map(({ name, protocol }) => [`member.tags.${name}`, protocol]));
 
 export const commandVersions: CommandVersions = {
   bootstrap: { command: 1, upstream: 2, limitsLagByTime: 4, ...memberVersions },

@@ -57,8 +57,8 @@ import {
 } from "../state/outcome.js";
 import type { Promotion } from "../state/promotion.js";
 import { currentHolder, isElectable, memberById, nodeName, promotionsKept, showToken } from "../state/queries.js";
+import { checkTags } from "../state/tags.js";
 import { formatToken, tokensEqual } from "../values/token.js";
-import { checkTags } from "./codec.js";
 import { versionNeeded } from "./command-versions.js";
 
 /** Shortest lease that may be committed (docs/internals/decisions.md D6). */

@@ -1,24 +1,6 @@
 /** The members of the cluster, and the tokens with which new ones join. */
 import type { Millis, NodeId } from "../../raft/types.js";
-
-export interface Tags {
-  /** Never promoted. */
-  readonly nofailover: boolean;
-  /** Breaks exact ties of (token, LSN) only; higher wins. Default 100; 0 implies `nofailover`. */
-  readonly failoverPriority: number;
-  readonly nosync: boolean;
-  readonly noloadbalance: boolean;
-  /** The value of pg_replica.site. This and the following fields are absent unless set, because 0.1.0 rejects them. */
-  readonly site?: string;
-  /** The node stays a Raft learner. Implies `nofailover`. */
-  readonly novote?: boolean;
-  /** The name of the standby to stream from. Implies `nosync`. */
-  readonly replicatefrom?: string;
-  /** Published by a standby with recovery_min_apply_delay, to explain its `nofailover`. Absent before 0.5.0. */
-  readonly delayed?: boolean;
-  /** The operator's own tags, without their prefix `tag_`. */
-  readonly custom?: Readonly<Record<string, string>>;
-}
+import type { Tags } from "./tags.js";
 
 /** A member of the cluster. `id` is the Raft id; voters and learners are told apart by the Raft configuration. */
 export interface Member {

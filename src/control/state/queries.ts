@@ -4,9 +4,10 @@ import type { NodeId, Status } from "../../raft/types.js";
 import type { Token } from "../values/token.js";
 import { compareTokens, formatToken, tokensEqual } from "../values/token.js";
 import type { ControlState } from "./control-state.js";
-import type { Member, Tags } from "./member.js";
+import type { Member } from "./member.js";
 import type { RestartPermit } from "./planned.js";
 import type { Promotion } from "./promotion.js";
+import type { Tags } from "./tags.js";
 
 /** How many promotions the state remembers. */
 export const promotionsKept = 64;

@@ -5,11 +5,12 @@ import type { ConfigStatus, ForeignSlot, Gossip, ServerState } from "../peers/go
 import type { ConfigDocument } from "../state/config.js";
 import type { HistoryEntry } from "../state/control-state.js";
 import type { SyncSet } from "../state/durability.js";
-import type { Maintenance, Tags } from "../state/member.js";
+import type { Maintenance } from "../state/member.js";
 import type { Operation } from "../state/operations/record.js";
 import type { ScheduledRestart } from "../state/planned.js";
 import type { Phase } from "../state/promotion.js";
 import type { HandedOver } from "../state/standby.js";
+import type { Tags } from "../state/tags.js";
 import type { Finding } from "../values/findings.js";
 import type { Lapses } from "../values/lapses.js";
 import type { Lsn } from "../values/lsn.js";

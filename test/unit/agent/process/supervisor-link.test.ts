@@ -1,11 +1,16 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import type { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
+import * as v from "valibot";
+import { configSchema } from "../../../../src/agent/process/supervisor-link.js";
+import { declaredTags } from "../../../../src/control/state/tags.js";
 import { waitFor } from "../../../harness/wait.js";
+import { tags } from "../../control/fixtures.js";
 
 const linkModule = new URL("../../../../src/agent/process/supervisor-link.js", import.meta.url);
 
@@ -62,4 +67,22 @@ test("only the log lines that the supervisor had not handled at its exit go to s
   const reply = { type: "replay", id: messages[1]?.id, lsn: "0/0", timeline: 0, atEnd: false };
   supervisor.write(`${JSON.stringify(reply)}\n`, () => supervisor.destroy());
   assert.equal(await stderr, "pg_replica: warning: second\n");
+});
+
+test("the library reads and sends every tag that an operator can set, and no other", () => {
+  const guc = readFileSync("extension/config/guc.c", "utf8");
+  const found = (pattern: RegExp) => new Set(guc.match(pattern));
+  const sent = declaredTags.map(({ name }) => name).filter((name) => name !== "delayed");
+  assert.deepEqual(found(/(?<=\(json, ")\w+/g), new Set(["tags", ...sent]));
+  // The site has its own setting, and custom tags have a prefix.
+  const named = sent.filter((name) => name !== "site" && name !== "custom");
+  const spelled = named.map((name) => name.replace(/[A-Z]/g, "_$&").toLowerCase());
+  assert.deepEqual(found(/(?<=strcmp\(name, ")\w+/g), new Set(spelled));
+});
+
+test("the library's tags are checked and gain the implied ones, and a newer library's are ignored", () => {
+  const received = (given: object) => v.parse(configSchema.entries.tags, { ...tags, ...given });
+  const known = { novote: true, site: "east", custom: { rack: "r1" } };
+  assert.deepEqual(received({ ...known, newer: true }), { ...tags, ...known, nofailover: true });
+  assert.throws(() => received({ nosync: "yes" }), /nosync: expected true or false/);
 });

@@ -50,6 +50,21 @@ test("pending restart and tags have columns only when there are any", () => {
   ];
   const text = showCluster(primaryView({ members }), { format: "pretty", colors: plain });
   assert.match(text, /Pending restart.*Tags.*nofailover, failover_priority=50/s);
+  const more = {
+    failoverPriority: 0,
+    site: "east",
+    novote: true,
+    replicatefrom: "a",
+    delayed: true,
+    custom: { ssd: "true" },
+  };
+  const tagged = primaryView({
+    members: [fakeMember(2, "b", { tags: { ...tags, ...more }, maintenance: { sinceMs: 0 } })],
+  });
+  assert.match(
+    showCluster(tagged, { format: "pretty", colors: plain }),
+    / maintenance, nofailover, delayed, failover_priority=0, novote, replicatefrom=a, tag_ssd=true /,
+  );
 });
 
 test("the table shows a pending update, and versions only if they differ", () => {

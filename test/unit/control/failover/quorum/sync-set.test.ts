@@ -9,8 +9,9 @@ import {
   strongestSet,
 } from "../../../../../src/control/failover/quorum/sync-set.js";
 import type { Gossip } from "../../../../../src/control/peers/gossip.js";
-import type { Member, Tags } from "../../../../../src/control/state/member.js";
+import type { Member } from "../../../../../src/control/state/member.js";
 import type { QuorumPolicy } from "../../../../../src/control/state/policy.js";
+import type { Tags } from "../../../../../src/control/state/tags.js";
 import { type Cluster, gossip, leaderInput, newMember, position, quorumCluster } from "../../fixtures.js";
 
 const now = 100_000;

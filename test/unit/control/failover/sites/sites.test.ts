@@ -14,7 +14,8 @@ import { forceQuorum } from "../../../../../src/control/membership/force-quorum.
 import type { Gossip } from "../../../../../src/control/peers/gossip.js";
 import { chooseCloneSources } from "../../../../../src/control/server/clone-source.js";
 import type { ConfigDocument } from "../../../../../src/control/state/config.js";
-import type { Member, Tags } from "../../../../../src/control/state/member.js";
+import type { Member } from "../../../../../src/control/state/member.js";
+import type { Tags } from "../../../../../src/control/state/tags.js";
 import {
   type Cluster,
   gossip,
