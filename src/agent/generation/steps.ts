@@ -11,7 +11,7 @@ import type { Lsn } from "../../control/values/lsn.js";
 import { tokensEqual } from "../../control/values/token.js";
 import type { NodeView } from "../../control/view/node-view.js";
 import { ServerProgress } from "../../control/view/server-progress.js";
-import { leaderOf, Obsolete, OperationError, poll, type RunContext } from "../steps/step.js";
+import { isNotYet, leaderOf, notYet, Obsolete, OperationError, poll, type RunContext } from "../steps/step.js";
 
 /** Clients wait during these steps, and each poll only reads memory. */
 const everyMs = 10;
@@ -50,16 +50,16 @@ export async function stopCluster(context: RunContext, { mayForce, ...options }:
     const isForced = mayForce && (isLost || clock.now() - progress() > limitMs);
     if (stop === undefined || (isForced && !stop.isForced)) {
       const outcome = await submit({ type: "stopCluster", step, ...options, isForced });
-      if (outcome.ok) return "the cluster has been told to stop";
+      if (outcome.ok) return notYet("the cluster has been told to stop");
       if (outcome.code !== "standby-cluster") throw new Error(outcome.message);
       throw new OperationError(outcome.code, outcome.message, "", true);
     }
-    return `node "${primary}" may still accept writes`;
+    return notYet(`node "${primary}" may still accept writes`);
   });
-  if (typeof seen !== "string") return seen;
+  if (!isNotYet(seen)) return seen;
   throw new OperationError(
     "timeout",
-    `the cluster did not stop within ${limitMs} ms: ${seen}`,
+    `the cluster did not stop within ${limitMs} ms: ${seen.why}`,
     "See the primary's log.",
   );
 }
@@ -92,14 +92,14 @@ function watchServer({ clock, call }: RunContext, node: () => string | null): ()
 
 /** Returns true once the node's server is down and its blocked agent runs, or false after `ms` without progress in its replay or shutdown. */
 export async function awaitHeld(context: RunContext, node: string, ms: number): Promise<boolean> {
-  const check = async () => (gossipOf(context, node)?.held === undefined ? "" : {});
+  const check = async () => (gossipOf(context, node)?.held === undefined ? notYet("it is not held") : {});
   const advancedAtMs = watchServer(context, () => node);
   let replayLsn: Lsn | null = null;
   const progress = () => {
     replayLsn = gossipOf(context, node)?.replayLsn ?? replayLsn;
     return `${replayLsn} ${advancedAtMs()}`;
   };
-  return typeof (await poll(context, { ms, node, everyMs, progress }, check)) !== "string";
+  return !isNotYet(await poll(context, { ms, node, everyMs, progress }, check));
 }
 
 /** A timeline above all that the log records or a member has reported. */
@@ -126,15 +126,15 @@ export async function commitGeneration(context: RunContext, { opener, holders, .
   const idOf = (name: string) => newestMember(state(), name)?.id ?? 0;
   const seen = await poll(context, { ms: plan.timeoutMs, node: opener, everyMs }, async () => {
     // A node that has been replaced since it staged the data has the same name.
-    if (gossipOf(context, opener)?.stagedFor !== id) return `node "${opener}" is not waiting with the new data`;
+    if (gossipOf(context, opener)?.stagedFor !== id) return notYet(`node "${opener}" is not waiting with the new data`);
     const ids = holders.map(idOf).filter((one) => one !== 0);
     const outcome = await submit({ type: "commitGeneration", step, opener: idOf(opener), holders: ids, ...data });
     if (outcome.ok) return {};
     if (outcome.code !== "not-electable" && outcome.code !== "bad-request") throw new Error(outcome.message);
     throw new OperationError(outcome.code, outcome.message, "");
   });
-  if (typeof seen !== "string") throw new Obsolete();
-  throw new OperationError("timeout", `could not commit the new data within ${plan.timeoutMs} ms: ${seen}`, "");
+  if (!isNotYet(seen)) throw new Obsolete();
+  throw new OperationError("timeout", `could not commit the new data within ${plan.timeoutMs} ms: ${seen.why}`, "");
 }
 
 /**
@@ -156,16 +156,16 @@ export async function awaitOpen(context: RunContext): Promise<string> {
       throw new OperationError("standby-cluster", "this is a standby cluster, which has no primary", "");
     const primary = memberById(state(), currentHolder(state()) ?? 0);
     const reported = recentGossip(context, primary?.id ?? 0);
-    if (primary === undefined) return "a new primary is being chosen";
-    if (reported === undefined) return `node "${primary.name}" is unreachable`;
+    if (primary === undefined) return notYet("a new primary is being chosen");
+    if (reported === undefined) return notYet(`node "${primary.name}" is unreachable`);
     const isOpen = reported.role === "primary" && tokensEqual(reported.lease?.token ?? null, state().current);
     return isOpen && reported.state === "running"
       ? primary
-      : `node "${primary.name}" is ${reported.held ? `down: ${reported.held}` : reported.state}`;
+      : notYet(`node "${primary.name}" is ${reported.held ? `down: ${reported.held}` : reported.state}`);
   });
-  if (typeof seen !== "string") return seen.name;
+  if (!isNotYet(seen)) return seen.name;
   const hint = "See pg_replica doctor.";
-  throw new OperationError("timeout", `no primary accepted writes within ${timeoutMs} ms: ${seen}`, hint);
+  throw new OperationError("timeout", `no primary accepted writes within ${timeoutMs} ms: ${seen.why}`, hint);
 }
 
 /** The node's gossip, unless it has been silent for a lease. */

@@ -1,7 +1,7 @@
 /** Lets a step have a task run on a node. */
 import type { Facts } from "../../control/state/operations/record.js";
 import type { TaskStatus } from "./node-tasks.js";
-import { OperationError, poll, type RunContext } from "./step.js";
+import { isNotYet, notYet, OperationError, poll, type RunContext } from "./step.js";
 
 export interface TaskOrder {
   readonly node: string;
@@ -22,10 +22,10 @@ export async function onNode<T extends Facts>(context: RunContext, order: TaskOr
   const seen = await poll(context, { ms: silenceMs, node, progress: () => String(answers), everyMs: 20 }, async () => {
     const status = (await context.call("runTask", args)) as TaskStatus;
     answers += 1;
-    return "progress" in status ? status.progress : status;
+    return "progress" in status ? notYet(status.progress) : status;
   });
-  if (typeof seen === "string") {
-    const message = `node "${node}" did not run the task "${name}" for ${silenceMs} ms: ${seen}`;
+  if (isNotYet(seen)) {
+    const message = `node "${node}" did not run the task "${name}" for ${silenceMs} ms: ${seen.why}`;
     throw new OperationError("timeout", message, "See that node's log.");
   }
   if ("result" in seen) return seen.result as T;

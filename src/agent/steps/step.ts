@@ -85,12 +85,26 @@ const askAgainMs = 5000;
 /** After a temporary refusal. Each request costs its receiver a round of checks. */
 const retryMs = 1000;
 
-/** Calls `check` until it returns an object, or the time is up. A string or an error says what is still missing. */
+/** What a wait still lacks. */
+export interface NotYet {
+  readonly kind: "not-yet";
+  readonly why: string;
+}
+
+export function notYet(why: string): NotYet {
+  return { kind: "not-yet", why };
+}
+
+export function isNotYet(seen: object): seen is NotYet {
+  return "kind" in seen && seen.kind === "not-yet";
+}
+
+/** Calls `check` until it has a result, or the time is up. An error other than an `OperationError` counts as `NotYet`. */
 export async function poll<T extends object>(
   { clock, isObsolete, leader }: Pick<StepContext, "clock" | "isObsolete" | "leader">,
   { ms, node, progress, everyMs = pollMs }: Limit,
-  check: () => Promise<T | string>,
-): Promise<T | string> {
+  check: () => Promise<T | NotYet>,
+): Promise<T | NotYet> {
   let untilMs = clock.now() + ms;
   let reached: string | number | null = null;
   for (let pauseMs = everyMs; ; await sleep(clock, pauseMs)) {
@@ -99,9 +113,9 @@ export async function poll<T extends object>(
     const seen = await check().catch((error: unknown) => {
       if (error instanceof OperationError) throw error;
       pauseMs = pollMs;
-      return describeError(error);
+      return notYet(describeError(error));
     });
-    if (typeof seen !== "string") return seen;
+    if (!isNotYet(seen)) return seen;
     if (node !== undefined && leader !== undefined) requireDataNode(leader, node);
     const position: string | number | null = progress?.() ?? reached;
     if (position !== reached) untilMs = clock.now() + ms;

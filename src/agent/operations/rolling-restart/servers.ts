@@ -8,7 +8,7 @@ import type { RestartBaseline, RestartPlan, RestartStep } from "../../../control
 import type { MemberView, NodeView } from "../../../control/view/node-view.js";
 import { lastIndex, streamsWithoutConnections, withoutConnectionsText } from "../../../control/view/progress.js";
 import { ServerProgress } from "../../../control/view/server-progress.js";
-import { OperationError, poll, type StepContext } from "../../steps/step.js";
+import { isNotYet, notYet, OperationError, poll, type StepContext } from "../../steps/step.js";
 
 export async function ownView({ call }: StepContext): Promise<NodeView> {
   return (await call("view", {})) as NodeView;
@@ -127,10 +127,10 @@ export async function awaitAllUp(
     if (serversInService(await ownView(context)).some(streamsWithoutConnections)) excusedAtMs = context.clock.now();
     return requireAllUp(context, node, plan);
   });
-  if (typeof seen !== "string") return baselineOf(seen);
+  if (!isNotYet(seen)) return baselineOf(seen);
   throw new OperationError(
     "not-streaming",
-    `could not restart node "${node}" within ${plan.timeoutMs} ms: ${seen}`,
+    `could not restart node "${node}" within ${plan.timeoutMs} ms: ${seen.why}`,
     "No further node was restarted. Bring every node back, or put it in maintenance.",
   );
 }
@@ -154,7 +154,7 @@ export async function awaitReturn(
     const { state, postmasterStartTime } = view.self;
     if (postmasterStartTime !== null && postmasterStartTime !== startedAt) {
       requireAbleToStream(context, view);
-      return isUp(view) || awaitsTransaction(view) ? view : `it has started and is ${state}`;
+      return isUp(view) || awaitsTransaction(view) ? view : notYet(`it has started and is ${state}`);
     }
     const canceled = view.history.find(
       ({ index, fact }) => index > historyIndex && fact?.kind === "canceledRestart" && fact.node === node,
@@ -162,12 +162,12 @@ export async function awaitReturn(
     if (canceled !== undefined)
       throw new OperationError("not-ready", canceled.text, "Try again with a longer --drain-timeout, or with --force.");
     if (postmasterStartTime !== null && state !== "stopping") await ask?.();
-    return `it is ${state}, not restarted yet`;
+    return notYet(`it is ${state}, not restarted yet`);
   });
-  if (typeof seen !== "string") return seen;
+  if (!isNotYet(seen)) return seen;
   throw new OperationError(
     "timeout",
-    `${node} did not return within ${timeoutMs} ms: ${seen}`,
+    `${node} did not return within ${timeoutMs} ms: ${seen.why}`,
     "No further node was restarted. Check that its service manager restarts it (Restart=always), and see its log.",
   );
 }

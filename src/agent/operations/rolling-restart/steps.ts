@@ -12,7 +12,17 @@ import {
   isRoleChangeAdvancing,
 } from "../../../control/view/progress.js";
 import type { PendingRestart } from "../../../postgres/observation.js";
-import { codeOf, type Kind, OperationError, poll, refusalOf, type StepContext, StepRequest } from "../../steps/step.js";
+import {
+  codeOf,
+  isNotYet,
+  type Kind,
+  notYet,
+  OperationError,
+  poll,
+  refusalOf,
+  type StepContext,
+  StepRequest,
+} from "../../steps/step.js";
 import {
   awaitAllUp,
   awaitReturn,
@@ -61,12 +71,12 @@ const steps: Kind<RestartPlan, RestartBaseline>["steps"] = {
         // PostgreSQL pauses replay at that record if another limit has risen, and only the restart resumes it.
         if (isPausedForRestart(view)) return self;
         const mayBeDelayed = self.tags.nofailover && context.clock.now() >= delayedUntilMs;
-        return mayBeDelayed ? self : `it is at ${replayed ?? "an unknown position"}`;
+        return mayBeDelayed ? self : notYet(`it is at ${replayed ?? "an unknown position"}`);
       });
-      if (typeof seen !== "string") return { messages: [], warnings: [] };
+      if (!isNotYet(seen)) return { messages: [], warnings: [] };
       throw new OperationError(
         "timeout",
-        `node "${node}" did not replay the primary's restart at ${target}, and made no progress for ${timeoutMs} ms: ${seen}`,
+        `node "${node}" did not replay the primary's restart at ${target}, and made no progress for ${timeoutMs} ms: ${seen.why}`,
         'When it has caught up, run "pg_replica restart --rolling --pending".',
       );
     },
@@ -104,8 +114,8 @@ const steps: Kind<RestartPlan, RestartBaseline>["steps"] = {
     async observe(context, { node }) {
       const read = async () => (await context.call("pendingRestart", { node })) as PendingRestart;
       const pending = await poll(context, { ms: readSettingsMs }, read);
-      if (typeof pending === "string")
-        return { messages: [], warnings: [`the limits of node "${node}" were not checked: ${pending}`] };
+      if (isNotYet(pending))
+        return { messages: [], warnings: [`the limits of node "${node}" were not checked: ${pending.why}`] };
       const warnings = pending.limits.map(
         ({ name, running, configured }) =>
           `node "${node}" still runs with ${name} = ${running} instead of ${configured}; the primary must be restarted in place with the lower value first`,
@@ -137,12 +147,12 @@ async function switchOver(
     } else if (lastSwitchoverEvent(since)?.kind === "begin" && view.phase === "steady" && healthyPrimary(view)) {
       return view;
     }
-    return describeUnfinishedSwitchover(view);
+    return notYet(describeUnfinishedSwitchover(view));
   });
-  if (typeof seen !== "string") return seen;
+  if (!isNotYet(seen)) return seen;
   throw new OperationError(
     "timeout",
-    `no new primary accepted writes within ${plan.timeoutMs} ms; last seen: ${seen}`,
+    `no new primary accepted writes within ${plan.timeoutMs} ms; last seen: ${seen.why}`,
     "It may still be in progress. See pg_replica list and pg_replica history.",
   );
 }

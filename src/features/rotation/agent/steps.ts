@@ -2,8 +2,10 @@
 import * as v from "valibot";
 import {
   codeOf,
+  isNotYet,
   type Kind,
   leaderOf,
+  notYet,
   OperationError,
   poll,
   type RunContext,
@@ -32,7 +34,8 @@ export const rotation: Kind<RotationPlan> = {
     /** The command `confirmRotation` completes this step. */
     confirm: {
       async observe(context) {
-        for (;;) await poll(context, { ms: Number.POSITIVE_INFINITY, everyMs: 1000 }, async () => "no confirmation");
+        for (;;)
+          await poll(context, { ms: Number.POSITIVE_INFINITY, everyMs: 1000 }, async () => notYet("no confirmation"));
       },
     },
   },
@@ -108,12 +111,13 @@ async function untilAllDone(
     );
   const seen = await poll(context, { ms: timeoutMs, progress }, async () => {
     const waiting = (await Promise.all(nodes.map(({ name }) => waitingAt(name)))).flat();
-    return (waiting.length > 0 ? waiting.join("; ") : await conclude()) ?? {};
+    const why = waiting.length > 0 ? waiting.join("; ") : await conclude();
+    return why === null ? {} : notYet(why);
   });
-  if (typeof seen !== "string") return;
+  if (!isNotYet(seen)) return;
   throw new OperationError(
     "timeout",
-    `the nodes made no progress for ${timeoutMs} ms: ${seen}`,
+    `the nodes made no progress for ${timeoutMs} ms: ${seen.why}`,
     `The nodes still work together. Repair the node, ${steps[0]?.action === "secure" ? 'and run "pg_replica secure" again' : 'or leave it out with "--skip"'}.`,
   );
 }

@@ -1,20 +1,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CommandError } from "../../../../src/agent/errors.js";
-import { Obsolete, poll, StepRequest } from "../../../../src/agent/steps/step.js";
+import { notYet, Obsolete, poll, StepRequest } from "../../../../src/agent/steps/step.js";
 import type { StepId } from "../../../../src/control/state/operations/record.js";
 import { SteppedClock } from "../stepped-clock.js";
 
 test("a wait with a measure of progress ends only when that has not changed for the whole time", async () => {
   const clock = new SteppedClock();
   const progress = () => (clock.nowMs > 1000 ? null : String(clock.nowMs));
-  const seen = poll({ clock, isObsolete: () => false }, { ms: 400, progress }, async () => `at ${clock.nowMs}`);
-  assert.equal(await clock.finish(seen), "at 1400");
+  const seen = poll({ clock, isObsolete: () => false }, { ms: 400, progress }, async () => notYet(`at ${clock.nowMs}`));
+  assert.deepEqual(await clock.finish(seen), notYet("at 1400"));
 });
 
 test("a wait ends when another runner has taken over", async () => {
   const clock = new SteppedClock();
-  const seen = poll({ clock, isObsolete: () => clock.nowMs > 500 }, { ms: 60_000 }, async () => "not yet");
+  const seen = poll({ clock, isObsolete: () => clock.nowMs > 500 }, { ms: 60_000 }, async () => notYet("not yet"));
   await assert.rejects(clock.finish(seen), Obsolete);
 });
 
@@ -28,9 +28,9 @@ async function keepAsking(id: StepId | undefined, errorCode?: string, failures =
   };
   const context = { clock, call, isObsolete: () => false, ...(id && { id }) };
   const request = new StepRequest(context, isRepeatable);
-  const check = () => request.send("restart", {}, async () => undefined).then(() => "not yet");
+  const check = () => request.send("restart", {}, async () => undefined).then(() => notYet("not yet"));
   const seen = await clock.finish(poll(context, { ms: 12_000 }, check));
-  return [count, seen];
+  return [count, seen.why];
 }
 
 test("a request that may have arrived is repeated only if that does no harm", async () => {
