@@ -51,6 +51,8 @@ export class UpdateMonitor {
   #clearSinceMs: number | null = null;
   /** The names of the members that have been down for all of that time. */
   #down = "";
+  /** When the restart may begin, or null while something holds it back. */
+  #dueAtMs: number | null = null;
   #retryAtMs = 0;
   #attempts = 0;
   #outlook = rollingRestart;
@@ -71,7 +73,8 @@ export class UpdateMonitor {
 
   readonly tick = singleFlight(async () => {
     await this.#probe(false);
-    if (this.#isDue()) await this.#restart();
+    this.#reschedule();
+    if (this.#isDue) await this.#restart();
   });
 
   /** Examines the programs again, because an installation may have begun since the last tick. */
@@ -114,13 +117,23 @@ export class UpdateMonitor {
     this.#update = update;
   }
 
-  #isDue(): boolean {
+  get #isDue(): boolean {
+    return this.#dueAtMs !== null && this.#options.clock.now() >= this.#dueAtMs;
+  }
+
+  #reschedule(): void {
     const update = this.#current;
-    if (update === null) return this.#hold(rollingRestart);
+    if (update === null) {
+      this.#hold(rollingRestart);
+      return;
+    }
     const view = this.#options.view();
     const absent = membersDown(view);
     const advice = this.#whyHeld(update, view, absent);
-    if (advice !== null) return this.#hold(advice);
+    if (advice !== null) {
+      this.#hold(advice);
+      return;
+    }
     const nowMs = this.#options.clock.now();
     const down = absent.map(({ name }) => name).join();
     if (down !== this.#down) this.#clearSinceMs = null;
@@ -129,13 +142,13 @@ export class UpdateMonitor {
     this.#clearSinceMs ??= nowMs;
     // No standby restarts while a member is down, so there is none to yield to.
     const waitMs = down !== "" ? absenceMs : yieldsToStandbys(view) ? yieldMs : settleMs;
-    return nowMs >= Math.max(this.#clearSinceMs + waitMs, this.#retryAtMs);
+    this.#dueAtMs = Math.max(this.#clearSinceMs + waitMs, this.#retryAtMs);
   }
 
-  #hold(advice: string): false {
+  #hold(advice: string): void {
     this.#outlook = advice;
     this.#clearSinceMs = null;
-    return false;
+    this.#dueAtMs = null;
   }
 
   /** Returns advice for the operator, or null if the node may restart by itself. */
@@ -160,7 +173,8 @@ export class UpdateMonitor {
       // Like Debian's, a restart ends the transactions that remain. Forcing a switchover would also overrule its hook.
       const drain = { timeoutMs: null, force: order.switchover === null };
       const plan = planFor(view, order, new Map(), { timeoutMs: restartTimeoutMs, drain });
-      if (!this.#isDue()) return;
+      this.#reschedule();
+      if (!this.#isDue) return;
       // The ID is refused if another operation has started since this view, for example that of another updated node.
       await call("startOperation", { id: nextOperationId(view), plan, user: updateUser });
       this.#attempts++;
